@@ -21,11 +21,12 @@ func newAdmin(e *env) *cobra.Command {
 }
 
 type adminInitOptions struct {
-	tlsDir string
-	nodes  []string
-	file   string
-	wait   time.Duration
-	again  bool
+	tlsDir   string
+	nodes    []string
+	file     string
+	wait     time.Duration
+	again    bool
+	balancer balancerFlag
 }
 
 func newAdminInit(e *env) *cobra.Command {
@@ -46,6 +47,7 @@ func newAdminInit(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.file, "file", "admin.cap", "write the capability to this new `file`, mode 0600; empty: print it")
 	c.Flags().DurationVar(&o.wait, "wait", client.DefaultRetryFor, "longest `time` to wait for a cluster that is still starting")
 	c.Flags().BoolVar(&o.again, "again", false, "make another admin capability after the first one was lost")
+	o.balancer.addTo(c)
 	e.addProxyFlag(c.Flags())
 	_ = c.MarkFlagRequired("tls-dir")
 	_ = c.MarkFlagRequired("node")
@@ -79,5 +81,5 @@ func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {
 			err = fmt.Errorf("%w; if that capability is lost, --again makes another", err)
 		}
 		return made, err
-	})
+	}, o.balancer.applyTo)
 }

@@ -20,6 +20,7 @@ type deriveOptions struct {
 	keysFrom string
 	newest   bool
 	poolKeys []string
+	balancer balancerFlag
 }
 
 func newCapDerive(e *env) *cobra.Command {
@@ -40,6 +41,7 @@ func newCapDerive(e *env) *cobra.Command {
 	f.StringVar(&o.keysFrom, "keys-from", "", "copy the pool's keys from the worker capability in this `file` (worker only)")
 	f.BoolVar(&o.newest, "newest-key", false, "keep only the newest of the pool's keys (worker only)")
 	f.StringArrayVar(&o.poolKeys, "pool-key", nil, "replace the id of the key for a pool's secrets, as `POOL=ID` (submit only)")
+	o.balancer.addTo(c)
 	_ = c.MarkFlagRequired("file")
 	return c
 }
@@ -62,6 +64,9 @@ func (e *env) derive(from string, o deriveOptions) error {
 		if c, err = withPins(pins)(c); err != nil {
 			return err
 		}
+	}
+	if c, err = o.balancer.applyTo(c); err != nil {
+		return usageError("%w", err)
 	}
 	if _, err := os.Lstat(o.file); err == nil {
 		return usageError("%s already exists: name a new file, or move that one away", o.file)

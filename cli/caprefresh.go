@@ -20,6 +20,8 @@ import (
 type refreshOptions struct {
 	nodes         []string
 	keepAddresses bool
+	balancer      balancerFlag
+	noBalancer    bool
 }
 
 func newCapRefresh(e *env) *cobra.Command {
@@ -27,7 +29,7 @@ func newCapRefresh(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "refresh FILE...", Short: "Write today's addresses and CAs into capability files",
 		Long: "Write the addresses of today's nodes, and the CAs that they trust, into capability files. Each capability asks " +
-			"the cluster itself and keeps its rights. Each file keeps its owner and mode.",
+			"the cluster itself and keeps its rights. Each file keeps its owner and mode. A capability that was given a load balancer with --balancer keeps naming it.",
 		Example: "  weir cap refresh ci.cap worker.cap\n  weir cap refresh ci.cap --node n4.example.org:7000",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, files []string) error {
@@ -40,7 +42,10 @@ func newCapRefresh(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if the capability names none that is left")
-	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs, for a capability that names a load balancer")
+	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs")
+	o.balancer.addTo(c)
+	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, also if the capability names a load balancer")
+	c.MarkFlagsMutuallyExclusive("keep-addresses", "balancer", "no-balancer")
 	return c
 }
 
@@ -49,62 +54,126 @@ func (o refreshOptions) refresh(ctx context.Context, e *env, file string) error 
 	if err != nil {
 		return usageError("%w", err)
 	}
-	addresses, pins, err := o.ask(ctx, e, old)
+	fresh, err := o.renew(ctx, e, old)
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
-	if o.keepAddresses {
-		addresses = old.Addrs()
-	}
-	if slices.Equal(addresses, old.Addrs()) && slices.Equal(pins, old.Pins()) {
+	if fresh.Reveal() == old.Reveal() {
 		e.say("%s is up to date", file)
 		return nil
 	}
-	fresh, err := old.At(addresses, pins)
-	if err == nil {
-		err = rewriteCapability(file, fresh)
-	}
-	if err != nil {
+	if err := rewriteCapability(file, fresh); err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
-	e.say("%s now names %s and trusts %s", file, strings.Join(addresses, ", "), ui.Count(len(pins), "CA", "CAs"))
+	if gone := slices.DeleteFunc(old.Addrs(), func(a string) bool { return slices.Contains(fresh.Addrs(), a) }); len(gone) > 0 {
+		e.say("%s no longer names %s", file, strings.Join(gone, ", "))
+	}
+	e.say("%s now names %s and trusts %s", file, strings.Join(fresh.Addrs(), ", "), ui.Count(len(fresh.Pins()), "CA", "CAs"))
 	return nil
 }
 
-// ask returns the leader's view. The answer comes from a node that the capability trusts already.
-func (o refreshOptions) ask(ctx context.Context, e *env, c capability.Capability) (addresses []string, pins []mtls.Pin, err error) {
-	if len(o.nodes) > 0 {
-		if c, err = c.At(o.nodes, c.Pins()); err != nil {
-			return nil, nil, usageError("--node: %w", err)
+// renew returns the capability with today's addresses and CAs.
+func (o refreshOptions) renew(ctx context.Context, e *env, c capability.Capability) (capability.Capability, error) {
+	c, err := o.balancer.applyTo(c)
+	if err != nil {
+		return c, err
+	}
+	list, err := o.listMembers(ctx, e, c)
+	if err != nil {
+		return c, err
+	}
+	pins, err := pinsOf(list, c)
+	if err != nil {
+		return c, err
+	}
+	if o.keepAddresses || c.NamesBalancer() && !o.noBalancer {
+		return c.At(c.Addrs(), pins)
+	}
+	var addresses []string
+	for _, m := range list.Members {
+		if !slices.Contains(addresses, m.Address) {
+			addresses = append(addresses, m.Address)
 		}
 	}
-	options, err := e.completeOptions(client.Options{FixedAddresses: len(o.nodes) > 0})
-	if err != nil {
-		return nil, nil, err
+	if o.noBalancer {
+		c, err = c.WithValues(capability.ParamVia)
+	} else {
+		addresses, err = e.addAliases(ctx, c, list.Members, addresses)
 	}
-	cl, err := client.New(c, remembering(c, options))
 	if err != nil {
-		return nil, nil, err
+		return c, err
+	}
+	return c.At(addresses, pins)
+}
+
+// addAliases adds the capability's other addresses at which a member answers, such as a load
+// balancer's that was written into it by hand.
+func (e *env) addAliases(ctx context.Context, c capability.Capability, members []*pb.Member, addresses []string) ([]string, error) {
+	others := slices.DeleteFunc(c.Addrs(), func(a string) bool { return slices.Contains(addresses, a) })
+	if len(others) == 0 {
+		return addresses, nil
+	}
+	cl, err := e.clientAt(c, others)
+	if err != nil {
+		return nil, err
 	}
 	defer cl.Close()
-	list, err := cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	for _, r := range cl.Survey(ctx) {
+		isMember := slices.ContainsFunc(members, func(m *pb.Member) bool { return r.Status != nil && m.NodeId == r.Status.NodeId })
+		if isMember && len(addresses) < capability.MaxAddresses {
+			e.say("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
+			addresses = append(addresses, r.Address)
+		}
+	}
+	return addresses, nil
+}
+
+// clientAt returns a client that uses only these addresses.
+func (e *env) clientAt(c capability.Capability, addresses []string) (*client.Client, error) {
+	c, err := c.At(addresses, c.Pins())
 	if err != nil {
-		return nil, nil, err
+		return nil, usageError("--node: %w", err)
 	}
-	for _, m := range list.Members {
-		addresses = append(addresses, m.Address)
+	options, err := e.completeOptions(client.Options{FixedAddresses: true})
+	if err != nil {
+		return nil, err
 	}
+	return client.New(c, options)
+}
+
+// listMembers returns the leader's view. The answer comes from a node that the capability trusts
+// already. A new load balancer must deliver it, unless --node is given.
+func (o refreshOptions) listMembers(ctx context.Context, e *env, c capability.Capability) (*pb.ListMembersReply, error) {
+	options, err := e.completeOptions(client.Options{})
+	var cl *client.Client
+	switch {
+	case err != nil:
+	case len(o.nodes) > 0:
+		cl, err = e.clientAt(c, o.nodes)
+	case len(o.balancer) > 0:
+		cl, err = e.clientAt(c, o.balancer)
+	default:
+		cl, err = client.New(c, remembering(c, options))
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	return cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+}
+
+func pinsOf(list *pb.ListMembersReply, c capability.Capability) (pins []mtls.Pin, err error) {
 	if len(list.CaPins) == 0 { // an older release
-		return addresses, c.Pins(), nil
+		return c.Pins(), nil
 	}
 	for _, text := range list.CaPins {
 		pin, err := mtls.ParsePin(text)
 		if err != nil {
-			return nil, nil, fmt.Errorf("CA pin from the cluster: %w", err)
+			return nil, fmt.Errorf("CA pin from the cluster: %w", err)
 		}
 		pins = append(pins, pin)
 	}
-	return addresses, pins, nil
+	return pins, nil
 }
 
 // rewriteCapability writes into the file itself, so that it keeps its owner, mode and mounts. A

@@ -32,6 +32,7 @@ func newCapCreate(e *env) *cobra.Command {
 	var req pb.CreateCapabilityRequest
 	var file, keysFrom string
 	var poolKeys []string
+	var balancer balancerFlag
 	c := &cobra.Command{
 		Use:   "create admin|operator|worker|submit|read|backup",
 		Short: "Create a capability",
@@ -54,7 +55,7 @@ func newCapCreate(e *env) *cobra.Command {
 				return e.mint(file, func(hash []byte) (*pb.NewCapability, error) {
 					req.TokenSha256 = hash
 					return cl.Admin().CreateCapability(c.Context(), &req)
-				}, finish...)
+				}, append(finish, balancer.applyTo)...)
 			})
 		},
 	}
@@ -64,6 +65,7 @@ func newCapCreate(e *env) *cobra.Command {
 	c.Flags().StringVar(&file, "file", "", "write it to this new `file`, mode 0600, instead of printing it")
 	c.Flags().StringVar(&keysFrom, "keys-from", "", "`file` with a worker capability of the pool: copy the pool's keys from it (worker only)")
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (submit only; default: what the cluster says)")
+	balancer.addTo(c)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }

@@ -25,6 +25,7 @@ func newClientAdd(e *env) *cobra.Command {
 	var noCap bool
 	var rate float64
 	var poolKeys []string
+	var balancer balancerFlag
 	c := &cobra.Command{
 		Use: "add NAME", Short: "Add a client and make its submit capability",
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
@@ -43,7 +44,7 @@ func newClientAdd(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return e.mint(file, add, pins)
+				return e.mint(file, add, pins, balancer.applyTo)
 			})
 		},
 	}
@@ -52,6 +53,8 @@ func newClientAdd(e *env) *cobra.Command {
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (default: what the cluster says)")
 	c.Flags().StringVar(&file, "file", "", "write the capability to this new `file`, mode 0600, instead of printing it")
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no capability: operators may not, and an admin can make one later with weir cap create")
+	balancer.addTo(c)
+	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }

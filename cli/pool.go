@@ -66,6 +66,7 @@ func newPoolCreate(e *env) *cobra.Command {
 	var config pb.PoolConfig
 	var capFile string
 	var noCap bool
+	var balancer balancerFlag
 	c := &cobra.Command{
 		Use: "create NAME", Short: "Create a pool and a capability for its workers",
 		Long: "Create a pool and a capability for its workers. The capability contains the pool's key, which decrypts the " +
@@ -91,7 +92,7 @@ func newPoolCreate(e *env) *cobra.Command {
 					return err
 				}
 				config.Recipient = key.Recipient()
-				err = e.mint(capFile, create, withKeys(key))
+				err = e.mint(capFile, create, withKeys(key), balancer.applyTo)
 				if err == nil {
 					e.say("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
 				}
@@ -100,9 +101,11 @@ func newPoolCreate(e *env) *cobra.Command {
 		},
 	}
 	poolFlags(c.Flags(), &config)
-	flagSections(c, append([]string{"Worker capability", "worker-cap no-cap"}, poolSections()...)...)
+	flagSections(c, append([]string{"Worker capability", "worker-cap balancer no-cap"}, poolSections()...)...)
 	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new `file` instead of printing it")
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability: operators may not, and an admin can make one later with weir cap create")
+	balancer.addTo(c)
+	c.MarkFlagsMutuallyExclusive("no-cap", "balancer")
 	return c
 }
 

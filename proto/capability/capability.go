@@ -29,6 +29,9 @@ const (
 	// ParamKey is a secret key of the pool, in a worker's capability. There may be several,
 	// the current one first.
 	ParamKey = "key"
+	// ParamVia is "balancer" if the addresses are those of load balancers, not of nodes.
+	ParamVia    = "via"
+	viaBalancer = "balancer"
 
 	paramCA  = "ca"
 	paramEnd = "end" // the first and last parameter
@@ -36,7 +39,7 @@ const (
 
 // shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
 // later version.
-var shown = []string{paramCA, ParamKind, ParamPool, ParamSeal}
+var shown = []string{paramCA, ParamKind, ParamPool, ParamSeal, ParamVia}
 
 // Capability contains the addresses of a cluster, the pins of its authorities, and a secret that
 // gives access. It is immutable.
@@ -65,6 +68,18 @@ func (c Capability) At(addrs []string, pins []mtls.Pin) (Capability, error) {
 	}
 	return c, nil
 }
+
+// AtBalancer returns a copy that names load balancers instead of nodes.
+func (c Capability) AtBalancer(addrs []string) (Capability, error) {
+	c, err := c.At(addrs, c.pins)
+	if err != nil {
+		return Capability{}, err
+	}
+	return c.With(ParamVia, viaBalancer)
+}
+
+// NamesBalancer reports whether each connection to an address may reach another node.
+func (c Capability) NamesBalancer() bool { return c.Param(ParamVia) == viaBalancer }
 
 // With returns a copy with a parameter.
 func (c Capability) With(key, value string) (Capability, error) {

@@ -65,10 +65,14 @@ func New(c capability.Capability, o Options) (*Client, error) {
 	}
 	md := metadata.Pairs(reason.MetaAuthorization, "Bearer "+c.Token().Reveal())
 	cl, err := open(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
-	if err == nil && !o.FixedAddresses {
+	if err != nil {
+		return nil, err
+	}
+	cl.pool.balanced = c.NamesBalancer()
+	if !o.FixedAddresses {
 		cl.pool.members = newMembers(cl.pool, cl.notices, o)
 	}
-	return cl, err
+	return cl, nil
 }
 
 // NewWithCredentials returns a client that authenticates with a certificate instead of a

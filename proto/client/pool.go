@@ -38,14 +38,15 @@ type node struct {
 
 // pool has a connection to each address, and remembers which node answered last.
 type pool struct {
-	nodes   []*node
-	header  metadata.MD
-	creds   credentials.TransportCredentials
-	agent   string
-	dialer  dial.Dialer
-	addrs   []string      // of nodes
-	members *members      // nil: the addresses are fixed
-	level   atomic.Uint32 // a feature level that the cluster has reached; it never goes down
+	nodes    []*node
+	header   metadata.MD
+	creds    credentials.TransportCredentials
+	agent    string
+	dialer   dial.Dialer
+	addrs    []string      // of nodes
+	balanced bool          // nodes are load balancers
+	members  *members      // nil: the addresses are fixed
+	level    atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 
 	releaseLookups func()
 
@@ -117,6 +118,9 @@ func (p *pool) outgoing(ctx context.Context) context.Context {
 
 // leave makes the next call start with another node.
 func (p *pool) leave(n *node) {
+	if p.balanced && slices.Contains(p.nodes, n) {
+		n.conn.Redial()
+	}
 	if p.members != nil {
 		p.members.leave(n)
 	}

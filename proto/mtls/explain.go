@@ -43,7 +43,7 @@ var remedies = map[Problem]string{
 	NotYetValid:        "the certificate of %s is not valid yet: check the clocks of both machines",
 	OtherCA:            "the certificate of %s is signed by another CA: this is another cluster, or ca.pem in --tls-dir lacks the CA that signed it",
 	PinMismatch:        "the CA of %s is not the pinned one: this is another cluster or an impostor; if the CA was replaced, ask for a new capability with 'weir cap create'",
-	WrongName:          "the certificate of %s does not name the address that was dialled: dial one that it names, or issue it again with this host",
+	WrongName:          "the certificate of %s does not name the address that was dialled: dial one that it names, or issue it again with this host ('weir tls cert create --host'); behind a load balancer, every node's certificate needs a --host for the balancer",
 	NotANode:           "the certificate of %s is not a node certificate: issue one with 'weir tls cert create' for the node role",
 	BadCertificate:     "the certificate of %s cannot be used here: issue a new one with 'weir tls cert create'",
 	Revoked:            "the certificate of %s was revoked: issue a new one with 'weir tls cert create'",

@@ -8,7 +8,9 @@ package spread
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -21,18 +23,21 @@ const PerConnection = 1000
 
 // Conn is a grpc.ClientConnInterface for one address. Its state is that of its first connection.
 type Conn struct {
-	first *grpc.ClientConn
-	dial  func() (*grpc.ClientConn, error)
+	dial    func() (*grpc.ClientConn, error)
+	closing sync.WaitGroup // retired connections
 
 	mu     sync.Mutex
-	lanes  []*lane // in the order in which they were opened; Close closes them
+	first  *grpc.ClientConn
+	opened time.Time // when Redial made first
+	lanes  []*lane   // in the order in which they were opened; Close closes them
 	closed bool
 }
 
 // lane is a connection and the number of its open calls.
 type lane struct {
 	*grpc.ClientConn
-	calls int
+	calls   int
+	retired bool // it gets no new calls, and is closed after its last one
 }
 
 var _ grpc.ClientConnInterface = (*Conn)(nil)
@@ -75,7 +80,7 @@ func (c *Conn) take() (*lane, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.lanes {
-		if l.calls < PerConnection {
+		if l.calls < PerConnection && !l.retired {
 			l.calls++
 			return l, nil
 		}
@@ -96,30 +101,75 @@ func (c *Conn) release(l *lane) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	l.calls--
+	if l.retired {
+		c.closeRetired()
+	}
+}
+
+// redialInterval is the shortest time between two new connections by Redial.
+const redialInterval = 300 * time.Millisecond
+
+// Redial makes later calls use a new connection, which a load balancer may give to another server.
+// Open calls continue. If many calls ask for it at once, only the first one counts.
+func (c *Conn) Redial() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed || time.Since(c.opened) < redialInterval {
+		return
+	}
+	next, err := c.dial()
+	if err != nil { // New has succeeded with the same arguments
+		return
+	}
+	for _, l := range c.lanes {
+		l.retired = true
+	}
+	c.first, c.opened, c.lanes = next, time.Now(), append(c.lanes, &lane{ClientConn: next})
+	c.closeRetired()
+}
+
+// closeRetired closes the retired connections that have no calls. The caller holds mu.
+func (c *Conn) closeRetired() {
+	c.lanes = slices.DeleteFunc(c.lanes, func(l *lane) bool {
+		isDone := l.retired && l.calls == 0
+		if isDone {
+			// Not here: gRPC may be calling release, and Close would wait for that.
+			c.closing.Go(func() { _ = l.Close() })
+		}
+		return isDone
+	})
+}
+
+func (c *Conn) firstConn() *grpc.ClientConn {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.first
 }
 
 // Close closes all connections, which ends their calls.
 func (c *Conn) Close() error {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.closed = true
+	lanes := c.lanes
+	c.closed, c.lanes = true, nil
+	c.mu.Unlock()
 	var errs []error
-	for _, l := range c.lanes {
+	for _, l := range lanes {
 		errs = append(errs, l.Close())
 	}
+	c.closing.Wait()
 	return errors.Join(errs...)
 }
 
 // Connect starts connecting.
-func (c *Conn) Connect() { c.first.Connect() }
+func (c *Conn) Connect() { c.firstConn().Connect() }
 
 // GetState returns the state of the first connection.
-func (c *Conn) GetState() connectivity.State { return c.first.GetState() }
+func (c *Conn) GetState() connectivity.State { return c.firstConn().GetState() }
 
 // WaitForStateChange waits until the state changes. It returns false if ctx ends first.
 func (c *Conn) WaitForStateChange(ctx context.Context, from connectivity.State) bool {
-	return c.first.WaitForStateChange(ctx, from)
+	return c.firstConn().WaitForStateChange(ctx, from)
 }
 
 // ResetConnectBackoff makes the next attempt to connect start at once.
-func (c *Conn) ResetConnectBackoff() { c.first.ResetConnectBackoff() }
+func (c *Conn) ResetConnectBackoff() { c.firstConn().ResetConnectBackoff() }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -91,6 +92,9 @@ func (s *Session) visit(ctx context.Context, st step) error {
 	c, err := s.connect(ctx, st)
 	if err != nil {
 		return err
+	}
+	if own := s.identity.currentCapability(); own.NamesBalancer() && slices.Contains(own.Addrs(), st.addr) {
+		defer s.forget(st.addr) // the next connection may reach another node
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

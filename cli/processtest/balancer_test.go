@@ -1,0 +1,126 @@
+package processtest
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/local"
+	"github.com/weirbuild/weir/proto/capability"
+)
+
+// forward listens on a host, and joins each connection to the address that choose returns.
+func (w *world) forward(host string, choose func(net.Conn) string) (address string) {
+	l, err := net.Listen("tcp", host+":0")
+	w.must(err)
+	ctx, stop := context.WithCancel(context.Background())
+	var all sync.WaitGroup
+	w.t.Cleanup(func() { stop(); l.Close(); all.Wait() })
+	all.Go(func() {
+		for {
+			near, err := l.Accept()
+			if err != nil {
+				return
+			}
+			context.AfterFunc(ctx, func() { near.Close() })
+			all.Go(func() {
+				defer near.Close()
+				far, err := net.Dial("tcp", choose(near))
+				if err != nil {
+					return
+				}
+				context.AfterFunc(ctx, func() { far.Close() })
+				all.Go(func() { io.Copy(far, near); far.Close() })
+				io.Copy(near, far)
+			})
+		}
+	})
+	return l.Addr().String()
+}
+
+// allowOnly returns the URL of an HTTP proxy that reaches one address.
+func (w *world) allowOnly(address string) string {
+	return "http://" + w.forward("127.0.0.1", func(c net.Conn) string {
+		if r, err := http.ReadRequest(bufio.NewReader(c)); err != nil || r.Host != address {
+			io.WriteString(c, "HTTP/1.1 403 Forbidden\r\n\r\n")
+			return ""
+		}
+		io.WriteString(c, "HTTP/1.1 200 OK\r\n\r\n")
+		return address
+	})
+}
+
+func (w *world) checkAddresses(file string, want ...string) {
+	w.t.Helper()
+	c, err := capability.Load(file)
+	w.must(err)
+	if got := c.Addrs(); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
+		w.t.Errorf("%s names %v, want %v", filepath.Base(file), got, want)
+	}
+}
+
+// A client and a worker can reach only a load balancer, which gives them a follower.
+func TestLoadBalancer(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes more than 5 s")
+	}
+	t.Parallel()
+	const host = "127.0.0.9"
+	w := start(t, local.Config{Profile: steady})
+	_, followers := w.leader()
+	var backend atomic.Pointer[local.Node]
+	backend.Store(followers[0])
+	balancer := w.forward(host, func(net.Conn) string { return backend.Load().Address })
+	only := "--http-proxy=" + w.allowOnly(balancer)
+	file := func(name string) string { return filepath.Join(w.cluster.Dir, name) }
+	ci, workerCap, old := file("lb-ci.cap"), file("lb-worker.cap"), w.client("old")
+
+	w.refused(w.weir(w.adminAt, "client", "add", "ci", "--balancer", host), 2, "want host:port")
+	w.ok(w.adminAt, "client", "add", "ci", "--file", ci, "--balancer", balancer)
+	w.ok(w.adminAt, "pool", "create", "p", "--worker-cap", workerCap, "--balancer", balancer)
+	w.refused(w.weir("", "cap", "refresh", old, "--balancer", balancer), 3, "needs a --host for the balancer")
+	w.checkAddresses(old, w.cluster.Addresses()...)
+
+	dir := t.TempDir()
+	w.must(w.cluster.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
+	for _, n := range w.cluster.Nodes {
+		w.ok("", "tls", "cert", "create", "--dir", dir, "--name", n.Name, "--host", "127.0.0.1", "--host", host, "--out", n.TLSDir())
+	}
+	w.until("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).code == 0 })
+	w.worker("p", "w", workerCap, 1, only)
+	w.says(w.weir(ci, "submit", only, "--pool", "p", "--", "echo", "built"), "built\n")
+	for _, c := range []string{ci, workerCap, old} {
+		w.ok("", "cap", "refresh", c)
+		w.checkAddresses(c, balancer)
+	}
+
+	backend.Store(followers[1])
+	w.kill(followers[0])
+	w.says(w.weir(old, "submit", only, "--pool", "p", "--", "echo", "again"), "again\n")
+
+	byHand := w.through(old, &local.Node{Name: "by-hand", Address: balancer})
+	w.ok("", "cap", "refresh", byHand, old)
+	w.checkAddresses(byHand, append(w.cluster.Addresses(), balancer)...)
+	w.ok("", "cap", "refresh", old, "--no-balancer")
+	w.checkAddresses(old, w.cluster.Addresses()...)
+}
+
+// usesBalancerAndSync runs the manual's commands for a load balancer, and for files that were
+// changed by hand.
+func (r *runbook) usesBalancerAndSync() {
+	r.here["lb.example.org"] = "127.0.0.1"
+	r.here["lb.example.org:7000"] = r.forward("127.0.0.1", func(net.Conn) string { return r.cluster.Nodes[0].Address })
+	r.run("weir tls cert create --name n1 --host n1.example.org --host lb.example.org", "wrote")
+	r.run("weir cap create read --file read.cap --balancer lb.example.org:7000", "read.cap")
+	r.run("weir cap refresh ci.cap worker.cap --balancer lb.example.org:7000", r.here["lb.example.org:7000"])
+	r.builds()
+	r.run("weir cap refresh ci.cap worker.cap --no-balancer", r.cluster.Nodes[0].Address)
+	r.run("weir tls sync", "checked")
+}
