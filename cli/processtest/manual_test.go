@@ -31,6 +31,7 @@ func TestManual(t *testing.T) {
 	r.looks()
 	r.run("weir worker update linux", "w1 is back")
 	r.rotatesGossipKey()
+	r.usesBalancerAndSync()
 	r.backsUp()
 	r.restores()
 	r.repairs()
@@ -127,7 +128,6 @@ func (r *runbook) rotatesGossipKey() {
 	r.here["OLD-ID"] = lastWord(r.run("weir gossip keys use NEW-ID", "next: weir gossip keys remove"))
 	r.run("weir gossip keys remove OLD-ID", "removed")
 	r.run("weir gossip keys list", r.here["NEW-ID"])
-	r.must(os.Rename(r.path("new.key"), r.path("tls/gossip.key")))
 }
 
 func (r *runbook) backsUp() {
