@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/internal/autopilot"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 const (
@@ -79,7 +79,7 @@ func (o *mayStopOptions) awaitYes(ctx context.Context, e *env, cl *client.Client
 	deadline, said := time.Now().Add(o.wait), ""
 	for {
 		check, err := o.checkStop(ctx, e, cl, node)
-		mayChange := check.GetAnswer() == autopilot.StopNo || exitCode(err) == exitUnreachable
+		mayChange := check.GetAnswer() == stopcheck.StopNo || exitCode(err) == exitUnreachable
 		if !mayChange || !time.Now().Before(deadline) {
 			return check, err
 		}
@@ -111,11 +111,11 @@ func (o *mayStopOptions) checkStop(ctx context.Context, e *env, cl *client.Clien
 	}
 	check, code := all.StopChecks[i], exitRefused
 	switch {
-	case check.Answer == autopilot.StopYes:
+	case check.Answer == stopcheck.StopYes:
 		return check, nil
 	case !all.Quorum:
 		code = exitUnreachable
-	case check.Answer != autopilot.StopNo:
+	case check.Answer != stopcheck.StopNo:
 		code = exitInternal
 	}
 	return check, &codedError{code, &quietError{errors.New(strings.Join(check.Reasons, "; "))}}
@@ -150,8 +150,8 @@ func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*
 }
 
 // stopFactsOf returns what the nodes' statuses tell without the leader's help.
-func stopFactsOf(all *pb.StatusOfNodes, votesOnly bool) autopilot.StopFacts {
-	facts := autopilot.StopFacts{Members: membersOf(all.Nodes), Statuses: map[string]*pb.NodeStatus{}, VotesOnly: votesOnly}
+func stopFactsOf(all *pb.StatusOfNodes, votesOnly bool) stopcheck.StopFacts {
+	facts := stopcheck.StopFacts{Members: membersOf(all.Nodes), Statuses: map[string]*pb.NodeStatus{}, VotesOnly: votesOnly}
 	for _, n := range all.Nodes {
 		if n.Status != nil {
 			facts.Statuses[n.Status.NodeId] = n.Status
@@ -163,9 +163,9 @@ func stopFactsOf(all *pb.StatusOfNodes, votesOnly bool) autopilot.StopFacts {
 func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 	name := ui.Clean(c.Name)
 	switch c.Answer {
-	case autopilot.StopYes:
+	case stopcheck.StopYes:
 		t.Line("yes, %s may be stopped now: the cluster needs %s and keeps %d", name, ui.Count(int(c.VotesNeeded), "vote", "votes"), c.VotesLeft)
-	case autopilot.StopNo:
+	case stopcheck.StopNo:
 		t.Line("no, do not stop %s now", name)
 	default:
 		t.Line("unknown whether %s may be stopped now", name)
@@ -174,9 +174,9 @@ func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 		t.Line("  %s", ui.Clean(reason))
 	}
 	switch n := int(c.Logs.GetBeingWritten()); {
-	case c.Answer == autopilot.StopUnknown:
+	case c.Answer == stopcheck.StopUnknown:
 		t.Line("  a restart loses no log, and --votes-only answers for that; before you replace the node, see that 'weir status' shows all nodes as ready, without a warning about logs")
-	case c.Answer == autopilot.StopYes && c.Logs == nil:
+	case c.Answer == stopcheck.StopYes && c.Logs == nil:
 		t.Line("  build logs were not counted")
 	case n > 0:
 		t.Line("  %s still being written; the workers send the other nodes what these lack", ui.Count(n, "build log is", "build logs are"))
@@ -190,9 +190,9 @@ func summarizeStopChecks(checks []*pb.StopCheck) (sentences []string) {
 	for _, c := range checks {
 		form := "Unknown whether NODES may be stopped now: "
 		switch c.Answer {
-		case autopilot.StopYes:
+		case stopcheck.StopYes:
 			form = "May be stopped now, one at a time: NODES"
-		case autopilot.StopNo:
+		case stopcheck.StopNo:
 			form = "Do not stop NODES now: "
 		}
 		form += strings.Join(c.Reasons, "; ")

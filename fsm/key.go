@@ -9,10 +9,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// LastingKeyLevel is the feature level from which a request key lasts while its job is unfinished,
-// and passes on to the job that replaces it.
-const LastingKeyLevel = 10
-
 // successorMark joins a request key and the job that a new job replaces.
 const successorMark = "/after-job-"
 

@@ -45,6 +45,7 @@ const (
 
 	UndoLevel             = 10 // restoring the previous state undoes all of a restore
 	BackupCapabilityLevel = 10 // backup capabilities
+	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to its successor
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

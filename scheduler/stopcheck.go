@@ -7,7 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
-	"github.com/weirbuild/weir/scheduler/internal/autopilot"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
 )
 
 // stopCheckTimeout is how long the leader waits for a member's status.
@@ -15,7 +15,7 @@ const stopCheckTimeout = 1500 * time.Millisecond
 
 // CheckStops asks the members how they are, and says which of them may be stopped now. This node leads.
 func (s self) CheckStops(ctx context.Context, members []*pb.Member, votesOnly bool) ([]*pb.StopCheck, error) {
-	facts := autopilot.StopFacts{Members: members, Quorum: true, Statuses: s.askStatuses(ctx, members), VotesOnly: votesOnly}
+	facts := stopcheck.StopFacts{Members: members, Quorum: true, Statuses: s.askStatuses(ctx, members), VotesOnly: votesOnly}
 	if votesOnly {
 		return facts.CheckStops(), nil
 	}

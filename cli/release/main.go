@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command release makes all files of a weir release:
 //
 //	go run ./cli/release -version 1.2.0 -out bin/release

@@ -1,3 +1,5 @@
+//go:build linux
+
 // Command ci checks the CI steps in this directory. It runs the script of each step with its
 // CI system's variables, against a cluster that ../with-cluster has started.
 package main

@@ -13,8 +13,8 @@ free_port() {
 	echo $port
 }
 
-weir tls ca create --dir "$dir/tls" >"$dir/tls.log" 2>&1
-weir tls cert create --dir "$dir/tls" --name proxy --host ci.example.org >>"$dir/tls.log" 2>&1
+weir tls ca create --dir "$dir/tls" > "$dir/tls.log" 2>&1
+weir tls cert create --dir "$dir/tls" --name proxy --host ci.example.org > "$dir/cert.log" 2>&1
 cert=$dir/tls/proxy/node.pem key=$dir/tls/proxy/node-key.pem
 job=$(weir submit --pool "$WEIR_POOL" --detach -- sh -c 'echo compiling; sleep 600' 2>"$dir/submit.log")
 
@@ -24,7 +24,7 @@ start_nginx() {
 		for kind in client_body proxy fastcgi uwsgi scgi; do echo "${kind}_temp_path $dir/spool;"; done
 		sed "s|listen 443|listen 127.0.0.1:$port|; s|:7080|:$web|; s|/etc/.*/cert.pem|$cert|; s|/etc/.*/key.pem|$key|" nginx.conf
 		echo "}"
-	} >"$dir/nginx.conf"
+	} > "$dir/nginx.conf"
 	exec nginx -e stderr -c "$dir/nginx.conf"
 }
 
@@ -32,7 +32,7 @@ start_caddy() {
 	{
 		printf '{\nadmin off\nauto_https off\n}\n'
 		sed "s|^ci.example.org {|https://ci.example.org:$port {\nbind 127.0.0.1\ntls $cert $key|; s|:7080|:$web|" Caddyfile
-	} >"$dir/Caddyfile"
+	} > "$dir/Caddyfile"
 	HOME=$dir XDG_CONFIG_HOME=$dir XDG_DATA_HOME=$dir exec caddy run --config "$dir/Caddyfile" --adapter caddyfile
 }
 
@@ -49,9 +49,9 @@ for proxy in nginx caddy; do
 	fi
 	port=$(free_port) web=$(free_port)
 	site=https://ci.example.org:$port
-	weir web --listen "127.0.0.1:$web" --base-url "$site/weir" --user-header X-Forwarded-User >"$dir/web.log" 2>&1 &
+	weir web --listen "127.0.0.1:$web" --base-url "$site/weir" --user-header X-Forwarded-User > "$dir/web.log" 2>&1 &
 	pids+=($!)
-	start_$proxy >"$dir/$proxy.log" 2>&1 &
+	start_$proxy > "$dir/$proxy.log" 2>&1 &
 	pids+=($!)
 	await get -o /dev/null "$site/weir/healthz" || fail "$proxy does not answer"
 
@@ -65,4 +65,4 @@ for proxy in nginx caddy; do
 	await grep -qsx compiling "$dir/$proxy.followed" || fail "$proxy holds back the log of a running build"
 	echo "web-proxy: $proxy serves the pages and a running build's log"
 done
-weir job cancel "$job" >/dev/null 2>&1
+weir job cancel "$job" > /dev/null 2>&1

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -94,6 +95,9 @@ func (s *Session) connectAndServe(ctx context.Context, st dialTarget) error {
 	c, err := s.getOrDial(ctx, st)
 	if err != nil {
 		return err
+	}
+	if own := s.identity.currentCapability(); own.NamesBalancer() && slices.Contains(own.Addrs(), st.addr) {
+		defer s.closeConn(st.addr) // the next connection may reach another node
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

@@ -33,6 +33,7 @@ func TestManual(t *testing.T) {
 	r.runReadOnlyCommands()
 	r.run("weir worker update linux", "w1 is back")
 	r.rotateGossipKey()
+	r.usesBalancerAndSync()
 	r.backUp()
 	r.restoreBackup()
 	r.repairNodes()
@@ -129,7 +130,6 @@ func (r *runbook) rotateGossipKey() {
 	r.here["OLD-ID"] = lastWord(r.run("weir gossip keys use NEW-ID", "next: weir gossip keys remove"))
 	r.run("weir gossip keys remove OLD-ID", "removed")
 	r.run("weir gossip keys list", r.here["NEW-ID"])
-	r.must(os.Rename(r.path("new.key"), r.path("tls/gossip.key")))
 }
 
 func (r *runbook) backUp() {

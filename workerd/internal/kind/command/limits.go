@@ -25,9 +25,9 @@ import (
 
 // limiter limits the resources of each attempt's program with a cgroup.
 type limiter struct {
-	groups cgroup.Groups
-	prefix string        // of the cgroups' names, since workers of one machine share a parent
-	limits cgroup.Limits // for each attempt
+	groups      cgroup.Groups
+	prefix      string        // of the cgroups' names, since workers of one machine share a parent
+	limits      cgroup.Limits // for each attempt
 	unavailable error         // why cgroups cannot be used
 	// partial is why some kinds of limit do not work, although the worker's own do.
 	partial error

@@ -1,4 +1,6 @@
-package autopilot
+// Package stopcheck decides whether a node may be stopped. Nodes and the command line share it, so
+// it must compile for every system.
+package stopcheck
 
 import (
 	"cmp"
@@ -7,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/raftnode"
 )
 
 // The answers of a pb.StopCheck.
@@ -100,7 +101,7 @@ func (f StopFacts) TroubleOf(m *pb.Member) string {
 		return "does not answer"
 	case !status.Ready:
 		return "is not ready"
-	case m.Health != string(raftnode.Healthy):
+	case m.Health != "ok":
 		return "does not keep up with the leader"
 	}
 	return ""
