@@ -26,7 +26,9 @@ func (s *Server) serveStartLink(w http.ResponseWriter, r *http.Request) {
 	p.mu.Unlock()
 	if ok {
 		p.startSession(w, p.base)
-	} else if p.sessionViewer(r) == nil {
+	} else if v := p.sessionViewer(r); v != nil {
+		v.release()
+	} else {
 		s.askToSignIn(w, r)
 		return
 	}
