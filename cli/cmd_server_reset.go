@@ -69,7 +69,7 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		advice := ": delete it once the node is ready."
 		if risk != "" {
-			advice = ". Do not delete it while you need these build logs: RECOVER.md says how to bring them back before you start the node."
+			advice = ". Do not delete it while you need these build logs: docs/operate/recover.md says how to bring them back before you start the node."
 		} else if refusal != nil {
 			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}

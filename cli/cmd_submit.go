@@ -60,7 +60,7 @@ func newSubmit(e *env) *cobra.Command {
 		Short: "Submit a build and follow it until it ends",
 		Long: "Submit a build and follow it until it ends. The build is a command after --, or what --obuilder, " +
 			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
-			"the checkout of --repo, if given, with a minimal environment (see workerd/JOBS.md).\n\n" +
+			"the checkout of --repo, if given, with a minimal environment (see docs/jobs.md).\n\n" +
 			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
 			"the build; losing the connection does not.\n\n" + exitHelp,
 		Example: "  weir submit --pool linux -- make test\n\n" +

@@ -52,7 +52,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},
 		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.MaxBytes), sizeOf(fsm.MaxReasonLen)), ""},
 	}
-	section, settings, _ := strings.Cut(document(t, "../scheduler/LIMITS.md"), "\n## Settings of a pool\n")
+	section, settings, _ := strings.Cut(document(t, "../docs/reference/limits.md"), "\n## Settings of a pool\n")
 	for _, r := range rows {
 		row := fmt.Sprintf("| %s | %s | %s |", r[0], r[1], r[2])
 		if row = strings.ReplaceAll(row, "|  |", "| |"); !strings.Contains(section, row+"\n") {

@@ -8,13 +8,13 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// METRICS.md lists every metric that a node has.
+// docs/reference/node-metrics.md lists every metric that a node has.
 func TestTheMetricsAreDocumented(t *testing.T) {
 	s, err := Open(alone(t), hclog.NewNullLogger(), Hooks{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.close()
-	testenv.CheckMetrics(t, s.registry, "METRICS.md")
+	testenv.CheckMetrics(t, s.registry, "../docs/reference/node-metrics.md")
 	testenv.CheckCounters(t, s.registry, "../examples/monitoring")
 }

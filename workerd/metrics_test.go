@@ -25,7 +25,7 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// METRICS.md lists every metric that a worker has.
+// docs/reference/worker-metrics.md lists every metric that a worker has.
 func TestTheMetricsAreDocumented(t *testing.T) {
 	b := newFixture(t)
 	runner, err := supervise.New(t.Context())
@@ -55,7 +55,7 @@ func TestTheMetricsAreDocumented(t *testing.T) {
 	}
 	defer w.close()
 	_ = logship.Run(canceled(t), logship.Config{Spool: w.spool, Logger: hclog.NewNullLogger(), Registerer: registry})
-	testenv.CheckMetrics(t, registry, "METRICS.md")
+	testenv.CheckMetrics(t, registry, "../docs/reference/worker-metrics.md")
 	testenv.CheckCounters(t, registry, "../examples/monitoring")
 	families, err := registry.Gather()
 	if err != nil {

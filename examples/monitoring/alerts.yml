@@ -1,5 +1,5 @@
 # Alert rules for a weir cluster. Send `page` alerts to someone on call; `ticket` alerts can
-# wait until the morning. For the metrics, see scheduler/METRICS.md and workerd/METRICS.md.
+# wait until the morning. For the metrics, see docs/reference/node-metrics.md and docs/reference/worker-metrics.md.
 groups:
   - name: weir-cluster
     rules:

@@ -6,7 +6,7 @@ cd "$(dirname "$0")"
 
 # Compare the metrics in rules and dashboards with the documented ones.
 used=$(cat alerts.yml dashboards/*.json | grep -oE '\bweir_[a-z0-9_]+' | sed -E 's/_(bucket|sum|count)$//' | sort -u)
-known=$(grep -hoE '^\| `weir_[a-z0-9_]+`' ../../scheduler/METRICS.md ../../workerd/METRICS.md | tr -d '|` ' | sort -u)
+known=$(grep -hoE '^\| `weir_[a-z0-9_]+`' ../../docs/reference/node-metrics.md ../../docs/reference/worker-metrics.md | tr -d '|` ' | sort -u)
 unknown=$(comm -23 <(echo "$used") <(echo "$known"))
 [ -z "$unknown" ] || { echo "monitoring: metrics that weir does not have:" $unknown >&2; exit 1; }
 for d in dashboards/*.json; do
@@ -16,8 +16,8 @@ done
 
 # The manual has a row for each alert, with its severity.
 diff <(awk '$2 == "alert:" {name = $3} sub(/.*severity: /, "") {sub(/[,}].*/, ""); print name, $0}' alerts.yml | sort) \
-	<(awk '/^\| Weir/ {print $2, $4}' ../cluster3/ALERTS.md | sort) >&2 ||
-	{ echo "monitoring: alerts.yml (<) and ../cluster3/ALERTS.md (>) have different alerts" >&2; exit 1; }
+	<(awk '/^\| Weir/ {print $2, $4}' ../../docs/operate/alerts.md | sort) >&2 ||
+	{ echo "monitoring: alerts.yml (<) and ../../docs/operate/alerts.md (>) have different alerts" >&2; exit 1; }
 
 promtool=$(command -v promtool || true)
 if [ -z "$promtool" ]; then

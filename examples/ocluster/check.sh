@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the README's commands for a gateway.
+# Runs the commands of docs/from-ocluster.md for a gateway.
 set -euo pipefail
 dir=$(mktemp -d)
 "$WEIR" ocluster serve --connect "$WEIR_CAPABILITY" --key "$dir/ocluster.pem" --listen 127.0.0.1:19000 2>"$dir/log" &

@@ -12,7 +12,7 @@ import (
 )
 
 // measurements are the manual's pages whose commands take minutes.
-var measurements = []string{"SIZING.md", "DISTANCE.md"}
+var measurements = []string{"sizing.md", "latency.md"}
 
 // runbook runs the commands of the manual as an operator types them.
 type runbook struct {
@@ -26,7 +26,7 @@ type runbook struct {
 func newRunbook(w *world) *runbook {
 	r := &runbook{world: w, pages: map[string]string{}, typed: map[string]bool{}, here: map[string]string{}}
 	inProse, inBlock := regexp.MustCompile("`(weir\\s[^`]+)`"), regexp.MustCompile(`(?m)^ *(weir [^#\n]+)`)
-	pages, err := filepath.Glob("../../../examples/cluster3/*.md")
+	pages, err := filepath.Glob("../../../docs/operate/*.md")
 	w.must(err)
 	for _, page := range pages {
 		if slices.Contains(measurements, filepath.Base(page)) {

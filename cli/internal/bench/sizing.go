@@ -33,7 +33,7 @@ const queuePool = "queue"
 
 func (b *bench) measureWorkerCount(ctx context.Context, n int) (err error) {
 	profile := "default"
-	if n > 2000 { // as examples/cluster3/SIZING.md advises
+	if n > 2000 { // as docs/operate/sizing.md advises
 		profile = "wan"
 	}
 	r, err := b.startCluster(ctx, "sizing", local.Config{Profile: profile}, nil)

@@ -13,7 +13,7 @@ import (
 
 // Documents lists the pages and examples of a checkout, which the help and the README name.
 func Documents(ctx context.Context, checkout string) ([]string, error) {
-	c := exec.CommandContext(ctx, "git", "ls-files", "-z", "--", "*.md", "examples")
+	c := exec.CommandContext(ctx, "git", "ls-files", "-z", "--", "*.md", "docs/*.png", "examples")
 	c.Dir = checkout
 	out, err := c.Output()
 	if err != nil {
