@@ -21,17 +21,17 @@ import (
 // before the build, leaves the log open, and reports the cause of a failure on the run's
 // page. All output goes to one stream, because CI systems read two streams in any order.
 type ciLog struct {
-	system ciSystem
-	now    func() time.Time
-	job    string
-	mark   string // of the current section
-	opened bool   // the build's log has begun
-	cause  string // of the failure, in a line
-	last   []byte // of the build's log
+	system     ciSystem
+	now        func() time.Time
+	job        string
+	mark       string // of the current section
+	logStarted bool   // the build's log has begun
+	cause      string // of the failure, in a line
+	logTail    []byte // of the build's log
 
-	mu   sync.Mutex
-	to   io.Writer
-	part bool // the last line is incomplete
+	mu      sync.Mutex
+	to      io.Writer
+	midLine bool // the last line is incomplete
 }
 
 // ciSystem is the syntax of a CI system. mark is a random word that no build can guess.
@@ -70,73 +70,73 @@ func (c *ciLog) Write(p []byte) (int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(p) > 0 {
-		c.part = p[len(p)-1] != '\n'
+		c.midLine = p[len(p)-1] != '\n'
 	}
 	return c.to.Write(p)
 }
 
-// line writes a command for the CI system on its own line.
-func (c *ciLog) line(format string, args ...any) {
+// writeCommand writes a command for the CI system on its own line.
+func (c *ciLog) writeCommand(format string, args ...any) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.part {
+	if c.midLine {
 		format = "\n" + format
 	}
-	c.part = false
+	c.midLine = false
 	fmt.Fprintf(c.to, format+"\n", args...)
 }
 
-// submitted begins the section before the build's log.
-func (c *ciLog) submitted(job uint64) {
+// beginJob begins the section before the build's log.
+func (c *ciLog) beginJob(job uint64) {
 	if c == nil {
 		return
 	}
 	c.job = fmt.Sprintf("weir job %d", job)
-	c.begin(c.job)
+	c.beginSection(c.job)
 }
 
-func (c *ciLog) begin(title string) {
+func (c *ciLog) beginSection(title string) {
 	c.mark = strings.ToLower(rand.Text())
-	c.system.begin(c, title, c.mark, c.opened)
+	c.system.begin(c, title, c.mark, c.logStarted)
 }
 
-func (c *ciLog) end() {
+func (c *ciLog) endSection() {
 	if c.system.end != nil {
-		c.system.end(c, c.mark, c.opened)
+		c.system.end(c, c.mark, c.logStarted)
 	}
 }
 
-// log must be called with each piece of the build's log before it is written.
-func (c *ciLog) log(data []byte) {
+// recordLog must be called with each piece of the build's log before it is written.
+func (c *ciLog) recordLog(data []byte) {
 	if c == nil || len(data) == 0 {
 		return
 	}
-	if !c.opened {
-		c.end()
-		c.opened = true
-		c.begin(c.job + ": log")
+	if !c.logStarted {
+		c.endSection()
+		c.logStarted = true
+		c.beginSection(c.job + ": log")
 	}
 	const keep = 4 << 10
-	c.last = append(c.last, data[max(0, len(data)-keep-1):]...)
-	if len(c.last) > keep {
-		c.last = c.last[len(c.last)-keep:]
-		if _, rest, _ := bytes.Cut(c.last, []byte("\n")); len(bytes.TrimSpace(rest)) > 0 {
-			c.last = rest // the first line may begin in the middle of a colour code
+	c.logTail = append(c.logTail, data[max(0, len(data)-keep-1):]...)
+	if len(c.logTail) > keep {
+		c.logTail = c.logTail[len(c.logTail)-keep:]
+		if _, rest, _ := bytes.Cut(c.logTail, []byte("\n")); len(bytes.TrimSpace(rest)) > 0 {
+			c.logTail = rest // the first line may begin in the middle of a colour code
 		}
 	}
 }
 
-// finish ends the log. err is the command's error.
-func (c *ciLog) finish(err error) {
+// finishJob ends the log. err is the command's error.
+func (c *ciLog) finishJob(err error) {
 	if c == nil || c.job == "" {
 		return
 	}
-	c.end()
+	c.endSection()
 	if err == nil || exitCode(err) == exitCancelled || c.system.fail == nil {
 		return
 	}
 	if c.cause == "" {
-		c.cause = message(err)
+		c.cause = errorMessage(err)
 	}
 	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, c.lastLines()...), "\n"))
 }
@@ -144,7 +144,7 @@ func (c *ciLog) finish(err error) {
 // lastLines are the last lines of the build's log, which usually show the cause.
 func (c *ciLog) lastLines() (lines []string) {
 	const most, width = 10, 200
-	for line := range bytes.Lines(c.last) {
+	for line := range bytes.Lines(c.logTail) {
 		if text := strings.TrimSpace(ui.Clip(string(term.Text(bytes.ToValidUTF8(line, nil))), width)); text != "" {
 			lines = append(lines, text)
 		}
@@ -156,20 +156,20 @@ func (c *ciLog) lastLines() (lines []string) {
 // build's output begins.
 func beginGitHub(c *ciLog, title, mark string, open bool) {
 	if !open {
-		c.line("::group::%s", title)
+		c.writeCommand("::group::%s", title)
 	}
-	c.line("::stop-commands::%s", mark)
+	c.writeCommand("::stop-commands::%s", mark)
 }
 
 func endGitHub(c *ciLog, mark string, open bool) {
-	c.line("::%s::", mark)
+	c.writeCommand("::%s::", mark)
 	if !open {
-		c.line("::endgroup::")
+		c.writeCommand("::endgroup::")
 	}
 }
 
 func failGitHub(c *ciLog, title, text string) {
-	c.line("::error title=%s::%s", title, strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace(text))
+	c.writeCommand("::error title=%s::%s", title, strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace(text))
 }
 
 // GitLab's sections have names, so a build cannot end ours.
@@ -178,18 +178,18 @@ func beginGitLab(c *ciLog, title, mark string, open bool) {
 	if open {
 		options = ""
 	}
-	c.line("\x1b[0Ksection_start:%d:weir_%s%s\r\x1b[0K%s", c.now().Unix(), mark, options, title)
+	c.writeCommand("\x1b[0Ksection_start:%d:weir_%s%s\r\x1b[0K%s", c.now().Unix(), mark, options, title)
 }
 
 func endGitLab(c *ciLog, mark string, _ bool) {
-	c.line("\x1b[0Ksection_end:%d:weir_%s\r\x1b[0K", c.now().Unix(), mark)
+	c.writeCommand("\x1b[0Ksection_end:%d:weir_%s\r\x1b[0K", c.now().Unix(), mark)
 }
 
 func beginBuildkite(c *ciLog, title, _ string, open bool) {
 	if open {
-		c.line("+++ %s", title)
+		c.writeCommand("+++ %s", title)
 	} else {
-		c.line("--- %s", title)
+		c.writeCommand("--- %s", title)
 	}
 }
 
@@ -200,6 +200,6 @@ func failBuildkite(c *ciLog, title, text string) {
 	cmd := exec.CommandContext(ctx, "buildkite-agent", "annotate", "--style", "error", "--context", strings.ReplaceAll(title, " ", "-"))
 	cmd.Stdin = strings.NewReader(title + "\n\n    " + strings.ReplaceAll(text, "\n", "\n    ") + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
-		c.line("weir: could not annotate the build: buildkite-agent: %v %s", err, ui.Clip(string(out), 200))
+		c.writeCommand("weir: could not annotate the build: buildkite-agent: %v %s", err, ui.Clip(string(out), 200))
 	}
 }

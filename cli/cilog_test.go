@@ -22,16 +22,16 @@ func shownBy(t *testing.T, variable string) string {
 	if err := e.useCI("auto"); err != nil {
 		t.Fatal(err)
 	}
-	e.ci.submitted(3)
-	e.say("job 3 waits")
+	e.ci.beginJob(3)
+	e.printStatus("job 3 waits")
 	for _, text := range []string{"one\n::error::100% mine\n", "no end"} {
-		e.ci.log([]byte(text))
+		e.ci.recordLog([]byte(text))
 		if _, err := e.stdout.Write([]byte(text)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	e.ci.cause = "job 3 failed"
-	e.ci.finish(&codedError{exitBuildFailed, errors.New("x")})
+	e.ci.finishJob(&codedError{exitBuildFailed, errors.New("x")})
 	if errOut.Len() > 0 {
 		t.Errorf("a second stream has %q", errOut.String())
 	}
@@ -88,7 +88,7 @@ func TestBuildkiteGetsAnAnnotation(t *testing.T) {
 	}
 }
 
-func TestNoCISystem(t *testing.T) {
+func TestCILogIsPlainWithoutACISystem(t *testing.T) {
 	for _, s := range ciSystems {
 		t.Setenv(s.variable, "")
 	}
@@ -96,16 +96,16 @@ func TestNoCISystem(t *testing.T) {
 	if err := e.useCI("auto"); err != nil || e.ci != nil {
 		t.Errorf("%v, %v", e.ci, err)
 	}
-	e.ci.submitted(1) // nothing happens
-	e.ci.log([]byte("x"))
-	e.ci.finish(nil)
+	e.ci.beginJob(1) // nothing happens
+	e.ci.recordLog([]byte("x"))
+	e.ci.finishJob(nil)
 	if err := e.useCI("travis"); err == nil {
 		t.Error("an unknown system is accepted")
 	}
 }
 
 func TestCILastLinesShowWhatATerminalShows(t *testing.T) {
-	c := &ciLog{last: []byte("10%\r100%\n\x1b[1;31merror\x1b[0m: \x1b]8;;http://x\x07two\x1b]8;;\x07 failed\r\n\x1b[0m\n")}
+	c := &ciLog{logTail: []byte("10%\r100%\n\x1b[1;31merror\x1b[0m: \x1b]8;;http://x\x07two\x1b]8;;\x07 failed\r\n\x1b[0m\n")}
 	if have := strings.Join(c.lastLines(), "|"); have != "100%|error: two failed" {
 		t.Errorf("have %q", have)
 	}

@@ -62,7 +62,7 @@ func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration
 	if err != nil {
 		return nil, usageError("load the node certificate: %w", err)
 	}
-	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.notice})
+	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice})
 	if err != nil {
 		return nil, err
 	}
@@ -75,7 +75,7 @@ func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {
 		return err
 	}
 	defer cl.Close()
-	return e.mint(o.file, func(hash []byte) (*pb.NewCapability, error) {
+	return e.mintCapability(o.file, func(hash []byte) (*pb.NewCapability, error) {
 		made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash, Again: o.again})
 		if client.Reason(err) == reason.Refused && !o.again {
 			err = fmt.Errorf("%w; if that capability is lost, --again makes another", err)

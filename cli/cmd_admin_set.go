@@ -22,17 +22,17 @@ func newAdminSet(e *env) *cobra.Command {
 		Example: "  weir admin set --web-url https://ci.example.org",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				req := &pb.ChangeSettingsRequest{}
 				if c.Flags().Changed("web-url") {
 					req.WebUrl = new(strings.TrimRight(url, "/"))
 				}
 				r, err := clusterSettings(c.Context(), cl, req)
-				return printed(out, r, err, func(t *ui.Table) { t.Row("web-url", dash(r.WebUrl)) })
+				return printReply(out, r, err, func(t *ui.Table) { t.Row("web-url", orDash(r.WebUrl)) })
 			})
 		},
 	}
@@ -49,12 +49,12 @@ func clusterSettings(ctx context.Context, cl *client.Client, change *pb.ChangeSe
 	return cl.Admin().ChangeSettings(ctx, change)
 }
 
-// pageFor is how long a command waits to learn the address of a job's page.
-const pageFor = time.Second
+// jobPageTimeout is how long a command waits to learn the address of a job's page.
+const jobPageTimeout = time.Second
 
-// pageOf is the address of a job's page, or "" if the cluster knows none or does not answer.
-func pageOf(ctx context.Context, cl *client.Client, job uint64) string {
-	ctx, cancel := context.WithTimeout(ctx, pageFor)
+// jobPageURL is the address of a job's page, or "" if the cluster knows none or does not answer.
+func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
+	ctx, cancel := context.WithTimeout(ctx, jobPageTimeout)
 	defer cancel()
 	r, err := cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
 	if err != nil || r.WebUrl == "" {

@@ -12,20 +12,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// auditing holds the flags of weir audit.
-type auditing struct {
+// auditOptions holds the flags of weir audit.
+type auditOptions struct {
 	since  time.Duration
 	limit  uint32
 	follow bool
 }
 
 const (
-	auditPage = 500
-	auditPoll = time.Second
+	auditPageSize     = 500
+	auditPollInterval = time.Second
 )
 
 func newAudit(e *env) *cobra.Command {
-	var o auditing
+	var o auditOptions
 	c := &cobra.Command{
 		Use: "audit", Short: "Show who changed what, when and from where",
 		Long: "Show administrative changes, oldest first: changes to pools, workers, clients, capabilities and nodes, " +
@@ -44,7 +44,7 @@ func newAudit(e *env) *cobra.Command {
 	return c
 }
 
-func (o *auditing) run(ctx context.Context, e *env) error {
+func (o *auditOptions) run(ctx context.Context, e *env) error {
 	if o.since < 0 || o.limit == 0 || o.limit > 1000 {
 		return usageError("give --since a time above 0, and --limit a number from 1 to 1000")
 	}
@@ -52,25 +52,25 @@ func (o *auditing) run(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	return e.withNotice(func(cl *client.Client) error {
+	return e.withNotifyingClient(func(cl *client.Client) error {
 		req := &pb.ListChangesRequest{Last: true, Limit: o.limit, Stale: e.stale}
 		if o.since > 0 {
-			req = &pb.ListChangesRequest{SinceMs: e.now().Add(-o.since).UnixMilli(), Limit: auditPage, Stale: e.stale}
+			req = &pb.ListChangesRequest{SinceMs: e.now().Add(-o.since).UnixMilli(), Limit: auditPageSize, Stale: e.stale}
 		}
-		after, err := o.list(ctx, e, cl, req, print)
+		after, err := o.printChanges(ctx, e, cl, req, print)
 		if err != nil || !o.follow {
 			return err
 		}
-		cl = cl.RetryFor(outage)
-		return poll(ctx, auditPoll, func() (bool, error) {
-			after, err = o.list(ctx, e, cl, &pb.ListChangesRequest{After: after, Limit: auditPage}, print)
+		cl = cl.RetryFor(outageTimeout)
+		return pollUntil(ctx, auditPollInterval, func() (bool, error) {
+			after, err = o.printChanges(ctx, e, cl, &pb.ListChangesRequest{After: after, Limit: auditPageSize}, print)
 			return false, err
 		})
 	})
 }
 
-// list prints all pages of changes and returns the number of the last change.
-func (o *auditing) list(ctx context.Context, e *env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
+// printChanges prints all pages of changes and returns the number of the last change.
+func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Client, req *pb.ListChangesRequest, print func(*pb.Change) error) (last uint64, err error) {
 	last = req.After
 	for {
 		r, err := cl.Admin().ListChanges(ctx, req)
@@ -78,7 +78,7 @@ func (o *auditing) list(ctx context.Context, e *env, cl *client.Client, req *pb.
 			return last, err
 		}
 		if req.After > 0 && r.Forgotten > req.After {
-			e.say("changes %d to %d are no longer kept", req.After+1, r.Forgotten)
+			e.printStatus("changes %d to %d are no longer kept", req.After+1, r.Forgotten)
 		}
 		for _, c := range r.Changes {
 			if err := print(c); err != nil {
@@ -104,7 +104,7 @@ func changeLine(c *pb.Change) string {
 	if c.Pool != "" && c.Pool != c.Target {
 		what += " " + c.Pool
 	}
-	line := []string{moment(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
+	line := []string{formatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
 	if c.Detail != "" {
 		line = append(line, "- "+switches.Replace(c.Detail))
 	}

@@ -26,12 +26,12 @@ func newBench(e *env) *cobra.Command {
 			"compares each result with the limit that the machine allows, measured in the same run. This takes several " +
 			"minutes.\n\nSections:\n" + strings.TrimRight(help, "\n"),
 		Args: cobra.NoArgs,
-		RunE: signalled(func(ctx context.Context) error {
+		RunE: runUntilSignal(func(ctx context.Context) error {
 			self, err := os.Executable()
 			if err != nil {
 				return err
 			}
-			if _, err := e.printer(); err != nil {
+			if _, err := e.outputPrinter(); err != nil {
 				return err
 			}
 			o.Binary, o.Out, o.Err, o.JSON = self, e.stdout, e.stderr, strings.HasPrefix(e.output, "json")
@@ -60,8 +60,8 @@ func newBench(e *env) *cobra.Command {
 // figuresSchema describes the figures of weir bench.
 func figuresSchema() (*jsonschema.Schema, error) { return jsonschema.For[[]bench.Figure](nil) }
 
-// signalled is a RunE whose context ends with SIGINT or SIGTERM.
-func signalled(f func(context.Context) error) func(*cobra.Command, []string) error {
+// runUntilSignal is a RunE whose context ends with SIGINT or SIGTERM.
+func runUntilSignal(f func(context.Context) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, _ []string) error {
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
@@ -72,7 +72,7 @@ func signalled(f func(context.Context) error) func(*cobra.Command, []string) err
 func newBenchWorkers() *cobra.Command {
 	var o bench.WorkersConfig
 	c := &cobra.Command{Use: "sim-workers", Short: "Simulated workers in a process of their own",
-		RunE: signalled(func(ctx context.Context) error { return bench.RunWorkers(ctx, o) })}
+		RunE: runUntilSignal(func(ctx context.Context) error { return bench.RunWorkers(ctx, o) })}
 	c.Flags().StringVar(&o.Capability, "connect", "", "worker capability")
 	c.Flags().StringVar(&o.Pool, "pool", "", "pool")
 	c.Flags().IntVar(&o.Workers, "workers", 1, "workers")
@@ -85,7 +85,7 @@ func newBenchWorkers() *cobra.Command {
 func newBenchClients() *cobra.Command {
 	var o bench.ClientsConfig
 	c := &cobra.Command{Use: "sim-clients", Short: "Simulated clients in a process of their own",
-		RunE: signalled(func(ctx context.Context) error { return bench.RunClients(ctx, o) })}
+		RunE: runUntilSignal(func(ctx context.Context) error { return bench.RunClients(ctx, o) })}
 	c.Flags().StringVar(&o.Capability, "connect", "", "submit capability")
 	c.Flags().StringVar(&o.Pool, "pool", "", "pool")
 	c.Flags().IntVar(&o.Jobs, "jobs", 0, "jobs to submit")
@@ -97,7 +97,7 @@ func newBenchClients() *cobra.Command {
 func newBenchNode(e *env) *cobra.Command {
 	var o bench.NodeConfig
 	c := &cobra.Command{Use: "raw-node", Short: "A Raft member without weir's service",
-		RunE: signalled(func(ctx context.Context) error {
+		RunE: runUntilSignal(func(ctx context.Context) error {
 			return bench.RunNode(ctx, o, hclog.New(&hclog.LoggerOptions{Name: "raw", Output: e.stderr, Level: hclog.Info}))
 		})}
 	f := c.Flags()

@@ -47,12 +47,12 @@ func newCapCreate(e *env) *cobra.Command {
 				return usageError("unknown kind %q: use admin, operator, worker, submit, read or backup", args[0])
 			}
 			req.Kind = kind
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				finish, err := e.finishCap(c.Context(), cl, &req, keysFrom, poolKeys)
 				if err != nil {
 					return err
 				}
-				return e.mint(file, func(hash []byte) (*pb.NewCapability, error) {
+				return e.mintCapability(file, func(hash []byte) (*pb.NewCapability, error) {
 					req.TokenSha256 = hash
 					return cl.Admin().CreateCapability(c.Context(), &req)
 				}, append(finish, balancer.applyTo)...)
@@ -82,7 +82,7 @@ func (e *env) finishCap(ctx context.Context, cl *client.Client, req *pb.CreateCa
 		if len(req.Pools) == 1 {
 			pool = req.Pools[0]
 		}
-		_, keys, err := workerCap("--keys-from", keysFrom, pool)
+		_, keys, err := loadWorkerCapability("--keys-from", keysFrom, pool)
 		return []finisher{withKeys(keys...)}, err
 	case req.Kind == pb.CapabilityKind_CAPABILITY_SUBMIT:
 		pins, err := e.pinPools(ctx, cl, req.Pools, poolKeys)
@@ -96,11 +96,11 @@ func newCapList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List capabilities, without their secrets", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				req.Stale = e.stale
 				list, err := cl.Admin().ListCapabilities(c.Context(), &req)
 				if err != nil {
@@ -109,7 +109,7 @@ func newCapList(e *env) *cobra.Command {
 				return out.Print(list, func(t *ui.Table) {
 					t.Row("ID", "KIND", "CLIENT", "POOLS", "AGE", "STATE", "NOTE")
 					for _, k := range list.Capabilities {
-						t.Row(k.Id, ui.CapabilityKind(k.Kind), dash(t.Clip(k.Client, 14)), dash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
+						t.Row(k.Id, ui.CapabilityKind(k.Kind), orDash(t.Clip(k.Client, 14)), orDash(t.Clip(strings.Join(k.Pools, ","), 16)), t.Ago(k.CreatedMs), capState(k), t.Clip(k.Note, 20))
 					}
 				})
 			})
@@ -128,7 +128,7 @@ func capState(k *pb.Capability) string {
 	return "valid"
 }
 
-func dash(s string) string {
+func orDash(s string) string {
 	if s == "" {
 		return "-"
 	}
@@ -140,9 +140,9 @@ func newCapRevoke(e *env) *cobra.Command {
 		Use: "revoke ID", Short: "Revoke a capability; its connections end within a second",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().RevokeCapability(c.Context(), &pb.RevokeCapabilityRequest{Id: args[0]})
-				return e.done(err, "revoked capability %s", args[0])
+				return e.reportSuccess(err, "revoked capability %s", args[0])
 			})
 		},
 	}

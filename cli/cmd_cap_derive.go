@@ -34,7 +34,7 @@ func newCapDerive(e *env) *cobra.Command {
 			"  weir cap derive w7.cap --keys-from worker.cap --file w7-keys.cap\n" +
 			"  weir cap derive ci.cap --pool-key linux=3f2c... --file ci-new.cap",
 		Args: cobra.ExactArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error { return e.derive(args[0], o) },
+		RunE: func(_ *cobra.Command, args []string) error { return e.deriveCapability(args[0], o) },
 	}
 	f := c.Flags()
 	f.StringVar(&o.file, "file", "", "write the capability to this new `file`, mode 0600")
@@ -46,7 +46,7 @@ func newCapDerive(e *env) *cobra.Command {
 	return c
 }
 
-func (e *env) derive(from string, o deriveOptions) error {
+func (e *env) deriveCapability(from string, o deriveOptions) error {
 	c, err := capability.Load(from)
 	if err != nil {
 		return usageError("%w", err)
@@ -74,17 +74,17 @@ func (e *env) derive(from string, o deriveOptions) error {
 	if err := mtls.CreateSecret(o.file, []byte(c.Reveal()+"\n")); err != nil {
 		return usageError("%w", err)
 	}
-	e.say("wrote %s (mode 0600)", o.file)
+	e.printStatus("wrote %s (mode 0600)", o.file)
 	return nil
 }
 
 func deriveKeys(c capability.Capability, from string, o deriveOptions) (capability.Capability, error) {
-	_, keys, err := workerCap("FROM", from, "")
+	_, keys, err := loadWorkerCapability("FROM", from, "")
 	if err != nil {
 		return c, err
 	}
 	if o.keysFrom != "" {
-		if _, keys, err = workerCap("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
+		if _, keys, err = loadWorkerCapability("--keys-from", o.keysFrom, c.Param(capability.ParamPool)); err != nil {
 			return c, err
 		}
 	}
@@ -168,7 +168,7 @@ func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []st
 		}
 		pinned, err := withPins(pins)(c)
 		if err != nil { // too many for a line
-			e.say("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
+			e.printStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
 			return c, nil
 		}
 		return pinned, nil

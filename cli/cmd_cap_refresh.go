@@ -34,7 +34,7 @@ func newCapRefresh(e *env) *cobra.Command {
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, files []string) error {
 			for _, file := range files {
-				if err := o.refresh(c.Context(), e, file); err != nil {
+				if err := o.refreshFile(c.Context(), e, file); err != nil {
 					return err
 				}
 			}
@@ -49,31 +49,31 @@ func newCapRefresh(e *env) *cobra.Command {
 	return c
 }
 
-func (o refreshOptions) refresh(ctx context.Context, e *env, file string) error {
+func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) error {
 	old, err := capability.Load(file)
 	if err != nil {
 		return usageError("%w", err)
 	}
-	fresh, err := o.renew(ctx, e, old)
+	fresh, err := o.renewCapability(ctx, e, old)
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
 	if fresh.Reveal() == old.Reveal() {
-		e.say("%s is up to date", file)
+		e.printStatus("%s is up to date", file)
 		return nil
 	}
 	if err := rewriteCapability(file, fresh); err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
 	if gone := slices.DeleteFunc(old.Addrs(), func(a string) bool { return slices.Contains(fresh.Addrs(), a) }); len(gone) > 0 {
-		e.say("%s no longer names %s", file, strings.Join(gone, ", "))
+		e.printStatus("%s no longer names %s", file, strings.Join(gone, ", "))
 	}
-	e.say("%s now names %s and trusts %s", file, strings.Join(fresh.Addrs(), ", "), ui.Count(len(fresh.Pins()), "CA", "CAs"))
+	e.printStatus("%s now names %s and trusts %s", file, strings.Join(fresh.Addrs(), ", "), ui.Count(len(fresh.Pins()), "CA", "CAs"))
 	return nil
 }
 
-// renew returns the capability with today's addresses and CAs.
-func (o refreshOptions) renew(ctx context.Context, e *env, c capability.Capability) (capability.Capability, error) {
+// renewCapability returns the capability with today's addresses and CAs.
+func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capability.Capability) (capability.Capability, error) {
 	c, err := o.balancer.applyTo(c)
 	if err != nil {
 		return c, err
@@ -121,7 +121,7 @@ func (e *env) addAliases(ctx context.Context, c capability.Capability, members [
 	for _, r := range cl.Survey(ctx) {
 		isMember := slices.ContainsFunc(members, func(m *pb.Member) bool { return r.Status != nil && m.NodeId == r.Status.NodeId })
 		if isMember && len(addresses) < capability.MaxAddresses {
-			e.say("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
+			e.printStatus("keeping %s, which no node advertises, because the cluster answers there: --balancer names only a load balancer, --no-balancer only the nodes", r.Address)
 			addresses = append(addresses, r.Address)
 		}
 	}
@@ -153,7 +153,7 @@ func (o refreshOptions) listMembers(ctx context.Context, e *env, c capability.Ca
 	case len(o.balancer) > 0:
 		cl, err = e.clientAt(c, o.balancer)
 	default:
-		cl, err = client.New(c, remembering(c, options))
+		cl, err = client.New(c, withMemberCache(c, options))
 	}
 	if err != nil {
 		return nil, err

@@ -31,20 +31,20 @@ func newClientAdd(e *env) *cobra.Command {
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				add := func(hash []byte) (*pb.NewCapability, error) {
 					req.Name, req.TokenSha256, req.Rate = args[0], hash, &rate
 					return cl.Admin().AddClient(c.Context(), &req)
 				}
 				if noCap {
 					_, err := add(nil)
-					return e.done(err, "added client %s", args[0])
+					return e.reportSuccess(err, "added client %s", args[0])
 				}
 				pins, err := e.pinPools(c.Context(), cl, req.Pools, poolKeys)
 				if err != nil {
 					return err
 				}
-				return e.mint(file, add, pins, balancer.applyTo)
+				return e.mintCapability(file, add, pins, balancer.applyTo)
 			})
 		},
 	}
@@ -71,13 +71,13 @@ func newClientRate(e *env) *cobra.Command {
 			if err != nil || rate < 0 || rate == 0 && pool == "" {
 				return usageError("rate %q is not a number above 0", args[1])
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				if pool != "" {
 					_, err := cl.Admin().SetAllowance(c.Context(), &pb.SetAllowanceRequest{Client: args[0], Pool: pool, Rate: &rate})
-					return e.done(err, "client %s has rate %s in pool %s", args[0], elsewhere(args[1], rate == 0), pool)
+					return e.reportSuccess(err, "client %s has rate %s in pool %s", args[0], rateOrInherited(args[1], rate == 0), pool)
 				}
 				_, err := cl.Admin().SetClientRate(c.Context(), &pb.SetClientRateRequest{Name: args[0], Rate: rate})
-				return e.done(err, "client %s has rate %s", args[0], args[1])
+				return e.reportSuccess(err, "client %s has rate %s", args[0], args[1])
 			})
 		},
 	}
@@ -86,7 +86,7 @@ func newClientRate(e *env) *cobra.Command {
 	return c
 }
 
-func elsewhere(value string, same bool) string {
+func rateOrInherited(value string, same bool) string {
 	if same {
 		return "as elsewhere"
 	}
@@ -104,9 +104,9 @@ func newClientLimit(e *env) *cobra.Command {
 			if err != nil {
 				return usageError("limit %q is not a number of jobs", args[1])
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetClientLimit(c.Context(), &pb.SetClientLimitRequest{Name: args[0], MaxRunning: int64(n)})
-				return e.done(err, "client %s runs at most %s in each pool", args[0], limitWord(int64(n), "as many jobs as the pool allows"))
+				return e.reportSuccess(err, "client %s runs at most %s in each pool", args[0], formatJobLimit(int64(n), "as many jobs as the pool allows"))
 			})
 		},
 	}
@@ -138,12 +138,12 @@ func newClientLimits(e *env) *cobra.Command {
 			if req.MaxQueued == nil && req.MaxRunning == nil && req.MaxUrgentPerHour == nil {
 				return usageError("say what to limit: --max-queued, --max-running or --max-urgent-per-hour")
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				k, err := cl.Admin().SetAllowance(c.Context(), req)
 				if err != nil {
 					return err
 				}
-				return e.text().Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
+				return e.textPrinter().Print(k, func(t *ui.Table) { showClients(t, []*pb.Client{k}) })
 			})
 		},
 	}
@@ -169,19 +169,19 @@ func newClientCacheGroup(e *env) *cobra.Command {
 			if len(args) > 1 {
 				group = args[1]
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().SetCacheGroup(c.Context(), &pb.SetCacheGroupRequest{Client: args[0], Group: group})
 				if group == "" {
-					return e.done(err, "client %s has its own caches", args[0])
+					return e.reportSuccess(err, "client %s has its own caches", args[0])
 				}
-				return e.done(err, "client %s shares caches with the clients of group %s", args[0], group)
+				return e.reportSuccess(err, "client %s shares caches with the clients of group %s", args[0], group)
 			})
 		},
 	}
 }
 
-// limitWord is a limit in words, or none if there is no limit.
-func limitWord(n int64, none string) string {
+// formatJobLimit is a limit in words, or none if there is no limit.
+func formatJobLimit(n int64, none string) string {
 	if n == 0 {
 		return none
 	}
@@ -192,11 +192,11 @@ func newClientList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List clients", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				list, err := cl.Admin().ListClients(c.Context(), &pb.ListClientsRequest{Stale: e.stale})
 				if err != nil {
 					return err
@@ -212,12 +212,12 @@ func newClientList(e *env) *cobra.Command {
 
 // showClients lists clients, and below each client the pools where it has other limits.
 func showClients(t *ui.Table, clients []*pb.Client) {
-	most := func(n int64) string { return limitWord(n, "-") }
+	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
-		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), dash(t.Clip(k.CacheGroup, 12)))
+		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), orDash(t.Clip(k.CacheGroup, 12)))
 		for _, p := range k.Pools {
-			t.Row("  in "+p.Pool, elsewhere(rate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+			t.Row("  in "+p.Pool, rateOrInherited(formatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}
 	}
 }
@@ -227,13 +227,13 @@ func newClientRemove(e *env) *cobra.Command {
 		Use: "remove NAME", Short: "Remove a client and revoke its capabilities",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				r, err := cl.Admin().RemoveClient(c.Context(), &pb.RemoveClientRequest{Name: args[0]})
 				if err != nil {
 					return err
 				}
-				return e.text().Print(r, func(t *ui.Table) {
-					t.Line("removed client %s; revoked capabilities: %s", args[0], dash(strings.Join(r.Revoked, ", ")))
+				return e.textPrinter().Print(r, func(t *ui.Table) {
+					t.Line("removed client %s; revoked capabilities: %s", args[0], orDash(strings.Join(r.Revoked, ", ")))
 				})
 			})
 		},

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	debugFor     = 20 * time.Second // to answer, for every node and question
-	debugFile    = 8 << 20          // bytes of one file
-	debugChanges = 200              // of the audit
+	debugTimeout      = 20 * time.Second // to answer, for every node and question
+	maxDebugFileBytes = 8 << 20          // bytes of one file
+	maxDebugChanges   = 200              // of the audit
 )
 
 func newDebug(e *env) *cobra.Command {
@@ -40,29 +40,29 @@ func newDebug(e *env) *cobra.Command {
 			"This needs an admin or operator capability.",
 		Example: "  weir debug\n  weir debug --file - | ssh support.example.org 'cat >weir-debug.tar.gz'",
 		Args:    cobra.NoArgs,
-		RunE:    func(c *cobra.Command, _ []string) error { return collect(c.Context(), e, file) },
+		RunE:    func(c *cobra.Command, _ []string) error { return writeDebugArchive(c.Context(), e, file) },
 	}
 	e.addClientFlags(c)
 	c.Flags().StringVar(&file, "file", "", "write the archive to this `file`; -: standard output (default: weir-debug-TIME.tar.gz)")
 	return c
 }
 
-func collect(ctx context.Context, e *env, file string) error {
+func writeDebugArchive(ctx context.Context, e *env, file string) error {
 	name := "weir-debug-" + e.now().UTC().Format("20060102-150405")
 	if file == "" {
 		file = name + ".tar.gz"
 	}
-	a := &archive{name: name, now: e.now()}
-	err := e.with(func(cl *client.Client) error {
-		ctx, cancel := context.WithTimeout(ctx, debugFor)
+	a := &debugArchive{name: name, now: e.now()}
+	err := e.withClient(func(cl *client.Client) error {
+		ctx, cancel := context.WithTimeout(ctx, debugTimeout)
 		defer cancel()
-		return a.fill(ctx, e, cl)
+		return a.collectAll(ctx, e, cl)
 	})
 	if err != nil {
 		return err
 	}
 	var packed bytes.Buffer
-	if err := a.write(&packed); err != nil {
+	if err := a.writeTarball(&packed); err != nil {
 		return fmt.Errorf("make the archive: %w", err)
 	}
 	if file == "-" {
@@ -72,15 +72,15 @@ func collect(ctx context.Context, e *env, file string) error {
 	if err := os.WriteFile(file, packed.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("write the archive: %w", err)
 	}
-	e.say("wrote %s, %s", file, ui.Size(int64(packed.Len())))
+	e.printStatus("wrote %s, %s", file, ui.Size(int64(packed.Len())))
 	for _, m := range a.missing {
-		e.say("not in it: %s", m)
+		e.printStatus("not in it: %s", m)
 	}
 	return nil
 }
 
-// archive is a support request in the making. It is safe for use by several goroutines.
-type archive struct {
+// debugArchive is a support request in the making. It is safe for use by several goroutines.
+type debugArchive struct {
 	name string
 	now  time.Time
 
@@ -89,8 +89,8 @@ type archive struct {
 	missing []string
 }
 
-// add appends to a file, up to its limit.
-func (a *archive) add(file string, data []byte) {
+// appendFile appends to a file, up to its limit.
+func (a *debugArchive) appendFile(file string, data []byte) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.files == nil {
@@ -101,17 +101,17 @@ func (a *archive) add(file string, data []byte) {
 		b = new(bytes.Buffer)
 		a.files[file] = b
 	}
-	b.Write(data[:min(len(data), debugFile-b.Len())])
+	b.Write(data[:min(len(data), maxDebugFileBytes-b.Len())])
 }
 
-// lacks notes what could not be had.
-func (a *archive) lacks(what string, err error) {
+// recordMissing notes what could not be had.
+func (a *debugArchive) recordMissing(what string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, whyNoAnswer(err)))
+	a.missing = append(a.missing, fmt.Sprintf("%s: %s", what, describeCallError(err)))
 }
 
-func (a *archive) fill(ctx context.Context, e *env, cl *client.Client) error {
+func (a *debugArchive) collectAll(ctx context.Context, e *env, cl *client.Client) error {
 	all, err := e.statusOfNodes(ctx, cl)
 	if err != nil {
 		return err
@@ -120,33 +120,33 @@ func (a *archive) fill(ctx context.Context, e *env, cl *client.Client) error {
 		return &client.UnavailableError{Cause: errors.New("no node answers"), Nodes: cl.Survey(ctx)}
 	}
 	_ = addStopChecks(ctx, cl, all, false) // the remarks say why there is no leader
-	a.message("status", all, func(t *ui.Table) { listNodes(t, all, math.MaxInt) })
+	a.addMessage("status", all, func(t *ui.Table) { listNodes(t, all, math.MaxInt) })
 	var asking sync.WaitGroup
 	for _, n := range all.Nodes {
 		if n.Status == nil {
-			a.lacks("node "+nodeName(n), errors.New(n.Error))
+			a.recordMissing("node "+nodeName(n), errors.New(n.Error))
 			continue
 		}
 		asking.Go(func() {
-			if err := a.node(ctx, e, n); err != nil {
-				a.lacks("some files of node "+nodeName(n), err)
+			if err := a.collectNode(ctx, e, n); err != nil {
+				a.recordMissing("some files of node "+nodeName(n), err)
 			}
 		})
 	}
 	ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
-	asking.Go(func() { a.cluster(ctx, cl, !ready) })
+	asking.Go(func() { a.collectCluster(ctx, cl, !ready) })
 	asking.Wait()
 	return nil
 }
 
-// node adds the files of one node.
-func (a *archive) node(ctx context.Context, e *env, n *pb.StatusOfNode) error {
-	return e.at([]string{n.Address}, func(cl *client.Client) error {
+// collectNode adds the files of one node.
+func (a *debugArchive) collectNode(ctx context.Context, e *env, n *pb.StatusOfNode) error {
+	return e.withClientAt([]string{n.Address}, func(cl *client.Client) error {
 		s, err := cl.Members().Diagnose(ctx, &pb.DiagnoseRequest{})
 		for err == nil {
 			var d *pb.DiagnosticData
 			if d, err = s.Recv(); err == nil {
-				a.add("nodes/"+fileName(nodeName(n))+"/"+fileName(d.File), d.Data)
+				a.appendFile("nodes/"+sanitizeFileName(nodeName(n))+"/"+sanitizeFileName(d.File), d.Data)
 			}
 		}
 		if errors.Is(err, io.EOF) {
@@ -156,8 +156,8 @@ func (a *archive) node(ctx context.Context, e *env, n *pb.StatusOfNode) error {
 	})
 }
 
-// fileName is a name from elsewhere without anything that leads out of its directory.
-func fileName(name string) string {
+// sanitizeFileName is a name from elsewhere without anything that leads out of its directory.
+func sanitizeFileName(name string) string {
 	name = strings.Map(func(r rune) rune {
 		if r == '/' || r == '\\' {
 			return '_'
@@ -167,8 +167,8 @@ func fileName(name string) string {
 	return strings.TrimLeft(name, ".")
 }
 
-// cluster adds what the nodes have in common.
-func (a *archive) cluster(ctx context.Context, cl *client.Client, stale bool) {
+// collectCluster adds what the nodes have in common.
+func (a *debugArchive) collectCluster(ctx context.Context, cl *client.Client, stale bool) {
 	admin := cl.Admin()
 	for _, q := range []struct {
 		name string
@@ -178,42 +178,42 @@ func (a *archive) cluster(ctx context.Context, cl *client.Client, stale bool) {
 		{"workers", func() (proto.Message, error) { return admin.ListWorkers(ctx, &pb.ListWorkersRequest{Stale: stale}) }},
 		{"clients", func() (proto.Message, error) { return admin.ListClients(ctx, &pb.ListClientsRequest{Stale: stale}) }},
 		{"changes", func() (proto.Message, error) {
-			return admin.ListChanges(ctx, &pb.ListChangesRequest{Stale: stale, Last: true, Limit: debugChanges})
+			return admin.ListChanges(ctx, &pb.ListChangesRequest{Stale: stale, Last: true, Limit: maxDebugChanges})
 		}},
 	} {
 		m, err := q.ask()
 		if err != nil {
-			a.lacks(q.name, err)
+			a.recordMissing(q.name, err)
 			continue
 		}
-		a.message(q.name, m, nil)
+		a.addMessage(q.name, m, nil)
 	}
 }
 
-// message adds an answer as JSON, and as text if there is a form for it.
-func (a *archive) message(name string, m proto.Message, text func(*ui.Table)) {
+// addMessage adds an answer as JSON, and as text if there is a form for it.
+func (a *debugArchive) addMessage(name string, m proto.Message, text func(*ui.Table)) {
 	var b bytes.Buffer
 	if err := (ui.Document{W: &b}).Print(m, nil); err != nil {
-		a.lacks(name, err)
+		a.recordMissing(name, err)
 	}
-	a.add(name+".json", b.Bytes())
+	a.appendFile(name+".json", b.Bytes())
 	if text == nil {
 		return
 	}
 	b.Reset()
 	if err := (ui.Text{W: &b, Now: a.now, Whole: true}).Print(m, text); err == nil { // a buffer takes everything
-		a.add(name+".txt", b.Bytes())
+		a.appendFile(name+".txt", b.Bytes())
 	}
 }
 
-// write packs all files, without secrets.
-func (a *archive) write(w io.Writer) error {
-	summary := fmt.Sprintf("Made by weir %s at %s.\n", madeOf(Version, revision()), a.now.UTC().Format(time.RFC3339))
+// writeTarball packs all files, without secrets.
+func (a *debugArchive) writeTarball(w io.Writer) error {
+	summary := fmt.Sprintf("Made by weir %s at %s.\n", formatVersion(Version, buildRevision()), a.now.UTC().Format(time.RFC3339))
 	slices.Sort(a.missing)
 	for _, m := range a.missing {
 		summary += "Missing: " + m + "\n"
 	}
-	a.add("summary.txt", []byte(summary))
+	a.appendFile("summary.txt", []byte(summary))
 	z := gzip.NewWriter(w)
 	t := tar.NewWriter(z)
 	var names []string
@@ -222,7 +222,7 @@ func (a *archive) write(w io.Writer) error {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		data := redact(a.files[name].Bytes())
+		data := redactSecrets(a.files[name].Bytes())
 		h := &tar.Header{Name: a.name + "/" + name, Mode: 0o600, Size: int64(len(data)), ModTime: a.now}
 		if err := t.WriteHeader(h); err != nil {
 			return err

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// eventing holds the flags of weir events.
-type eventing struct {
+// eventsOptions holds the flags of weir events.
+type eventsOptions struct {
 	from   uint64
 	skip   uint32
 	pool   string
@@ -30,7 +30,7 @@ var eventKinds = []string{
 }
 
 func newEvents(e *env) *cobra.Command {
-	var o eventing
+	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "Show events of jobs, workers, pools and leaders",
 		Long: "Show events in the order of the cluster's log. With -f, weir keeps running and shows new events; no event is " +
@@ -50,16 +50,16 @@ func newEvents(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.pool, "pool", "", "only events of this `pool`")
 	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only events of these `kinds`; separate them with commas or repeat the flag")
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
-	e.addNearFlag(c)
+	e.addNodeFlag(c)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
-// errEnough ends a stream of events that is not followed.
-var errEnough = errors.New("that was all")
+// errEndOfEvents ends a stream of events that is not followed.
+var errEndOfEvents = errors.New("that was all")
 
-func (o *eventing) run(ctx context.Context, e *env) error {
+func (o *eventsOptions) run(ctx context.Context, e *env) error {
 	switch {
 	case !o.follow && o.from == 0:
 		return usageError("give -f to see new events, or --from INDEX to see earlier ones")
@@ -70,8 +70,8 @@ func (o *eventing) run(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	e.stale = len(e.near) > 0 // any node answers by itself; the user chose this one, and should know if it lags
-	return e.withNotice(func(cl *client.Client) error {
+	e.stale = len(e.nodeAddresses) > 0 // any node answers by itself; the user chose this one, and should know if it lags
+	return e.withNotifyingClient(func(cl *client.Client) error {
 		end := uint64(0)
 		if !o.follow {
 			if end, err = endOfLog(ctx, cl); err != nil {
@@ -79,21 +79,21 @@ func (o *eventing) run(ctx context.Context, e *env) error {
 			}
 		}
 		req := &pb.WatchEventsRequest{From: o.from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
-		err := cl.RetryFor(outage).Events(ctx, req, func(batch *pb.Events) error {
+		err := cl.RetryFor(outageTimeout).Events(ctx, req, func(batch *pb.Events) error {
 			for _, event := range batch.Events {
 				if !o.follow && event.Index >= end {
-					return errEnough
+					return errEndOfEvents
 				}
 				if err := print(event); err != nil {
 					return err
 				}
 			}
 			if !o.follow && batch.From >= end {
-				return errEnough
+				return errEndOfEvents
 			}
 			return nil
 		})
-		if errors.Is(err, errEnough) {
+		if errors.Is(err, errEndOfEvents) {
 			return nil
 		}
 		return err
@@ -105,16 +105,16 @@ func (o *eventing) run(ctx context.Context, e *env) error {
 func endOfLog(ctx context.Context, cl *client.Client) (end uint64, err error) {
 	err = cl.Events(ctx, &pb.WatchEventsRequest{}, func(batch *pb.Events) error {
 		end = batch.From
-		return errEnough
+		return errEndOfEvents
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errEndOfEvents) {
 		err = nil
 	}
 	return end, err
 }
 
 func eventLine(ev *pb.Event) string {
-	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), clock(ev.AtMs), ev.Kind}
+	parts := []string{fmt.Sprintf("%d/%d", ev.Index, ev.Position), formatTimeOfDay(ev.AtMs), ev.Kind}
 	if ev.Job != 0 {
 		parts = append(parts, fmt.Sprintf("job %d", ev.Job))
 	}

@@ -28,7 +28,7 @@ func newGossip(e *env) *cobra.Command {
 	files := &gossipFiles{env: e}
 	for _, change := range []struct {
 		use, short string
-		run        func(context.Context, gossipers, string) error
+		run        func(context.Context, gossipNodes, string) error
 	}{
 		{"add FILE", "Accept the key in a file too; a missing file gets a new key", files.addGossipKey},
 		{"use ID", "Encrypt with a key that all nodes accept", files.useGossipKey},
@@ -36,11 +36,11 @@ func newGossip(e *env) *cobra.Command {
 	} {
 		command := &cobra.Command{Use: change.use, Short: change.short, Args: cobra.ExactArgs(1),
 			RunE: func(c *cobra.Command, args []string) error {
-				nodes, err := e.gossipers(c.Context())
+				nodes, err := e.fetchGossipKeys(c.Context())
 				if err != nil {
 					return err
 				}
-				switch nodes = slices.DeleteFunc(nodes, func(n gossiper) bool { return len(n.Ids) == 0 }); {
+				switch nodes = slices.DeleteFunc(nodes, func(n gossipNode) bool { return len(n.Ids) == 0 }); {
 				case len(nodes) > 0:
 					return change.run(c.Context(), nodes, args[0])
 				case c.Name() == "add":
@@ -55,43 +55,43 @@ func newGossip(e *env) *cobra.Command {
 	return c
 }
 
-// gossiper is a node with its keys.
-type gossiper struct {
+// gossipNode is a node with its keys.
+type gossipNode struct {
 	*pb.GossipKeys
 	address string
 }
 
-type gossipers []gossiper
+type gossipNodes []gossipNode
 
-// gossipers asks every member for its keys.
-func (e *env) gossipers(ctx context.Context) (nodes gossipers, err error) {
+// fetchGossipKeys asks every member for its keys.
+func (e *env) fetchGossipKeys(ctx context.Context) (nodes gossipNodes, err error) {
 	var list *pb.ListMembersReply
-	if err := e.with(func(cl *client.Client) (err error) {
+	if err := e.withClient(func(cl *client.Client) (err error) {
 		list, err = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 		return err
 	}); err != nil {
 		return nil, err
 	}
 	for _, m := range list.Members {
-		err := e.at([]string{m.Address}, func(cl *client.Client) error {
+		err := e.withClientAt([]string{m.Address}, func(cl *client.Client) error {
 			keys, err := cl.Members().ListGossipKeys(ctx, &pb.ListGossipKeysRequest{})
 			if err == nil && keys.Node != m.Name {
 				return fmt.Errorf("node %s answers at its address %s: start %s, or remove it", keys.Node, m.Address, m.Name)
 			}
-			nodes = append(nodes, gossiper{keys, m.Address})
+			nodes = append(nodes, gossipNode{keys, m.Address})
 			return err
 		})
 		if err != nil {
 			return nil, fmt.Errorf("ask node %s for its gossip keys: %w", m.Name, err)
 		}
 	}
-	slices.SortFunc(nodes, func(a, b gossiper) int { return strings.Compare(a.Node, b.Node) })
+	slices.SortFunc(nodes, func(a, b gossipNode) int { return strings.Compare(a.Node, b.Node) })
 	return nodes, nil
 }
 
-func (e *env) changeGossipKeys(ctx context.Context, nodes gossipers, req *pb.ChangeGossipKeysRequest) error {
+func (e *env) changeGossipKeys(ctx context.Context, nodes gossipNodes, req *pb.ChangeGossipKeysRequest) error {
 	for _, n := range nodes {
-		err := e.at([]string{n.address}, func(cl *client.Client) error {
+		err := e.withClientAt([]string{n.address}, func(cl *client.Client) error {
 			_, err := cl.Members().ChangeGossipKeys(ctx, req)
 			return err
 		})
@@ -106,22 +106,22 @@ func newGossipList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List the ids of each node's keys", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			nodes, err := e.gossipers(c.Context())
+			nodes, err := e.fetchGossipKeys(c.Context())
 			all := &pb.GossipKeysOfNodes{}
 			for _, n := range nodes {
 				all.Nodes = append(all.Nodes, n.GossipKeys)
 			}
-			return printed(out, all, err, func(t *ui.Table) {
+			return printReply(out, all, err, func(t *ui.Table) {
 				t.Row("NODE", "USES", "ALSO ACCEPTS", "SEES")
 				for _, n := range nodes {
 					if len(n.Ids) == 0 {
 						t.Row(n.Node, "no gossip", "-", "-")
 					} else {
-						t.Row(n.Node, n.Ids[0], dash(strings.Join(n.Ids[1:], " ")), dash(strings.Join(n.Sees, " ")))
+						t.Row(n.Node, n.Ids[0], orDash(strings.Join(n.Ids[1:], " ")), orDash(strings.Join(n.Sees, " ")))
 					}
 				}
 			})
@@ -131,7 +131,7 @@ func newGossipList(e *env) *cobra.Command {
 	return c
 }
 
-func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipers, file string) error {
+func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipNodes, file string) error {
 	text, key, err := g.readOrCreateKey(file)
 	if err != nil {
 		return err
@@ -140,10 +140,10 @@ func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipers, file st
 	if err == nil {
 		err = g.keepSpareKey(text, gossipkey.ID(key))
 	}
-	return g.done(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
+	return g.reportSuccess(err, "added the key; next: weir gossip keys use %s", gossipkey.ID(key))
 }
 
-func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipers, id string) error {
+func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
 			return &codedError{exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node)}
@@ -155,14 +155,14 @@ func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipers, id stri
 	}
 	for _, old := range nodes[0].Ids {
 		if old != id {
-			return g.done(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
+			return g.reportSuccess(err, "the nodes use key %s; next: weir gossip keys remove %s", id, old)
 		}
 	}
-	return g.done(err, "the nodes use key %s", id)
+	return g.reportSuccess(err, "the nodes use key %s", id)
 }
 
-func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipers, id string) error {
-	if !slices.ContainsFunc(nodes, func(n gossiper) bool { return slices.Contains(n.Ids, id) }) {
+func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
+	if !slices.ContainsFunc(nodes, func(n gossipNode) bool { return slices.Contains(n.Ids, id) }) {
 		return &codedError{exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids")}
 	}
 	for _, n := range nodes {
@@ -174,5 +174,5 @@ func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipers, id s
 	if err == nil {
 		err = errors.Join(g.installKey(nodes[0].Ids[0]), g.removeSpareKey(id))
 	}
-	return g.done(err, "removed key %s; next: copy the new %s to every node", id, gossipFile)
+	return g.reportSuccess(err, "removed key %s; next: copy the new %s to every node", id, gossipFile)
 }

@@ -25,7 +25,7 @@ type gossipFiles struct {
 
 // isOfCluster reports whether the directory has a CA of the capability's cluster.
 func (g *gossipFiles) isOfCluster() bool {
-	c, err := g.capability()
+	c, err := g.loadCapability()
 	if _, missing := os.Stat(filepath.Join(g.dir, caKeyFile)); err != nil || missing != nil {
 		return false
 	}
@@ -59,7 +59,7 @@ func (g *gossipFiles) keepSpareKey(text []byte, id string) error {
 	if err := mtls.WriteSecret(file, text); err != nil {
 		return fmt.Errorf("the nodes have the key, but it could not be kept: %w", err)
 	}
-	g.say("kept a copy in %s", file)
+	g.printStatus("kept a copy in %s", file)
 	return nil
 }
 
@@ -70,7 +70,7 @@ func (g *gossipFiles) installKey(id string) error {
 	previous, present := g.readKey(gossipFile)
 	text, spare := g.readKey(spareGossipFile)
 	if !g.isOfCluster() || present != id && spare != id {
-		g.say("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
+		g.printStatus("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
 			"Copy that key's file to %s in the CA's directory, and run `weir tls sync` there", g.dir, id, gossipFile)
 		return nil
 	}
@@ -121,7 +121,7 @@ func (g *gossipFiles) addFirstKey(file string) error {
 			return err
 		}
 	}
-	return g.done(g.installKey(gossipkey.ID(key)), next, file, gossipFile)
+	return g.reportSuccess(g.installKey(gossipkey.ID(key)), next, file, gossipFile)
 }
 
 func (g *gossipFiles) readOrCreateKey(file string) (text, key []byte, err error) {
@@ -129,7 +129,7 @@ func (g *gossipFiles) readOrCreateKey(file string) (text, key []byte, err error)
 		if err := gossipkey.Create(file); err != nil {
 			return nil, nil, usageError("%w", err)
 		}
-		g.say("wrote a new key to %s (mode 0600)", file)
+		g.printStatus("wrote a new key to %s (mode 0600)", file)
 	}
 	if text, key, err = readGossipKey(file); err != nil {
 		return nil, nil, usageError("%w", err)

@@ -43,7 +43,7 @@ func newHealth(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			targets := []healthTarget{{address: scheduler.Default().HTTPListen}, {address: workerd.DefaultMetricsListen}}
 			if len(args) > 0 {
-				own, err := ownAddress(args[0])
+				own, err := loopbackAddress(args[0])
 				if err != nil {
 					return usageError("%w", err)
 				}
@@ -52,7 +52,7 @@ func newHealth(e *env) *cobra.Command {
 				main, _ := os.ReadFile("/proc/1/cmdline") // without it, the default addresses are tried
 				targets = containerTargets(c.Root(), strings.Split(strings.TrimSuffix(string(main), "\x00"), "\x00"))
 			}
-			says, err := askHealth(c.Context(), targets, live)
+			says, err := checkHealth(c.Context(), targets, live)
 			if err != nil {
 				return &codedError{exitBuildFailed, err}
 			}
@@ -103,7 +103,7 @@ func containerTargets(root *cobra.Command, argv []string) (targets []healthTarge
 		if address = flagValue(argv, s.flag, address); address == "" {
 			return nil
 		}
-		if own, err := ownAddress(address); err == nil {
+		if own, err := loopbackAddress(address); err == nil {
 			address = own
 		}
 		return []healthTarget{{address, s.liveOnly}}
@@ -126,8 +126,8 @@ func flagValue(argv []string, name, value string) string {
 	return value
 }
 
-// ownAddress is the loopback address at which this machine reaches one of its listeners.
-func ownAddress(listen string) (string, error) {
+// loopbackAddress is the loopback address at which this machine reaches one of its listeners.
+func loopbackAddress(listen string) (string, error) {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil || port == "" {
 		return "", fmt.Errorf("%q is not host:port or :port", listen)
@@ -145,8 +145,8 @@ func ownAddress(listen string) (string, error) {
 // healthTimeout is how long an answer may take.
 const healthTimeout = 10 * time.Second
 
-// askHealth returns the answer from the first address that accepts connections.
-func askHealth(ctx context.Context, targets []healthTarget, live bool) (says string, err error) {
+// checkHealth returns the answer from the first address that accepts connections.
+func checkHealth(ctx context.Context, targets []healthTarget, live bool) (says string, err error) {
 	if len(targets) == 0 {
 		return "running; it serves no health page", nil
 	}
@@ -159,9 +159,9 @@ func askHealth(ctx context.Context, targets []healthTarget, live bool) (says str
 			page = "healthz"
 		}
 		addresses = append(addresses, address)
-		says, err = askPage(ctx, "https://"+address+"/"+page)
+		says, err = fetchHealthPage(ctx, "https://"+address+"/"+page)
 		if errors.Is(err, http.ErrSchemeMismatch) { // workers answer without TLS
-			says, err = askPage(ctx, "http://"+address+"/"+page)
+			says, err = fetchHealthPage(ctx, "http://"+address+"/"+page)
 		}
 		if !errors.Is(err, syscall.ECONNREFUSED) {
 			return says, err
@@ -170,9 +170,9 @@ func askHealth(ctx context.Context, targets []healthTarget, live bool) (says str
 	return "", fmt.Errorf("no node or worker listens on %s: give the address in its --http-listen or --metrics-listen", strings.Join(addresses, " or "))
 }
 
-// askPage fetches a page of this machine's loopback. A node's certificate names the host
+// fetchHealthPage fetches a page of this machine's loopback. A node's certificate names the host
 // that others dial, so it is not checked here.
-func askPage(ctx context.Context, url string) (string, error) {
+func fetchHealthPage(ctx context.Context, url string) (string, error) {
 	client := http.Client{
 		Transport:     &http.Transport{DisableKeepAlives: true, TLSClientConfig: &tls.Config{InsecureSkipVerify: true, MinVersion: tls.VersionTLS13}},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },

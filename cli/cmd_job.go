@@ -32,7 +32,7 @@ func newJobShow(e *env) *cobra.Command {
 			e.fillOutput(c.Context(), cl, j)
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
-				if page := pageOf(c.Context(), cl, id); page != "" {
+				if page := jobPageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
 				}
 			})
@@ -109,15 +109,15 @@ func (e *env) onJobs(f func(*cobra.Command, *client.Client, ui.Printer, uint64) 
 		ids := make([]uint64, len(args))
 		for i, arg := range args {
 			var err error
-			if ids[i], err = parseJob(arg); err != nil {
+			if ids[i], err = parseJobID(arg); err != nil {
 				return err
 			}
 		}
-		out, err := e.printer()
+		out, err := e.outputPrinter()
 		if err != nil {
 			return err
 		}
-		return e.with(func(cl *client.Client) error {
+		return e.withClient(func(cl *client.Client) error {
 			var errs []error
 			for _, id := range ids {
 				err := f(c, cl, out, id)
@@ -136,9 +136,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("pool", j.Pool)
 	t.Row("client", j.Client)
 	t.Row("state", ui.State(j))
-	t.Row("submitted", moment(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
+	t.Row("submitted", formatDateTime(j.SubmittedMs)+" ("+t.Ago(j.SubmittedMs)+" ago)")
 	if j.SettledMs != 0 {
-		t.Row("settled", moment(j.SettledMs))
+		t.Row("settled", formatDateTime(j.SettledMs))
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
@@ -153,7 +153,7 @@ func showJob(t *ui.Table, j *pb.Job) {
 	t.Line("")
 	t.Row("ATTEMPT", "WORKER", "STARTED", "TOOK", "OUTCOME", "LOG")
 	for _, a := range j.Attempts {
-		t.Row(a.Number, t.Clip(a.Worker, 16), clock(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
+		t.Row(a.Number, t.Clip(a.Worker, 16), formatTimeOfDay(a.StartedMs), t.Between(a.StartedMs, a.EndedMs), ui.Outcome(a.Outcome), logState(a))
 	}
 	for _, a := range j.Attempts {
 		said := strings.Contains(j.GetOutcome().GetMessage(), a.GetOutcome().GetMessage())
@@ -175,10 +175,10 @@ func logState(a *pb.Attempt) string {
 	return ui.Size(a.Log.Bytes)
 }
 
-func moment(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
-func clock(ms int64) string  { return time.UnixMilli(ms).Format("15:04:05") }
+func formatDateTime(ms int64) string  { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
+func formatTimeOfDay(ms int64) string { return time.UnixMilli(ms).Format("15:04:05") }
 
-func span(a *pb.Attempt) time.Duration {
+func attemptDuration(a *pb.Attempt) time.Duration {
 	return time.Duration(max(a.EndedMs-a.StartedMs, 0)) * time.Millisecond
 }
 
@@ -188,7 +188,7 @@ func outputLines(j *pb.Job) (lines []string) {
 		for image := range strings.Lines(j.GetOutcome().GetOutput()) {
 			lines = append(lines, ui.Clean(strings.TrimSuffix(image, "\n")))
 		}
-	} else if out := outputOf(j); out != "" {
+	} else if out := formatOutput(j); out != "" {
 		lines = append(lines, out)
 	}
 	return lines

@@ -18,12 +18,12 @@ import (
 
 // rerunOptions choose the jobs to submit again.
 type rerunOptions struct {
-	failed    bool
-	machinery bool
-	exitCodes []int
-	since     time.Duration
-	name      string // of this run
-	filter    jobsOptions
+	failed         bool
+	infrastructure bool
+	exitCodes      []int
+	since          time.Duration
+	name           string // of this run
+	filter         jobsOptions
 }
 
 func newJobRerun(e *env) *cobra.Command {
@@ -44,7 +44,7 @@ func newJobRerun(e *env) *cobra.Command {
 	f := c.Flags()
 	f.BoolVar(&o.failed, "failed", false, "all jobs that neither succeeded nor were cancelled; needs --since")
 	f.DurationVar(&o.since, "since", 0, "with --failed: only jobs that ended within this `time`, e.g. 1h")
-	f.BoolVar(&o.machinery, "infrastructure", false, "with --failed: only jobs that were lost or failed because of a worker, not because of the build")
+	f.BoolVar(&o.infrastructure, "infrastructure", false, "with --failed: only jobs that were lost or failed because of a worker, not because of the build")
 	f.IntSliceVar(&o.exitCodes, "exit-code", nil, "with --failed: only builds that failed with one of these `codes`; adds them to --infrastructure")
 	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")
 	f.StringVar(&o.filter.client, "client", "", "with --failed: only jobs of this `client`")
@@ -62,27 +62,27 @@ func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 	}
 	var ids []uint64
 	for _, text := range args {
-		id, err := parseJob(text)
+		id, err := parseJobID(text)
 		if err != nil {
 			return err
 		}
 		ids = append(ids, id)
 	}
-	return e.with(func(cl *client.Client) error {
+	return e.withClient(func(cl *client.Client) error {
 		if o.failed {
 			var err error
-			if ids, err = o.find(ctx, e, cl); err != nil {
+			if ids, err = o.findFailedJobs(ctx, e, cl); err != nil {
 				return err
 			}
 		}
-		return o.rerun(ctx, e, cl, ids)
+		return o.rerunJobs(ctx, e, cl, ids)
 	})
 }
 
-// find lists the failed jobs that match the flags, oldest first. A job may have failed long
+// findFailedJobs lists the failed jobs that match the flags, oldest first. A job may have failed long
 // after it was submitted, so all pages are searched.
-func (o *rerunOptions) find(ctx context.Context, e *env, cl *client.Client) (ids []uint64, err error) {
-	req, err := o.filter.request(e)
+func (o *rerunOptions) findFailedJobs(ctx context.Context, e *env, cl *client.Client) (ids []uint64, err error) {
+	req, err := o.filter.buildRequest(e)
 	if err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (o *rerunOptions) find(ctx context.Context, e *env, cl *client.Client) (ids
 			return nil, err
 		}
 		for _, j := range list.Jobs {
-			if j.SettledMs >= from && o.wants(j.Outcome) {
+			if j.SettledMs >= from && o.matchesOutcome(j.Outcome) {
 				ids = append(ids, j.Id)
 			}
 		}
@@ -104,18 +104,18 @@ func (o *rerunOptions) find(ctx context.Context, e *env, cl *client.Client) (ids
 	}
 }
 
-func (o *rerunOptions) wants(out *pb.Outcome) bool {
+func (o *rerunOptions) matchesOutcome(out *pb.Outcome) bool {
 	switch {
-	case !o.machinery && len(o.exitCodes) == 0:
+	case !o.infrastructure && len(o.exitCodes) == 0:
 		return true
 	case out.GetKind() == pb.OutcomeKind_OUTCOME_LOST, out.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		return o.machinery
+		return o.infrastructure
 	}
 	return out.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && out.Signal == "" && slices.Contains(o.exitCodes, int(out.ExitCode))
 }
 
-// key is the request key for submitting a job in this run; nil if each run makes a new job.
-func (o *rerunOptions) key(e *env, j *pb.Job) *pb.RequestKey {
+// requestKey is the request key for submitting a job in this run; nil if each run makes a new job.
+func (o *rerunOptions) requestKey(e *env, j *pb.Job) *pb.RequestKey {
 	if !o.failed && o.name == "" {
 		return nil
 	}
@@ -123,18 +123,18 @@ func (o *rerunOptions) key(e *env, j *pb.Job) *pb.RequestKey {
 	return &pb.RequestKey{Id: fmt.Sprintf("rerun-%d-%x", j.Id, sum[:8]), CreatedMs: e.now().UnixMilli()}
 }
 
-// rerun submits each job again and reports the result. If the cluster refuses one job, the
+// rerunJobs submits each job again and reports the result. If the cluster refuses one job, the
 // others still follow.
-func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids []uint64) error {
+func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
-		r, secret, err := o.submit(ctx, e, cl, id)
+		r, secret, err := o.resubmitJob(ctx, e, cl, id)
 		switch {
 		case err != nil && (len(ids) == 1 || exitCode(err) != exitRefused):
 			return fmt.Errorf("%w (%s before it)", err, ui.Count(again, "job was submitted again", "jobs were submitted again"))
 		case err != nil:
 			refused++
-			fmt.Fprintf(e.stdout, "%d skipped: %s\n", id, message(err))
+			fmt.Fprintf(e.stdout, "%d skipped: %s\n", id, errorMessage(err))
 		case secret:
 			skipped++
 			fmt.Fprintf(e.stdout, "%d skipped: it had secrets; submit it with weir submit --secret\n", id)
@@ -147,7 +147,7 @@ func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids
 		}
 	}
 	if len(ids) != 1 {
-		e.say("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
+		e.printStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
 		return &codedError{exitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids))}
@@ -155,9 +155,9 @@ func (o *rerunOptions) rerun(ctx context.Context, e *env, cl *client.Client, ids
 	return nil
 }
 
-// submit submits a job again, unless it had secrets.
-func (o *rerunOptions) submit(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
-	r, err = rerun.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.key(e, j) })
+// resubmitJob submits a job again, unless it had secrets.
+func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
+	r, err = rerun.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) })
 	if errors.Is(err, rerun.ErrSecrets) {
 		return nil, true, nil
 	}

@@ -53,7 +53,7 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 	if s.LogLimitBytes != 0 {
 		t.Row("log limit", ui.Size(s.LogLimitBytes))
 	}
-	if l := limitsOf(s.Limits); l != "" {
+	if l := formatLimits(s.Limits); l != "" {
 		t.Row("limits", l)
 	}
 	if s.Pull {
@@ -70,8 +70,8 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 	}
 }
 
-// limitsOf lists a job's limits of processors, memory and processes.
-func limitsOf(l *pb.Limits) string {
+// formatLimits lists a job's limits of processors, memory and processes.
+func formatLimits(l *pb.Limits) string {
 	var said []string
 	if n := l.GetCpuMillis(); n > 0 {
 		said = append(said, fmt.Sprintf("%g processors", float64(n)/1000))

@@ -9,7 +9,7 @@ import (
 )
 
 // Whatever a job was submitted with is told by weir job show.
-func TestAJobIsShownWithAllThatItAskedFor(t *testing.T) {
+func TestJobShowPrintsWholeSpec(t *testing.T) {
 	spec := &pb.JobSpec{
 		Kind:      &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "all"}, Env: []*pb.EnvVar{{Name: "A", Value: "1"}, {Name: "B", Value: "a-token"}}, Dir: "sub"}},
 		Git:       &pb.GitContext{Url: "https://example.org/app.git", Commits: []string{"abc"}, NoHistory: true},

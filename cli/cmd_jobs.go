@@ -52,7 +52,7 @@ func newJobs(e *env) *cobra.Command {
 	c.Flags().DurationVar(&o.since, "since", 0, "only jobs submitted within this `time`, e.g. 2h")
 	c.Flags().Uint32Var(&o.limit, "limit", 20, "largest `number` of jobs to list")
 	c.Flags().Uint64Var(&o.before, "before", 0, "only jobs with ids below this `id`, for the next page")
-	flagSections(c,
+	setFlagSections(c,
 		"Which jobs", "pool client state cache-hint repo commit since",
 		"Output", "limit before output",
 	)
@@ -61,7 +61,7 @@ func newJobs(e *env) *cobra.Command {
 	return c
 }
 
-func (o *jobsOptions) request(e *env) (*pb.ListJobsRequest, error) {
+func (o *jobsOptions) buildRequest(e *env) (*pb.ListJobsRequest, error) {
 	req := &pb.ListJobsRequest{
 		Pool: o.pool, Client: o.client, CacheHint: o.hint, Repository: o.repo, Commit: o.commit, MaxAgeMs: o.since.Milliseconds(),
 		Limit: o.limit, Before: o.before, Stale: e.stale,
@@ -73,7 +73,7 @@ func (o *jobsOptions) request(e *env) (*pb.ListJobsRequest, error) {
 	case o.since < 0:
 		return nil, usageError("--since %v: want a time above 0, e.g. 2h", o.since)
 	case o.state == "failed":
-		req.Outcomes = failures
+		req.Outcomes = failureOutcomes
 	case !ok:
 		return nil, usageError("unknown state %q: use queued, running, settled or failed", o.state)
 	}
@@ -81,21 +81,21 @@ func (o *jobsOptions) request(e *env) (*pb.ListJobsRequest, error) {
 	return req, nil
 }
 
-// failures are the ends of a job that are neither success nor cancellation.
-var failures = []pb.OutcomeKind{
+// failureOutcomes are the ends of a job that are neither success nor cancellation.
+var failureOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
 func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
-	req, err := o.request(e)
+	req, err := o.buildRequest(e)
 	if err != nil {
 		return err
 	}
-	out, err := e.printer()
+	out, err := e.outputPrinter()
 	if err != nil {
 		return err
 	}
-	return e.with(func(cl *client.Client) error {
+	return e.withClient(func(cl *client.Client) error {
 		list, err := findJobs(c.Context(), cl, req)
 		if err != nil {
 			return err
@@ -103,7 +103,7 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 		return out.Print(list, func(t *ui.Table) {
 			t.Row("ID", "POOL", "CLIENT", "STATE", "AGE", "TOOK", "WORKER")
 			for _, j := range list.Jobs {
-				t.Row(j.Id, t.Clip(j.Pool, 12), t.Clip(j.Client, 14), ui.State(j), t.Ago(j.SubmittedMs), took(t, j), t.Clip(worker(j), 16))
+				t.Row(j.Id, t.Clip(j.Pool, 12), t.Clip(j.Client, 14), ui.State(j), t.Ago(j.SubmittedMs), formatRunTime(t, j), t.Clip(lastWorker(j), 16))
 			}
 			if list.NextBefore != 0 {
 				t.Line("For more, add --before %d", list.NextBefore)
@@ -136,20 +136,20 @@ func lastAttempt(j *pb.Job) *pb.Attempt {
 	return j.Attempts[len(j.Attempts)-1]
 }
 
-func worker(j *pb.Job) string {
+func lastWorker(j *pb.Job) string {
 	if a := lastAttempt(j); a != nil {
 		return a.Worker
 	}
 	return "-"
 }
 
-func took(t *ui.Table, j *pb.Job) string {
+func formatRunTime(t *ui.Table, j *pb.Job) string {
 	a := lastAttempt(j)
 	return t.Between(a.GetStartedMs(), a.GetEndedMs())
 }
 
-// parseJob reads a job id as people and other commands write it.
-func parseJob(text string) (uint64, error) {
+// parseJobID reads a job id as people and other commands write it.
+func parseJobID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
 	if err != nil || id == 0 {
 		return 0, usageError("%q is not a job id: want a number, as in `weir jobs`", text)
@@ -158,7 +158,7 @@ func parseJob(text string) (uint64, error) {
 }
 
 func (e *env) completePools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return e.complete(c, func(cl *client.Client) ([]string, error) {
+	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
 		list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
 		var names []string
 		for _, p := range list.GetPools() {
@@ -172,7 +172,7 @@ func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string,
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return e.complete(c, func(cl *client.Client) ([]string, error) {
+	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
 		list, err := cl.Jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Limit: 30, Stale: true})
 		var ids []string
 		for _, j := range list.GetJobs() {
@@ -182,10 +182,10 @@ func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string,
 	})
 }
 
-// complete asks the cluster with a short timeout, because a shell waits for the answer.
-func (e *env) complete(_ *cobra.Command, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
+// completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
+func (e *env) completeFromCluster(_ *cobra.Command, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
 	var words []string
-	err := e.with(func(cl *client.Client) error {
+	err := e.withClient(func(cl *client.Client) error {
 		var err error
 		words, err = list(cl.RetryFor(client.DefaultRetryFor / 4))
 		return err

@@ -44,7 +44,7 @@ func newLogs(e *env) *cobra.Command {
 }
 
 func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
-	id, err := parseJob(arg)
+	id, err := parseJobID(arg)
 	if err != nil {
 		return err
 	}
@@ -54,7 +54,7 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	if o.follow {
 		retryFor = o.retryFor
 	}
-	cl, err := e.client(client.Options{RetryFor: retryFor, Notice: e.notice})
+	cl, err := e.newClient(client.Options{RetryFor: retryFor, Notice: e.printNotice})
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 			return nil
 		}
 		if why != "" {
-			e.say("the log of attempt %d is incomplete: %s", attempt, why)
+			e.printStatus("the log of attempt %d is incomplete: %s", attempt, why)
 		}
 	}
 }
@@ -90,7 +90,7 @@ func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRe
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
 		if d.Note != "" {
-			e.say("%s", d.Note)
+			e.printStatus("%s", d.Note)
 		}
 		_, err := e.stdout.Write(d.Data)
 		return err
@@ -106,7 +106,7 @@ func (e *env) nextAttempt(ctx context.Context, cl *client.Client, id uint64, las
 	if settled || client.Reason(err) == reason.Expired {
 		return 0, nil
 	}
-	shown := &progress{env: e, told: map[string]bool{}, attempt: last - 1}
+	shown := &progressPrinter{env: e, reported: map[string]bool{}, attempt: last - 1}
 	found := errors.New("found")
 	err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(ev *pb.JobEvent) error {
 		if a := lastAttempt(ev.Job); a.GetNumber() > last || a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED {

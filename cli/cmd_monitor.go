@@ -21,14 +21,14 @@ import (
 // logLevels are those of nodes, from the most to the fewest lines.
 var logLevels = []string{"trace", "debug", "info", "warn", "error"}
 
-// monitoring holds the flags of weir monitor.
-type monitoring struct {
+// monitorOptions holds the flags of weir monitor.
+type monitorOptions struct {
 	level  string
 	follow bool
 }
 
 func newMonitor(e *env) *cobra.Command {
-	var o monitoring
+	var o monitorOptions
 	c := &cobra.Command{
 		Use: "monitor [NODE...]", Short: "Show the logs of the nodes themselves",
 		Long: "Show recent lines of the nodes' own logs, in the order of their times. Name nodes to see only theirs. With -f, weir " +
@@ -46,7 +46,7 @@ func newMonitor(e *env) *cobra.Command {
 	return c
 }
 
-func (o *monitoring) run(ctx context.Context, e *env, names []string) error {
+func (o *monitorOptions) run(ctx context.Context, e *env, names []string) error {
 	if o.level != "" && !slices.Contains(logLevels, o.level) {
 		return usageError("--level %q is unknown: use one of %s", o.level, strings.Join(logLevels, ", "))
 	}
@@ -54,7 +54,7 @@ func (o *monitoring) run(ctx context.Context, e *env, names []string) error {
 	if err != nil {
 		return err
 	}
-	return e.with(func(cl *client.Client) error {
+	return e.withClient(func(cl *client.Client) error {
 		all, err := e.statusOfNodes(ctx, cl)
 		if err != nil {
 			return err
@@ -63,7 +63,7 @@ func (o *monitoring) run(ctx context.Context, e *env, names []string) error {
 		if err != nil {
 			return err
 		}
-		return o.show(ctx, e, nodes, print)
+		return o.printLogs(ctx, e, nodes, print)
 	})
 }
 
@@ -87,19 +87,19 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	return chosen, nil
 }
 
-// heard is what came from one node. It is empty once the recent lines have come.
-type heard struct {
+// nodeLogEvent is what came from one node. It is empty once the recent lines have come.
+type nodeLogEvent struct {
 	line *pb.NodeLogLine
 	note string // for the user
 	err  error  // why there is nothing more from the node
 }
 
-// show prints the recent lines of all nodes by time, then new ones as they come.
-func (o *monitoring) show(ctx context.Context, e *env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
+// printLogs prints the recent lines of all nodes by time, then new ones as they come.
+func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.StatusOfNode, print func(*pb.NodeLogLine) error) (err error) {
 	ctx, stop := context.WithCancel(ctx)
-	all, reading := make(chan heard), sync.WaitGroup{}
+	all, reading := make(chan nodeLogEvent), sync.WaitGroup{}
 	for _, n := range nodes {
-		reading.Go(func() { o.tail(ctx, e, n, all) })
+		reading.Go(func() { o.tailNode(ctx, e, n, all) })
 	}
 	go func() { reading.Wait(); close(all) }()
 	defer func() {
@@ -117,7 +117,7 @@ func (o *monitoring) show(ctx context.Context, e *env, nodes []*pb.StatusOfNode,
 		case !open:
 			return nil
 		case h.note != "":
-			e.say("%s", h.note)
+			e.printStatus("%s", h.note)
 		case h.err != nil:
 			failed = append(failed, h.err)
 		case h.line != nil && missing > 0:
@@ -138,25 +138,25 @@ func (o *monitoring) show(ctx context.Context, e *env, nodes []*pb.StatusOfNode,
 	}
 }
 
-// monitorAgain is how long to wait before a node is asked again.
-const monitorAgain = time.Second
+// monitorRetryInterval is how long to wait before a node is asked again.
+const monitorRetryInterval = time.Second
 
-// tail sends what a node logs until ctx ends, or its recent lines if nobody follows.
-func (o *monitoring) tail(ctx context.Context, e *env, n *pb.StatusOfNode, to chan<- heard) {
+// tailNode sends what a node logs until ctx ends, or its recent lines if nobody follows.
+func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
-		to <- heard{note: "node " + nodeName(n) + ": " + fmt.Sprintf(format, args...)}
+		to <- nodeLogEvent{note: "node " + nodeName(n) + ": " + fmt.Sprintf(format, args...)}
 	}
-	begun := sync.OnceFunc(func() { to <- heard{} })
+	begun := sync.OnceFunc(func() { to <- nodeLogEvent{} })
 	defer begun()
 	if n.Status == nil && !o.follow {
 		note("it does not answer: %s", ui.Clean(n.Error))
-		to <- heard{err: &codedError{exitUnreachable, errors.New(n.Error)}}
+		to <- nodeLogEvent{err: &codedError{exitUnreachable, errors.New(n.Error)}}
 		return
 	}
 	last, told := int64(0), false
 	for {
 		recent := true
-		err := o.read(ctx, e, n.Address, func(l *pb.NodeLog) {
+		err := o.readNodeLog(ctx, e, n.Address, func(l *pb.NodeLog) {
 			told = false
 			if l.Lost > 0 {
 				note("%s missing here, because they came faster than they were read", ui.Count(int(l.Lost), "line is", "lines are"))
@@ -164,7 +164,7 @@ func (o *monitoring) tail(ctx context.Context, e *env, n *pb.StatusOfNode, to ch
 			for _, line := range l.Lines {
 				if !recent || line.AtMs > last { // else it came before the connection broke
 					line.Node, last = nodeName(n), line.AtMs
-					to <- heard{line: line}
+					to <- nodeLogEvent{line: line}
 				}
 			}
 			if l.Recent {
@@ -176,25 +176,25 @@ func (o *monitoring) tail(ctx context.Context, e *env, n *pb.StatusOfNode, to ch
 			return
 		}
 		if !o.follow || client.Refused(err) {
-			note("%s", whyNoAnswer(err))
-			to <- heard{err: err}
+			note("%s", describeCallError(err))
+			to <- nodeLogEvent{err: err}
 			return
 		}
 		if !told {
-			note("%s; trying again every second", whyNoAnswer(err))
+			note("%s; trying again every second", describeCallError(err))
 		}
 		told = true
 		begun()
 		select {
-		case <-time.After(monitorAgain):
+		case <-time.After(monitorRetryInterval):
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// whyNoAnswer says in one line why a call to one node failed.
-func whyNoAnswer(err error) string {
+// describeCallError says in one line why a call to one node failed.
+func describeCallError(err error) string {
 	var down *client.UnavailableError
 	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
 		err = down.Nodes[0].Err
@@ -202,9 +202,9 @@ func whyNoAnswer(err error) string {
 	return ui.Clean(client.Brief(err))
 }
 
-// read reads the log of the node at an address.
-func (o *monitoring) read(ctx context.Context, e *env, address string, each func(*pb.NodeLog)) error {
-	return e.at([]string{address}, func(cl *client.Client) error {
+// readNodeLog reads the log of the node at an address.
+func (o *monitorOptions) readNodeLog(ctx context.Context, e *env, address string, each func(*pb.NodeLog)) error {
+	return e.withClientAt([]string{address}, func(cl *client.Client) error {
 		s, err := cl.Members().ReadNodeLog(ctx, &pb.ReadNodeLogRequest{Level: o.level, Follow: o.follow})
 		for err == nil {
 			var l *pb.NodeLog

@@ -58,7 +58,7 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	if err != nil {
 		return err
 	}
-	r, err := o.request(s, args[1:])
+	r, err := o.buildRequest(s, args[1:])
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
 	if engine.FallbackReason != nil {
-		e.say("builds are slow, because each step copies its base: %s", engine.FallbackReason)
+		e.printStatus("builds are slow, because each step copies its base: %s", engine.FallbackReason)
 	}
 	id, err := engine.Build(ctx, r, e.stdout)
 	var failure *engines.BuildFailure
@@ -82,11 +82,11 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	case err != nil:
 		return &codedError{exitInternal, err}
 	}
-	e.say("built %s", id)
+	e.printStatus("built %s", id)
 	return nil
 }
 
-func (o *obuilderBuildOptions) request(s *spec.Spec, context []string) (engines.BuildRequest, error) {
+func (o *obuilderBuildOptions) buildRequest(s *spec.Spec, context []string) (engines.BuildRequest, error) {
 	r := engines.BuildRequest{Spec: s, Secrets: map[string][]byte{}, Limits: o.limits, ShmBytes: o.shmBytes, Pull: o.pull}
 	for _, dir := range context {
 		if info, err := os.Stat(dir); err != nil || !info.IsDir() {

@@ -49,9 +49,9 @@ func newCapOCluster(e *env) *cobra.Command {
 			if err := uri.Save(file); err != nil {
 				return usageError("%w", err)
 			}
-			e.say("wrote %s (mode 0600)", file)
+			e.printStatus("wrote %s (mode 0600)", file)
 			if asked {
-				e.say("the gateway at %s has the key with digest %s", to, digest)
+				e.printStatus("the gateway at %s has the key with digest %s", to, digest)
 			}
 			return nil
 		},

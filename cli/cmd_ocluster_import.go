@@ -39,10 +39,10 @@ func newOClusterCheck(e *env) *cobra.Command {
 		Example: "  weir ocluster check --database /var/lib/ocluster-scheduler/scheduler.db",
 		Args:    cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if _, err := o.read(e); err != nil {
+			if _, err := o.readSetup(e); err != nil {
 				return err
 			}
-			e.say("all of this fits")
+			e.printStatus("all of this fits")
 			return nil
 		},
 	}
@@ -75,23 +75,23 @@ func newOClusterImport(e *env) *cobra.Command {
 	return c
 }
 
-// read reads the database, says what is there, and fails if something does not fit.
-func (o *takeoverOptions) read(e *env) (*takeover.Setup, error) {
+// readSetup reads the database, says what is there, and fails if something does not fit.
+func (o *takeoverOptions) readSetup(e *env) (*takeover.Setup, error) {
 	s, err := takeover.Read(o.database, o.pools)
 	if err != nil {
 		return nil, usageError("%w", err)
 	}
-	e.say("pools: %s", dash(strings.Join(s.Pools, ", ")))
+	e.printStatus("pools: %s", orDash(strings.Join(s.Pools, ", ")))
 	for _, c := range s.Clients {
 		rates := ""
 		if n := len(c.Rates); n > 0 {
 			rates = ", with its own rate in " + ui.Count(n, "pool", "pools")
 		}
-		e.say("client %s%s", ui.Clean(c.Name), rates)
+		e.printStatus("client %s%s", ui.Clean(c.Name), rates)
 	}
 	for _, pool := range s.Pools {
 		if names := s.Paused[pool]; len(names) > 0 {
-			e.say("paused in pool %s: %s", ui.Clean(pool), ui.Clean(strings.Join(names, ", ")))
+			e.printStatus("paused in pool %s: %s", ui.Clean(pool), ui.Clean(strings.Join(names, ", ")))
 		}
 	}
 	problems := s.Problems()
@@ -109,30 +109,30 @@ func (o *takeoverOptions) read(e *env) (*takeover.Setup, error) {
 }
 
 func (o *takeoverOptions) run(c *cobra.Command, e *env) error {
-	s, err := o.read(e)
+	s, err := o.readSetup(e)
 	if err != nil {
 		return err
 	}
 	if o.dryRun {
-		e.say("all of this fits; nothing was changed")
+		e.printStatus("all of this fits; nothing was changed")
 		return nil
 	}
-	m := takeover.Import{Setup: s, Logf: e.say}
+	m := takeover.Import{Setup: s, Logf: e.printStatus}
 	if m.Key, err = identity.Read(o.key); err != nil {
 		return usageError("%w", err)
 	}
 	if m.IDs, err = takeover.LoadIDs(o.ids); err != nil {
 		return usageError("%w", err)
 	}
-	if m.Home, err = e.capability(); err != nil {
+	if m.Home, err = e.loadCapability(); err != nil {
 		return err
 	}
-	return e.withNotice(func(cl *client.Client) error {
+	return e.withNotifyingClient(func(cl *client.Client) error {
 		m.Cluster = cl
 		if err := m.Run(c.Context()); err != nil {
 			return fmt.Errorf("%w\nRun the same command again to continue", err)
 		}
-		e.say("imported %s and %s; next, start weir ocluster serve with --key %s and --ids %s",
+		e.printStatus("imported %s and %s; next, start weir ocluster serve with --key %s and --ids %s",
 			ui.Count(len(s.Pools), "pool", "pools"), ui.Count(len(s.Clients), "client", "clients"), o.key, o.ids)
 		return nil
 	})

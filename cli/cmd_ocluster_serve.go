@@ -72,7 +72,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	f.StringVar(&o.logLevel, "log-level", "info", "lowest `level` to log: trace, debug, info, warn or error")
 	f.BoolVar(&o.logJSON, "log-json", false, "write the log as JSON, one object a line")
 	addConfigFlag(f)
-	flagSections(c,
+	setFlagSections(c,
 		"The gateway", "connect http-proxy key ids listen advertise config",
 		"Builds", "time-limit fail-lost-builds",
 		"OCluster's workers", "state-dir worker-kinds",
@@ -81,7 +81,7 @@ func newOClusterServe(e *env) *cobra.Command {
 	return c
 }
 
-func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
+func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
 	if o.key == "" {
 		return c, usageError("--key is missing: name a file for the gateway's private key")
 	}
@@ -91,13 +91,13 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 	if o.timeLimit < time.Second || o.timeLimit > scheduler.MaxTimeLimit {
 		return c, usageError("--time-limit %v: want 1s to %v", o.timeLimit, scheduler.MaxTimeLimit)
 	}
-	if err := o.identify(&c); err != nil {
+	if err := o.loadIdentity(&c); err != nil {
 		return c, usageError("%w", err)
 	}
-	if c.Home, err = e.capability(); err != nil {
+	if c.Home, err = e.loadCapability(); err != nil {
 		return c, err
 	}
-	if c.HTTPProxy, err = e.proxy(); err != nil {
+	if c.HTTPProxy, err = e.proxyURL(); err != nil {
 		return c, err
 	}
 	if c.Advertise = o.advertise; c.Advertise == "" {
@@ -113,7 +113,7 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 	}
 	c.Instance, c.FailLostBuilds = host+" "+o.listen, o.failLost
 	c.Show = func(w io.Writer, v *pb.PoolView) error {
-		return ui.Text{W: w, Now: e.now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, jobID) })
+		return ui.Text{W: w, Now: e.now(), Whole: true}.Print(v, func(t *ui.Table) { showPoolView(t, v, formatJobID) })
 	}
 	c.Logger = hclog.New(&hclog.LoggerOptions{
 		Name: "ocluster", Level: hclog.LevelFromString(o.logLevel), JSONFormat: o.logJSON, Output: e.stderr,
@@ -122,8 +122,8 @@ func (o *oclusterOptions) config(e *env) (c gateway.Config, err error) {
 	return c, nil
 }
 
-// identify reads the key and the imported ids. Those work only with the scheduler's key.
-func (o *oclusterOptions) identify(c *gateway.Config) (err error) {
+// loadIdentity reads the key and the imported ids. Those work only with the scheduler's key.
+func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	if o.ids == "" {
 		c.Key, err = identity.Load(o.key)
 		return err
@@ -148,7 +148,7 @@ func (o *oclusterOptions) identify(c *gateway.Config) (err error) {
 }
 
 func (o *oclusterOptions) serve(c *cobra.Command, e *env) error {
-	config, err := o.config(e)
+	config, err := o.gatewayConfig(e)
 	if err != nil {
 		return err
 	}

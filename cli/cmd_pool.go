@@ -75,33 +75,33 @@ func newPoolCreate(e *env) *cobra.Command {
 		Example: "  weir pool create linux --worker-cap linux-worker.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if _, err := zeros(c.Flags()); err != nil {
+			if _, err := settingsGivenAsZero(c.Flags()); err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				create := func(hash []byte) (*pb.NewCapability, error) {
 					r, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: args[0], Config: &config, WorkerTokenSha256: hash})
 					return r.GetWorker(), err
 				}
 				if noCap {
 					_, err := create(nil)
-					return e.done(err, "created pool %s", args[0])
+					return e.reportSuccess(err, "created pool %s", args[0])
 				}
 				key, forget, err := pendingKey(capFile)
 				if err != nil {
 					return err
 				}
 				config.Recipient = key.Recipient()
-				err = e.mint(capFile, create, withKeys(key), balancer.applyTo)
+				err = e.mintCapability(capFile, create, withKeys(key), balancer.applyTo)
 				if err == nil {
-					e.say("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
+					e.printStatus("secrets of jobs in pool %s are encrypted to key %s", args[0], key.ID())
 				}
 				return errors.Join(err, forget(err))
 			})
 		},
 	}
-	poolFlags(c.Flags(), &config)
-	flagSections(c, append([]string{"Worker capability", "worker-cap balancer no-cap"}, poolSections()...)...)
+	addPoolFlags(c.Flags(), &config)
+	setFlagSections(c, append([]string{"Worker capability", "worker-cap balancer no-cap"}, poolSections()...)...)
 	c.Flags().StringVar(&capFile, "worker-cap", "", "write the worker capability to this new `file` instead of printing it")
 	c.Flags().BoolVar(&noCap, "no-cap", false, "make no worker capability: operators may not, and an admin can make one later with weir cap create")
 	balancer.addTo(c)
@@ -114,11 +114,11 @@ func newPoolList(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "list", Short: "List pools", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: e.stale})
 				if err != nil {
 					return err
@@ -130,7 +130,7 @@ func newPoolList(e *env) *cobra.Command {
 					}
 					t.Row("POOL", "QUEUED", "RUNNING", "FINISHED", "WORKERS", "FREE SLOTS")
 					for _, p := range list.Pools {
-						t.Row(p.Name, p.Queued, p.Running, p.Settled, workersOf(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
+						t.Row(p.Name, p.Queued, p.Running, p.Settled, formatWorkerCount(p), fmt.Sprintf("%d of %d", p.FreeSlots, p.Slots))
 					}
 				})
 			})
@@ -164,7 +164,7 @@ func newPoolSet(e *env) *cobra.Command {
 		Example: "  weir pool set linux --attempts 5 --reset max-queued,keep-for",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
-			lifted, err := zeros(c.Flags())
+			lifted, err := settingsGivenAsZero(c.Flags())
 			if err != nil {
 				return err
 			}
@@ -175,16 +175,16 @@ func newPoolSet(e *env) *cobra.Command {
 			if len(fields) == 0 && proto.Size(&config) == 0 {
 				return usageError("nothing to change; see `weir pool set --help`")
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
-				return e.done(err, "changed pool %s", args[0])
+				return e.reportSuccess(err, "changed pool %s", args[0])
 			})
 		},
 	}
-	poolFlags(c.Flags(), &config)
-	flagSections(c, poolSections()...)
+	addPoolFlags(c.Flags(), &config)
+	setFlagSections(c, poolSections()...)
 	c.Flags().StringSliceVar(&reset, "reset", nil, "restore the defaults of these `settings`, named like the flags")
-	_ = c.RegisterFlagCompletionFunc("reset", cobra.FixedCompletions(poolChoices(), cobra.ShellCompDirectiveNoFileComp))
+	_ = c.RegisterFlagCompletionFunc("reset", cobra.FixedCompletions(poolFlagNames(), cobra.ShellCompDirectiveNoFileComp))
 	return c
 }
 
@@ -193,9 +193,9 @@ func newPoolDelete(e *env) *cobra.Command {
 		Use: "delete NAME", Short: "Delete a pool that has no waiting or running job",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				_, err := cl.Admin().DeletePool(c.Context(), &pb.DeletePoolRequest{Name: args[0]})
-				return e.done(err, "deleted pool %s", args[0])
+				return e.reportSuccess(err, "deleted pool %s", args[0])
 			})
 		},
 	}

@@ -84,8 +84,8 @@ func keysIn(c capability.Capability) (keys []seal.Key, err error) {
 	return keys, nil
 }
 
-// workerCap reads a worker capability for a pool, or for any pool if pool is "".
-func workerCap(flag, file, pool string) (capability.Capability, []seal.Key, error) {
+// loadWorkerCapability reads a worker capability for a pool, or for any pool if pool is "".
+func loadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
 	c, err := capability.Load(file)
 	if err != nil {
 		return c, nil, usageError("%s: %w", flag, err)
@@ -124,7 +124,7 @@ func newPoolRotateKey(e *env) *cobra.Command {
 		Example: "  weir pool rotate-key linux --worker-cap linux-worker.cap",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error { return e.rotateKey(c, cl, args[0], file) })
+			return e.withClient(func(cl *client.Client) error { return e.rotateKey(c, cl, args[0], file) })
 		},
 	}
 	c.Flags().StringVar(&file, "worker-cap", "", "`file` with a worker capability of the pool, from weir pool create; the new key is added to it")
@@ -133,7 +133,7 @@ func newPoolRotateKey(e *env) *cobra.Command {
 }
 
 func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) error {
-	card, keys, err := workerCap("--worker-cap", file, pool)
+	card, keys, err := loadWorkerCapability("--worker-cap", file, pool)
 	if err != nil {
 		return err
 	}
@@ -142,12 +142,12 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 		return err
 	}
 	now := p.Config.GetRecipient()
-	fresh, err := newest(keys, now)
+	fresh, err := pendingOrNewKey(keys, now)
 	if err != nil {
 		return err
 	}
 	if now != "" && !slices.ContainsFunc(keys, func(k seal.Key) bool { return k.Recipient() == now }) {
-		e.say("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
+		e.printStatus("%s does not contain the pool's current key %s: jobs with secrets for that key need workers that have it", file, seal.KeyID(now))
 	}
 	keys = slices.DeleteFunc(keys, func(k seal.Key) bool { return k.ID() == fresh.ID() })
 	keys = append([]seal.Key{fresh}, keys...)
@@ -162,14 +162,14 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 	if _, err := cl.Admin().UpdatePool(c.Context(), update); err != nil {
 		return fmt.Errorf("%w\nThe new key is in %s; run the same command again to continue with it", err, file)
 	}
-	e.say("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
-	e.say("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
+	e.printStatus("secrets of jobs in pool %s are now encrypted to key %s, which is in %s", pool, fresh.ID(), file)
+	e.printStatus("next: copy %s to the workers and send them SIGHUP; then run weir cap derive CI.cap --pool-key %s=%s --file NEW.cap for each submit capability", file, pool, fresh.ID())
 	return nil
 }
 
-// newest returns a new key, or the key that an earlier attempt wrote to the file but not to
+// pendingOrNewKey returns a new key, or the key that an earlier attempt wrote to the file but not to
 // the cluster.
-func newest(keys []seal.Key, now string) (seal.Key, error) {
+func pendingOrNewKey(keys []seal.Key, now string) (seal.Key, error) {
 	used := func(k seal.Key) bool { return k.Recipient() == now }
 	if at := slices.IndexFunc(keys, used); at > 0 || at < 0 && len(keys) == 1 && now == "" {
 		return keys[0], nil

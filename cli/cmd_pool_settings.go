@@ -35,17 +35,17 @@ func (s setting) cutUnit() (name, unit string) {
 	return string(s.Field), ""
 }
 
-// flag is the name of the setting's flag.
-func (s setting) flag() string {
+// flagName is the name of the setting's flag.
+func (s setting) flagName() string {
 	name, _ := s.cutUnit()
 	return strings.ReplaceAll(name, "_", "-")
 }
 
-// unlimited says that 0 means what the default does: no limit.
-func (s setting) unlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
+// defaultsToUnlimited says that 0 means what the default does: no limit.
+func (s setting) defaultsToUnlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
 
-// text writes a value as the flag reads it.
-func (s setting) text(n int64) string {
+// formatValue writes a value as the flag reads it.
+func (s setting) formatValue(n int64) string {
 	switch _, unit := s.cutUnit(); {
 	case s.IsSwitch():
 		return onOffWord(pb.Switch(n))
@@ -69,12 +69,12 @@ func (s setting) defaultText() string {
 	switch {
 	case s.DefaultIs != "":
 		return s.DefaultIs
-	case s.unlimited():
+	case s.defaultsToUnlimited():
 		return "no limit"
 	case s.Initial != 0:
-		return s.text(s.Initial)
+		return s.formatValue(s.Initial)
 	}
-	return s.text(s.Default)
+	return s.formatValue(s.Default)
 }
 
 // settingFlag is a setting's flag. It writes into a configuration.
@@ -87,7 +87,7 @@ func (f settingFlag) String() string {
 	if f.Setting == nil || f.Of(f.config) == 0 {
 		return "" // the help names the default
 	}
-	return f.text(f.Of(f.config))
+	return f.formatValue(f.Of(f.config))
 }
 
 func (f settingFlag) Type() string {
@@ -129,14 +129,14 @@ func (f settingFlag) Set(text string) (err error) {
 	return nil
 }
 
-// poolFlags adds a flag for each setting; what is not given keeps its default.
-func poolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
+// addPoolFlags adds a flag for each setting; what is not given keeps its default.
+func addPoolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
 	for _, s := range poolSettings() {
 		colon := ""
-		if s.DefaultIs != "" || s.unlimited() {
+		if s.DefaultIs != "" || s.defaultsToUnlimited() {
 			colon = ":"
 		}
-		fs.Var(settingFlag{s, p}, s.flag(), fmt.Sprintf("%s (default%s %s)", s.Help, colon, s.defaultText()))
+		fs.Var(settingFlag{s, p}, s.flagName(), fmt.Sprintf("%s (default%s %s)", s.Help, colon, s.defaultText()))
 	}
 }
 
@@ -144,21 +144,21 @@ func poolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
 func poolSections() (titlesAndFlags []string) {
 	for _, s := range poolSettings() {
 		if n := len(titlesAndFlags); n == 0 || titlesAndFlags[n-2] != s.Section {
-			titlesAndFlags = append(titlesAndFlags, s.Section, s.flag())
+			titlesAndFlags = append(titlesAndFlags, s.Section, s.flagName())
 		} else {
-			titlesAndFlags[n-1] += " " + s.flag()
+			titlesAndFlags[n-1] += " " + s.flagName()
 		}
 	}
 	return titlesAndFlags
 }
 
-// zeros lists the settings that were given as 0, and refuses 0 for those that need a
+// settingsGivenAsZero lists the settings that were given as 0, and refuses 0 for those that need a
 // value. The protocol uses 0 for "not given", so these settings must be reset instead.
-func zeros(fs *pflag.FlagSet) (lifted []string, err error) {
+func settingsGivenAsZero(fs *pflag.FlagSet) (lifted []string, err error) {
 	for _, s := range poolSettings() {
-		switch f := fs.Lookup(s.flag()); {
+		switch f := fs.Lookup(s.flagName()); {
 		case !f.Changed || f.Value.String() != "":
-		case s.unlimited():
+		case s.defaultsToUnlimited():
 			lifted = append(lifted, f.Name)
 		default:
 			return nil, usageError("--%s 0: want a value above 0; to restore the default, use `weir pool set POOL --reset %s`", f.Name, f.Name)
@@ -167,10 +167,10 @@ func zeros(fs *pflag.FlagSet) (lifted []string, err error) {
 	return lifted, nil
 }
 
-// poolChoices lists the flags of poolFlags.
-func poolChoices() (names []string) {
+// poolFlagNames lists the flags of addPoolFlags.
+func poolFlagNames() (names []string) {
 	for _, s := range poolSettings() {
-		names = append(names, s.flag())
+		names = append(names, s.flagName())
 	}
 	return names
 }
@@ -178,7 +178,7 @@ func poolChoices() (names []string) {
 // poolFields translates names of those flags to the protocol's, which say the
 // unit as well.
 func poolFields(flags []string) (fields []string, err error) {
-	all, names := poolSettings(), poolChoices()
+	all, names := poolSettings(), poolFlagNames()
 	for _, flag := range flags {
 		i := slices.Index(names, flag)
 		if i < 0 {
@@ -192,17 +192,17 @@ func poolFields(flags []string) (fields []string, err error) {
 // settingsText lists the values that hold in a pool: those that it has set, and the others.
 func settingsText(p *pb.Pool) (set, defaults string) {
 	for _, s := range poolSettings() {
-		value := s.text(s.Of(p.Effective))
+		value := s.formatValue(s.Of(p.Effective))
 		if s.Of(p.Effective) == 0 {
-			if !s.unlimited() {
+			if !s.defaultsToUnlimited() {
 				continue // the node does not know it yet
 			}
 			value = "none"
 		}
 		if s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial {
-			set += " " + s.flag() + "=" + value
+			set += " " + s.flagName() + "=" + value
 		} else {
-			defaults += " " + s.flag() + "=" + value
+			defaults += " " + s.flagName() + "=" + value
 		}
 	}
 	return strings.TrimSpace(set), strings.TrimSpace(defaults)

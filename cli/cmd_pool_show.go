@@ -25,19 +25,19 @@ func newPoolShow(e *env) *cobra.Command {
 			"counts are shown.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				if !e.stale {
 					view, err := cl.Admin().ShowPool(c.Context(), &pb.ShowPoolRequest{Name: args[0], Limit: limit})
 					if client.Reason(err) != reason.Denied {
-						return printed(out, view, err, func(t *ui.Table) { showPoolView(t, view, jobID) })
+						return printReply(out, view, err, func(t *ui.Table) { showPoolView(t, view, formatJobID) })
 					}
 				}
 				p, err := cl.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: args[0], Stale: e.stale})
-				return printed(out, p, err, func(t *ui.Table) { showPool(t, p) })
+				return printReply(out, p, err, func(t *ui.Table) { showPool(t, p) })
 			})
 		},
 	}
@@ -51,7 +51,7 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	t.Row("pool", p.Name)
 	showPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
-	t.Row("workers", workersOf(p))
+	t.Row("workers", formatWorkerCount(p))
 	t.Row("slots", fmt.Sprintf("%d on connected workers, %d free", p.Slots, p.FreeSlots))
 	secrets := "not possible yet: make a key with weir pool rotate-key"
 	if r := p.Effective.GetRecipient(); r != "" {
@@ -93,7 +93,7 @@ func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	t.Line("")
 	t.Row("CLIENT", "RATE", "WAITING", "RUNNING", "AHEAD OF ITS SHARE")
 	for _, h := range v.Shares {
-		t.Row(t.Clip(h.Client, 28), rate(h.Rate), h.Waiting, h.Running, ahead(h.AheadMs))
+		t.Row(t.Clip(h.Client, 28), formatRate(h.Rate), h.Waiting, h.Running, formatShareLead(h.AheadMs))
 	}
 }
 
@@ -104,7 +104,7 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 		if q.Urgent {
 			text = "urgent; " + text
 		}
-		for i, why := range append(ui.Wrap(text, 38), ui.Wrap(turnOf(t, q), 38)...) {
+		for i, why := range append(ui.Wrap(text, 38), ui.Wrap(describeQueueTurn(t, q), 38)...) {
 			if i > 0 {
 				t.Row("", "", "", "", why)
 				continue
@@ -117,9 +117,9 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	}
 }
 
-// turnOf says when a waiting job's turn comes by its client's share, how much of the share
+// describeQueueTurn says when a waiting job's turn comes by its client's share, how much of the share
 // it costs, and its cache hint.
-func turnOf(t *ui.Table, q *pb.JobView) string {
+func describeQueueTurn(t *ui.Table, q *pb.JobView) string {
 	text := "costs " + ui.Short(time.Duration(q.CostMs)*time.Millisecond)
 	if q.NotBeforeMs == 0 { // else another moment counts, which the reason says
 		text = "due " + t.Due(q.FairStartMs) + ", " + text
@@ -148,7 +148,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 	}
 }
 
-func jobID(id uint64) string { return strconv.FormatUint(id, 10) }
+func formatJobID(id uint64) string { return strconv.FormatUint(id, 10) }
 
 // jobNames lists jobs and says how many more there are.
 func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
@@ -162,22 +162,22 @@ func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
 	return strings.Join(words, " ")
 }
 
-func rate(r float64) string {
+func formatRate(r float64) string {
 	if r == 0 {
 		return "removed"
 	}
 	return strconv.FormatFloat(r, 'g', 6, 64)
 }
 
-func ahead(ms int64) string {
+func formatShareLead(ms int64) string {
 	if ms == 0 {
 		return "-"
 	}
 	return ui.Short(time.Duration(ms) * time.Millisecond)
 }
 
-// printed prints an answer, unless there is an error instead.
-func printed(out ui.Printer, m proto.Message, err error, text func(*ui.Table)) error {
+// printReply prints an answer, unless there is an error instead.
+func printReply(out ui.Printer, m proto.Message, err error, text func(*ui.Table)) error {
 	if err != nil {
 		return err
 	}

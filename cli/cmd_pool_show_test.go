@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// crowded is a pool with the longest of everything.
-func crowded() *pb.PoolView {
+// crowdedPool is a pool with the longest of everything.
+func crowdedPool() *pb.PoolView {
 	long := strings.Repeat("x", 63)
 	v := &pb.PoolView{Pool: &pb.Pool{
 		Name: long, Queued: 100_000, Running: 4096, Pause: &pb.Pause{SinceMs: 1, Reason: strings.Repeat("because ", 128)}, Effective: &pb.PoolConfig{},
@@ -36,7 +36,7 @@ func crowded() *pb.PoolView {
 	return v
 }
 
-func TestAPoolIsShownIn80Columns(t *testing.T) {
+func TestPoolShowFits80Columns(t *testing.T) {
 	var out strings.Builder
 	print := func(text func(*ui.Table)) string {
 		out.Reset()
@@ -50,9 +50,9 @@ func TestAPoolIsShownIn80Columns(t *testing.T) {
 		}
 		return out.String()
 	}
-	v := crowded()
+	v := crowdedPool()
 	v.Pool.Effective.Recipient = "age1x"
-	text := print(func(t *ui.Table) { showPoolView(t, v, jobID) })
+	text := print(func(t *ui.Table) { showPoolView(t, v, formatJobID) })
 	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "costs 10m00s; hint", "due in 1h00m, costs"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
@@ -66,10 +66,10 @@ func TestAPoolIsShownIn80Columns(t *testing.T) {
 	}
 }
 
-func TestTheWholeReasonIsShown(t *testing.T) {
+func TestPoolShowPrintsWholeReason(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{Job: 1, Why: "the job needs 8 slots on one worker, but the largest suitable worker has 4"}}}
-	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobID) }); err != nil {
+	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPoolView(t, v, formatJobID) }); err != nil {
 		t.Fatal(err)
 	}
 	if got := strings.Join(strings.Fields(out.String()), " "); !strings.Contains(got, v.Queue[0].Why) {
@@ -78,12 +78,12 @@ func TestTheWholeReasonIsShown(t *testing.T) {
 }
 
 // A job in back-off says until when, and not when its share would have it start.
-func TestBackoffIsShown(t *testing.T) {
+func TestPoolShowPrintsBackoff(t *testing.T) {
 	var out strings.Builder
 	v := &pb.PoolView{Pool: &pb.Pool{Queued: 1, Effective: &pb.PoolConfig{}}, Queue: []*pb.JobView{{
 		Job: 1, Why: "attempt 2 of 3 may start in 4s; attempt 1 on worker w ended: worker lost", NotBeforeMs: 5000, FairStartMs: 1, CostMs: 600_000,
 	}}}
-	if err := (ui.Text{W: &out, Now: time.UnixMilli(1000)}).Print(nil, func(t *ui.Table) { showPoolView(t, v, jobID) }); err != nil {
+	if err := (ui.Text{W: &out, Now: time.UnixMilli(1000)}).Print(nil, func(t *ui.Table) { showPoolView(t, v, formatJobID) }); err != nil {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(out.String()), " ")
@@ -93,7 +93,7 @@ func TestBackoffIsShown(t *testing.T) {
 }
 
 // What the pool has set is told from the defaults, which jobs may exceed.
-func TestLimitsOfAPoolAreShown(t *testing.T) {
+func TestPoolShowPrintsLimits(t *testing.T) {
 	var out strings.Builder
 	p := &pb.Pool{Config: &pb.PoolConfig{TimeLimitMs: 7_200_000}, Effective: &pb.PoolConfig{TimeLimitMs: 7_200_000, LogLimitBytes: 256 << 20}}
 	if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }); err != nil {

@@ -13,8 +13,8 @@ import (
 )
 
 // Every choice of a pool has a flag, and each can be reset by its flag's name.
-func TestEveryChoiceOfAPoolCanBeReset(t *testing.T) {
-	fields, err := poolFields(poolChoices())
+func TestPoolSettingsCanAllBeReset(t *testing.T) {
+	fields, err := poolFields(poolFlagNames())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,7 +41,7 @@ func TestEveryChoiceOfAPoolCanBeReset(t *testing.T) {
 }
 
 // 0 is the protocol's word for a default. Who writes it means no limit, or none at all.
-func TestAChoiceOfZeroIsNotIgnored(t *testing.T) {
+func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 	for _, args := range [][]string{{"set", "p", "--attempts", "4"}, {"create", "p"}} {
 		args = append(append([]string{"pool"}, args...), "--keep-jobs", "0", "--connect", "x")
 		if code, _, said := run(t, args...); code != exitUsage || !strings.Contains(said, "--keep-jobs 0: want a value above 0") || !strings.Contains(said, "--reset keep-jobs") {
@@ -49,14 +49,14 @@ func TestAChoiceOfZeroIsNotIgnored(t *testing.T) {
 		}
 	}
 	fs := pflag.NewFlagSet("pool", pflag.ContinueOnError)
-	poolFlags(fs, &pb.PoolConfig{})
+	addPoolFlags(fs, &pb.PoolConfig{})
 	if err := fs.Parse([]string{"--max-running=0", "--wait-limit=0s", "--attempts=2", "--steal=off"}); err != nil {
 		t.Fatal(err)
 	}
-	if lifted, err := zeros(fs); err != nil || !slices.Equal(lifted, []string{"max-running", "wait-limit"}) {
+	if lifted, err := settingsGivenAsZero(fs); err != nil || !slices.Equal(lifted, []string{"max-running", "wait-limit"}) {
 		t.Errorf("limits that 0 lifts: %v, %v", lifted, err)
 	}
-	for _, name := range poolChoices() { // each tells 0 from what was not given
+	for _, name := range poolFlagNames() { // each tells 0 from what was not given
 		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
 			t.Errorf("--%s 0 reads as %q", name, f.Value)
 		}

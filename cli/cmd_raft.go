@@ -25,11 +25,11 @@ func newRaftList(e *env) *cobra.Command {
 		Use: "list", Short: "List the nodes, their roles and their health", Args: cobra.NoArgs,
 		Long: "List the nodes, their roles and their health. The column MAY STOP has the answers of weir raft may-stop, which also says why.",
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				list, err := cl.Members().ListMembers(c.Context(), &pb.ListMembersRequest{Stale: e.stale, CheckStop: true})
 				if err != nil {
 					return err
@@ -78,7 +78,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 		if !led && health == "ok" { // gossip takes a while to give a node up
 			health = ""
 		}
-		row := []any{m.Name, m.Address, role, dash(health), heard, t.Clip(m.NodeId, 13), vote}
+		row := []any{m.Name, m.Address, role, orDash(health), heard, t.Clip(m.NodeId, 13), vote}
 		if i := slices.IndexFunc(list.StopChecks, func(c *pb.StopCheck) bool { return c.NodeId == m.NodeId }); i >= 0 {
 			row = append(row, list.StopChecks[i].Answer)
 		}
@@ -95,13 +95,13 @@ func newRaftAdd(e *env) *cobra.Command {
 			"node's id. The node gets a vote once it has caught up.",
 		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				req.NodeId, req.Address = args[0], args[1]
 				r, err := cl.Members().AddMember(c.Context(), &req)
 				if err != nil {
 					return err
 				}
-				return e.text().Print(r, func(t *ui.Table) {
+				return e.textPrinter().Print(r, func(t *ui.Table) {
 					t.Line("node %s at %s is a %s", r.Member.NodeId, r.Member.Address, r.Member.Suffrage)
 				})
 			})
@@ -121,10 +121,10 @@ func newRaftRemove(e *env) *cobra.Command {
 		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				req.Member = args[0]
 				_, err := cl.Members().RemoveMember(c.Context(), &req)
-				return e.done(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
+				return e.reportSuccess(err, "removed %s; to bring it back, empty its data directory and start it with --join", args[0])
 			})
 		},
 	}
@@ -142,12 +142,12 @@ func newRaftTransfer(e *env) *cobra.Command {
 			if len(args) == 1 {
 				req.To = args[0]
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				r, err := cl.Members().TransferLeadership(c.Context(), req)
 				if err != nil {
 					return err
 				}
-				return e.text().Print(r, func(t *ui.Table) { t.Line("%s is the leader", r.Leader) })
+				return e.textPrinter().Print(r, func(t *ui.Table) { t.Line("%s is the leader", r.Leader) })
 			})
 		},
 	}

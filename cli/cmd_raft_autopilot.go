@@ -36,13 +36,13 @@ func autopilotCommand[M proto.Message](e *env, name, short string, text func(*ui
 	c := &cobra.Command{
 		Use: name, Short: short, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				answer, err := call(c.Context(), cl.Members())
-				return printed(out, answer, err, func(t *ui.Table) { text(t, answer) })
+				return printReply(out, answer, err, func(t *ui.Table) { text(t, answer) })
 			})
 		},
 	}
@@ -91,7 +91,7 @@ func newAutopilotSet(e *env) *cobra.Command {
 func (e *env) warnOfEmptyZone(ctx context.Context, m pb.MembershipClient, zone string) {
 	status, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 	if err == nil && !slices.ContainsFunc(status.Members, func(n *pb.MemberHealth) bool { return n.Role.GetZone() == zone }) {
-		e.say("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
+		e.printStatus("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
 	}
 }
 
@@ -103,13 +103,13 @@ func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {
 	t.Row("stable-after", time.Duration(s.GetStableAfterMs())*time.Millisecond)
 	t.Row("remove-dead-after", dead)
 	t.Row("min-voters", s.GetMinVoters())
-	t.Row("leader-zone", dash(s.GetLeaderZone()))
+	t.Row("leader-zone", orDash(s.GetLeaderZone()))
 }
 
 func listHealth(t *ui.Table, s *pb.AutopilotStatus) {
 	t.Row("NAME", "ZONE", "ROLE", "HEALTH", "FOR")
 	for _, m := range s.Members {
-		t.Row(m.Name, dash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
+		t.Row(m.Name, orDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
 	}
 	if spare := int(s.GetFailureTolerance()); spare > 0 {
 		t.Line("\nThe cluster survives the loss of %s.", ui.Count(spare, "voter", "voters"))
@@ -156,17 +156,17 @@ func newRaftDemote(e *env) *cobra.Command {
 }
 
 func (e *env) setVote(ctx context.Context, req *pb.SetVoteRequest) error {
-	return e.with(func(cl *client.Client) error {
+	return e.withClient(func(cl *client.Client) error {
 		m, err := cl.Members().SetVote(ctx, req)
 		switch {
 		case err != nil:
 			return err
 		case m.Voter:
-			e.say("%s votes", m.Name)
+			e.printStatus("%s votes", m.Name)
 		case req.Voter:
-			e.say("%s may vote: autopilot promotes it when zone %s needs it", m.Name, m.Role.GetZone())
+			e.printStatus("%s may vote: autopilot promotes it when zone %s needs it", m.Name, m.Role.GetZone())
 		default:
-			e.say("%s has no vote until `weir raft promote %[1]s`", m.Name)
+			e.printStatus("%s has no vote until `weir raft promote %[1]s`", m.Name)
 		}
 		return nil
 	})

@@ -50,11 +50,11 @@ func newRaftMayStop(e *env) *cobra.Command {
 			if o.json {
 				e.output = "json=v2"
 			}
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				check, verdict := o.awaitYes(c.Context(), e, cl, args[0])
 				if check == nil {
 					return verdict
@@ -83,8 +83,8 @@ func (o *mayStopOptions) awaitYes(ctx context.Context, e *env, cl *client.Client
 		if !mayChange || !time.Now().Before(deadline) {
 			return check, err
 		}
-		if why := message(err); why != said {
-			e.say("waiting: %s", ui.Clean(why))
+		if why := errorMessage(err); why != said {
+			e.printStatus("waiting: %s", ui.Clean(why))
 			said = why
 		}
 		select {

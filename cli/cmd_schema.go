@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
 
-// answer lists the messages that a command prints as JSON. Without messages, the command has
+// jsonOutput lists the messages that a command prints as JSON. Without messages, the command has
 // its own format.
-type answer struct {
+type jsonOutput struct {
 	command  *cobra.Command
 	messages []proto.Message
 }
@@ -40,7 +40,7 @@ func newSchema(e *env) *cobra.Command {
 		Use: "schema [COMMAND]", Short: "Print the JSON Schema for -o json=v2", Long: schemaHelp,
 		Example: "  weir schema job show\n  weir jobs -o json=v2 | jq '.jobs[] | select(.state == \"running\") | .id'",
 		RunE: func(_ *cobra.Command, args []string) error {
-			s, err := e.schema(strings.Join(args, " "))
+			s, err := e.buildSchema(strings.Join(args, " "))
 			if err != nil {
 				return err
 			}
@@ -52,11 +52,11 @@ func newSchema(e *env) *cobra.Command {
 	}
 }
 
-// schema describes the JSON of a command, or of all commands if name is "".
-func (e *env) schema(name string) (*jsonschema.Schema, error) {
+// buildSchema describes the JSON of a command, or of all commands if name is "".
+func (e *env) buildSchema(name string) (*jsonschema.Schema, error) {
 	s := &jsonschema.Schema{Schema: "https://json-schema.org/draft/2020-12/schema", Defs: map[string]*jsonschema.Schema{}}
 	var names []string
-	for _, a := range e.answers {
+	for _, a := range e.jsonOutputs {
 		path := strings.TrimPrefix(a.command.CommandPath(), "weir ")
 		names = append(names, path)
 		if name != "" && name != path {

@@ -94,7 +94,7 @@ func TestJSONStaysAsReleased(t *testing.T) {
 	e := &env{}
 	newRoot(e)
 	now := map[string][]proto.Message{}
-	for _, a := range e.answers {
+	for _, a := range e.jsonOutputs {
 		now[a.command.CommandPath()] = a.messages
 	}
 	for command, messages := range released {
@@ -147,9 +147,9 @@ func within(t *testing.T, at string, want, got any) {
 func TestSchemaIsTrue(t *testing.T) {
 	e := &env{}
 	newRoot(e)
-	for _, a := range e.answers {
+	for _, a := range e.jsonOutputs {
 		path := a.command.CommandPath()
-		s, err := e.schema(strings.TrimPrefix(path, "weir "))
+		s, err := e.buildSchema(strings.TrimPrefix(path, "weir "))
 		if err != nil {
 			t.Fatal(err)
 		}

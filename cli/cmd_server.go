@@ -18,7 +18,7 @@ import (
 
 func newServer(e *env) *cobra.Command {
 	cfg := scheduler.Default()
-	cfg.Version, cfg.Revision = Version, revision()
+	cfg.Version, cfg.Revision = Version, buildRevision()
 	var check bool
 	c := &cobra.Command{
 		Use:   "server --data-dir DIR --tls-dir DIR",
@@ -39,7 +39,7 @@ func newServer(e *env) *cobra.Command {
 				if err := cfg.Check(); err != nil {
 					return usageError("%w", err)
 				}
-				e.say("the configuration is valid")
+				e.printStatus("the configuration is valid")
 				return nil
 			}
 			if err := cfg.Validate(); err != nil {
@@ -48,9 +48,9 @@ func newServer(e *env) *cobra.Command {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			log := cfg.NewLogger(e.stderr)
-			defer answerHangups(log)()
+			defer ignoreSIGHUP(log)()
 			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
-				report(e.stderr, err)
+				printError(e.stderr, err)
 				os.Exit(exitUsage)
 			}
 			err := scheduler.Run(ctx, cfg, log)
@@ -63,7 +63,7 @@ func newServer(e *env) *cobra.Command {
 	cfg.AddFlags(c.Flags())
 	addConfigFlag(c.Flags())
 	c.Flags().BoolVar(&check, "check", false, "check the configuration and exit")
-	flagSections(c,
+	setFlagSections(c,
 		"The node", "data-dir tls-dir name listen advertise http-listen zone standby",
 		"Finding the other nodes", "bootstrap-expect join gossip gossip-key-file gossip-listen",
 		"Raft and storage", "profile log-store snapshot-entries log-budget",
@@ -73,9 +73,9 @@ func newServer(e *env) *cobra.Command {
 	return c
 }
 
-// answerHangups handles SIGHUP, which service managers send for a reload and which would
+// ignoreSIGHUP handles SIGHUP, which service managers send for a reload and which would
 // otherwise end the node.
-func answerHangups(log hclog.Logger) (stop func()) {
+func ignoreSIGHUP(log hclog.Logger) (stop func()) {
 	hangups := make(chan os.Signal, 1)
 	signal.Notify(hangups, syscall.SIGHUP)
 	var answering sync.WaitGroup

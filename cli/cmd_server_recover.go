@@ -39,9 +39,9 @@ func newServerRecover(e *env) *cobra.Command {
 		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
 		Args:    cobra.NoArgs,
 	}
-	cfg, load := addOffline(c, "log-store", "join")
+	cfg, load := addOfflineFlags(c, "log-store", "join")
 	c.RunE = func(c *cobra.Command, _ []string) error {
-		out, err := e.printer()
+		out, err := e.outputPrinter()
 		if err != nil {
 			return err
 		}
@@ -79,7 +79,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 	if len(o.members) == 0 || o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
-			paragraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, o.members, better))
+			printParagraph(t, "Nothing was changed. "+recoverAdvice(s.Survivor, o.members, better))
 		})
 	}
 	if better != nil && !o.force {
@@ -87,11 +87,14 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 	}
 	if !o.yes {
 		report := ui.Text{W: e.stderr, Now: e.now()}
-		if err := report.Print(nil, func(t *ui.Table) { listSurvivor(t, s.Survivor); paragraph(t, lossOf(s.Survivor, o.members)) }); err != nil {
+		if err := report.Print(nil, func(t *ui.Table) {
+			listSurvivor(t, s.Survivor)
+			printParagraph(t, describeRecoveryLoss(s.Survivor, o.members))
+		}); err != nil {
 			return err
 		}
 	}
-	if err := e.confirm(o.yes, fmt.Sprintf("Go on with the state of %s?", s.Name)); err != nil {
+	if err := e.askConfirmation(o.yes, fmt.Sprintf("Go on with the state of %s?", s.Name)); err != nil {
 		return err
 	}
 	if err := s.Recover(ctx, o.members[1:]); err != nil {
@@ -103,7 +106,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 		if others := o.members[1:]; len(others) > 0 {
 			next += "Then run the same command on " + strings.Join(others, ", ") + ". "
 		}
-		paragraph(t, next+"Empty nodes join by themselves. On any other node with old data, run `weir server reset` before you start it.")
+		printParagraph(t, next+"Empty nodes join by themselves. On any other node with old data, run `weir server reset` before you start it.")
 	})
 }
 
@@ -115,16 +118,16 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 	if o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
-			paragraph(t, "Nothing was changed. Without --dry-run, "+plan)
+			printParagraph(t, "Nothing was changed. Without --dry-run, "+plan)
 			if refusal != nil {
-				paragraph(t, "That is not possible now: "+refusal.Error()+".")
+				printParagraph(t, "That is not possible now: "+refusal.Error()+".")
 			}
 		})
 	}
 	if refusal != nil {
 		return &codedError{exitRefused, refusal}
 	}
-	if err := e.confirm(o.yes, plan+" Go on?"); err != nil {
+	if err := e.askConfirmation(o.yes, plan+" Go on?"); err != nil {
 		return err
 	}
 	if err := s.Follow(ctx, first, e.now()); err != nil {
@@ -142,14 +145,14 @@ func recoverAdvice(s *pb.Survivor, members []string, better error) string {
 		return "A recovery is not the best way now: " + better.Error() + "."
 	}
 	if len(members) > 0 {
-		return lossOf(s, members)
+		return describeRecoveryLoss(s, members)
 	}
 	return fmt.Sprintf("Run this command on all surviving nodes, and recover the one whose last entry has the highest term, then the highest number. "+
-		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, lossOf(s, nil))
+		"If that is this node, add --member %s, followed by the other survivors with commas between them. %s", s.Name, describeRecoveryLoss(s, nil))
 }
 
-// lossOf says what a recovery from this node would lose.
-func lossOf(s *pb.Survivor, members []string) string {
+// describeRecoveryLoss says what a recovery from this node would lose.
+func describeRecoveryLoss(s *pb.Survivor, members []string) string {
 	loss := "Changes that only other nodes have will be lost, even if they were acknowledged."
 	if n := s.LastIndex - s.CommittedIndex; n > 0 {
 		loss += fmt.Sprintf(" The last %s here may never have been acknowledged; the recovery keeps them.", ui.Count(int(n), "entry", "entries"))
@@ -174,7 +177,7 @@ func listSurvivor(t *ui.Table, s *pb.Survivor) {
 	t.Row("snapshot", snapshotText(s.SnapshotIndex))
 	var jobs []string
 	for _, j := range s.Jobs {
-		jobs = append(jobs, fmt.Sprintf("%d %s", j.Jobs, jobWord(j.State)))
+		jobs = append(jobs, fmt.Sprintf("%d %s", j.Jobs, jobStateName(j.State)))
 	}
 	t.Row("jobs", strings.Join(jobs, ", "))
 	t.Line("")
@@ -201,7 +204,7 @@ func snapshotText(index uint64) string {
 	return fmt.Sprintf("up to entry %d", index)
 }
 
-func jobWord(state pb.JobState) string {
+func jobStateName(state pb.JobState) string {
 	switch state {
 	case pb.JobState_JOB_STATE_SETTLED:
 		return "ended"
@@ -210,7 +213,7 @@ func jobWord(state pb.JobState) string {
 	}
 }
 
-func paragraph(t *ui.Table, text string) {
+func printParagraph(t *ui.Table, text string) {
 	t.Line("")
 	for _, line := range ui.Wrap(text, 80) {
 		t.Line("%s", line)

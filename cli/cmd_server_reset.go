@@ -26,7 +26,7 @@ func newServerReset(e *env) *cobra.Command {
 		Example: "  weir server reset --config /etc/weir/node.yaml",
 		Args:    cobra.NoArgs,
 	}
-	cfg, load := addOffline(c, "join")
+	cfg, load := addOfflineFlags(c, "join")
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		if err := load(); err != nil {
 			return err
@@ -38,22 +38,22 @@ func newServerReset(e *env) *cobra.Command {
 		if refusal != nil && !force {
 			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal)}
 		} else if refusal != nil {
-			e.say("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
+			e.printStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
 		}
 		if warning != "" {
-			e.say("%s", warning)
+			e.printStatus("%s", warning)
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
 			return &codedError{exitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
 				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk)}
 		} else if risk != "" {
-			e.say("%s", risk)
+			e.printStatus("%s", risk)
 		}
 		if remove && (risk != "" || refusal != nil) {
-			e.say("--delete keeps no copy: what only this node has will be lost for good")
+			e.printStatus("--delete keeps no copy: what only this node has will be lost for good")
 		}
-		if err := e.confirm(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
+		if err := e.askConfirmation(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
 		}
 		kept, err := scheduler.Reset(*cfg, e.now())
@@ -64,7 +64,7 @@ func newServerReset(e *env) *cobra.Command {
 			if err := owndir.RemoveAll(kept); err != nil {
 				return errors.Join(errors.New("the node is reset, but its old data is still there"), err)
 			}
-			e.say("the node is reset: start it, and it copies its data from the other nodes")
+			e.printStatus("the node is reset: start it, and it copies its data from the other nodes")
 			return nil
 		}
 		advice := ": delete it once the node is ready."
@@ -73,7 +73,7 @@ func newServerReset(e *env) *cobra.Command {
 		} else if refusal != nil {
 			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}
-		e.say("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s%s", kept, advice)
+		e.printStatus("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s%s", kept, advice)
 		return nil
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the old data instead of keeping it")

@@ -16,7 +16,7 @@ import (
 )
 
 // Service managers send SIGHUP for a reload.
-func TestANodeSurvivesSIGHUP(t *testing.T) {
+func TestServerSurvivesSIGHUP(t *testing.T) {
 	dir := t.TempDir()
 	for _, args := range []string{"ca create", "cert create --host 127.0.0.1 --name n1"} {
 		if code, _, said := run(t, strings.Fields("tls "+args+" --dir "+dir+"/tls")...); code != exitOK {

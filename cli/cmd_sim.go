@@ -39,7 +39,7 @@ With --workload, weir simulates a generated load under two policies and compares
 
 func newSim(e *env) *cobra.Command {
 	var times bool
-	var load loadOptions
+	var load workloadOptions
 	c := &cobra.Command{
 		Use: "sim {FILE | --workload FILE}", Short: "Simulate the scheduler in virtual time", Long: simHelp,
 		Example: "  weir sim --times morning.sim\n  weir sim --workload examples/sim/opam-ci.json --seeds 3 --chart ci.svg",

@@ -60,8 +60,8 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 			Title:      charts.TitleOption{Text: part.title, FontStyle: charts.FontStyle{FontSize: 13}},
 			Legend:     charts.LegendOption{SeriesNames: names, Offset: charts.OffsetRight},
 			Symbol:     charts.Symbol{Shape: charts.SymbolNone},
-			SeriesList: charts.NewSeriesListLine(lines(runs, longest, every, part.value)),
-			XAxis:      charts.XAxisOption{Labels: moments(runs, longest, every), LabelCount: chartLabels, BoundaryGap: charts.Ptr(false)},
+			SeriesList: charts.NewSeriesListLine(chartSeries(runs, longest, every, part.value)),
+			XAxis:      charts.XAxisOption{Labels: chartTimeLabels(runs, longest, every), LabelCount: chartLabels, BoundaryGap: charts.Ptr(false)},
 			YAxis:      []charts.YAxisOption{{Min: charts.Ptr(0.0), Max: part.most, LabelCount: 6}},
 		}); err != nil {
 			return fmt.Errorf("draw the chart: %w", err)
@@ -74,9 +74,9 @@ func writeChart(file string, seed uint64, policies []sim.Policy, runs []*sim.Mea
 	return os.WriteFile(file, picture, 0o644)
 }
 
-// lines are the values of each run. Each point is the mean of several samples. After its end, a
+// chartSeries are the values of each run. Each point is the mean of several samples. After its end, a
 // run has the value 0.
-func lines(runs []*sim.Measured, longest, every int, value func(sim.Sample) float64) [][]float64 {
+func chartSeries(runs []*sim.Measured, longest, every int, value func(sim.Sample) float64) [][]float64 {
 	all := make([][]float64, len(runs))
 	for i, m := range runs {
 		for from := 0; from < longest; from += every {
@@ -90,8 +90,8 @@ func lines(runs []*sim.Measured, longest, every int, value func(sim.Sample) floa
 	return all
 }
 
-// moments are the virtual times of the points.
-func moments(runs []*sim.Measured, longest, every int) (labels []string) {
+// chartTimeLabels are the virtual times of the points.
+func chartTimeLabels(runs []*sim.Measured, longest, every int) (labels []string) {
 	for _, m := range runs {
 		if len(m.Samples) < longest {
 			continue

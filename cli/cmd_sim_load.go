@@ -18,16 +18,16 @@ import (
 	"github.com/weirbuild/weir/scheduler/sim"
 )
 
-// loadOptions are the flags for simulating a workload.
-type loadOptions struct {
+// workloadOptions are the flags for simulating a workload.
+type workloadOptions struct {
 	file     string
 	policies []string
 	seeds    int
 	chart    string
 }
 
-// parse reads the policies. The default is fixed job times and the default policy.
-func (o loadOptions) parse() ([]sim.Policy, error) {
+// parsePolicies reads the policies. The default is fixed job times and the default policy.
+func (o workloadOptions) parsePolicies() ([]sim.Policy, error) {
 	switch len(o.policies) {
 	case 0:
 		return []sim.Policy{sim.Fixed, sim.Default}, nil
@@ -46,8 +46,8 @@ func (o loadOptions) parse() ([]sim.Policy, error) {
 	return parsed, nil
 }
 
-func runWorkload(e *env, o loadOptions) error {
-	policies, err := o.parse()
+func runWorkload(e *env, o workloadOptions) error {
+	policies, err := o.parsePolicies()
 	if err != nil {
 		return err
 	}
@@ -67,7 +67,7 @@ func runWorkload(e *env, o loadOptions) error {
 	if o.seeds > 0 && o.seeds < len(w.Seeds) {
 		w.Seeds = w.Seeds[:o.seeds]
 	}
-	runs, err := measure(w, policies)
+	runs, err := simulateAll(w, policies)
 	if err != nil {
 		return err
 	}
@@ -100,8 +100,8 @@ func readWholeWorkload(r io.Reader) (*sim.Workload, error) {
 	return w, err
 }
 
-// measure simulates every seed under every policy, on all cores. The result is [policy][seed].
-func measure(w *sim.Workload, policies []sim.Policy) ([][]*sim.Measured, error) {
+// simulateAll simulates every seed under every policy, on all cores. The result is [policy][seed].
+func simulateAll(w *sim.Workload, policies []sim.Policy) ([][]*sim.Measured, error) {
 	var g errgroup.Group
 	g.SetLimit(runtime.GOMAXPROCS(0))
 	runs := make([][]*sim.Measured, len(policies))
@@ -124,7 +124,7 @@ type figure struct {
 	show  func(float64) string
 }
 
-func figures(clients []string) []figure {
+func figureRows(clients []string) []figure {
 	span := func(v float64) string { return ui.Short(time.Duration(v)) }
 	percent := func(v float64) string { return fmt.Sprintf("%.1f %%", 100*v) }
 	rows := []figure{
@@ -164,13 +164,13 @@ func showRuns(t *ui.Table, w *sim.Workload, policies []sim.Policy, runs [][]*sim
 		head = append(head, "CHANGE")
 	}
 	t.Row(head...)
-	for _, f := range figures(slices.Sorted(maps.Keys(runs[0][0].Clients))) {
+	for _, f := range figureRows(slices.Sorted(maps.Keys(runs[0][0].Clients))) {
 		cells := []any{f.name}
 		for i := range policies {
 			cells = append(cells, f.show(medianOf(runs[i], f.value)))
 		}
 		if len(policies) == 2 {
-			cells = append(cells, changeOf(runs, f.value))
+			cells = append(cells, medianChange(runs, f.value))
 		}
 		t.Row(cells...)
 	}
@@ -184,8 +184,8 @@ func medianOf(runs []*sim.Measured, value func(*sim.Measured) float64) float64 {
 	return median(values)
 }
 
-// changeOf is the median change, or "-" if there is nothing to compare.
-func changeOf(runs [][]*sim.Measured, value func(*sim.Measured) float64) string {
+// medianChange is the median change, or "-" if there is nothing to compare.
+func medianChange(runs [][]*sim.Measured, value func(*sim.Measured) float64) string {
 	var changes []float64
 	for n := range runs[0] {
 		if was := value(runs[0][n]); was != 0 {

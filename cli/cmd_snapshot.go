@@ -41,19 +41,19 @@ func newSnapshotSave(e *env) *cobra.Command {
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withNotice(func(cl *client.Client) error {
+			return e.withNotifyingClient(func(cl *client.Client) error {
 				if args[0] == "-" {
 					_, err := saveSnapshot(c.Context(), cl, e.stale, e.stdout)
 					return err
 				}
 				var header *pb.SnapshotFile
-				size, err := writeWhole(args[0], func(w io.Writer) (err error) {
+				size, err := writeFileAtomically(args[0], func(w io.Writer) (err error) {
 					if header, err = saveSnapshot(c.Context(), cl, e.stale, w); err != nil {
 						return err
 					}
 					return e.protectFile(args[0], header, force)
 				})
-				return e.done(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
+				return e.reportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
 		},
 	}
@@ -80,8 +80,8 @@ func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Write
 	return f.Header, err
 }
 
-// writeWhole writes a file that gets its name only when it is complete and on disk.
-func writeWhole(file string, write func(io.Writer) error) (size int64, err error) {
+// writeFileAtomically writes a file that gets its name only when it is complete and on disk.
+func writeFileAtomically(file string, write func(io.Writer) error) (size int64, err error) {
 	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*") // with mode 0600
 	if err != nil {
 		return 0, usageError("write %s: %w", file, err)
@@ -109,7 +109,7 @@ func newSnapshotInspect(e *env) *cobra.Command {
 			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}

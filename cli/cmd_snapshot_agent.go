@@ -78,28 +78,28 @@ func (o *agentOptions) run(ctx context.Context, e *env) error {
 	case o.keep < 1:
 		return usageError("--keep %d is too few: keep at least one snapshot", o.keep)
 	}
-	store, err := o.store()
+	store, err := o.openStore()
 	if err != nil {
 		return usageError("%w", err)
 	}
-	cl, err := e.client(client.Options{RetryFor: time.Minute})
+	cl, err := e.newClient(client.Options{RetryFor: time.Minute})
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	registry := prometheus.NewRegistry()
 	log := hclog.New(&hclog.LoggerOptions{Name: "backup", Output: e.stderr, TimeFormat: "2006-01-02T15:04:05.000Z07:00"})
-	agent := &backups.Agent{Every: o.every, Keep: o.keep, Store: store, Cluster: backedUp{cl}, Log: log, Metrics: backups.NewMetrics(registry)}
-	stop, err := o.serve(agent, registry)
+	agent := &backups.Agent{Interval: o.every, Keep: o.keep, Store: store, Cluster: agentCluster{cl}, Log: log, Metrics: backups.NewMetrics(registry)}
+	stop, err := o.serveMetrics(agent, registry)
 	if err != nil {
 		return err
 	}
 	defer stop()
-	log.Info("storing snapshots", "to", store.Place(""), "every", o.every, "keep", o.keep)
+	log.Info("storing snapshots", "to", store.Location(""), "every", o.every, "keep", o.keep)
 	return agent.Run(ctx)
 }
 
-func (o *agentOptions) store() (backups.Store, error) {
+func (o *agentOptions) openStore() (backups.Store, error) {
 	switch {
 	case strings.HasPrefix(o.to, backups.S3Scheme):
 		return backups.OpenS3(o.to, o.s3)
@@ -109,8 +109,8 @@ func (o *agentOptions) store() (backups.Store, error) {
 	return backups.OpenDir(o.to)
 }
 
-// serve serves metrics and health until stop is called.
-func (o *agentOptions) serve(agent *backups.Agent, registry *prometheus.Registry) (stop func(), err error) {
+// serveMetrics serves metrics and health until stop is called.
+func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.Registry) (stop func(), err error) {
 	if o.listen == "" {
 		return func() {}, nil
 	}
@@ -126,7 +126,7 @@ func (o *agentOptions) serve(agent *backups.Agent, registry *prometheus.Registry
 	mux.Handle("GET /metrics", promhttp.HandlerFor(registry, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if why := agent.Trouble(); why != "" {
+		if why := agent.LastError(); why != "" {
 			http.Error(w, why, http.StatusServiceUnavailable)
 			return
 		}
@@ -141,10 +141,10 @@ func (o *agentOptions) serve(agent *backups.Agent, registry *prometheus.Registry
 	return func() { _ = server.Close(); <-ended }, nil
 }
 
-// backedUp is the cluster for the agent.
-type backedUp struct{ cl *client.Client }
+// agentCluster is the cluster for the agent.
+type agentCluster struct{ cl *client.Client }
 
-func (b backedUp) ID(ctx context.Context) (string, error) {
+func (b agentCluster) ID(ctx context.Context) (string, error) {
 	members, err := b.cl.Members().ListMembers(ctx, &pb.ListMembersRequest{})
 	if err == nil && members.ClusterId == "" {
 		err = errors.New("the cluster has no id yet: wait until its nodes have started")
@@ -152,11 +152,11 @@ func (b backedUp) ID(ctx context.Context) (string, error) {
 	return members.GetClusterId(), err
 }
 
-func (b backedUp) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
+func (b agentCluster) Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error) {
 	return saveSnapshot(ctx, b.cl, false, w)
 }
 
-func (b backedUp) Note(ctx context.Context, note *pb.Backup) error {
+func (b agentCluster) RecordBackup(ctx context.Context, note *pb.Backup) error {
 	_, err := b.cl.Backups().Note(ctx, note)
 	return err
 }

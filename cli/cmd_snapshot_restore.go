@@ -78,7 +78,7 @@ func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
 	if err != nil {
 		return usageError("read snapshot %s: %w", source, err)
 	}
-	cl, err := o.client(e)
+	cl, err := o.newClient(e)
 	if err != nil {
 		return err
 	}
@@ -102,25 +102,25 @@ func (o *restoreOptions) replaceState(ctx context.Context, e *env, cl *client.Cl
 	if err != nil {
 		return err
 	}
-	e.say("saved the present state to %s", undoFile)
+	e.printStatus("saved the present state to %s", undoFile)
 	reply, err := restoreSnapshot(ctx, cl, file, o.otherCluster)
 	if err != nil {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
-			e.say("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
+			e.printStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))
 		} else if os.Remove(undoFile) == nil {
-			e.say("nothing was restored, so that file was removed")
+			e.printStatus("nothing was restored, so that file was removed")
 		}
 		return err
 	}
 	c := reply.Snapshot.Content
-	return e.done(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
+	return e.reportSuccess(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
 		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
 		describeLoss(now, next), o.undoCommand(e, undoFile))
 }
 
-func (o *restoreOptions) client(e *env) (*client.Client, error) {
+func (o *restoreOptions) newClient(e *env) (*client.Client, error) {
 	if o.tlsDir == "" {
-		return e.client(client.Options{Notice: e.notice})
+		return e.newClient(client.Options{Notice: e.printNotice})
 	}
 	return e.clientAsNode(o.tlsDir, o.nodes, client.DefaultRetryFor)
 }
@@ -132,7 +132,7 @@ func (e *env) confirmRestore(snapshot, now *pb.SnapshotFile, loss string) error 
 		row := func(what string, of func(*pb.SnapshotContent) int64) {
 			t.Row(what, of(snapshot.Content), of(now.Content))
 		}
-		t.Row("time", moment(snapshot.SavedMs), moment(now.SavedMs))
+		t.Row("time", formatDateTime(snapshot.SavedMs), formatDateTime(now.SavedMs))
 		row("pools", (*pb.SnapshotContent).GetPools)
 		row("clients", (*pb.SnapshotContent).GetClients)
 		row("capabilities", (*pb.SnapshotContent).GetCapabilities)

@@ -35,9 +35,9 @@ func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.
 
 // saveUndoFile saves the cluster's state to a new file, and returns the file's name and the state.
 func (o *restoreOptions) saveUndoFile(ctx context.Context, e *env, cl *client.Client) (file string, now *fsm.State, err error) {
-	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.now().UTC().Format(fileTime), os.Getpid())))
+	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.now().UTC().Format(fileTimeLayout), os.Getpid())))
 	if err == nil {
-		_, err = writeWhole(file, func(w io.Writer) (err error) {
+		_, err = writeFileAtomically(file, func(w io.Writer) (err error) {
 			_, now, err = loadClusterState(ctx, cl, w)
 			return err
 		})

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// fileTime is a time in a file's name.
-const fileTime = "20060102T150405.000Z"
+// fileTimeLayout is a time in a file's name.
+const fileTimeLayout = "20060102T150405.000Z"
 
 // protectFile refuses to replace a file by a snapshot if something would be lost. With force, it
 // gives the file another name instead.
@@ -35,11 +35,11 @@ func (e *env) protectFile(file string, next *pb.SnapshotFile, force bool) error 
 	if !force {
 		return usageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
 	}
-	kept := file + ".replaced-" + e.now().UTC().Format(fileTime)
+	kept := file + ".replaced-" + e.now().UTC().Format(fileTimeLayout)
 	if err := os.Rename(file, kept); err != nil {
 		return usageError("keep the old %s: %w", file, err)
 	}
-	return e.done(nil, "the old %s %s; it is kept as %s", file, why, kept)
+	return e.reportSuccess(nil, "the old %s %s; it is kept as %s", file, why, kept)
 }
 
 // whyIrreplaceable describes a file, or returns "" if it is an older snapshot of the same cluster.
@@ -57,7 +57,7 @@ func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 	defer old.Close()
 	switch h := old.Header; {
 	case h.ClusterId != next.ClusterId:
-		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), moment(h.SavedMs))
+		return fmt.Sprintf("is a snapshot of another cluster, %s, saved at %s", ui.Clean(h.ClusterId), formatDateTime(h.SavedMs))
 	case h.Index > next.Index:
 		return fmt.Sprintf("is a newer snapshot: it has index %d, and the state to be saved has %d", h.Index, next.Index)
 	}

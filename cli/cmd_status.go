@@ -28,11 +28,11 @@ func newStatus(e *env) *cobra.Command {
 			"members that these know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				all, err := e.statusOfNodes(c.Context(), cl)
 				if err != nil {
 					return err
@@ -43,7 +43,7 @@ func newStatus(e *env) *cobra.Command {
 				}
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
 				_ = addStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
-				all.Workers = workersToTell(c.Context(), cl, ready && all.Quorum)
+				all.Workers = visibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
 					listNodes(t, all, width)
 					listVersions(t, all)
@@ -66,7 +66,7 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 	members := knownMembers(reports)
 	var others []string
 	for _, m := range members {
-		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return reportsOn(r, m) || r.Address == m.Address })
+		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return isReportAbout(r, m) || r.Address == m.Address })
 		if !asked && !slices.Contains(others, m.Address) {
 			others = append(others, m.Address)
 		}
@@ -88,9 +88,9 @@ func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.Statu
 		n := &pb.StatusOfNode{Address: r.Address, Status: r.Status, Name: r.Status.GetName()}
 		if r.Err != nil {
 			n.Error = client.Brief(r.Err)
-			if i := slices.IndexFunc(members, func(m *pb.Member) bool { return reportsOn(r, m) }); i >= 0 {
+			if i := slices.IndexFunc(members, func(m *pb.Member) bool { return isReportAbout(r, m) }); i >= 0 {
 				n.Name = members[i].Name
-				n.Error += "; " + lastKnown(members[i])
+				n.Error += "; " + describeSilentMember(members[i])
 			}
 		}
 		all.Nodes = append(all.Nodes, n)
@@ -99,22 +99,22 @@ func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.Statu
 		if slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Name == m.Name }) {
 			continue
 		}
-		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Address: m.Address, Name: m.Name, Error: "another node has its address; " + lastKnown(m)})
+		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Address: m.Address, Name: m.Name, Error: "another node has its address; " + describeSilentMember(m)})
 	}
 	return all
 }
 
 func (e *env) surveyAt(ctx context.Context, addresses []string) (reports []client.NodeReport, err error) {
-	err = e.at(addresses, func(cl *client.Client) error {
+	err = e.withClientAt(addresses, func(cl *client.Client) error {
 		reports = cl.Survey(ctx)
 		return nil
 	})
 	return reports, err
 }
 
-// at runs f with a client that knows only the nodes at these addresses.
-func (e *env) at(addresses []string, f func(*client.Client) error) error {
-	c, err := e.capability()
+// withClientAt runs f with a client that knows only the nodes at these addresses.
+func (e *env) withClientAt(addresses []string, f func(*client.Client) error) error {
+	c, err := e.loadCapability()
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (e *env) at(addresses []string, f func(*client.Client) error) error {
 // knownMembers lists the members as the leader knows them, or else the most up-to-date node.
 func knownMembers(reports []client.NodeReport) []*pb.Member {
 	best := slices.MaxFunc(append(reports, client.NodeReport{}), func(a, b client.NodeReport) int {
-		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leads(a), leads(b)),
+		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leaderRank(a), leaderRank(b)),
 			cmp.Compare(a.Status.GetCommitIndex(), b.Status.GetCommitIndex()))
 	})
 	return best.Status.GetMembers()
@@ -151,22 +151,22 @@ func membersOf(nodes []*pb.StatusOfNode) []*pb.Member {
 	return knownMembers(reports)
 }
 
-func leads(r client.NodeReport) int {
+func leaderRank(r client.NodeReport) int {
 	if r.Status.GetState() == "leader" {
 		return 1
 	}
 	return 0
 }
 
-func reportsOn(r client.NodeReport, m *pb.Member) bool {
+func isReportAbout(r client.NodeReport, m *pb.Member) bool {
 	if r.Status != nil {
 		return r.Status.NodeId == m.NodeId
 	}
 	return r.Address == m.Address
 }
 
-// lastKnown describes a member that does not answer, as the other nodes know it.
-func lastKnown(m *pb.Member) string {
+// describeSilentMember describes a member that does not answer, as the other nodes know it.
+func describeSilentMember(m *pb.Member) string {
 	text := "node " + m.Name
 	if m.Suffrage != "voter" {
 		text += " (no vote)"

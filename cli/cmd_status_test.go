@@ -32,7 +32,7 @@ func statusText(t *testing.T, all *pb.StatusOfNodes, width int) string {
 }
 
 // One table has everything about each node; below it stands what is wrong, and what to do.
-func TestStatusTellsWhatNeedsCare(t *testing.T) {
+func TestStatusReportsProblems(t *testing.T) {
 	members := []*pb.Member{{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "4", Name: "n4", Suffrage: "nonvoter"}}
 	nodes := []*pb.StatusOfNode{
 		{Address: "a:1", Status: &pb.NodeStatus{Name: "n1", NodeId: "1", State: "leader", Ready: true, Version: "0.3.0", FeatureLevel: 8, Term: 4, AppliedIndex: 99, CommitIndex: 100, Members: members,
@@ -97,11 +97,11 @@ func TestStatusKnowsTheMembers(t *testing.T) {
 		t.Fatalf("%v", known)
 	}
 	for i, r := range []int{1, 0, 2} {
-		if !reportsOn(reports[r], known[i]) {
+		if !isReportAbout(reports[r], known[i]) {
 			t.Errorf("%s is not found in the answers", known[i].Name)
 		}
 	}
-	if got := lastKnown(known[2]); got != "node n3, last heard by the leader 2m10s ago" {
+	if got := describeSilentMember(known[2]); got != "node n3, last heard by the leader 2m10s ago" {
 		t.Error(got)
 	}
 	if len(knownMembers(nil)) != 0 || len(knownMembers(reports[2:])) != 0 {
@@ -129,7 +129,7 @@ func TestStatusWithoutAQuorumAdvisesWhatWorks(t *testing.T) {
 	all := &pb.StatusOfNodes{Nodes: []*pb.StatusOfNode{
 		{Status: &pb.NodeStatus{NodeId: "n1", Name: "n1", Members: members}},
 		{Status: &pb.NodeStatus{NodeId: "emptied", Name: "n2"}},
-		{Name: "n3", Error: "no route; " + lastKnown(members[2])},
+		{Name: "n3", Error: "no route; " + describeSilentMember(members[2])},
 	}}
 	text := statusText(t, all, math.MaxInt)
 	if strings.Contains(text, "weir raft") || strings.Contains(text, "(ok)") || !strings.Contains(text, "reconnect n2, n3") || !strings.Contains(text, "weir server recover") {
@@ -164,7 +164,7 @@ func TestStatusComparesKeys(t *testing.T) {
 	}
 }
 
-func TestStatusListsAMemberWhoseAddressAnotherHas(t *testing.T) {
+func TestStatusListsMemberWithReusedAddress(t *testing.T) {
 	members := []*pb.Member{{NodeId: "1", Name: "n1", Address: "a:1"}, {NodeId: "2", Name: "n2", Address: "a:1"}}
 	all := combineReports([]client.NodeReport{{Address: "a:1", Status: &pb.NodeStatus{NodeId: "1", Name: "n1"}}}, members)
 	if len(all.Nodes) != 2 || all.Nodes[1].Name != "n2" || !strings.Contains(all.Nodes[1].Error, "another node") {

@@ -12,13 +12,13 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// workersFor is how long the status of nodes waits for the list of workers.
-const workersFor = 3 * time.Second
+// listWorkersTimeout is how long the status of nodes waits for the list of workers.
+const listWorkersTimeout = 3 * time.Second
 
-// workersToTell are the workers that the caller may see: none where it may see none, or
+// visibleWorkers are the workers that the caller may see: none where it may see none, or
 // where nobody tells in time.
-func workersToTell(ctx context.Context, cl *client.Client, ready bool) []*pb.Worker {
-	ctx, cancel := context.WithTimeout(ctx, workersFor)
+func visibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Worker {
+	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
 	defer cancel()
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: !ready})
 	if err != nil {
@@ -27,17 +27,17 @@ func workersToTell(ctx context.Context, cl *client.Client, ready bool) []*pb.Wor
 	return list.Workers
 }
 
-// running is one version, and who runs it.
-type running struct {
+// versionGroup is one version, and who runs it.
+type versionGroup struct {
 	version, commit, day string
 	nodes, workers       []string
 }
 
 // listVersions has a row for each version that runs, the one of most nodes first.
 func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
-	var versions []*running
-	of := func(version string, r *pb.Revision) *running {
-		this := running{version: known(version), commit: dash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: dash(commitDay(r))}
+	var versions []*versionGroup
+	of := func(version string, r *pb.Revision) *versionGroup {
+		this := versionGroup{version: orUnknown(version), commit: orDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: orDash(commitDay(r))}
 		for _, v := range versions {
 			if v.version == this.version && v.commit == this.commit {
 				return v
@@ -59,7 +59,7 @@ func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	if len(versions) == 0 {
 		return
 	}
-	slices.SortStableFunc(versions, func(a, b *running) int { return len(b.nodes) - len(a.nodes) })
+	slices.SortStableFunc(versions, func(a, b *versionGroup) int { return len(b.nodes) - len(a.nodes) })
 	t.Line("")
 	t.Row("VERSION", "COMMIT", "DATE", "NODES", "WORKERS")
 	for _, v := range versions {
@@ -68,6 +68,6 @@ func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
 		if len(v.workers) > 0 {
 			workers = fmt.Sprintf("%d: %s", len(v.workers), strings.Join(v.workers, " "))
 		}
-		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(dash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
+		t.Row(t.Clip(v.version, 14), ui.Clean(v.commit), v.day, t.Clip(orDash(strings.Join(v.nodes, " ")), 18), t.Clip(workers, 20))
 	}
 }

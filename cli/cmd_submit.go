@@ -49,8 +49,8 @@ type submitOptions struct {
 	onBehalf    string
 	ci          string
 	secrets     secretOptions
-	what        *kinds.Options
-	uses        []string // ids of the secrets that the build uses; nil: any
+	kindOptions *kinds.Options
+	usedSecrets []string // ids of the secrets that the build uses; nil: any
 }
 
 func newSubmit(e *env) *cobra.Command {
@@ -76,8 +76,8 @@ func newSubmit(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	e.addOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
-	common, ofKinds := o.what.Sections()
-	flagSections(c, slices.Concat([]string{"What to build", "repo commit no-history " + common}, ofKinds, []string{
+	common, ofKinds := o.kindOptions.Sections()
+	setFlagSections(c, slices.Concat([]string{"What to build", "repo commit no-history " + common}, ofKinds, []string{
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
 		"Secrets", "secret pool-key",
@@ -98,7 +98,7 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
 	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
-	o.what = kinds.AddFlags(f)
+	o.kindOptions = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
 	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
@@ -119,22 +119,22 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
-func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error) {
+func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, error) {
 	spec := &pb.JobSpec{
 		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
 		CancelOnDisconnect: o.disconnect,
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
-	if err := o.what.Describe(job, argv); err != nil {
+	if err := o.kindOptions.Describe(job, argv); err != nil {
 		var unread *kinds.ReadError
 		if errors.As(err, &unread) {
 			return nil, err
 		}
 		return nil, usageError("%w", err)
 	}
-	o.uses = job.Secrets
-	if err := o.rules(spec); err != nil {
+	o.usedSecrets = job.Secrets
+	if err := o.addConcurrencyAndRetries(spec); err != nil {
 		return nil, err
 	}
 	for _, text := range o.labels {
@@ -164,7 +164,7 @@ func (o *submitOptions) request(e *env, argv []string) (*pb.SubmitRequest, error
 		}
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
 		if spec.Git.Url != o.repo { // the user may be a token
-			e.say("warning: the user in --repo is left out: the worker fetches with its own credentials")
+			e.printStatus("warning: the user in --repo is left out: the worker fetches with its own credentials")
 		}
 	}
 	key := client.NewRequestKey(e.now())
@@ -189,8 +189,8 @@ func checkText(m proto.Message) error {
 	})
 }
 
-// rules adds the concurrency limit and the exit codes to retry.
-func (o *submitOptions) rules(spec *pb.JobSpec) error {
+// addConcurrencyAndRetries adds the concurrency limit and the exit codes to retry.
+func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 	if o.concurrency != "" {
 		cut := strings.LastIndexByte(o.concurrency, '=')
 		most, err := strconv.ParseUint(o.concurrency[cut+1:], 10, 32)
@@ -214,7 +214,7 @@ func (o *submitOptions) rules(spec *pb.JobSpec) error {
 var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
 
 func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
-	if _, err := e.printer(); err != nil {
+	if _, err := e.outputPrinter(); err != nil {
 		return err
 	}
 	if e.output != "text" && !o.detach {
@@ -226,7 +226,7 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
 		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
 	}
-	req, err := o.request(e, argv)
+	req, err := o.buildRequest(e, argv)
 	if err != nil {
 		return err
 	}
@@ -235,24 +235,24 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 			return err
 		}
 	}
-	secrets, err := o.secrets.read(e)
+	secrets, err := o.secrets.readSecrets(e)
 	if err == nil {
-		err = checkUse(o.uses, secrets)
+		err = checkSecretsUsed(o.usedSecrets, secrets)
 	}
 	if err != nil {
 		return err
 	}
-	cl, err := e.client(client.Options{RetryFor: o.retryFor, Notice: e.notice})
+	cl, err := e.newClient(client.Options{RetryFor: o.retryFor, Notice: e.printNotice})
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	interrupts := listen()
+	interrupts := notifyInterrupts()
 	defer interrupts.stop()
 
 	ctx, giveUp := context.WithCancelCause(c.Context())
 	defer giveUp(nil)
-	if err := o.secrets.seal(ctx, e, cl, req, secrets); err != nil {
+	if err := o.secrets.sealSecrets(ctx, e, cl, req, secrets); err != nil {
 		return err
 	}
 	reply, err := o.submitOrInterrupt(ctx, e, cl, req, interrupts, giveUp)
@@ -262,13 +262,13 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if o.detach {
 		return e.printSubmitted(reply)
 	}
-	e.ci.submitted(reply.Job)
-	e.sayJob(reply)
-	if page := pageOf(ctx, cl, reply.Job); page != "" {
-		e.say("its page: %s", page)
+	e.ci.beginJob(reply.Job)
+	e.printJobID(reply)
+	if page := jobPageURL(ctx, cl, reply.Job); page != "" {
+		e.printStatus("its page: %s", page)
 	}
-	err = e.follow(ctx, cl, reply.Job, o.disconnect, interrupts)
-	e.ci.finish(err)
+	err = e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
+	e.ci.finishJob(err)
 	return err
 }
 
@@ -285,7 +285,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 			reply, err = cl.Submit(ctx, req)
 		}
 	}()
-	if !interrupts.next(answered) {
+	if !interrupts.awaitNext(answered) {
 		return reply, err
 	}
 	giveUp(errInterrupted)
@@ -311,31 +311,31 @@ func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, err
 }
 
 func (e *env) printSubmitted(r *pb.SubmitReply) error {
-	out, err := e.printer()
+	out, err := e.outputPrinter()
 	if err != nil {
 		return err
 	}
 	return out.Print(r, func(t *ui.Table) { t.Line("%d", r.Job) })
 }
 
-// done reports a change on standard error if it succeeded.
-func (e *env) done(err error, format string, args ...any) error {
+// reportSuccess reports a change on standard error if it succeeded.
+func (e *env) reportSuccess(err error, format string, args ...any) error {
 	if err == nil {
-		e.say(format, args...)
+		e.printStatus(format, args...)
 	}
 	return err
 }
 
-// say prints a message on standard error.
-func (e *env) say(format string, args ...any) {
+// printStatus prints a message on standard error.
+func (e *env) printStatus(format string, args ...any) {
 	fmt.Fprintf(e.stderr, "weir: "+format+"\n", args...)
 }
 
-func (e *env) sayJob(r *pb.SubmitReply) {
+func (e *env) printJobID(r *pb.SubmitReply) {
 	switch {
 	case r.Repeat:
-		e.say("job %d (already submitted with this request key)", r.Job)
+		e.printStatus("job %d (already submitted with this request key)", r.Job)
 	default:
-		e.say("job %d", r.Job)
+		e.printStatus("job %d", r.Job)
 	}
 }

@@ -94,7 +94,7 @@ func newCertCreate(e *env) *cobra.Command {
 			}
 			if isElsewhere {
 				if err := recordOutDir(dir, out); err != nil {
-					e.say("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
+					e.printStatus("warning: later changes of CAs, revocations and gossip keys will not reach %s: %v", out, err)
 				}
 			}
 			_, err := fmt.Fprintf(e.stdout, "wrote the node's files to %s: copy this directory to the node and give it with --tls-dir\n", out)
@@ -124,9 +124,9 @@ func createCert(caDir, out string, r mtls.Request) error {
 		return fmt.Errorf("create TLS directory: %w", err)
 	}
 	if old := readCertificates(filepath.Join(out, nodeFile)); len(old) > 0 && readHistory(caDir).hasIssued(old[0]) {
-		keepIssued(caDir, filepath.Join(out, nodeFile))
+		recordIssuedCert(caDir, filepath.Join(out, nodeFile))
 	}
-	defer keepIssued(caDir, filepath.Join(out, nodeFile))
+	defer recordIssuedCert(caDir, filepath.Join(out, nodeFile))
 	if err := pair.Save(filepath.Join(out, nodeFile), filepath.Join(out, nodeKeyFile)); err != nil {
 		return err
 	}

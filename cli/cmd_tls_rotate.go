@@ -91,7 +91,7 @@ func newCARetire(e *env) *cobra.Command {
 			synced := e.syncCAFiles(dir, nodes)
 			for _, n := range nodes {
 				if n.isWritten && n.cert.CheckSignatureFrom(ca.Cert) != nil {
-					e.say("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
+					e.printStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
 				}
 			}
 			_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n", trusted)
@@ -132,7 +132,7 @@ func newCertRevoke(e *env) *cobra.Command {
 			}
 			for _, n := range nodes {
 				if n.isWritten { // release 0.1.0 kept no certificates
-					keepIssued(dir, filepath.Join(n.path, nodeFile))
+					recordIssuedCert(dir, filepath.Join(n.path, nodeFile))
 				}
 			}
 			name, count, err := revokeNode(dir, args[0])
@@ -142,7 +142,7 @@ func newCertRevoke(e *env) *cobra.Command {
 			synced := e.syncCAFiles(dir, nodes)
 			for _, n := range nodes {
 				if n.isWritten && mtls.NodeName(n.cert) == name {
-					e.say("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
+					e.printStatus("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
 				}
 			}
 			_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
@@ -194,8 +194,8 @@ func revokeFile(dir, file string) (*x509.Certificate, error) {
 // issuedDir has a directory of certificates for each node: a renewal leaves the earlier ones valid.
 const issuedDir = ".issued"
 
-// keepIssued copies the certificate in a file, if there is one and the CA's directory can be written.
-func keepIssued(caDir, file string) {
+// recordIssuedCert copies the certificate in a file, if there is one and the CA's directory can be written.
+func recordIssuedCert(caDir, file string) {
 	chain := readCertificates(file)
 	if len(chain) == 0 || !filepath.IsLocal(mtls.NodeName(chain[0])) {
 		return

@@ -53,7 +53,7 @@ func newTLSSync(e *env) *cobra.Command {
 			if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
 				return err
 			}
-			e.say("checked %d of the nodes' directories", len(nodes))
+			e.printStatus("checked %d of the nodes' directories", len(nodes))
 			return nil
 		},
 	}
@@ -218,12 +218,12 @@ func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
 		return nil
 	}
 	if info, err := os.Lstat(to); !isOwn || err == nil && !info.Mode().IsRegular() {
-		e.say("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
+		e.printStatus("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
 		return nil
 	}
 	if err := os.WriteFile(to, text, 0o600); err != nil {
 		return fmt.Errorf("update a copy of %s: %w; fix this and run `weir tls sync --dir %s`", from, err, filepath.Dir(from))
 	}
-	e.say("updated %s", to)
+	e.printStatus("updated %s", to)
 	return nil
 }

@@ -23,7 +23,7 @@ func newTop(e *env) *cobra.Command {
 			if o.Interval < 0 || o.Interval > 0 && o.Interval < 100*time.Millisecond {
 				return usageError("--interval %v: at least 100ms", o.Interval)
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				out, ok := e.stdout.(*os.File)
 				if !ok || !term.IsTerminal(out.Fd()) {
 					return top.Text(c.Context(), cl, o, e.stdout)

@@ -53,7 +53,7 @@ func newWeb(e *env) *cobra.Command {
 	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
-	flagSections(c,
+	setFlagSections(c,
 		"For yourself", "connect http-proxy listen no-browser",
 		"For others", "base-url public user-header proxy tls-cert tls-key",
 	)
@@ -81,10 +81,10 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		}
 		o.Proxies = append(o.Proxies, n)
 	}
-	if o.Capability, err = e.capability(); err != nil {
+	if o.Capability, err = e.loadCapability(); err != nil {
 		return err
 	}
-	if o.HTTPProxy, err = e.proxy(); err != nil {
+	if o.HTTPProxy, err = e.proxyURL(); err != nil {
 		return err
 	}
 	o.Agent = "weir/" + Version
@@ -100,10 +100,10 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		return fmt.Errorf("%w: is weir web running already? --listen 127.0.0.1:0 takes any free port", err)
 	}
 	if o.BaseURL != "" {
-		e.say("serving %s on %s", strings.TrimRight(o.BaseURL, "/"), l.Addr())
+		e.printStatus("serving %s on %s", strings.TrimRight(o.BaseURL, "/"), l.Addr())
 	} else {
 		link := s.StartURL(l.Addr().String())
-		e.say("open %s (works once; Ctrl-C ends weir web)", link)
+		e.printStatus("open %s (works once; Ctrl-C ends weir web)", link)
 		if !o.noBrowser {
 			openBrowser(link)
 		}

@@ -21,7 +21,7 @@ import (
 // newWorker is the worker itself, with the commands that manage workers below it.
 func newWorker(e *env) *cobra.Command {
 	cfg := workerd.Default()
-	cfg.Version, cfg.Revision = Version, revision()
+	cfg.Version, cfg.Revision = Version, buildRevision()
 	var x *engines.Engines
 	c := &cobra.Command{
 		Use:   "worker --connect CAP --state-dir DIR",
@@ -58,7 +58,7 @@ func newWorker(e *env) *cobra.Command {
 			}
 			restart, err := runWorker(c, e, cfg, x)
 			if err == nil && restart {
-				err = again.start()
+				err = again.execSelf()
 			}
 			return err
 		},
@@ -67,7 +67,7 @@ func newWorker(e *env) *cobra.Command {
 	x = engines.New(c.Flags())
 	addConfigFlag(c.Flags())
 	allow, ofEngines := x.Sections()
-	flagSections(c, slices.Concat([]string{
+	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
 		"Which jobs it runs, and how", allow + " job-user pass-env git-credentials",
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
@@ -93,27 +93,27 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 		}
 		return false, err
 	}
-	interrupts := listen()
+	interrupts := notifyInterrupts()
 	defer interrupts.stop() // last, so that no signal ends the worker before everything is closed
 	defer x.Close()
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
 	background.Go(func() { x.Maintain(upkeep) })
 	background.Go(func() {
-		atSignal(upkeep, syscall.SIGHUP, func() {
+		onSignal(upkeep, syscall.SIGHUP, func() {
 			if err := w.Reload(); err != nil {
 				log.Named("worker").Error("could not reload; the worker continues with its current capability", "error", err)
 			}
 		})
 	})
-	background.Go(func() { atSignal(upkeep, syscall.SIGUSR2, w.Drain) })
+	background.Go(func() { onSignal(upkeep, syscall.SIGUSR2, w.Drain) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})
 	go func() { // ends with the worker
 		defer close(listened)
 		for _, act := range []func(){w.Drain, w.Stop} {
-			if !interrupts.next(ended) {
+			if !interrupts.awaitNext(ended) {
 				return
 			}
 			act()
@@ -129,8 +129,8 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	return w.Restart(), err
 }
 
-// atSignal calls act at each such signal until ctx ends.
-func atSignal(ctx context.Context, s os.Signal, act func()) {
+// onSignal calls act at each such signal until ctx ends.
+func onSignal(ctx context.Context, s os.Signal, act func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, s)
 	defer signal.Stop(signals)

@@ -27,7 +27,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check [KIND...]",
 		Short: "Check which kinds of job this machine can run",
-		Long: "Check which kinds of job this machine can run as a worker (" + listed(names, "and") + "), and " +
+		Long: "Check which kinds of job this machine can run as a worker (" + joinWithConjunction(names, "and") + "), and " +
 			"say how to fix what is missing. weir tries each part for real, as the current user, and leaves nothing behind.\n\n" +
 			"Exit codes:\n" +
 			"  0  the machine can run the named kinds, or all kinds if none is named\n" +
@@ -40,7 +40,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return tellMachine(e.stdout, report, kinds)
+			return printMachineReport(e.stdout, report, kinds)
 		},
 	}
 	f := cmd.Flags()
@@ -50,22 +50,22 @@ func newWorkerCheck(e *env) *cobra.Command {
 	return cmd
 }
 
-// listed writes a list as "a, b and c".
-func listed(names []string, and string) string {
+// joinWithConjunction writes a list as "a, b and c".
+func joinWithConjunction(names []string, and string) string {
 	last := len(names) - 1
 	return strings.Join(names[:last], ", ") + " " + and + " " + names[last]
 }
 
-// tellMachine prints the report. It fails if the machine cannot run one of the kinds that
+// printMachineReport prints the report. It fails if the machine cannot run one of the kinds that
 // the user asked for.
-func tellMachine(w io.Writer, r *machine.Report, asked []string) error {
+func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 	var known []string
 	for _, k := range r.Kinds {
 		known = append(known, k.Name)
 	}
 	for _, name := range asked {
 		if !slices.Contains(known, name) {
-			return usageError("unknown kind of job %q: use %s", name, listed(known, "or"))
+			return usageError("unknown kind of job %q: use %s", name, joinWithConjunction(known, "or"))
 		}
 	}
 	for _, p := range r.Parts {
@@ -87,15 +87,15 @@ func tellMachine(w io.Writer, r *machine.Report, asked []string) error {
 			cannot = append(cannot, k.Name)
 		}
 	}
-	tellLimits(w, r.Parts)
+	printMissingLimits(w, r.Parts)
 	if len(cannot) > 0 {
 		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
 	}
 	return nil
 }
 
-// tellLimits says if the machine cannot enforce the resource limits of jobs.
-func tellLimits(w io.Writer, parts []machine.Part) {
+// printMissingLimits says if the machine cannot enforce the resource limits of jobs.
+func printMissingLimits(w io.Writer, parts []machine.Part) {
 	var missing []string
 	for _, p := range parts {
 		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {

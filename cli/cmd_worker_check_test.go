@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
-func TestTellMachine(t *testing.T) {
+func TestMachineReport(t *testing.T) {
 	r := &machine.Report{
 		Parts: []machine.Part{{Name: "git", OK: true, Says: "git version 2.39"}, {Name: "runc", Says: "not found", Fix: "install runc"}},
 		Kinds: []machine.Kind{{Name: "command"}, {Name: "sandbox", Missing: []string{"runc"}}},
@@ -22,7 +22,7 @@ func TestTellMachine(t *testing.T) {
 		{"", 1}, {"command", 0}, {"sandbox", 1}, {"command sandbox", 1}, {"nosuch", exitUsage},
 	} {
 		var out bytes.Buffer
-		if err := tellMachine(&out, r, strings.Fields(c.asked)); exitCode(err) != c.code {
+		if err := printMachineReport(&out, r, strings.Fields(c.asked)); exitCode(err) != c.code {
 			t.Errorf("%q: %v, want exit code %d\n%s", c.asked, err, c.code, out.String())
 		}
 		want := "git        ok       git version 2.39\nrunc       missing  not found\n           to fix:  install runc\n\n" +
@@ -33,10 +33,10 @@ func TestTellMachine(t *testing.T) {
 	}
 }
 
-func TestTellMachineWithoutCgroups(t *testing.T) {
+func TestMachineReportWithoutCgroups(t *testing.T) {
 	r := &machine.Report{Parts: []machine.Part{{Name: "root", OK: true}, {Name: "cgroups"}}, Kinds: []machine.Kind{{Name: "command"}}}
 	var out bytes.Buffer
-	if err := tellMachine(&out, r, nil); err != nil || !strings.Contains(out.String(), "no jobs with --cpu, --memory or --pids; missing: cgroups\n") {
+	if err := printMachineReport(&out, r, nil); err != nil || !strings.Contains(out.String(), "no jobs with --cpu, --memory or --pids; missing: cgroups\n") {
 		t.Errorf("%v, and it says\n%s", err, out.String())
 	}
 }

@@ -22,7 +22,7 @@ func newWorkerExec(e *env) *cobra.Command {
 		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
 			var names []string
-			err := e.with(func(cl *client.Client) error {
+			err := e.withClient(func(cl *client.Client) error {
 				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0]})
 				for _, w := range list.GetWorkers() {
 					names = append(names, w.Name)
@@ -50,7 +50,7 @@ func (e *env) execEach(ctx context.Context, names, argv []string) error {
 		cmd := exec.CommandContext(ctx, own[0], own[1:]...)
 		cmd.Stdout, cmd.Stderr = e.stdout, e.stderr
 		if err := cmd.Run(); err != nil {
-			e.say("%s: %v", name, err)
+			e.printStatus("%s: %v", name, err)
 			failed = append(failed, name)
 		}
 		if ctx.Err() != nil {

@@ -33,11 +33,11 @@ func newWorkerList(e *env) *cobra.Command {
 			if quiet && pool == "" {
 				return usageError("--quiet needs a pool: worker names are unique only within a pool")
 			}
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: pool, Stale: e.stale})
 				if err != nil {
 					return err
@@ -68,15 +68,15 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, t.Clip(w.Version, 12), kindsOf(t, w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, t.Clip(w.Version, 12), formatKinds(t, w))
 	}
 }
 
 // kindsWidth is the width of the KINDS column.
 const kindsWidth = 16
 
-// kindsOf lists as many of a worker's kinds of job as fit the column.
-func kindsOf(t *ui.Table, w *pb.Worker) string {
+// formatKinds lists as many of a worker's kinds of job as fit the column.
+func formatKinds(t *ui.Table, w *pb.Worker) string {
 	if len(w.Kinds) == 0 {
 		return "-"
 	}
@@ -105,7 +105,7 @@ func workerState(w *pb.Worker) string {
 	return state
 }
 
-func workersOf(p *pb.Pool) string {
+func formatWorkerCount(p *pb.Pool) string {
 	return fmt.Sprintf("%d of %d", p.WorkersConnected, p.WorkersKnown)
 }
 
@@ -123,9 +123,9 @@ func newWorkerForget(e *env) *cobra.Command {
 			if all == (len(names) > 0) {
 				return usageError("name the workers, or give --all")
 			}
-			return e.with(func(cl *client.Client) (err error) {
+			return e.withClient(func(cl *client.Client) (err error) {
 				if all {
-					if names, err = e.goneWorkers(c.Context(), cl, pool); err != nil {
+					if names, err = e.forgettableWorkers(c.Context(), cl, pool); err != nil {
 						return err
 					}
 				}
@@ -145,11 +145,11 @@ func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string,
 		_, err := cl.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: pool, Name: name})
 		switch {
 		case err == nil:
-			e.say("removed worker %s of pool %s", name, pool)
+			e.printStatus("removed worker %s of pool %s", name, pool)
 		case len(names) == 1 || exitCode(err) != exitRefused:
 			return err
 		default:
-			e.say("%s", message(err))
+			e.printStatus("%s", errorMessage(err))
 			kept = append(kept, name)
 		}
 	}
@@ -159,9 +159,9 @@ func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string,
 	return nil
 }
 
-// goneWorkers lists the workers that can be forgotten. It leaves out paused workers, because
+// forgettableWorkers lists the workers that can be forgotten. It leaves out paused workers, because
 // their operator expects them back.
-func (e *env) goneWorkers(ctx context.Context, cl *client.Client, pool string) (names []string, err error) {
+func (e *env) forgettableWorkers(ctx context.Context, cl *client.Client, pool string) (names []string, err error) {
 	list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 	if err != nil {
 		return nil, err
@@ -177,9 +177,9 @@ func (e *env) goneWorkers(ctx context.Context, cl *client.Client, pool string) (
 		}
 	}
 	if paused > 0 {
-		e.say("kept %s: name them to remove them", ui.Count(paused, "paused worker", "paused workers"))
+		e.printStatus("kept %s: name them to remove them", ui.Count(paused, "paused worker", "paused workers"))
 	} else if len(names) == 0 {
-		e.say("pool %s has no stopped workers", pool)
+		e.printStatus("pool %s has no stopped workers", pool)
 	}
 	return names, nil
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// pausing holds the flags of the commands that pause workers.
-type pausing struct {
+// pauseOptions holds the flags of the commands that pause workers.
+type pauseOptions struct {
 	all     bool
 	create  bool
 	wait    bool
@@ -23,7 +23,7 @@ type pausing struct {
 }
 
 func newWorkerPause(e *env) *cobra.Command {
-	var o pausing
+	var o pauseOptions
 	c := &cobra.Command{
 		Use: "pause POOL [NAME...]", Short: "Stop giving new jobs to workers",
 		Long: "Stop giving new jobs to workers, until weir worker unpause. Running jobs continue, and jobs reserved for these " +
@@ -38,7 +38,7 @@ func newWorkerPause(e *env) *cobra.Command {
 }
 
 func newWorkerDrain(e *env) *cobra.Command {
-	o := pausing{wait: true}
+	o := pauseOptions{wait: true}
 	c := &cobra.Command{
 		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have ended",
 		Long: "Pause workers, as weir worker pause does, and wait until their jobs have ended. The workers stay paused " +
@@ -52,7 +52,7 @@ func newWorkerDrain(e *env) *cobra.Command {
 }
 
 func newWorkerUnpause(e *env) *cobra.Command {
-	var o pausing
+	var o pauseOptions
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
@@ -68,7 +68,7 @@ func addAutoCreate(c *cobra.Command, create *bool) {
 	c.Flags().BoolVar(create, "auto-create", false, "also accept names of workers that have never connected")
 }
 
-func (o *pausing) addFlags(e *env, c *cobra.Command) {
+func (o *pauseOptions) addFlags(e *env, c *cobra.Command) {
 	e.addClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
 	addAutoCreate(c, &o.create)
@@ -76,31 +76,31 @@ func (o *pausing) addFlags(e *env, c *cobra.Command) {
 	c.Flags().DurationVar(&o.timeout, "timeout", 0, "longest `time` to wait (default: no limit)")
 }
 
-func (o *pausing) run(ctx context.Context, e *env, args []string, resume bool) error {
+func (o *pauseOptions) run(ctx context.Context, e *env, args []string, resume bool) error {
 	pool, names := args[0], args[1:]
 	if o.all == (len(names) > 0) {
 		return usageError("name the workers, or give --all")
 	}
-	return e.withNotice(func(cl *client.Client) error {
+	return e.withNotifyingClient(func(cl *client.Client) error {
 		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, All: o.all, Resume: resume, Reason: o.reason, Create: o.create})
 		if err != nil {
 			return err
 		}
 		workers := ui.Count(len(r.Workers), "worker", "workers")
 		if resume {
-			e.say("unpaused %s of pool %s", workers, pool)
+			e.printStatus("unpaused %s of pool %s", workers, pool)
 		} else {
-			e.say("paused %s of pool %s; to undo this, use weir worker unpause", workers, pool)
+			e.printStatus("paused %s of pool %s; to undo this, use weir worker unpause", workers, pool)
 		}
 		if !o.wait {
 			return nil
 		}
-		return e.awaitIdle(ctx, cl.RetryFor(outage), pool, r.Workers, o.timeout)
+		return e.awaitIdle(ctx, cl.RetryFor(outageTimeout), pool, r.Workers, o.timeout)
 	})
 }
 
-// idlePoll is how often awaitIdle checks the workers.
-const idlePoll = 500 * time.Millisecond
+// workerPollInterval is how often awaitIdle checks the workers.
+const workerPollInterval = 500 * time.Millisecond
 
 // awaitIdle waits until the workers run no jobs, and reports each change in their number. It
 // continues when the leader changes.
@@ -115,7 +115,7 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 		wanted[name] = true
 	}
 	told := ""
-	return poll(ctx, idlePoll, func() (bool, error) {
+	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
 		list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 		if err != nil {
 			return false, err
@@ -133,18 +133,18 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 			line = "no jobs are running on " + names[0]
 		}
 		if len(busy) > 0 {
-			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), some(busy))
+			line = fmt.Sprintf("%s on %s: %s", ui.Count(jobs, "job is still running", "jobs are still running"), ui.Count(len(busy), "worker", "workers"), abbreviateNames(busy))
 		}
 		if line != told {
-			e.say("%s", line)
+			e.printStatus("%s", line)
 			told = line
 		}
 		return len(busy) == 0, nil
 	})
 }
 
-// some lists the first few names.
-func some(names []string) string {
+// abbreviateNames lists the first few names.
+func abbreviateNames(names []string) string {
 	const most = 5
 	if len(names) > most {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
@@ -152,8 +152,8 @@ func some(names []string) string {
 	return strings.Join(names, ", ")
 }
 
-// poll calls ask repeatedly until it returns true or an error, or ctx ends.
-func poll(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
+// pollUntil calls ask repeatedly until it returns true or an error, or ctx ends.
+func pollUntil(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
 	ticker := time.NewTicker(every)
 	defer ticker.Stop()
 	for {
@@ -193,11 +193,11 @@ func newPoolUnpause(e *env) *cobra.Command {
 }
 
 func (e *env) pausePool(ctx context.Context, name string, resume bool, reason string) error {
-	return e.with(func(cl *client.Client) error {
+	return e.withClient(func(cl *client.Client) error {
 		_, err := cl.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: reason})
 		if resume {
-			return e.done(err, "pool %s is no longer paused", name)
+			return e.reportSuccess(err, "pool %s is no longer paused", name)
 		}
-		return e.done(err, "pool %s is paused", name)
+		return e.reportSuccess(err, "pool %s is paused", name)
 	})
 }

@@ -29,9 +29,9 @@ func thisProgram() (program, error) {
 	return program{path, os.Args, os.Environ()}, nil
 }
 
-// start replaces this process with the program that is on disk now. Supervisors do not see
+// execSelf replaces this process with the program that is on disk now. Supervisors do not see
 // the process end.
-func (p program) start() error {
+func (p program) execSelf() error {
 	err := syscall.Exec(p.path, p.args, p.env)
 	return fmt.Errorf("restart %s after an update: %w", p.path, err)
 }

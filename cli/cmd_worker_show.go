@@ -17,13 +17,13 @@ func newWorkerShow(e *env) *cobra.Command {
 		Use: "show POOL NAME", Short: "Show a worker, its running jobs and the jobs reserved for it",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error {
-			out, err := e.printer()
+			out, err := e.outputPrinter()
 			if err != nil {
 				return err
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
-				return printed(out, v, err, func(t *ui.Table) { showWorker(t, v) })
+				return printReply(out, v, err, func(t *ui.Table) { showWorker(t, v) })
 			})
 		},
 	}
@@ -55,8 +55,8 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 		labels = append(labels, l.Name+"="+l.Value)
 	}
 	showWrapped(t, "labels", strings.Join(labels, " "))
-	t.Row("version", t.Clip(madeOf(w.Version, w.Revision), 64))
-	t.Row("first seen", moment(w.FirstSeenMs))
+	t.Row("version", t.Clip(formatVersion(w.Version, w.Revision), 64))
+	t.Row("first seen", formatDateTime(w.FirstSeenMs))
 	showWorkerJobs(t, "RUNNING", "FOR", v.Running, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
 	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	if more := int(v.ReservedJobs) - len(v.Reserved); more > 0 {
@@ -81,7 +81,7 @@ func showWorkerJobs(t *ui.Table, title, since string, jobs []*pb.JobView, time f
 	t.Line("")
 	t.Row(title, "CLIENT", "SLOTS", since, "CACHE HINT")
 	for _, j := range jobs {
-		t.Row(j.Job, t.Clip(j.Client, 20), j.Slots, time(j), dash(t.Clip(j.CacheHint, 30)))
+		t.Row(j.Job, t.Clip(j.Client, 20), j.Slots, time(j), orDash(t.Clip(j.CacheHint, 30)))
 	}
 }
 
@@ -97,15 +97,15 @@ func newWorkerEvict(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			req := &pb.EvictJobsRequest{Pool: args[0], Worker: args[1], Reason: why}
 			for _, text := range args[2:] {
-				id, err := parseJob(text)
+				id, err := parseJobID(text)
 				if err != nil {
 					return err
 				}
 				req.Jobs = append(req.Jobs, id)
 			}
-			return e.with(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) error {
 				r, err := cl.Admin().EvictJobs(c.Context(), req)
-				return e.done(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
+				return e.reportSuccess(err, "moved %s from worker %s back to the queue", ui.Count(len(r.GetJobs()), "job", "jobs"), args[1])
 			})
 		},
 	}
@@ -119,7 +119,7 @@ func (e *env) completeWorkers(c *cobra.Command, args []string, word string) ([]s
 	if len(args) == 0 {
 		return e.completePools(c, args, word)
 	}
-	return e.complete(c, func(cl *client.Client) (names []string, err error) {
+	return e.completeFromCluster(c, func(cl *client.Client) (names []string, err error) {
 		list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0], Stale: true})
 		for _, w := range list.GetWorkers() {
 			names = append(names, w.Name)

@@ -18,15 +18,15 @@ import (
 )
 
 const (
-	// tellAgain is how long to wait before repeating the order to update to a worker that
+	// updateResendInterval is how long to wait before repeating the order to update to a worker that
 	// does not react. The order is lost if the leader fails.
-	tellAgain = 2 * time.Second
-	// outage is how long a command keeps waiting while no node answers.
-	outage = time.Minute
+	updateResendInterval = 2 * time.Second
+	// outageTimeout is how long a command keeps waiting while no node answers.
+	outageTimeout = time.Minute
 )
 
-// updating holds the flags of weir worker update.
-type updating struct {
+// updateOptions holds the flags of weir worker update.
+type updateOptions struct {
 	all      bool
 	wait     bool
 	parallel int
@@ -34,7 +34,7 @@ type updating struct {
 }
 
 func newWorkerUpdate(e *env) *cobra.Command {
-	var o updating
+	var o updateOptions
 	c := &cobra.Command{
 		Use: "update POOL [NAME...]", Short: "Update workers, one first and then the others",
 		Long: "Update the named workers, or all connected workers of the pool. Each worker finishes its jobs, runs the " +
@@ -53,7 +53,7 @@ func newWorkerUpdate(e *env) *cobra.Command {
 	return c
 }
 
-func (o *updating) run(ctx context.Context, e *env, pool string, names []string) error {
+func (o *updateOptions) run(ctx context.Context, e *env, pool string, names []string) error {
 	switch {
 	case o.all && len(names) > 0:
 		return usageError("name the workers, or give --all")
@@ -62,32 +62,32 @@ func (o *updating) run(ctx context.Context, e *env, pool string, names []string)
 	case o.timeout <= 0:
 		return usageError("--timeout %v: give a time above 0", o.timeout)
 	}
-	return e.withNotice(func(cl *client.Client) error {
-		u := &rollout{updating: o, env: e, cl: cl, pool: pool}
-		targets, err := u.choose(ctx, names)
+	return e.withNotifyingClient(func(cl *client.Client) error {
+		u := &rollout{updateOptions: o, env: e, cl: cl, pool: pool}
+		targets, err := u.selectWorkers(ctx, names)
 		if err != nil {
 			return err
 		}
-		u.cl = cl.RetryFor(outage)
+		u.cl = cl.RetryFor(outageTimeout)
 		if !o.wait {
-			return u.tellAll(ctx, targets)
+			return u.requestAllUpdates(ctx, targets)
 		}
-		return u.roll(ctx, targets)
+		return u.updateInStages(ctx, targets)
 	})
 }
 
 // rollout is one rolling update.
 type rollout struct {
-	*updating
+	*updateOptions
 	env  *env
 	cl   *client.Client
 	pool string
 }
 
-// choose lists the workers to update, the one with the fewest jobs first. It fails before
+// selectWorkers lists the workers to update, the one with the fewest jobs first. It fails before
 // any update starts if one of them cannot be updated.
-func (u *rollout) choose(ctx context.Context, names []string) ([]*pb.Worker, error) {
-	list, err := u.list(ctx)
+func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Worker, error) {
+	list, err := u.listWorkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func (u *rollout) choose(ctx context.Context, names []string) ([]*pb.Worker, err
 		case named && !w.Connected:
 			return nil, refusedError("worker %s of pool %s is not connected: start it or leave it out", w.Name, u.pool)
 		case !w.Connected:
-			u.env.say("skipping %s: it is not connected", w.Name)
+			u.env.printStatus("skipping %s: it is not connected", w.Name)
 			continue
 		case !w.Updates:
 			return nil, refusedError("worker %s of pool %s has no update command: start it with --update-command, or name only workers that have one", w.Name, u.pool)
@@ -113,7 +113,7 @@ func (u *rollout) choose(ctx context.Context, names []string) ([]*pb.Worker, err
 	}
 	slices.SortStableFunc(chosen, func(a, b *pb.Worker) int { return cmp.Compare(a.Running, b.Running) })
 	if len(chosen) == 0 {
-		u.env.say("pool %s has no connected workers", u.pool)
+		u.env.printStatus("pool %s has no connected workers", u.pool)
 	}
 	return chosen, nil
 }
@@ -122,36 +122,36 @@ func refusedError(format string, args ...any) error {
 	return &codedError{exitRefused, fmt.Errorf(format, args...)}
 }
 
-func (u *rollout) list(ctx context.Context) ([]*pb.Worker, error) {
+func (u *rollout) listWorkers(ctx context.Context) ([]*pb.Worker, error) {
 	list, err := u.cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: u.pool})
 	return list.GetWorkers(), err
 }
 
-func (u *rollout) tell(ctx context.Context, w *pb.Worker) error {
+func (u *rollout) requestUpdate(ctx context.Context, w *pb.Worker) error {
 	_, err := u.cl.Admin().UpdateWorker(ctx, &pb.UpdateWorkerRequest{Pool: u.pool, Name: w.Name, BootId: w.BootId})
 	return err
 }
 
-func (u *rollout) tellAll(ctx context.Context, workers []*pb.Worker) error {
+func (u *rollout) requestAllUpdates(ctx context.Context, workers []*pb.Worker) error {
 	for _, w := range workers {
-		if err := u.tell(ctx, w); err != nil {
+		if err := u.requestUpdate(ctx, w); err != nil {
 			return fmt.Errorf("tell worker %s: %w", w.Name, err)
 		}
-		u.env.say("told %s to update", w.Name)
+		u.env.printStatus("told %s to update", w.Name)
 	}
 	return nil
 }
 
-// roll updates the first worker, then the others.
-func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
+// updateInStages updates the first worker, then the others.
+func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) error {
 	if len(workers) == 0 {
 		return nil
 	}
 	first, others := workers[0], workers[1:]
 	if len(others) > 0 {
-		u.env.say("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
+		u.env.printStatus("%s goes first, then %s", first.Name, ui.Count(len(others), "other", "others"))
 	}
-	if err := u.update(ctx, first); err != nil {
+	if err := u.updateWorker(ctx, first); err != nil {
 		if len(others) > 0 {
 			err = fmt.Errorf("%w; %s not updated", err, ui.Count(len(others), "other worker was", "other workers were"))
 		}
@@ -167,7 +167,7 @@ func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
 			if failed.Load() {
 				return nil
 			}
-			if err := u.update(ctx, w); err != nil {
+			if err := u.updateWorker(ctx, w); err != nil {
 				failed.Store(true)
 				errs[i] = fmt.Errorf("update worker %s: %w", w.Name, err)
 				return nil
@@ -177,31 +177,31 @@ func (u *rollout) roll(ctx context.Context, workers []*pb.Worker) error {
 		})
 	}
 	_ = g.Wait() // errs has all that failed
-	u.env.say("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
+	u.env.printStatus("updated %d of %s in pool %s", int(done.Load())+1, ui.Count(len(workers), "worker", "workers"), u.pool)
 	return errors.Join(errs...)
 }
 
-// update updates one worker and waits until it is back.
-func (u *rollout) update(ctx context.Context, w *pb.Worker) error {
+// updateWorker updates one worker and waits until it is back.
+func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("the worker is not back after %v; it continues by itself: see weir worker show %s %s", u.timeout, u.pool, w.Name))
 	defer cancel()
 	var told time.Time
 	line := ""
-	return poll(ctx, idlePoll, func() (bool, error) {
-		now, err := u.find(ctx, w.Name)
+	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+		now, err := u.findWorker(ctx, w.Name)
 		if err != nil {
 			return false, err
 		}
-		if now.Connected && now.BootId == w.BootId && now.State != "draining" && time.Since(told) > tellAgain {
+		if now.Connected && now.BootId == w.BootId && now.State != "draining" && time.Since(told) > updateResendInterval {
 			told = time.Now()
-			if err := u.tell(ctx, w); err != nil && client.Reason(err) != "not_found" { // it may just have left
+			if err := u.requestUpdate(ctx, w); err != nil && client.Reason(err) != "not_found" { // it may just have left
 				return false, err
 			}
 		}
-		text, done := u.progress(w, now)
+		text, done := u.describeProgress(w, now)
 		if text != line && text != "" {
 			line = text
-			u.env.say("%s %s", w.Name, text)
+			u.env.printStatus("%s %s", w.Name, text)
 		}
 		if done && now.UpdateError != "" {
 			return false, errors.New(now.UpdateError)
@@ -210,8 +210,8 @@ func (u *rollout) update(ctx context.Context, w *pb.Worker) error {
 	})
 }
 
-func (u *rollout) find(ctx context.Context, name string) (*pb.Worker, error) {
-	list, err := u.list(ctx)
+func (u *rollout) findWorker(ctx context.Context, name string) (*pb.Worker, error) {
+	list, err := u.listWorkers(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -222,8 +222,8 @@ func (u *rollout) find(ctx context.Context, name string) (*pb.Worker, error) {
 	return list[i], nil
 }
 
-// progress describes how far a worker's update is.
-func (u *rollout) progress(was, now *pb.Worker) (text string, done bool) {
+// describeProgress describes how far a worker's update is.
+func (u *rollout) describeProgress(was, now *pb.Worker) (text string, done bool) {
 	switch {
 	case !now.Connected:
 		return "is updating", false

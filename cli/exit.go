@@ -94,8 +94,8 @@ func refusedOrDown(err error) int {
 	return exitRefused
 }
 
-// message is an error's text without the gRPC prefix.
-func message(err error) string {
+// errorMessage is an error's text without the gRPC prefix.
+func errorMessage(err error) string {
 	var coded *codedError
 	if errors.As(err, &coded) {
 		return err.Error()

@@ -31,7 +31,7 @@ func TestReadmeHasTheExitCodes(t *testing.T) {
 
 // A service manager starts a node again whatever ends it, except for a configuration that
 // somebody has to change first.
-func TestANodeThatIsConfiguredWronglyEndsWithTwo(t *testing.T) {
+func TestMisconfiguredServerExitsWithTwo(t *testing.T) {
 	for name, test := range map[string]struct {
 		spoil func(dir string) error
 		says  string

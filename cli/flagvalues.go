@@ -52,12 +52,12 @@ func checkAllValues(c *cobra.Command, warnings io.Writer) {
 // are worth showing.
 func uncheckValues(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
-		f.Value = ownValue(f.Value)
+		f.Value = unwrapValue(f.Value)
 	})
 }
 
-// ownValue returns the value behind a checkedValue.
-func ownValue(v pflag.Value) pflag.Value {
+// unwrapValue returns the value behind a checkedValue.
+func unwrapValue(v pflag.Value) pflag.Value {
 	if checked, ok := v.(*checkedValue); ok {
 		return checked.Value
 	}
@@ -72,7 +72,7 @@ func (v *checkedValue) Set(text string) error {
 		}
 	}
 	before := v.String()
-	if err := v.setRespelled(text); err != nil {
+	if err := v.setNormalized(text); err != nil {
 		return err
 	}
 	if v.isSet && !v.warned && !isRepeatable(v.Value) && v.String() != before {
@@ -83,7 +83,7 @@ func (v *checkedValue) Set(text string) error {
 	return nil
 }
 
-func (v *checkedValue) setRespelled(text string) error {
+func (v *checkedValue) setNormalized(text string) error {
 	itemType, hasCommas := strings.CutSuffix(v.Type(), "Slice")
 	items := []string{text}
 	if hasCommas && !strings.Contains(text, `"`) { // quoted items are taken as they are
@@ -95,7 +95,7 @@ func (v *checkedValue) setRespelled(text string) error {
 	}
 	for i := range items {
 		var err error
-		if items[i], err = respell(itemType, items[i]); err != nil {
+		if items[i], err = normalizeValue(itemType, items[i]); err != nil {
 			return err
 		}
 	}
@@ -108,12 +108,12 @@ func (v *checkedValue) setRespelled(text string) error {
 
 // isRepeatable reports whether a flag collects all the values that it is given.
 func isRepeatable(v pflag.Value) bool {
-	_, isSlice := ownValue(v).(pflag.SliceValue)
+	_, isSlice := unwrapValue(v).(pflag.SliceValue)
 	return isSlice || strings.HasSuffix(v.Type(), "Array") || strings.HasPrefix(v.Type(), "stringTo")
 }
 
-// respell returns a value as flags of its type read it.
-func respell(flagType, text string) (string, error) {
+// normalizeValue returns a value as flags of its type read it.
+func normalizeValue(flagType, text string) (string, error) {
 	switch flagType {
 	case "bool":
 		on, err := parseSwitch(text)

@@ -15,9 +15,9 @@ import (
 // cancelReason is kept in the job's history.
 const cancelReason = "interrupted by the submitter"
 
-// follow shows a job until it ends. The first signal cancels the job, the second one stops
+// followJob shows a job until it ends. The first signal cancels the job, the second one stops
 // waiting for it.
-func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) error {
+func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	ended := make(chan struct{})
@@ -27,7 +27,7 @@ func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconne
 		defer close(listened)
 		cancelled = e.cancelOnSignal(ctx, cl, id, interrupts, ended, leave)
 	}()
-	shown := &progress{env: e, told: map[string]bool{}}
+	shown := &progressPrinter{env: e, reported: map[string]bool{}}
 	job, err := cl.Follow(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: disconnect}, shown)
 	close(ended)
 	<-listened
@@ -38,22 +38,22 @@ func (e *env) follow(ctx context.Context, cl *client.Client, id uint64, disconne
 		return &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
-		e.say("job %d %s", id, afterwards(id, disconnect))
+		e.printStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
 		return err
 	}
 	if why := client.Reason(err); why == reason.Expired || why == reason.NotFound {
 		return fmt.Errorf("follow job %d: %w", id, err)
 	}
 	if err != nil {
-		return fmt.Errorf("follow job %d (it %s): %w", id, afterwards(id, disconnect), err)
+		return fmt.Errorf("follow job %d (it %s): %w", id, describeUnfollowedJob(id, disconnect), err)
 	}
 	e.fillOutput(ctx, cl, job)
-	shown.finish(job)
+	shown.printOutcome(job)
 	return outcomeError(job.Outcome)
 }
 
-// afterwards says what happens to a job that this command no longer follows.
-func afterwards(id uint64, disconnect bool) string {
+// describeUnfollowedJob says what happens to a job that this command no longer follows.
+func describeUnfollowedJob(id uint64, disconnect bool) string {
 	if disconnect {
 		return fmt.Sprintf("should be cancelled now; check with `weir job show %d`", id)
 	}
@@ -62,20 +62,20 @@ func afterwards(id uint64, disconnect bool) string {
 
 // cancelOnSignal returns whether the cluster accepted the request to cancel.
 func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, interrupts *interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
-	if !interrupts.next(ended) {
+	if !interrupts.awaitNext(ended) {
 		return false
 	}
-	e.say("cancelling job %d (interrupt again to stop waiting for it)", id)
+	e.printStatus("cancelling job %d (interrupt again to stop waiting for it)", id)
 	ctx, stop := context.WithCancel(ctx)
 	asked := make(chan struct{})
 	go func() { // ends with the call, which stop ends
 		defer close(asked)
 		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: cancelReason})
 		if cancelled = err == nil; !cancelled && ctx.Err() == nil {
-			e.say("cancel job %d: %s", id, message(err))
+			e.printStatus("cancel job %d: %s", id, errorMessage(err))
 		}
 	}()
-	if interrupts.next(ended) {
+	if interrupts.awaitNext(ended) {
 		leave(errInterrupted)
 	}
 	stop()
@@ -83,24 +83,24 @@ func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, 
 	return cancelled
 }
 
-// progress prints a job's life: the log to standard output, the rest to
+// progressPrinter prints a job's life: the log to standard output, the rest to
 // standard error, each line once.
-type progress struct {
-	env     *env
-	told    map[string]bool // lines printed since its last attempt
-	attempt uint32
-	newline bool // the log ended in the middle of a line
+type progressPrinter struct {
+	env      *env
+	reported map[string]bool // lines printed since its last attempt
+	attempt  uint32
+	midLine  bool // the log ended in the middle of a line
 }
 
 // Event implements client.Follower.
-func (p *progress) Event(ev *pb.JobEvent) error {
+func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 	j := ev.Job
 	line := ""
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF:
 		line = fmt.Sprintf("job %d is waiting", j.Id)
 		if ev.Why != "" { // a new leader does not know yet
-			why, _, _ := strings.Cut(ev.Why, "; attempt ") // tellEnded reports how that one ended
+			why, _, _ := strings.Cut(ev.Why, "; attempt ") // reportEndedAttempts reports how that one ended
 			line += ": " + why
 		}
 	case pb.JobState_JOB_STATE_RUNNING:
@@ -110,60 +110,60 @@ func (p *progress) Event(ev *pb.JobEvent) error {
 			line += fmt.Sprintf(" (attempt %d)", a.GetNumber())
 		}
 	}
-	p.tellEnded(j)
+	p.reportEndedAttempts(j)
 	told := line
 	if j.State == pb.JobState_JOB_STATE_BACKOFF && ev.Why != "" { // its text changes with the remaining time
 		told = "back-off"
 	}
-	if line != "" && !p.told[told] { // a reason may come and go, for example when the leader changes
-		p.told[told] = true
-		p.say("%s", line)
+	if line != "" && !p.reported[told] { // a reason may come and go, for example when the leader changes
+		p.reported[told] = true
+		p.printStatus("%s", line)
 	}
 	return nil
 }
 
-// tellEnded reports each attempt that ended without settling the job, once.
-func (p *progress) tellEnded(j *pb.Job) {
+// reportEndedAttempts reports each attempt that ended without settling the job, once.
+func (p *progressPrinter) reportEndedAttempts(j *pb.Job) {
 	for _, a := range j.Attempts {
 		if a.Outcome == nil || a.Number <= p.attempt {
 			continue
 		}
 		p.attempt = a.Number
-		clear(p.told)
+		clear(p.reported)
 		if j.State != pb.JobState_JOB_STATE_SETTLED {
-			p.say("attempt %d on %s ended: %s%s", a.Number, a.Worker, ui.Outcome(a.Outcome), ui.Why(a.Outcome))
+			p.printStatus("attempt %d on %s ended: %s%s", a.Number, a.Worker, ui.Outcome(a.Outcome), ui.Why(a.Outcome))
 		}
 	}
 }
 
 // Log implements client.Follower.
-func (p *progress) Log(d *pb.LogData) error {
+func (p *progressPrinter) Log(d *pb.LogData) error {
 	if d.Note != "" {
-		p.say("%s", d.Note)
+		p.printStatus("%s", d.Note)
 	}
 	if len(d.Data) > 0 {
-		p.newline = d.Data[len(d.Data)-1] != '\n'
+		p.midLine = d.Data[len(d.Data)-1] != '\n'
 	}
-	p.env.ci.log(d.Data)
+	p.env.ci.recordLog(d.Data)
 	_, err := p.env.stdout.Write(d.Data)
 	if d.IncompleteWhy != "" {
-		p.say("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)
+		p.printStatus("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)
 	}
 	return err
 }
 
-func (p *progress) say(format string, args ...any) {
-	if p.newline {
-		p.newline = false
+func (p *progressPrinter) printStatus(format string, args ...any) {
+	if p.midLine {
+		p.midLine = false
 		fmt.Fprintln(p.env.stderr)
 	}
-	p.env.say(format, args...)
+	p.env.printStatus(format, args...)
 }
 
-func (p *progress) finish(j *pb.Job) {
+func (p *progressPrinter) printOutcome(j *pb.Job) {
 	text := fmt.Sprintf("job %d %s", j.Id, ui.Outcome(j.Outcome))
 	if a := lastAttempt(j); a != nil {
-		text += fmt.Sprintf(" on %s after %s", a.Worker, ui.Short(span(a)))
+		text += fmt.Sprintf(" on %s after %s", a.Worker, ui.Short(attemptDuration(a)))
 		if n := len(j.Attempts); n > 1 {
 			text += fmt.Sprintf(", attempt %d", a.Number)
 		}
@@ -174,8 +174,8 @@ func (p *progress) finish(j *pb.Job) {
 	if p.env.ci != nil {
 		p.env.ci.cause = text
 	}
-	p.say("%s", text)
+	p.printStatus("%s", text)
 	for _, out := range outputLines(j) {
-		p.say("output: %s", out)
+		p.printStatus("output: %s", out)
 	}
 }

@@ -14,9 +14,9 @@ import (
 
 // Who follows a job reads each thing once: a back-off counts down in silence, a reason
 // that is not known yet is left out, and an outcome is not said twice.
-func TestFollowingTellsOnce(t *testing.T) {
+func TestFollowPrintsEachStatusOnce(t *testing.T) {
 	var out bytes.Buffer
-	p := &progress{env: &env{stderr: &out}, told: map[string]bool{}}
+	p := &progressPrinter{env: &env{stderr: &out}, reported: map[string]bool{}}
 	queued, resting := pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF
 	ended := []*pb.Attempt{{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}}}
 	for _, ev := range []*pb.JobEvent{
@@ -39,7 +39,7 @@ func TestFollowingTellsOnce(t *testing.T) {
 
 // A job that was to end with the command does not simply go on when the cluster is out
 // of reach: that is the moment when it ends.
-func TestWhatBecomesOfAJobOutOfReach(t *testing.T) {
+func TestFollowDescribesUnreachableJob(t *testing.T) {
 	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
 	if err != nil {
 		t.Fatal(err)
@@ -54,8 +54,8 @@ func TestWhatBecomesOfAJobOutOfReach(t *testing.T) {
 		true:  "weir: job 7 should be cancelled now; check with `weir job show 7`\n",
 	} {
 		var out bytes.Buffer
-		interrupts := listen()
-		err := (&env{stderr: &out}).follow(t.Context(), cl, 7, disconnect, interrupts)
+		interrupts := notifyInterrupts()
+		err := (&env{stderr: &out}).followJob(t.Context(), cl, 7, disconnect, interrupts)
 		interrupts.stop()
 		if exitCode(err) != exitUnreachable || !strings.Contains(out.String(), want) {
 			t.Errorf("it says %q, then %v; want %q", out.String(), err, want)

@@ -20,9 +20,9 @@ type FlagSection struct {
 
 const sectionsKey = "flag sections"
 
-// flagSections groups a command's flags in its help. It takes pairs: a title, and the names
+// setFlagSections groups a command's flags in its help. It takes pairs: a title, and the names
 // of the flags below it.
-func flagSections(c *cobra.Command, titlesAndFlags ...string) {
+func setFlagSections(c *cobra.Command, titlesAndFlags ...string) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
 	}
@@ -88,7 +88,7 @@ func printHelp(w io.Writer, c *cobra.Command, width int) {
 	if text == "" {
 		text = c.Short + "."
 	}
-	fmt.Fprintf(w, "%s\n\nUsage:\n", fill(text, width))
+	fmt.Fprintf(w, "%s\n\nUsage:\n", wrapParagraphs(text, width))
 	group := c.HasAvailableSubCommands()
 	if !group || strings.Contains(c.Use, " ") {
 		fmt.Fprintf(w, "  %s\n", c.UseLine())
@@ -128,9 +128,9 @@ func printCommands(w io.Writer, c *cobra.Command, title, group string, width int
 	}
 }
 
-// fill wraps paragraphs at a width. It leaves a paragraph with indented lines as it is: that
+// wrapParagraphs wraps paragraphs at a width. It leaves a paragraph with indented lines as it is: that
 // is a table or a list.
-func fill(text string, width int) string {
+func wrapParagraphs(text string, width int) string {
 	paragraphs := strings.Split(text, "\n\n")
 	for i, p := range paragraphs {
 		if strings.HasPrefix(p, " ") || strings.Contains(p, "\n ") {

@@ -7,9 +7,9 @@ import (
 	"time"
 )
 
-// sameInterrupt is how soon after a signal another one counts as the same: timeout(1) and
+// duplicateSignalWindow is how soon after a signal another one counts as the same: timeout(1) and
 // some CI runners signal a process and then its group.
-const sameInterrupt = 500 * time.Millisecond
+const duplicateSignalWindow = 500 * time.Millisecond
 
 // interrupts receives the signals that ask a command to end.
 type interrupts struct {
@@ -17,7 +17,7 @@ type interrupts struct {
 	last    time.Time
 }
 
-func listen() *interrupts {
+func notifyInterrupts() *interrupts {
 	i := &interrupts{signals: make(chan os.Signal, 2)}
 	signal.Notify(i.signals, syscall.SIGINT, syscall.SIGTERM)
 	return i
@@ -25,15 +25,15 @@ func listen() *interrupts {
 
 func (i *interrupts) stop() { signal.Stop(i.signals) }
 
-// next waits for the next signal. It returns false if over closes first.
-func (i *interrupts) next(over <-chan struct{}) bool {
+// awaitNext waits for the next signal. It returns false if over closes first.
+func (i *interrupts) awaitNext(over <-chan struct{}) bool {
 	for {
 		select {
 		case <-over:
 			return false
 		case <-i.signals:
 		}
-		if now := time.Now(); now.Sub(i.last) > sameInterrupt {
+		if now := time.Now(); now.Sub(i.last) > duplicateSignalWindow {
 			i.last = now
 			return true
 		}

@@ -79,11 +79,11 @@ func TestLimitsAreDocumented(t *testing.T) {
 func settingsTable() string {
 	table := "| `weir pool set` | default | at most | |\n|---|---|---|---|\n"
 	for _, s := range poolSettings() {
-		most := s.text(s.Max)
+		most := s.formatValue(s.Max)
 		if s.IsSwitch() {
 			most = ""
 		}
-		table += strings.ReplaceAll(fmt.Sprintf("| `--%s` | %s | %s | %s |\n", s.flag(), s.defaultText(), most, strings.ReplaceAll(s.Help, "`", "")), "|  |", "| |")
+		table += strings.ReplaceAll(fmt.Sprintf("| `--%s` | %s | %s | %s |\n", s.flagName(), s.defaultText(), most, strings.ReplaceAll(s.Help, "`", "")), "|  |", "| |")
 	}
 	return table
 }

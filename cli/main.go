@@ -25,20 +25,20 @@ const capabilityEnv = "WEIR_CAPABILITY"
 
 // env is a command's surroundings; tests replace them.
 type env struct {
-	stdin     io.Reader
-	stdout    io.Writer
-	stderr    io.Writer
-	now       func() time.Time
-	connect   string
-	httpProxy string
-	output    string
-	stale     bool
-	near      []string // --node
-	began     bool     // the command line was valid
-	answers   []answer
-	read      capability.Capability
-	readFrom  string
-	ci        *ciLog // nil: the output is not formatted for a CI system
+	stdin            io.Reader
+	stdout           io.Writer
+	stderr           io.Writer
+	now              func() time.Time
+	connect          string
+	httpProxy        string
+	output           string
+	stale            bool
+	nodeAddresses    []string // --node
+	started          bool     // the command line was valid
+	jsonOutputs      []jsonOutput
+	cachedCapability capability.Capability
+	capabilitySource string
+	ci               *ciLog // nil: the output is not formatted for a CI system
 }
 
 // Main runs one command and returns its exit code.
@@ -51,11 +51,11 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	c, err := root.ExecuteContextC(ctx)
-	if err != nil && !e.began {
+	if err != nil && !e.started {
 		err = wrongCommandLine(c, err)
 	}
 	if err != nil {
-		report(stderr, err)
+		printError(stderr, err)
 	}
 	return exitCode(err)
 }
@@ -69,26 +69,26 @@ func wrongCommandLine(c *cobra.Command, err error) error {
 	return usageError("%w; see `%s --help`", err, c.CommandPath())
 }
 
-// noteBeginning makes every command record that its command line was valid.
-func (e *env) noteBeginning(c *cobra.Command) {
+// trackCommandStart makes every command record that its command line was valid.
+func (e *env) trackCommandStart(c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
-			e.began = true
+			e.started = true
 			return run(c, args)
 		}
 	}
 	for _, sub := range c.Commands() {
-		e.noteBeginning(sub)
+		e.trackCommandStart(sub)
 	}
 }
 
-func report(w io.Writer, err error) {
+func printError(w io.Writer, err error) {
 	var quiet *quietError
 	if errors.As(err, &quiet) {
 		return
 	}
-	fmt.Fprintf(w, "weir: %s\n", message(err))
+	fmt.Fprintf(w, "weir: %s\n", errorMessage(err))
 }
 
 func newRoot(e *env) *cobra.Command {
@@ -103,7 +103,7 @@ func newRoot(e *env) *cobra.Command {
 		Args:          cobra.NoArgs,
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	root.SetVersionTemplate("weir " + madeOf(Version, revision()) + "\n")
+	root.SetVersionTemplate("weir " + formatVersion(Version, buildRevision()) + "\n")
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return usageError("%w; see `%s --help`", err, c.CommandPath())
 	})
@@ -116,19 +116,19 @@ func newRoot(e *env) *cobra.Command {
 		&cobra.Group{ID: "set up", Title: "Set up a cluster:"},
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
-	add(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
-	add(root, "build", newSubmit(e), newJobs(e), newJob(e), newLogs(e), newOBuilder(e))
-	add(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
-	add(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
-	add(root, "set up", newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
-	add(root, "other", newSchema(e))
+	addToGroup(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
+	addToGroup(root, "build", newSubmit(e), newJobs(e), newJob(e), newLogs(e), newOBuilder(e))
+	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
+	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
+	addToGroup(root, "set up", newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
+	addToGroup(root, "other", newSchema(e))
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")
-	e.noteBeginning(root)
+	e.trackCommandStart(root)
 	return root
 }
 
-func add(root *cobra.Command, group string, commands ...*cobra.Command) {
+func addToGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
 	for _, c := range commands {
 		c.GroupID = group
 		root.AddCommand(c)
@@ -146,11 +146,11 @@ func (e *env) addClientFlags(c *cobra.Command) {
 func (e *env) addOutputFlag(c *cobra.Command, answers ...proto.Message) {
 	c.Flags().StringVarP(&e.output, "output", "o", "text", "`format`: text, json=v2, or json (an older form)")
 	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json=v2", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	e.answers = append(e.answers, answer{c, answers})
+	e.jsonOutputs = append(e.jsonOutputs, jsonOutput{c, answers})
 }
 
-// client connects to the cluster that the user named.
-func (e *env) client(o client.Options) (*client.Client, error) {
+// newClient connects to the cluster that the user named.
+func (e *env) newClient(o client.Options) (*client.Client, error) {
 	if o.RetryFor < 0 {
 		return nil, usageError("--retry-for %v is negative", o.RetryFor)
 	}
@@ -158,28 +158,30 @@ func (e *env) client(o client.Options) (*client.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := e.capability()
+	c, err := e.loadCapability()
 	if err != nil {
 		return nil, err
 	}
 	if err := e.applyStale(&c, &o); err != nil {
 		return nil, err
 	}
-	return client.New(c, remembering(c, o))
+	return client.New(c, withMemberCache(c, o))
 }
 
-// with runs f with a client of the cluster.
-func (e *env) with(f func(*client.Client) error) error { return e.withOptions(client.Options{}, f) }
-
-// withNotice is like with, for commands that wait through an outage and tell the user about it.
-func (e *env) withNotice(f func(*client.Client) error) error {
-	return e.withOptions(client.Options{Notice: e.notice}, f)
+// withClient runs f with a client of the cluster.
+func (e *env) withClient(f func(*client.Client) error) error {
+	return e.withClientOptions(client.Options{}, f)
 }
 
-func (e *env) notice(line string) { e.say("%s", line) }
+// withNotifyingClient is like with, for commands that wait through an outage and tell the user about it.
+func (e *env) withNotifyingClient(f func(*client.Client) error) error {
+	return e.withClientOptions(client.Options{Notice: e.printNotice}, f)
+}
 
-func (e *env) withOptions(o client.Options, f func(*client.Client) error) error {
-	c, err := e.client(o)
+func (e *env) printNotice(line string) { e.printStatus("%s", line) }
+
+func (e *env) withClientOptions(o client.Options, f func(*client.Client) error) error {
+	c, err := e.newClient(o)
 	if err != nil {
 		return err
 	}
@@ -187,8 +189,8 @@ func (e *env) withOptions(o client.Options, f func(*client.Client) error) error 
 	return f(c)
 }
 
-// text prints for people. Only a terminal gets shortened columns.
-func (e *env) text() ui.Text {
+// textPrinter prints for people. Only a terminal gets shortened columns.
+func (e *env) textPrinter() ui.Text {
 	out, ok := e.stdout.(*os.File)
 	return ui.Text{W: e.stdout, Now: e.now(), Whole: !ok || !term.IsTerminal(out.Fd())}
 }
@@ -197,11 +199,11 @@ func (e *env) unknownOutput() error {
 	return usageError("unknown output %q: use text or json=v2", e.output)
 }
 
-// printer renders answers in the format of -o.
-func (e *env) printer() (ui.Printer, error) {
+// outputPrinter renders answers in the format of -o.
+func (e *env) outputPrinter() (ui.Printer, error) {
 	switch e.output {
 	case "", "text":
-		return e.text(), nil
+		return e.textPrinter(), nil
 	case "json":
 		return ui.JSON{W: e.stdout}, nil
 	case "json=v2":

@@ -13,17 +13,17 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// mint makes a capability. For a file, it first writes the secret to FILE.pending. If it is
+// mintCapability makes a capability. For a file, it first writes the secret to FILE.pending. If it is
 // interrupted, the same command then makes the same capability. finish adds parameters
 // that the cluster must not, or need not, know.
-func (e *env) mint(file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...finisher) error {
+func (e *env) mintCapability(file string, ask func(hash []byte) (*pb.NewCapability, error), finish ...finisher) error {
 	if file == "" {
 		t := capability.NewToken()
 		made, err := ask(client.TokenHash(t))
 		if err != nil {
 			return err
 		}
-		return e.print(made, t, finish)
+		return e.printCapability(made, t, finish)
 	}
 	pending := file + ".pending"
 	t, earlier, err := pendingToken(file, pending)
@@ -39,7 +39,7 @@ func (e *env) mint(file string, ask func(hash []byte) (*pb.NewCapability, error)
 	case err != nil:
 		return fmt.Errorf("%w\nRun the same command again to continue; the secret is in %s", err, pending)
 	}
-	if err := e.keep(made, t, file, finish); err != nil {
+	if err := e.saveCapability(made, t, file, finish); err != nil {
 		return fmt.Errorf("made capability %s, but could not write it: %w. Fix this and run the same command again; the secret is in %s", made.Capability.Id, err, pending)
 	}
 	return os.Remove(pending)
@@ -70,7 +70,7 @@ func pendingToken(file, pending string) (t capability.Token, earlier bool, err e
 // finisher adds parameters to a capability.
 type finisher func(capability.Capability) (capability.Capability, error)
 
-func assemble(made *pb.NewCapability, t capability.Token, finish []finisher) (capability.Capability, error) {
+func assembleCapability(made *pb.NewCapability, t capability.Token, finish []finisher) (capability.Capability, error) {
 	c, err := client.Assemble(made, t)
 	for _, f := range finish {
 		if err == nil {
@@ -80,8 +80,8 @@ func assemble(made *pb.NewCapability, t capability.Token, finish []finisher) (ca
 	return c, err
 }
 
-func (e *env) print(made *pb.NewCapability, t capability.Token, finish []finisher) error {
-	c, err := assemble(made, t, finish)
+func (e *env) printCapability(made *pb.NewCapability, t capability.Token, finish []finisher) error {
+	c, err := assembleCapability(made, t, finish)
 	if err != nil {
 		return err
 	}
@@ -89,14 +89,14 @@ func (e *env) print(made *pb.NewCapability, t capability.Token, finish []finishe
 	return err
 }
 
-func (e *env) keep(made *pb.NewCapability, t capability.Token, file string, finish []finisher) error {
-	c, err := assemble(made, t, finish)
+func (e *env) saveCapability(made *pb.NewCapability, t capability.Token, file string, finish []finisher) error {
+	c, err := assembleCapability(made, t, finish)
 	if err != nil {
 		return err
 	}
 	if err := c.Save(file); err != nil {
 		return err
 	}
-	e.say("wrote %s (capability %s, mode 0600)", file, made.Capability.Id)
+	e.printStatus("wrote %s (capability %s, mode 0600)", file, made.Capability.Id)
 	return nil
 }

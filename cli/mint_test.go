@@ -21,7 +21,7 @@ import (
 
 // A capability is made once per cluster, or once per client: its secret must
 // survive whatever happens between the cluster's answer and the file.
-func TestMintGoesOnWhereItStopped(t *testing.T) {
+func TestMintResumesAfterInterruption(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
 	e := &env{stdout: io.Discard, stderr: io.Discard}
 	var asked [][]byte
@@ -37,7 +37,7 @@ func TestMintGoesOnWhereItStopped(t *testing.T) {
 	}
 	nothing := func() {}
 	unknown := coded(t, codes.Unavailable, reason.UnknownOutcome)
-	if err := e.mint(file, answer(unknown, nothing)); err == nil || !strings.Contains(err.Error(), file+".pending") {
+	if err := e.mintCapability(file, answer(unknown, nothing)); err == nil || !strings.Contains(err.Error(), file+".pending") {
 		t.Fatalf("an unknown outcome: %v", err)
 	}
 	inTheWay := func() {
@@ -45,13 +45,13 @@ func TestMintGoesOnWhereItStopped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := e.mint(file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
+	if err := e.mintCapability(file, answer(nil, inTheWay)); err == nil || !strings.Contains(err.Error(), "made capability cap-1") {
 		t.Fatalf("a file that cannot be written: %v", err)
 	}
 	if err := os.RemoveAll(file); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.mint(file, answer(nil, nothing)); err != nil {
+	if err := e.mintCapability(file, answer(nil, nothing)); err != nil {
 		t.Fatal(err)
 	}
 	c, err := capability.Load(file)
@@ -63,7 +63,7 @@ func TestMintGoesOnWhereItStopped(t *testing.T) {
 			t.Errorf("try %d asked for another secret than the one in the file", i+1)
 		}
 	}
-	if err := e.mint(file, answer(nil, nothing)); exitCode(err) != exitUsage || len(asked) != 3 {
+	if err := e.mintCapability(file, answer(nil, nothing)); exitCode(err) != exitUsage || len(asked) != 3 {
 		t.Errorf("over a file that is there: %v, %d calls", err, len(asked))
 	}
 	expectFiles(t, filepath.Dir(file), "admin.cap")
@@ -73,7 +73,7 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
 	e := &env{stdout: io.Discard, stderr: io.Discard}
 	refused := coded(t, codes.FailedPrecondition, reason.Refused)
-	err := e.mint(file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
+	err := e.mintCapability(file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
 	if exitCode(err) != exitRefused {
 		t.Errorf("a refusal: %v", err)
 	}
@@ -82,7 +82,7 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 
 // What an earlier try has asked for may have been made: a refusal of the next one,
 // which may ask for something else, does not tell.
-func TestMintKeepsWhatTheClusterMayHaveHeard(t *testing.T) {
+func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "worker.cap")
 	e := &env{stdout: io.Discard, stderr: io.Discard}
 	for _, why := range []error{coded(t, codes.Unavailable, reason.UnknownOutcome), coded(t, codes.AlreadyExists, reason.Conflict)} {
@@ -90,7 +90,7 @@ func TestMintKeepsWhatTheClusterMayHaveHeard(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		err = e.mint(file, func([]byte) (*pb.NewCapability, error) { return nil, why })
+		err = e.mintCapability(file, func([]byte) (*pb.NewCapability, error) { return nil, why })
 		if err == nil || !strings.Contains(err.Error(), file+".pending") {
 			t.Errorf("it says %v", err)
 		}

@@ -19,28 +19,28 @@ var nodeColumns = []struct {
 	title string
 	cell  func(nodeCells) string // of a node that answers
 }{
-	{"ROLE", nodeCells.role},
+	{"ROLE", nodeCells.roleCell},
 	{"READY", func(n nodeCells) string {
 		if n.Ready {
 			return "yes"
 		}
 		return "no"
 	}},
-	{"VERSION", func(n nodeCells) string { return ui.Clip(known(n.Version), 14) }},
+	{"VERSION", func(n nodeCells) string { return ui.Clip(orUnknown(n.Version), 14) }},
 	{"LEVEL", func(n nodeCells) string { return fmt.Sprint(n.FeatureLevel) }},
 	{"TERM", func(n nodeCells) string { return fmt.Sprint(n.Term) }},
 	{"INDEX", func(n nodeCells) string { return fmt.Sprint(n.AppliedIndex) }},
 	{"LAG", func(n nodeCells) string { return fmt.Sprint(n.committed - min(n.AppliedIndex, n.committed)) }},
-	{"HEARD", nodeCells.heard},
-	{"ZONE", func(n nodeCells) string { return dash(ui.Clip(n.Zone, 20)) }},
-	{"DISK FREE", func(n nodeCells) string { return told(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
-	{"SNAPSHOT", func(n nodeCells) string { return told(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
-	{"BACKUP", func(n nodeCells) string { return told(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
+	{"HEARD", nodeCells.lastContactCell},
+	{"ZONE", func(n nodeCells) string { return orDash(ui.Clip(n.Zone, 20)) }},
+	{"DISK FREE", func(n nodeCells) string { return dashUnless(n.DiskBytes > 0, ui.Size(n.DiskFreeBytes)) }},
+	{"SNAPSHOT", func(n nodeCells) string { return dashUnless(n.SnapshotMs > 0, n.t.Ago(n.SnapshotMs)+" ago") }},
+	{"BACKUP", func(n nodeCells) string { return dashUnless(n.LastBackupMs > 0, n.t.Ago(n.LastBackupMs)+" ago") }},
 	{"CERT ENDS", func(n nodeCells) string {
-		return told(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
+		return dashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
 	}},
 	{"CLOCK", func(n nodeCells) string { // releases that tell no disk space do not tell it either
-		return told(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
+		return dashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
 	}},
 }
 
@@ -51,19 +51,19 @@ type nodeCells struct {
 	committed uint64 // by any node
 }
 
-func (n nodeCells) role() string {
+func (n nodeCells) roleCell() string {
 	if i := slices.IndexFunc(n.Members, func(m *pb.Member) bool { return m.NodeId == n.NodeId }); i >= 0 && n.Members[i].Suffrage == "nonvoter" {
 		return "no vote"
 	}
 	return ui.Clean(n.State)
 }
 
-func (n nodeCells) heard() string {
-	return told(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
+func (n nodeCells) lastContactCell() string {
+	return dashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
-// told returns a dash for what a node does not know.
-func told(known bool, text string) string {
+// dashUnless returns a dash for what a node does not know.
+func dashUnless(known bool, text string) string {
 	if known {
 		return text
 	}
@@ -98,7 +98,7 @@ func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 		}
 		rows = append(rows, append(row, ui.Clean(n.Address)))
 	}
-	for i, table := range beside(rows, width) {
+	for i, table := range splitWideTable(rows, width) {
 		if i > 0 {
 			t.Line("")
 		}
@@ -184,14 +184,14 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 		all = append(all, s.Warning)
 	}
 	if s.FeatureLevel < newest && s.FeatureLevel > 0 {
-		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", known(s.Version)))
+		all = append(all, fmt.Sprintf("it runs an older version, %s: the new features of the others wait until it is upgraded", orUnknown(s.Version)))
 	}
 	return all
 }
 
-// beside splits a table whose rows are too long into tables below each other. Each begins with
+// splitWideTable splits a table whose rows are too long into tables below each other. Each begins with
 // the first column.
-func beside(rows [][]string, width int) (tables [][][]any) {
+func splitWideTable(rows [][]string, width int) (tables [][][]any) {
 	const gap = 2
 	widest := func(column int) (most int) {
 		for _, r := range rows {

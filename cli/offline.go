@@ -18,13 +18,13 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// addOffline gives a command the configuration of the stopped node that it works on. Its help
+// addOfflineFlags gives a command the configuration of the stopped node that it works on. Its help
 // shows the flags that it needs; the others are accepted, since the node's file may have them.
 // load reads the configuration. From then on a command run as root acts as the user who owns the
 // node's data, so that the node can read what the command writes.
-func addOffline(c *cobra.Command, needs ...string) (cfg *scheduler.Config, load func() error) {
+func addOfflineFlags(c *cobra.Command, needs ...string) (cfg *scheduler.Config, load func() error) {
 	own := scheduler.Default()
-	own.Version, own.Revision = Version, revision()
+	own.Version, own.Revision = Version, buildRevision()
 	fs := pflag.NewFlagSet("", pflag.ContinueOnError)
 	fs.SortFlags = false
 	addConfigFlag(fs)
@@ -60,8 +60,8 @@ func actAsOwner(dir string) error {
 	return nil
 }
 
-// confirm asks before a change that cannot be undone.
-func (e *env) confirm(yes bool, question string) error {
+// askConfirmation asks before a change that cannot be undone.
+func (e *env) askConfirmation(yes bool, question string) error {
 	if yes {
 		return nil
 	}

@@ -51,7 +51,7 @@ func TestNoPageHasAPlaceholder(t *testing.T) {
 
 // The Go that the README asks for is enough, its first release included: the build of
 // weir dev fetches no other.
-func TestTheReadmesGoIsEnough(t *testing.T) {
+func TestReadmeGoVersionIsSufficient(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)

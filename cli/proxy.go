@@ -17,8 +17,8 @@ func (e *env) addProxyFlag(fs *pflag.FlagSet) {
 	fs.StringVar(&e.httpProxy, "http-proxy", "", "reach the cluster through the HTTP proxy at this `URL` (default: $"+proxyEnv+", the place for one with a password)")
 }
 
-// proxy returns the proxy that the user named, or "".
-func (e *env) proxy() (string, error) {
+// proxyURL returns the proxy that the user named, or "".
+func (e *env) proxyURL() (string, error) {
 	text, from := cmp.Or(e.httpProxy, os.Getenv(proxyEnv)), "--http-proxy"
 	if e.httpProxy == "" {
 		from = "$" + proxyEnv
@@ -32,6 +32,6 @@ func (e *env) proxy() (string, error) {
 // completeOptions adds what all clients of a command have in common.
 func (e *env) completeOptions(o client.Options) (_ client.Options, err error) {
 	o.Agent = "weir/" + Version
-	o.Proxy, err = e.proxy()
+	o.Proxy, err = e.proxyURL()
 	return o, err
 }

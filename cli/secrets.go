@@ -29,8 +29,8 @@ func (o *secretOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }
 
-// read reads the secrets' values.
-func (o *secretOptions) read(e *env) (map[string][]byte, error) {
+// readSecrets reads the secrets' values.
+func (o *secretOptions) readSecrets(e *env) (map[string][]byte, error) {
 	if o.key != "" {
 		if err := seal.CheckKeyID(o.key); err != nil {
 			return nil, usageError("--pool-key: %w", err)
@@ -77,8 +77,8 @@ func (e *env) readSecretFile(file string) ([]byte, error) {
 	return value, err
 }
 
-// checkUse refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
-func checkUse(uses []string, secrets map[string][]byte) error {
+// checkSecretsUsed refuses secrets that differ from those that a spec uses. Without a spec, uses is nil.
+func checkSecretsUsed(uses []string, secrets map[string][]byte) error {
 	if uses == nil {
 		return nil
 	}
@@ -95,13 +95,13 @@ func checkUse(uses []string, secrets map[string][]byte) error {
 	return nil
 }
 
-// seal encrypts the secrets to the pool's key and adds them to the request. It uses the
+// sealSecrets encrypts the secrets to the pool's key and adds them to the request. It uses the
 // key that the cluster names only if the caller trusts that key.
-func (o *secretOptions) seal(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
+func (o *secretOptions) sealSecrets(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	if len(secrets) == 0 {
 		return nil
 	}
-	card, err := e.capability()
+	card, err := e.loadCapability()
 	if err != nil {
 		return err
 	}
@@ -113,15 +113,15 @@ func (o *secretOptions) seal(ctx context.Context, e *env, cl *client.Client, req
 	if recipient == "" {
 		return usageError("pool %s has no key to encrypt secrets to: ask its operator to make one with `weir pool rotate-key`", req.Pool)
 	}
-	if err := o.trusts(card, req.Pool, seal.KeyID(recipient)); err != nil {
+	if err := o.checkKeyTrusted(card, req.Pool, seal.KeyID(recipient)); err != nil {
 		return err
 	}
 	return seal.Seal(recipient, req.Pool, req.Spec, secrets)
 }
 
-// trusts compares the key that the cluster names with the one in the capability or in
+// checkKeyTrusted compares the key that the cluster names with the one in the capability or in
 // --pool-key. A compromised node could name its own key.
-func (o *secretOptions) trusts(card capability.Capability, pool, key string) error {
+func (o *secretOptions) checkKeyTrusted(card capability.Capability, pool, key string) error {
 	var known []string
 	if o.key != "" {
 		known = []string{o.key}
@@ -144,8 +144,8 @@ func (o *secretOptions) trusts(card capability.Capability, pool, key string) err
 		key, pool, strings.Join(known, ", "), pool, key)
 }
 
-// capability reads the user's capability.
-func (e *env) capability() (capability.Capability, error) {
+// loadCapability reads the user's capability.
+func (e *env) loadCapability() (capability.Capability, error) {
 	text, from := e.connect, "--connect"
 	if text == "" {
 		text, from = os.Getenv(capabilityEnv), capabilityEnv
@@ -153,8 +153,8 @@ func (e *env) capability() (capability.Capability, error) {
 	if text == "" {
 		return capability.Capability{}, usageError("no capability: give --connect FILE or set %s (an admin makes one with `weir cap create`)", capabilityEnv)
 	}
-	if text == e.readFrom { // standard input can be read only once
-		return e.read, nil
+	if text == e.capabilitySource { // standard input can be read only once
+		return e.cachedCapability, nil
 	}
 	c, err := capability.From(text)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -163,6 +163,6 @@ func (e *env) capability() (capability.Capability, error) {
 	if err != nil {
 		return c, usageError("%s: %w", from, err)
 	}
-	e.readFrom, e.read = text, c
+	e.capabilitySource, e.cachedCapability = text, c
 	return c, nil
 }

@@ -74,7 +74,7 @@ func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
 // clearList empties a list flag, even of its default. It leaves other flags alone.
 func clearList(f *pflag.Flag) error {
 	f.Changed = f.Changed || isRepeatable(f.Value)
-	if list, ok := ownValue(f.Value).(pflag.SliceValue); ok {
+	if list, ok := unwrapValue(f.Value).(pflag.SliceValue); ok {
 		return list.Replace(nil)
 	}
 	return nil

@@ -36,17 +36,17 @@ func init() {
 	if Commit != "" {
 		return
 	}
-	version, commit, date := ofArchive(archived, tagged)
+	version, commit, date := versionFromArchive(archived, tagged)
 	if info, ok := debug.ReadBuildInfo(); ok && commit == "" {
-		version, commit, date = recorded(info, tagged)
+		version, commit, date = versionFromBuildInfo(info, tagged)
 	}
 	if Commit, Date = commit, date; Version == "dev" {
 		Version = version
 	}
 }
 
-// ofArchive reads the version, commit and date of a source archive. Other sources have no commit here.
-func ofArchive(archived, tagged string) (version, commit, date string) {
+// versionFromArchive reads the version, commit and date of a source archive. Other sources have no commit here.
+func versionFromArchive(archived, tagged string) (version, commit, date string) {
 	fields := strings.Fields(archived)
 	if len(fields) < 2 || strings.HasPrefix(archived, "$") {
 		return "dev", "", ""
@@ -54,12 +54,12 @@ func ofArchive(archived, tagged string) (version, commit, date string) {
 	if tag := strings.Fields(tagged); len(tag) == 3 && slices.Contains(fields[2:], tag[0]) {
 		return strings.TrimPrefix(tag[0], "v"), tag[1], tag[2]
 	}
-	return short(fields[0]), fields[0], fields[1]
+	return shortCommit(fields[0]), fields[0], fields[1]
 }
 
-// recorded reads the version, commit and date from Go's build information. go build in a checkout
+// versionFromBuildInfo reads the version, commit and date from Go's build information. go build in a checkout
 // records the commit, go install only the version: tagged has the commit of a tag.
-func recorded(info *debug.BuildInfo, tagged string) (version, commit, date string) {
+func versionFromBuildInfo(info *debug.BuildInfo, tagged string) (version, commit, date string) {
 	main, dirty := info.Main.Version, false
 	if tag := strings.Fields(tagged); len(tag) == 3 && tag[0] == main {
 		commit, date = tag[1], tag[2]
@@ -86,15 +86,15 @@ func recorded(info *debug.BuildInfo, tagged string) (version, commit, date strin
 	case commit == "":
 		return "dev", "", ""
 	case dirty:
-		return short(commit) + "-dirty", commit, date
+		return shortCommit(commit) + "-dirty", commit, date
 	}
-	return short(commit), commit, date
+	return shortCommit(commit), commit, date
 }
 
-func short(commit string) string { return commit[:min(len(commit), 7)] }
+func shortCommit(commit string) string { return commit[:min(len(commit), 7)] }
 
-// revision is what this program tells the cluster of its source.
-func revision() *pb.Revision {
+// buildRevision is what this program tells the cluster of its source.
+func buildRevision() *pb.Revision {
 	r := &pb.Revision{Commit: Commit}
 	if at, err := time.Parse(time.RFC3339, Date); err == nil {
 		r.CommittedMs = at.UnixMilli()
@@ -102,9 +102,9 @@ func revision() *pb.Revision {
 	return r
 }
 
-// madeOf says which release a program is, and of what it was made.
-func madeOf(version string, r *pb.Revision) string {
-	return fmt.Sprintf("%s (commit %s, date %s)", known(version), known(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), known(commitDay(r)))
+// formatVersion says which release a program is, and of what it was made.
+func formatVersion(version string, r *pb.Revision) string {
+	return fmt.Sprintf("%s (commit %s, date %s)", orUnknown(version), orUnknown(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), orUnknown(commitDay(r)))
 }
 
 // commitDay is the date of a commit.
@@ -115,4 +115,4 @@ func commitDay(r *pb.Revision) string {
 	return time.UnixMilli(r.GetCommittedMs()).UTC().Format(time.DateOnly)
 }
 
-func known(text string) string { return cmp.Or(text, "unknown") }
+func orUnknown(text string) string { return cmp.Or(text, "unknown") }

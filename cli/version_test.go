@@ -30,7 +30,7 @@ func TestVersionOfEveryBuild(t *testing.T) {
 		"a build without a module":   {"", nil, [3]string{"dev", "", ""}},
 		"an older Go, in a checkout": {"(devel)", vcs, [3]string{"42e8b8d", hash, at}},
 	} {
-		version, commit, date := recorded(&debug.BuildInfo{Main: debug.Module{Version: c.main}, Settings: c.settings}, "v1.2.0 "+hash+" "+at+"\n")
+		version, commit, date := versionFromBuildInfo(&debug.BuildInfo{Main: debug.Module{Version: c.main}, Settings: c.settings}, "v1.2.0 "+hash+" "+at+"\n")
 		if got := [3]string{version, commit, date}; got != c.want {
 			t.Errorf("%s: %q, want %q", what, got, c.want)
 		}
@@ -45,7 +45,7 @@ func TestVersionOfASourceArchive(t *testing.T) {
 		hash + " " + at + " v1.2.0-3-g42e8b8d\n": {"42e8b8d", hash, at},
 		hash + " " + at + " v1.2.0\n":            {"1.2.0", "d463dcb", "2026-12-20T00:00:00Z"},
 	} {
-		version, commit, date := ofArchive(archive, "v1.2.0 d463dcb 2026-12-20T00:00:00Z\n")
+		version, commit, date := versionFromArchive(archive, "v1.2.0 d463dcb 2026-12-20T00:00:00Z\n")
 		if got := [3]string{version, commit, date}; got != want {
 			t.Errorf("%q: %q, want %q", archive, got, want)
 		}

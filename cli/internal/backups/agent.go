@@ -25,8 +25,8 @@ type Store interface {
 	// Put stores a file of a size. It returns ErrExists if there is one with that name.
 	Put(ctx context.Context, name string, file io.ReadSeeker, size int64) error
 	Remove(ctx context.Context, name string) error
-	// Place describes where a file is.
-	Place(name string) string
+	// Location describes where a file is.
+	Location(name string) string
 }
 
 // ErrExists means that a name is taken.
@@ -36,32 +36,32 @@ var ErrExists = errors.New("there is a file with that name")
 type Cluster interface {
 	ID(ctx context.Context) (string, error)
 	Save(ctx context.Context, w io.Writer) (*pb.SnapshotFile, error)
-	Note(ctx context.Context, b *pb.Backup) error
+	RecordBackup(ctx context.Context, b *pb.Backup) error
 }
 
 // Agent stores a snapshot in each interval.
 type Agent struct {
-	Every   time.Duration
-	Keep    int // snapshots
-	Store   Store
-	Cluster Cluster
-	Log     hclog.Logger
-	Metrics *Metrics
+	Interval time.Duration
+	Keep     int // snapshots
+	Store    Store
+	Cluster  Cluster
+	Log      hclog.Logger
+	Metrics  *Metrics
 
-	working bool       // this agent stored the last snapshot
-	sent    *pb.Backup // the last snapshot that it tried to store, until it is known to have arrived
+	active bool       // this agent stored the last snapshot
+	sent   *pb.Backup // the last snapshot that it tried to store, until it is known to have arrived
 
-	mu      sync.Mutex
-	trouble string
+	mu        sync.Mutex
+	lastError string
 }
 
 // Run works until ctx ends. It returns an error if the cluster does not allow the first snapshot.
 func (a *Agent) Run(ctx context.Context) error {
-	a.working = true // until another one is faster
+	a.active = true // until another one is faster
 	for first := true; ; first = false {
-		slot := time.Now().UTC().Truncate(a.Every)
-		next := slot.Add(a.Every)
-		err := a.serve(ctx, slot)
+		slot := time.Now().UTC().Truncate(a.Interval)
+		next := slot.Add(a.Interval)
+		err := a.ensureSnapshot(ctx, slot)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -69,14 +69,14 @@ func (a *Agent) Run(ctx context.Context) error {
 			return err
 		}
 		if !errors.Is(err, errStalled) { // which is noted when it happens
-			a.note(err)
+			a.recordResult(err)
 		}
 		switch {
 		case err != nil:
 			a.Log.Error("no snapshot was stored; trying again", "error", err)
-			next = time.Now().Add(a.delay())
-		case !a.working:
-			next = next.Add(a.delay())
+			next = time.Now().Add(a.retryDelay())
+		case !a.active:
+			next = next.Add(a.retryDelay())
 		}
 		timer := time.NewTimer(time.Until(next))
 		select {
@@ -88,46 +88,46 @@ func (a *Agent) Run(ctx context.Context) error {
 	}
 }
 
-// delay is how long an agent waits before it tries again, or steps in for another one.
-func (a *Agent) delay() time.Duration { return min(a.Every/10, time.Minute) }
+// retryDelay is how long an agent waits before it tries again, or steps in for another one.
+func (a *Agent) retryDelay() time.Duration { return min(a.Interval/10, time.Minute) }
 
-func (a *Agent) note(err error) {
+func (a *Agent) recordResult(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.trouble = ""; err != nil {
-		a.trouble = err.Error()
+	if a.lastError = ""; err != nil {
+		a.lastError = err.Error()
 		a.Metrics.failures.Inc()
 	}
 }
 
-// Trouble says why the latest snapshot was not stored, or "".
-func (a *Agent) Trouble() string {
+// LastError says why the latest snapshot was not stored, or "".
+func (a *Agent) LastError() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.trouble
+	return a.lastError
 }
 
-// call makes a call to the cluster or the store, with a deadline.
-func (a *Agent) call(ctx context.Context, what string, f func(ctx context.Context, extend func()) error) error {
-	report := func(stall error) { a.note(fmt.Errorf("%s: %w", what, stall)) }
-	if err := callWithDeadline(ctx, min(a.Every/2, stallTimeout), report, f); err != nil {
+// callWithTimeout makes a call to the cluster or the store, with a deadline.
+func (a *Agent) callWithTimeout(ctx context.Context, what string, f func(ctx context.Context, extend func()) error) error {
+	report := func(stall error) { a.recordResult(fmt.Errorf("%s: %w", what, stall)) }
+	if err := callWithDeadline(ctx, min(a.Interval/2, stallTimeout), report, f); err != nil {
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return nil
 }
 
-// serve makes sure that there is a snapshot for an interval.
-func (a *Agent) serve(ctx context.Context, slot time.Time) error {
+// ensureSnapshot makes sure that there is a snapshot for an interval.
+func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	var cluster string
 	var files []string
-	err := a.call(ctx, "ask for the cluster's id", func(ctx context.Context, _ func()) (err error) {
+	err := a.callWithTimeout(ctx, "ask for the cluster's id", func(ctx context.Context, _ func()) (err error) {
 		cluster, err = a.Cluster.ID(ctx)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = a.call(ctx, "list snapshots in "+a.Store.Place(""), func(ctx context.Context, _ func()) (err error) {
+	err = a.callWithTimeout(ctx, "list snapshots in "+a.Store.Location(""), func(ctx context.Context, _ func()) (err error) {
 		files, err = a.Store.List(ctx)
 		return err
 	})
@@ -135,45 +135,45 @@ func (a *Agent) serve(ctx context.Context, slot time.Time) error {
 		return err
 	}
 	snapshots := seriesOf(cluster)
-	name := snapshots.name(slot)
+	name := snapshots.fileName(slot)
 	if !slices.Contains(files, name) {
-		err = a.store(ctx, name)
-	} else if a.sent.GetTo() != a.Store.Place(name) { // otherwise only the answer was lost
+		err = a.storeSnapshot(ctx, name)
+	} else if a.sent.GetTo() != a.Store.Location(name) { // otherwise only the answer was lost
 		err = ErrExists
 	}
 	if errors.Is(err, ErrExists) {
 		a.sent = nil
-		a.stoodBy(slot, name)
+		a.enterStandby(slot, name)
 		return nil
 	} else if err != nil {
 		return err
 	}
 	a.announceStored(ctx, slot)
-	return a.prune(ctx, snapshots, files, name)
+	return a.pruneSnapshots(ctx, snapshots, files, name)
 }
 
 // announceStored tells the log, the metrics and the cluster that the snapshot that was sent has arrived.
 func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 	b := a.sent
-	a.working, a.sent = true, nil
-	a.Metrics.stored(slot)
+	a.active, a.sent = true, nil
+	a.Metrics.recordStored(slot)
 	a.Metrics.bytes.Set(float64(b.Bytes))
 	a.Log.Info("stored a snapshot", "snapshot", b.To, "index", b.Index, "bytes", b.Bytes)
-	if err := a.call(ctx, "tell the cluster", func(ctx context.Context, _ func()) error { return a.Cluster.Note(ctx, b) }); err != nil {
+	if err := a.callWithTimeout(ctx, "tell the cluster", func(ctx context.Context, _ func()) error { return a.Cluster.RecordBackup(ctx, b) }); err != nil {
 		a.Log.Warn("the snapshot is stored, but weir status will not show it", "error", err)
 	}
 }
 
-func (a *Agent) stoodBy(slot time.Time, name string) {
-	if a.working {
-		a.Log.Info("another agent stored the snapshot; standing by", "snapshot", a.Store.Place(name))
+func (a *Agent) enterStandby(slot time.Time, name string) {
+	if a.active {
+		a.Log.Info("another agent stored the snapshot; standing by", "snapshot", a.Store.Location(name))
 	}
-	a.working = false
-	a.Metrics.seen(slot)
+	a.active = false
+	a.Metrics.recordStandby(slot)
 }
 
-// store saves the cluster's state to a temporary file and then to its place.
-func (a *Agent) store(ctx context.Context, name string) error {
+// storeSnapshot saves the cluster's state to a temporary file and then to its place.
+func (a *Agent) storeSnapshot(ctx context.Context, name string) error {
 	f, err := os.CreateTemp("", name+".*")
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
@@ -181,7 +181,7 @@ func (a *Agent) store(ctx context.Context, name string) error {
 	defer func() { _ = os.Remove(f.Name()) }()
 	defer f.Close()
 	var header *pb.SnapshotFile
-	err = a.call(ctx, "save snapshot", func(ctx context.Context, extend func()) (err error) {
+	err = a.callWithTimeout(ctx, "save snapshot", func(ctx context.Context, extend func()) (err error) {
 		header, err = a.Cluster.Save(ctx, watchedWriter{f, extend})
 		return err
 	})
@@ -195,27 +195,27 @@ func (a *Agent) store(ctx context.Context, name string) error {
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	a.sent = &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: a.Store.Place(name), EveryMs: a.Every.Milliseconds()}
-	return a.call(ctx, "store snapshot "+a.sent.To, func(ctx context.Context, extend func()) error {
+	a.sent = &pb.Backup{SavedMs: header.SavedMs, Index: header.Index, Bytes: size, To: a.Store.Location(name), EveryMs: a.Interval.Milliseconds()}
+	return a.callWithTimeout(ctx, "store snapshot "+a.sent.To, func(ctx context.Context, extend func()) error {
 		return a.Store.Put(ctx, name, watchedFile{f, extend}, size)
 	})
 }
 
-// prune removes the oldest snapshots of the cluster, but for those to be kept. Names after the one
+// pruneSnapshots removes the oldest snapshots of the cluster, but for those to be kept. Names after the one
 // just stored come from a wrong clock, this agent's or another's: they stay, and do not count.
-func (a *Agent) prune(ctx context.Context, s series, files []string, stored string) error {
-	files = slices.DeleteFunc(files, func(name string) bool { return !s.has(name) || name == stored })
+func (a *Agent) pruneSnapshots(ctx context.Context, s series, files []string, stored string) error {
+	files = slices.DeleteFunc(files, func(name string) bool { return !s.includesFile(name) || name == stored })
 	slices.Sort(files) // by time
 	older, _ := slices.BinarySearch(files, stored)
 	if older < len(files) {
-		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(files)-older, "first", a.Store.Place(files[older]))
+		a.Log.Warn("some snapshots are named after a time in the future, and are kept: check the agents' clocks", "snapshots", len(files)-older, "first", a.Store.Location(files[older]))
 	}
 	for _, name := range files[:max(0, older+1-a.Keep)] {
-		err := a.call(ctx, "remove old snapshot "+a.Store.Place(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
+		err := a.callWithTimeout(ctx, "remove old snapshot "+a.Store.Location(name), func(ctx context.Context, _ func()) error { return a.Store.Remove(ctx, name) })
 		if err != nil {
 			return err
 		}
-		a.Log.Info("removed an old snapshot", "snapshot", a.Store.Place(name))
+		a.Log.Info("removed an old snapshot", "snapshot", a.Store.Location(name))
 	}
 	return nil
 }
@@ -224,19 +224,21 @@ func (a *Agent) prune(ctx context.Context, s series, files []string, stored stri
 type series string
 
 const (
-	slotTime = "20060102T150405Z"
-	suffix   = ".snap"
+	slotTimeLayout = "20060102T150405Z"
+	suffix         = ".snap"
 )
 
 // seriesOf names the cluster by the beginning of its id, which is random.
 func seriesOf(cluster string) series { return series("weir-" + cluster[:min(8, len(cluster))] + "-") }
 
-func (s series) name(slot time.Time) string { return string(s) + slot.Format(slotTime) + suffix }
+func (s series) fileName(slot time.Time) string {
+	return string(s) + slot.Format(slotTimeLayout) + suffix
+}
 
-// has reports whether a file is one of the series.
-func (s series) has(name string) bool {
+// includesFile reports whether a file is one of the series.
+func (s series) includesFile(name string) bool {
 	rest, ours := strings.CutPrefix(name, string(s))
 	slot, whole := strings.CutSuffix(rest, suffix)
-	_, err := time.Parse(slotTime, slot)
+	_, err := time.Parse(slotTimeLayout, slot)
 	return ours && whole && err == nil
 }

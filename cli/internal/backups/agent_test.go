@@ -35,13 +35,13 @@ func (c *cluster) Save(_ context.Context, w io.Writer) (*pb.SnapshotFile, error)
 	return &pb.SnapshotFile{SavedMs: int64(c.saves), Index: uint64(c.saves)}, c.err
 }
 
-func (c *cluster) Note(_ context.Context, b *pb.Backup) error {
+func (c *cluster) RecordBackup(_ context.Context, b *pb.Backup) error {
 	c.notes = append(c.notes, b)
 	return nil
 }
 
 func agent(store Store, c Cluster) *Agent {
-	return &Agent{Every: time.Hour, Keep: 3, Store: store, Cluster: c, Log: hclog.NewNullLogger(), Metrics: NewMetrics(prometheus.NewRegistry())}
+	return &Agent{Interval: time.Hour, Keep: 3, Store: store, Cluster: c, Log: hclog.NewNullLogger(), Metrics: NewMetrics(prometheus.NewRegistry())}
 }
 
 // testStore checks what an agent relies on, for either kind of store.
@@ -60,22 +60,22 @@ func testStore(t *testing.T, store Store) {
 	for i := range 5 {
 		at := slot.Add(time.Duration(i) * time.Hour)
 		for _, a := range []*Agent{first, second} {
-			if err := a.serve(ctx, at); err != nil {
+			if err := a.ensureSnapshot(ctx, at); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	if c.saves != 5 || !first.working || second.working {
-		t.Errorf("%d snapshots were saved for 5 intervals; the agents work: %v, %v", c.saves, first.working, second.working)
+	if c.saves != 5 || !first.active || second.active {
+		t.Errorf("%d snapshots were saved for 5 intervals; the agents work: %v, %v", c.saves, first.active, second.active)
 	}
-	if err := second.serve(ctx, slot.Add(5*time.Hour)); err != nil || !second.working { // the first one is gone
+	if err := second.ensureSnapshot(ctx, slot.Add(5*time.Hour)); err != nil || !second.active { // the first one is gone
 		t.Errorf("the second agent did not step in: %v", err)
 	}
 	want := []string{"other.txt", "weir-01234567-20260301T030000Z.snap", "weir-01234567-20260301T040000Z.snap", "weir-01234567-20260301T050000Z.snap", "weir-01234567-yesterday.snap"}
 	if got, err := store.List(ctx); err != nil || !slices.Equal(slices.Sorted(slices.Values(got)), want) {
 		t.Errorf("the store has %v, %v; want %v", got, err, want)
 	}
-	if n := len(c.notes); n != 6 || c.notes[5].To != store.Place(want[3]) || c.notes[5].Bytes != int64(len("snapshot 6")) {
+	if n := len(c.notes); n != 6 || c.notes[5].To != store.Location(want[3]) || c.notes[5].Bytes != int64(len("snapshot 6")) {
 		t.Errorf("the cluster was told %v", c.notes)
 	}
 }
@@ -99,7 +99,7 @@ func TestFailedSaveLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := agent(store, &cluster{err: errors.New("no leader")})
-	if err := a.serve(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "no leader") {
+	if err := a.ensureSnapshot(t.Context(), time.Now()); err == nil || !strings.Contains(err.Error(), "no leader") {
 		t.Errorf("%v", err)
 	}
 	if files, err := os.ReadDir(string(store)); err != nil || len(files) != 0 {

@@ -61,19 +61,19 @@ func loadAWSConfig() (awsConfig, error) {
 	return c, nil
 }
 
-func (c awsConfig) get(key string) string { return c.values[c.profile+"/"+key] }
+func (c awsConfig) profileValue(key string) string { return c.values[c.profile+"/"+key] }
 
 func (c awsConfig) region() string {
-	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), c.get("region"))
+	return cmp.Or(os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION"), c.profileValue("region"))
 }
 
-// endpoint returns the URL of a service, such as s3, or "" for Amazon's.
-func (c awsConfig) endpoint(service string) string {
-	if strings.EqualFold(cmp.Or(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), c.get("ignore_configured_endpoint_urls")), "true") {
+// serviceEndpoint returns the URL of a service, such as s3, or "" for Amazon's.
+func (c awsConfig) serviceEndpoint(service string) string {
+	if strings.EqualFold(cmp.Or(os.Getenv("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS"), c.profileValue("ignore_configured_endpoint_urls")), "true") {
 		return ""
 	}
 	return cmp.Or(os.Getenv("AWS_ENDPOINT_URL_"+strings.ToUpper(service)), os.Getenv("AWS_ENDPOINT_URL"),
-		c.values["services "+c.get("services")+"/"+service+"/endpoint_url"], c.get("endpoint_url"))
+		c.values["services "+c.profileValue("services")+"/"+service+"/endpoint_url"], c.profileValue("endpoint_url"))
 }
 
 // roleKeys returns the keys of the role of a Kubernetes service account, a container or a machine.
@@ -84,14 +84,14 @@ func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		transport.Proxy = http.ProxyFromEnvironment
-		if role.Endpoint = c.endpoint("sts"); role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
+		if role.Endpoint = c.serviceEndpoint("sts"); role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
 			return nil, errors.New("--s3-role: the STS endpoint in the AWS settings must begin with https://")
 		}
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":
 	case strings.EqualFold(os.Getenv("AWS_EC2_METADATA_DISABLED"), "true"):
 		return nil, errors.New("--s3-role needs the machine's metadata service, but AWS_EC2_METADATA_DISABLED is true: unset it, or use keys")
 	default:
-		role.Endpoint = strings.TrimRight(cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.get("ec2_metadata_service_endpoint")), "/")
+		role.Endpoint = strings.TrimRight(cmp.Or(os.Getenv("AWS_EC2_METADATA_SERVICE_ENDPOINT"), c.profileValue("ec2_metadata_service_endpoint")), "/")
 	}
 	return credentials.New(role), nil
 }

@@ -57,7 +57,7 @@ func (d Dir) Put(_ context.Context, name string, file io.ReadSeeker, _ int64) er
 	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	if err := nameFile(f.Name(), d.Place(name), os.Link); err != nil {
+	if err := nameFile(f.Name(), d.Location(name), os.Link); err != nil {
 		return err
 	}
 	return SyncDir(string(d)) // before older snapshots are removed
@@ -90,11 +90,11 @@ func SyncDir(dir string) error {
 
 // Remove implements Store.
 func (d Dir) Remove(_ context.Context, name string) error {
-	if err := os.Remove(d.Place(name)); !errors.Is(err, fs.ErrNotExist) { // another agent was faster
+	if err := os.Remove(d.Location(name)); !errors.Is(err, fs.ErrNotExist) { // another agent was faster
 		return err
 	}
 	return nil
 }
 
-// Place implements Store.
-func (d Dir) Place(name string) string { return filepath.Join(string(d), name) }
+// Location implements Store.
+func (d Dir) Location(name string) string { return filepath.Join(string(d), name) }

@@ -53,13 +53,13 @@ func TestStallShowsEvenIfTheCallCannotBeCancelled(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { _ = a.Run(ctx) })
 		time.Sleep(2 * stallTimeout) // the durations are the point, and pass at once on synctest's clock
-		if why := a.Trouble(); !strings.Contains(why, "list snapshots") || !strings.Contains(why, "no answer for 1m") {
+		if why := a.LastError(); !strings.Contains(why, "list snapshots") || !strings.Contains(why, "no answer for 1m") {
 			t.Errorf("during the stall, the trouble is %q", why)
 		}
 		close(release)
-		time.Sleep(2 * a.delay()) // until after the next try
-		if files, _ := a.Store.List(ctx); len(files) != 1 || a.Trouble() != "" {
-			t.Errorf("after the stall there are %v, and the trouble is %q", files, a.Trouble())
+		time.Sleep(2 * a.retryDelay()) // until after the next try
+		if files, _ := a.Store.List(ctx); len(files) != 1 || a.LastError() != "" {
+			t.Errorf("after the stall there are %v, and the trouble is %q", files, a.LastError())
 		}
 		stop()
 		running.Wait()
@@ -77,10 +77,10 @@ func TestSlowUploadThatStallsAfterItArrived(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		}}, c)
-		if err := a.serve(t.Context(), slot); !errors.Is(err, errStalled) || time.Since(slot) != 6*stallTimeout {
+		if err := a.ensureSnapshot(t.Context(), slot); !errors.Is(err, errStalled) || time.Since(slot) != 6*stallTimeout {
 			t.Errorf("after %v: %v", time.Since(slot), err)
 		}
-		if err := a.serve(t.Context(), slot); err != nil || !a.working || c.saves != 1 || len(c.notes) != 1 {
+		if err := a.ensureSnapshot(t.Context(), slot); err != nil || !a.active || c.saves != 1 || len(c.notes) != 1 {
 			t.Errorf("%v; %d saves, and the cluster was told %v", err, c.saves, c.notes)
 		}
 	})
@@ -90,9 +90,9 @@ func TestPruneIgnoresNamesFromTheFuture(t *testing.T) {
 	a, slot := agent(Dir(t.TempDir()), &cluster{}), time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 	var want []string
 	for _, year := range []int{70, 71, 72, 0, 1, 2, 3} {
-		must(t, a.serve(t.Context(), slot.AddDate(year, 0, 0)))
+		must(t, a.ensureSnapshot(t.Context(), slot.AddDate(year, 0, 0)))
 		if year > 0 {
-			want = append(want, seriesOf("01234567").name(slot.AddDate(year, 0, 0)))
+			want = append(want, seriesOf("01234567").fileName(slot.AddDate(year, 0, 0)))
 		}
 	}
 	slices.Sort(want)
@@ -172,7 +172,7 @@ func TestS3LosesAnAnswer(t *testing.T) {
 		w.WriteHeader(http.StatusServiceUnavailable)
 		return true
 	})}), c)
-	if err := a.serve(t.Context(), time.Now()); err != nil || !a.working || len(c.notes) != 1 {
+	if err := a.ensureSnapshot(t.Context(), time.Now()); err != nil || !a.active || len(c.notes) != 1 {
 		t.Errorf("%v; the cluster was told %v", err, c.notes)
 	}
 }
@@ -184,9 +184,9 @@ func TestS3StallsInAListing(t *testing.T) {
 		<-r.Context().Done()
 		return true
 	})}), &cluster{})
-	a.Every = 400 * time.Millisecond
-	if err := a.serve(t.Context(), time.Now()); !errors.Is(err, errStalled) || a.Trouble() == "" {
-		t.Errorf("%v; the trouble is %q", err, a.Trouble())
+	a.Interval = 400 * time.Millisecond
+	if err := a.ensureSnapshot(t.Context(), time.Now()); !errors.Is(err, errStalled) || a.LastError() == "" {
+		t.Errorf("%v; the trouble is %q", err, a.LastError())
 	}
 }
 

@@ -30,12 +30,12 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	return m
 }
 
-func (m *Metrics) stored(slot time.Time) {
+func (m *Metrics) recordStored(slot time.Time) {
 	m.last.Set(float64(slot.Unix()))
 	m.working.Set(1)
 }
 
-func (m *Metrics) seen(slot time.Time) {
+func (m *Metrics) recordStandby(slot time.Time) {
 	m.last.Set(float64(slot.Unix()))
 	m.working.Set(0)
 }

@@ -51,11 +51,11 @@ func OpenS3(place string, o S3Options) (*S3, error) {
 	if err != nil {
 		return nil, err
 	}
-	u, err := url.Parse(cmp.Or(o.Endpoint, config.endpoint("s3"), "https://s3.amazonaws.com"))
+	u, err := url.Parse(cmp.Or(o.Endpoint, config.serviceEndpoint("s3"), "https://s3.amazonaws.com"))
 	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
 		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
 	}
-	style, ok := addressingStyles[cmp.Or(o.Addressing, config.get("s3/addressing_style"), "auto")]
+	style, ok := addressingStyles[cmp.Or(o.Addressing, config.profileValue("s3/addressing_style"), "auto")]
 	if !ok {
 		return nil, errors.New("--s3-addressing, or addressing_style in the AWS settings: use auto, path or virtual")
 	}
@@ -175,5 +175,5 @@ func (s *S3) Remove(ctx context.Context, name string) error {
 	return s.client.RemoveObject(ctx, s.bucket, s.prefix+name, minio.RemoveObjectOptions{})
 }
 
-// Place implements Store.
-func (s *S3) Place(name string) string { return S3Scheme + s.bucket + "/" + s.prefix + name }
+// Location implements Store.
+func (s *S3) Location(name string) string { return S3Scheme + s.bucket + "/" + s.prefix + name }

@@ -20,7 +20,7 @@ func TestRememberedMembers(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return remembering(c, client.Options{})
+		return withMemberCache(c, client.Options{})
 	}
 	files := func() []string {
 		all, _ := filepath.Glob(filepath.Join(cache, "weir", "members", "*"))
@@ -44,10 +44,10 @@ func TestRememberedMembers(t *testing.T) {
 	of(1, "n1:7000").Remember(nil)
 	expect("files for a capability that names all members", files())
 
-	for i := range 2 * mostMemberFiles {
+	for i := range 2 * maxMemberFiles {
 		of(1, fmt.Sprintf("n%d:7000", i)).Remember(moved)
 	}
-	if n := len(files()); n != mostMemberFiles {
+	if n := len(files()); n != maxMemberFiles {
 		t.Errorf("%d files", n)
 	}
 	t.Setenv("XDG_CACHE_HOME", files()[0])

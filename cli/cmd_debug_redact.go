@@ -14,8 +14,8 @@ var secretForms = []struct {
 	{regexp.MustCompile(`(://[^/\s:@"']*):[^/\s@"']+@`), "$1:HIDDEN@"},
 }
 
-// redact removes secrets from a file for a support request.
-func redact(text []byte) []byte {
+// redactSecrets removes secrets from a file for a support request.
+func redactSecrets(text []byte) []byte {
 	for _, s := range secretForms {
 		text = s.form.ReplaceAll(text, []byte(s.with))
 	}

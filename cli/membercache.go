@@ -14,12 +14,12 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// mostMemberFiles is how many files of members the user's cache keeps.
-const mostMemberFiles = 64
+// maxMemberFiles is how many files of members the user's cache keeps.
+const maxMemberFiles = 64
 
-// remembering makes a client keep the addresses of nodes that its capability lacks in the user's
+// withMemberCache makes a client keep the addresses of nodes that its capability lacks in the user's
 // cache, so that a later command finds a cluster that has moved. Commands work without the cache.
-func remembering(c capability.Capability, o client.Options) client.Options {
+func withMemberCache(c capability.Capability, o client.Options) client.Options {
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		return o
@@ -53,7 +53,7 @@ func writeMembers(file string, addresses []string) error {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
-	keepNewest(dir, mostMemberFiles-1)
+	pruneOldFiles(dir, maxMemberFiles-1)
 	part := fmt.Sprintf("%s.%d", file, os.Getpid())
 	if err := os.WriteFile(part, []byte(strings.Join(addresses, "\n")+"\n"), 0o600); err != nil {
 		return err
@@ -61,8 +61,8 @@ func writeMembers(file string, addresses []string) error {
 	return os.Rename(part, file)
 }
 
-// keepNewest removes all but the newest files of a directory, as far as it can.
-func keepNewest(dir string, keep int) {
+// pruneOldFiles removes all but the newest files of a directory, as far as it can.
+func pruneOldFiles(dir string, keep int) {
 	entries, _ := os.ReadDir(dir)
 	var files []fs.FileInfo
 	for _, entry := range entries {

@@ -24,7 +24,7 @@ func TestRedact(t *testing.T) {
 	}
 	text := "a reason: " + c.Reveal() + "\nfetch https://ci:hunter2@git.example.org/x and postgres://:hunter2@db\n" +
 		"-----BEGIN PRIVATE KEY-----\nhunter2\n-----END PRIVATE KEY-----\nafter it\n-----BEGIN EC PRIVATE KEY-----\nhunter2"
-	got := string(redact([]byte(text)))
+	got := string(redactSecrets([]byte(text)))
 	for _, secret := range []string{token.Reveal()[4:], key.Reveal()[16:], "hunter2"} {
 		if strings.Contains(got, secret) {
 			t.Errorf("%q is still in\n%s", secret, got)

@@ -49,7 +49,7 @@ func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitR
 func (e *env) needsReplacing(ctx context.Context, cl *client.Client, id uint64) (bool, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err == nil && j.CancelRequested && j.State != pb.JobState_JOB_STATE_SETTLED {
-		e.say("waiting until this step's earlier build has stopped")
+		e.printStatus("waiting until this step's earlier build has stopped")
 		err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
 			j = event.Job
 			return nil

@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// outputFor is how long a command waits for an output that is kept with the job's log.
-const outputFor = 10 * time.Second
+// outputTimeout is how long a command waits for an output that is kept with the job's log.
+const outputTimeout = 10 * time.Second
 
 // fillOutput puts a long output, which is kept with the job's log, into the job in place of the
 // reference to it.
@@ -21,11 +21,11 @@ func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
 	if _, long := longoutput.Parse(short); !long {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, outputFor)
+	ctx, cancel := context.WithTimeout(ctx, outputTimeout)
 	defer cancel()
 	whole, err := cl.Output(ctx, j)
 	if err != nil {
-		e.say("%s", message(err))
+		e.printStatus("%s", errorMessage(err))
 		return
 	}
 	j.Outcome.Output = whole
@@ -36,8 +36,8 @@ func (e *env) fillOutput(ctx context.Context, cl *client.Client, j *pb.Job) {
 	}
 }
 
-// outputOf is a job's output for people: if it is long, its beginning and how to get all of it.
-func outputOf(j *pb.Job) string {
+// formatOutput is a job's output for people: if it is long, its beginning and how to get all of it.
+func formatOutput(j *pb.Job) string {
 	const beginning = 200
 	whole := j.GetOutcome().GetOutput()
 	if len(whole) <= longoutput.MaxInlineBytes {
