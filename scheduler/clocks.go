@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	clocksEvery   = 10 * time.Second
-	clocksSoon    = 100 * time.Millisecond // until most have answered; doubled up to clocksEvery
-	clocksTimeout = 2 * time.Second
-	// firstClocks is how long a new leader waits for the others' clocks if its state has a time.
-	firstClocks = time.Second
+	clocksInterval   = 10 * time.Second
+	clocksRetryDelay = 100 * time.Millisecond // until most have answered; doubled up to clocksInterval
+	clocksTimeout    = 2 * time.Second
+	// firstClocksTimeout is how long a new leader waits for the others' clocks if its state has a time.
+	firstClocksTimeout = time.Second
 	// maxSkew is how far a ready node's clock may be from the others'.
 	maxSkew = time.Second
 )
@@ -60,8 +60,8 @@ func newClocks(p *peers.Set, name string, wall func() time.Time, cluster cluster
 	return c
 }
 
-// ahead returns what is wrong with the cluster's time, or "".
-func (c *clocks) ahead() string {
+// clusterTimeWarning returns what is wrong with the cluster's time, or "".
+func (c *clocks) clusterTimeWarning() string {
 	ahead, _ := c.time.Ahead()
 	if ahead <= state.MaxAhead {
 		return ""
@@ -69,8 +69,8 @@ func (c *clocks) ahead() string {
 	return fmt.Sprintf("the cluster's time is %v ahead of the nodes' clocks, so submits may be refused and waits end early: run 'weir raft set-time' while the cluster has a leader", ahead.Round(time.Second))
 }
 
-// why returns what is wrong with this node's clock, or "".
-func (c *clocks) why() string {
+// skewWarning returns what is wrong with this node's clock, or "".
+func (c *clocks) skewWarning() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return clockTrouble(c.late)
@@ -87,8 +87,8 @@ func clockTrouble(late time.Duration) string {
 	return fmt.Sprintf("this machine's clock is %v %s the other nodes' clocks: correct it", late.Abs().Round(10*time.Millisecond), side)
 }
 
-// skew returns how far most voters' clocks are ahead of this machine's.
-func (c *clocks) skew() time.Duration {
+// currentSkew returns how far most voters' clocks are ahead of this machine's.
+func (c *clocks) currentSkew() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.late
@@ -96,42 +96,42 @@ func (c *clocks) skew() time.Duration {
 
 // run compares the clocks until ctx ends.
 func (c *clocks) run(ctx context.Context) error {
-	for pause := clocksSoon; ; {
-		if c.compare(ctx, clocksTimeout) {
-			pause = clocksEvery
+	for pause := clocksRetryDelay; ; {
+		if c.compareWithVoters(ctx, clocksTimeout) {
+			pause = clocksInterval
 		}
 		if retry.Sleep(ctx, pause) != nil {
 			return nil
 		}
-		pause = min(2*pause, clocksEvery)
+		pause = min(2*pause, clocksInterval)
 	}
 }
 
-// await returns once most voters have reported their clocks since this process began. Usually
+// awaitMajority returns once most voters have reported their clocks since this process began. Usually
 // that is at once; only the first leader after all nodes were down has to wait. If the state
 // has a time, await gives up after a moment.
-func (c *clocks) await(term context.Context, empty bool) {
+func (c *clocks) awaitMajority(term context.Context, empty bool) {
 	begun := time.Now()
-	for !c.told() && (empty || time.Since(begun) < firstClocks) && !c.compare(term, firstClocks/2) {
-		if retry.Sleep(term, clocksSoon/2) != nil {
+	for !c.hasMajorityReported() && (empty || time.Since(begun) < firstClocksTimeout) && !c.compareWithVoters(term, firstClocksTimeout/2) {
+		if retry.Sleep(term, clocksRetryDelay/2) != nil {
 			return
 		}
 	}
 }
 
-func (c *clocks) told() bool {
+func (c *clocks) hasMajorityReported() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.known
 }
 
-// compare asks every voter for its clock, and reports whether most have answered.
-func (c *clocks) compare(ctx context.Context, most time.Duration) bool {
+// compareWithVoters asks every voter for its clock, and reports whether most have answered.
+func (c *clocks) compareWithVoters(ctx context.Context, most time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
 	at, own := time.Now(), c.wall().Round(0) // without its monotonic part
 	voters := slices.DeleteFunc(c.peers.Members(), func(m raftnode.Member) bool { return !m.Voter })
-	from, to, ok := majority(len(voters), c.ask(ctx, voters, at, own))
+	from, to, ok := majorityTimeRange(len(voters), c.queryVoters(ctx, voters, at, own))
 	if !ok {
 		return false
 	}
@@ -148,9 +148,9 @@ func (c *clocks) compare(ctx context.Context, most time.Duration) bool {
 	return true
 }
 
-// ask returns what the clocks of the voters that answer showed at the moment at, when this
+// queryVoters returns what the clocks of the voters that answer showed at the moment at, when this
 // machine's clock showed own.
-func (c *clocks) ask(ctx context.Context, voters []raftnode.Member, at, own time.Time) []time.Time {
+func (c *clocks) queryVoters(ctx context.Context, voters []raftnode.Member, at, own time.Time) []time.Time {
 	told := make([]time.Time, len(voters))
 	var asked sync.WaitGroup
 	for i, m := range voters {
@@ -176,10 +176,10 @@ func (c *clocks) ask(ctx context.Context, voters []raftnode.Member, at, own time
 	return slices.DeleteFunc(told, time.Time.IsZero)
 }
 
-// majority returns the latest time that most of the voters' clocks have reached, and the
+// majorityTimeRange returns the latest time that most of the voters' clocks have reached, and the
 // earliest that most have not passed. Any time between them may be right. ok is false if too
 // few voters have answered.
-func majority(voters int, told []time.Time) (from, to time.Time, ok bool) {
+func majorityTimeRange(voters int, told []time.Time) (from, to time.Time, ok bool) {
 	most := voters/2 + 1
 	if len(told) < most {
 		return from, to, false

@@ -51,7 +51,7 @@ func TestMajority(t *testing.T) {
 		for _, s := range c.told {
 			told = append(told, time.Unix(1_700_000_000+s, 0))
 		}
-		from, to, ok := majority(c.voters, told)
+		from, to, ok := majorityTimeRange(c.voters, told)
 		switch {
 		case ok == c.too:
 			t.Errorf("%s: known: %v", name, ok)
@@ -61,13 +61,13 @@ func TestMajority(t *testing.T) {
 	}
 }
 
-func TestAWrongClockSaysWhatToDo(t *testing.T) {
+func TestWrongClockSaysWhatToDo(t *testing.T) {
 	for late, want := range map[time.Duration]string{
 		0: "", time.Second: "", -time.Second: "",
 		1500 * time.Millisecond: "this machine's clock is 1.5s behind the other nodes' clocks: correct it",
 		-2 * time.Second:        "this machine's clock is 2s ahead of the other nodes' clocks: correct it",
 	} {
-		if got := (&clocks{late: late}).why(); got != want {
+		if got := (&clocks{late: late}).skewWarning(); got != want {
 			t.Errorf("%v: %q, want %q", late, got, want)
 		}
 	}
@@ -103,7 +103,7 @@ func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 }
 
 // The gauge and /readyz show how far most other nodes are ahead of this one.
-func TestTheSkewIsMeasuredAndShown(t *testing.T) {
+func TestSkewIsMeasuredAndShown(t *testing.T) {
 	s, err := Open(alone(t), hclog.NewNullLogger(), Hooks{})
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +130,7 @@ func TestTheSkewIsMeasuredAndShown(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() { ended <- s.clocks.run(ctx) }()
-	for until := time.Now().Add(time.Minute); s.clocks.why() == ""; {
+	for until := time.Now().Add(time.Minute); s.clocks.skewWarning() == ""; {
 		if time.Now().After(until) {
 			t.Fatal("the skew is not noticed")
 		}
@@ -151,7 +151,7 @@ func TestTheSkewIsMeasuredAndShown(t *testing.T) {
 		t.Errorf("the cluster's time is %v ahead of this machine's, and most are ahead by %v", got, ahead)
 	}
 	page := httptest.NewRecorder()
-	s.pages().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/readyz", nil))
+	s.monitoringHandler().ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/readyz", nil))
 	if body := page.Body.String(); page.Code != http.StatusServiceUnavailable || !strings.Contains(body, "behind the other nodes' clocks: correct it") {
 		t.Errorf("/readyz: %d %s", page.Code, body)
 	}

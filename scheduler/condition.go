@@ -18,22 +18,22 @@ type self struct{ *Server }
 // Describe adds to a node's status what the Raft node does not know, and warnings about anything
 // that needs attention soon.
 func (s self) Describe(st *pb.NodeStatus) {
-	st.FeatureLevel, st.NowMs = s.level(), s.wall().UnixMilli()
+	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
 	var last *pb.Backup
 	s.store.View(func(state *fsm.State) { st.AgreedLevel, last = state.FeatureLevel(), state.LastBackup() })
 	st.LastBackupMs = last.GetSavedMs()
-	st.CertificateExpiresMs = s.expiry.end().UnixMilli()
-	u := s.space.get()
+	st.CertificateExpiresMs = s.expiry.expiresAt().UnixMilli()
+	u := s.space.lastUsage()
 	st.DiskFreeBytes, st.DiskBytes = u.free, u.size
-	st.ClockSkewMs = s.clocks.skew().Milliseconds()
+	st.ClockSkewMs = s.clocks.currentSkew().Milliseconds()
 	st.StateHashes = stateHashes(s.store)
-	ends, _ := s.expiry.warning(time.Now())
-	all := []string{st.Warning, ends, s.space.warning(), s.logs.Trouble(), s.clocks.why(), s.clocks.ahead(), s.same.why(), s.logs.Away(), s.logs.Unmoved()}
+	ends, _ := s.expiry.warningAt(time.Now())
+	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(), s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
 	st.Keys, all = keys, append(all, unused...)
 	if st.State == "leader" { // one node is enough to say it
-		all = append(all, noBackup(last, s.store.Now()))
+		all = append(all, staleBackupWarning(last, s.store.Now()))
 	}
 	st.Warning = strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
 }
@@ -54,13 +54,13 @@ func (s *Server) statusOf(ctx context.Context, p raftnode.Peer) (*pb.NodeStatus,
 	return status, err
 }
 
-// noBackup returns a warning if the newest backup is older than three intervals of the agent
+// staleBackupWarning returns a warning if the newest backup is older than three intervals of the agent
 // that stored it.
-func noBackup(last *pb.Backup, now int64) string {
+func staleBackupWarning(last *pb.Backup, now int64) string {
 	age := now - last.GetSavedMs()
 	if last.GetEveryMs() <= 0 || age <= 3*last.GetEveryMs() {
 		return ""
 	}
-	words := func(ms int64) string { return inWords(time.Duration(ms) * time.Millisecond) }
+	words := func(ms int64) string { return formatDuration(time.Duration(ms) * time.Millisecond) }
 	return fmt.Sprintf("the last backup is %s old, but 'weir snapshot agent' was set to store one every %s: look at its log, or start it again", words(age), words(last.GetEveryMs()))
 }

@@ -19,11 +19,11 @@ func TestOldBackupsAreNoticed(t *testing.T) {
 		"days old":               {10 * 24 * time.Hour, 24 * time.Hour, "the last backup is 10 days old, but 'weir snapshot agent' was set to store one every 24h0m0s: look at its log, or start it again"},
 		"of an unknown interval": {10 * 24 * time.Hour, 0, ""},
 	} {
-		if got := noBackup(&pb.Backup{SavedMs: now - c.age.Milliseconds(), EveryMs: c.every.Milliseconds()}, now); got != c.want {
+		if got := staleBackupWarning(&pb.Backup{SavedMs: now - c.age.Milliseconds(), EveryMs: c.every.Milliseconds()}, now); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
-	if got := noBackup(nil, now); got != "" {
+	if got := staleBackupWarning(nil, now); got != "" {
 		t.Errorf("a cluster without an agent warns %q", got)
 	}
 }

@@ -201,12 +201,12 @@ func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 // checkCertifiedHost refuses a certificate that others would refuse when they dial the
 // advertised address.
 func (c *Config) checkCertifiedHost(cert *x509.Certificate) error {
-	host, _, err := net.SplitHostPort(c.advertised())
-	if err != nil || host == "" || unspecified(host) {
+	host, _, err := net.SplitHostPort(c.advertisedAddress())
+	if err != nil || host == "" || isUnspecifiedHost(host) {
 		return nil // told elsewhere
 	}
 	if err := cert.VerifyHostname(host); err != nil {
-		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertised(), host, mtls.NodeName(cert))
+		return fmt.Errorf("--advertise %s: the certificate in --tls-dir does not name host %s: advertise a host that it names, or make a new one with 'weir tls cert create --name %s --host %[2]s'", c.advertisedAddress(), host, mtls.NodeName(cert))
 	}
 	return nil
 }
@@ -250,10 +250,10 @@ func (c *Config) checkAddresses(bad problem) {
 	}
 	switch {
 	case c.Advertise != "":
-		if !dialable(c.Advertise) {
+		if !isDialable(c.Advertise) {
 			bad("--advertise %q: give the host:port that clients, workers and nodes dial%s", c.Advertise, zoneHint(c.Advertise))
 		}
-	case err == nil && (host == "" || unspecified(host)):
+	case err == nil && (host == "" || isUnspecifiedHost(host)):
 		bad("--advertise is missing, and --listen %s names no host: give the host:port that clients, workers and nodes dial", c.Listen)
 	}
 	if c.HTTPListen != "" {
@@ -265,7 +265,7 @@ func (c *Config) checkAddresses(bad problem) {
 
 func (c *Config) checkFirstBoot(bad problem) {
 	for _, a := range c.Join {
-		if !dialable(a) {
+		if !isDialable(a) {
 			bad("--join %q: give the host:port that another node advertises%s", a, zoneHint(a))
 		}
 	}
@@ -283,17 +283,17 @@ func (c *Config) hasState() bool {
 	return err == nil && len(entries) > 0
 }
 
-// advertised is the address that other machines dial.
-func (c *Config) advertised() string {
+// advertisedAddress is the address that other machines dial.
+func (c *Config) advertisedAddress() string {
 	if c.Advertise != "" {
 		return c.Advertise
 	}
 	return c.Listen
 }
 
-func dialable(address string) bool {
+func isDialable(address string) bool {
 	host, port, err := net.SplitHostPort(address)
-	return err == nil && host != "" && port != "" && port != "0" && !unspecified(host) && !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
+	return err == nil && host != "" && port != "" && port != "0" && !isUnspecifiedHost(host) && !strings.ContainsAny(address, " \t\n") && zoneHint(address) == ""
 }
 
 // zoneHint says what is wrong with an address that has a zone, such as [fe80::1%eth0]:7000.
@@ -304,7 +304,7 @@ func zoneHint(address string) string {
 	return ""
 }
 
-func unspecified(host string) bool {
+func isUnspecifiedHost(host string) bool {
 	ip := net.ParseIP(host)
 	return ip != nil && ip.IsUnspecified()
 }

@@ -69,7 +69,7 @@ func TestValidateFirstBoot(t *testing.T) {
 }
 
 // The audit is written whatever the level of the log.
-func TestNoLevelSilencesTheAudit(t *testing.T) {
+func TestAuditIsLoggedAtEveryLevel(t *testing.T) {
 	for _, level := range []string{"error", "off"} {
 		cfg := Default()
 		cfg.LogLevel = level

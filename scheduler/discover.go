@@ -74,14 +74,14 @@ func (s *Server) serveDiscovery(w http.ResponseWriter, r *http.Request) {
 		if of != "" && of != "workers" {
 			page = of
 		}
-		groups = append(groups, s.workerTargets(scrapeAddresses(s.web.address(), r.Host, nodes), page)...)
+		groups = append(groups, s.workerTargets(scrapeAddresses(s.web.listenAddress(), r.Host, nodes), page)...)
 	}
 	w.Header().Set("Content-Type", "application/json")
 	_ = json.NewEncoder(w).Encode(groups) // the caller is gone if it fails
 }
 
 func (s *Server) nodeTargets() (groups []targetGroup) {
-	_, port, err := net.SplitHostPort(s.web.address())
+	_, port, err := net.SplitHostPort(s.web.listenAddress())
 	if err != nil {
 		return nil
 	}

@@ -13,57 +13,57 @@ import (
 )
 
 const (
-	day          = 24 * time.Hour
-	expiryEvery  = 10 * time.Minute
-	expirySoon   = 30 * day // or a third of the validity, if that is less
-	expiryUrgent = 7 * day  // or a tenth
-	expiryRemedy = "renew it with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
+	day                 = 24 * time.Hour
+	expiryCheckInterval = 10 * time.Minute
+	expirySoon          = 30 * day // or a third of the validity, if that is less
+	expiryUrgent        = 7 * day  // or a tenth
+	expiryRemedy        = "renew it with 'weir tls cert create' and copy the files to the node's --tls-dir; it needs no restart"
 )
 
-// expiry warns before the node's certificate expires: without a valid one, no other node,
+// expiryMonitor warns before the node's certificate expires: without a valid one, no other node,
 // worker or client connects to this node.
-type expiry struct {
+type expiryMonitor struct {
 	certificate func() *x509.Certificate // the one in use now, even if renewed
 	log         hclog.Logger
 	warned      time.Time
 }
 
-func newExpiry(node *mtls.Node, log hclog.Logger, reg prometheus.Registerer) *expiry {
-	e := &expiry{certificate: node.Certificate, log: log}
+func newExpiryMonitor(node *mtls.Node, log hclog.Logger, reg prometheus.Registerer) *expiryMonitor {
+	e := &expiryMonitor{certificate: node.Certificate, log: log}
 	reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "weir_certificate_expiry_seconds",
 		Help: "When the node's certificate expires, in seconds since 1970.",
-	}, func() float64 { return float64(e.end().Unix()) }))
+	}, func() float64 { return float64(e.expiresAt().Unix()) }))
 	return e
 }
 
-func (e *expiry) end() time.Time { return e.certificate().NotAfter }
+func (e *expiryMonitor) expiresAt() time.Time { return e.certificate().NotAfter }
 
-// warning returns a text if the certificate expires soon, otherwise "".
-func (e *expiry) warning(now time.Time) (text string, urgent bool) {
+// warningAt returns a text if the certificate expires soon, otherwise "".
+func (e *expiryMonitor) warningAt(now time.Time) (text string, urgent bool) {
 	c := e.certificate()
 	validity, left := c.NotAfter.Sub(c.NotBefore), c.NotAfter.Sub(now)
 	switch {
 	case left <= 0:
-		return fmt.Sprintf("the node's certificate has expired (%s): %s", stamp(c.NotAfter), expiryRemedy), true
+		return fmt.Sprintf("the node's certificate has expired (%s): %s", formatTimestamp(c.NotAfter), expiryRemedy), true
 	case left >= min(expirySoon, validity/3):
 		return "", false
 	}
-	return fmt.Sprintf("the node's certificate expires at %s, in %s: %s", stamp(c.NotAfter), inWords(left), expiryRemedy), left < min(expiryUrgent, validity/10)
+	return fmt.Sprintf("the node's certificate expires at %s, in %s: %s", formatTimestamp(c.NotAfter), formatDuration(left), expiryRemedy), left < min(expiryUrgent, validity/10)
 }
 
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTimestamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-func inWords(d time.Duration) string {
+func formatDuration(d time.Duration) string {
 	if d < 2*day {
 		return d.Round(time.Minute).String()
 	}
 	return fmt.Sprintf("%d days", d/day)
 }
 
-// look logs the warning, at most once a day.
-func (e *expiry) look(now time.Time) {
-	text, urgent := e.warning(now)
+// logWarning logs the warning, at most once a day.
+func (e *expiryMonitor) logWarning(now time.Time) {
+	text, urgent := e.warningAt(now)
 	if text == "" || now.Sub(e.warned) < day {
 		return
 	}
@@ -76,11 +76,11 @@ func (e *expiry) look(now time.Time) {
 }
 
 // run checks the certificate until ctx ends.
-func (e *expiry) run(ctx context.Context) error {
-	ticker := time.NewTicker(expiryEvery)
+func (e *expiryMonitor) run(ctx context.Context) error {
+	ticker := time.NewTicker(expiryCheckInterval)
 	defer ticker.Stop()
 	for {
-		e.look(time.Now())
+		e.logWarning(time.Now())
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

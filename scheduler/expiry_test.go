@@ -29,8 +29,8 @@ func TestCertificateExpiryIsSaidInTime(t *testing.T) {
 		"a day, 6 hours left":    {valid(day), 18 * time.Hour, "in 6h0m0s", false},
 		"a day, an hour left":    {valid(day), 23 * time.Hour, "in 1h0m0s", true},
 	} {
-		e := &expiry{certificate: func() *x509.Certificate { return c.cert }}
-		text, urgent := e.warning(begun.Add(c.after))
+		e := &expiryMonitor{certificate: func() *x509.Certificate { return c.cert }}
+		text, urgent := e.warningAt(begun.Add(c.after))
 		if !strings.Contains(text, c.says) || (text == "") != (c.says == "") || urgent != c.urgent {
 			t.Errorf("%s: %q, urgent %v", name, text, urgent)
 		}
@@ -42,11 +42,11 @@ func TestCertificateExpiryIsLoggedOnceADay(t *testing.T) {
 	begun := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 	cert := &x509.Certificate{NotBefore: begun, NotAfter: begun.Add(365 * day)}
 	var log bytes.Buffer
-	e := &expiry{certificate: func() *x509.Certificate { return cert }, log: hclog.New(&hclog.LoggerOptions{Output: &log})}
+	e := &expiryMonitor{certificate: func() *x509.Certificate { return cert }, log: hclog.New(&hclog.LoggerOptions{Output: &log})}
 	lines := func(from, to time.Duration) (n int) {
 		log.Reset()
-		for at := from; at < to; at += expiryEvery {
-			e.look(begun.Add(at))
+		for at := from; at < to; at += expiryCheckInterval {
+			e.logWarning(begun.Add(at))
 		}
 		return strings.Count(log.String(), "\n")
 	}

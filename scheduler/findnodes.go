@@ -28,7 +28,7 @@ func surveyOthers(ctx context.Context, cfg Config, more ...string) (reports []cl
 		if len(addresses) == 0 {
 			return reports, nil
 		}
-		answers, err := survey(ctx, cfg, addresses)
+		answers, err := surveyNodes(ctx, cfg, addresses)
 		if err != nil {
 			return nil, err
 		}
@@ -51,7 +51,7 @@ func namedAddresses(reports []client.NodeReport, self raftnode.NodeID) (addresse
 	return addresses
 }
 
-func survey(ctx context.Context, cfg Config, addresses []string) ([]client.NodeReport, error) {
+func surveyNodes(ctx context.Context, cfg Config, addresses []string) ([]client.NodeReport, error) {
 	node, err := cfg.loadNode(hclog.NewNullLogger())
 	if err != nil {
 		return nil, err

@@ -11,28 +11,28 @@ import (
 )
 
 const (
-	levelsSoon    = 100 * time.Millisecond // doubled up to
-	levelsEvery   = 5 * time.Second
-	levelsTimeout = 2 * time.Second
+	levelsRetryDelay = 100 * time.Millisecond // doubled up to
+	levelsInterval   = 5 * time.Second
+	levelsTimeout    = 2 * time.Second
 )
 
-// level is the feature level that this node understands.
-func (s *Server) level() uint32 { return cmp.Or(s.hooks.Level, fsm.FeatureLevel) }
+// featureLevel is the feature level that this node understands.
+func (s *Server) featureLevel() uint32 { return cmp.Or(s.hooks.Level, fsm.FeatureLevel) }
 
 // raiseLevel raises the cluster's feature level to the newest that every member understands,
 // while this node leads. From then on an older program stops, with a message, when it gets this
 // cluster's log.
 func (s *Server) raiseLevel(leadership context.Context) error {
-	backoff := retry.Backoff{Min: levelsSoon, Max: levelsEvery}
+	backoff := retry.Backoff{Min: levelsRetryDelay, Max: levelsInterval}
 	for {
 		agreed := uint32(0)
 		s.store.View(func(st *fsm.State) { agreed = st.FeatureLevel() })
-		if agreed >= s.level() {
+		if agreed >= s.featureLevel() {
 			return nil
 		}
-		if level := s.understood(leadership); level > agreed {
+		if level := s.commonFeatureLevel(leadership); level > agreed {
 			_, err := s.store.Propose(leadership, &pb.Command{
-				Actor: &pb.Actor{Capability: "node:" + s.cfg.Name, From: s.cfg.advertised()},
+				Actor: &pb.Actor{Capability: "node:" + s.cfg.Name, From: s.cfg.advertisedAddress()},
 				Op:    &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}},
 			})
 			if err == nil {
@@ -45,16 +45,16 @@ func (s *Server) raiseLevel(leadership context.Context) error {
 	}
 }
 
-// understood returns the newest feature level that every member understands, voter or not. It
+// commonFeatureLevel returns the newest feature level that every member understands, voter or not. It
 // returns 0 if a member does not answer.
-func (s *Server) understood(ctx context.Context) uint32 {
+func (s *Server) commonFeatureLevel(ctx context.Context) uint32 {
 	ctx, cancel := context.WithTimeout(ctx, levelsTimeout)
 	defer cancel()
 	members := s.peers.Members()
 	if len(members) == 0 {
 		return 0
 	}
-	level := s.level()
+	level := s.featureLevel()
 	for _, m := range members {
 		if m.Name == s.cfg.Name {
 			continue

@@ -33,7 +33,7 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	}
 
 	// In the order of start; the deferred stops run in reverse.
-	defer func() { err = errors.Join(err, s.release()) }()
+	defer func() { err = errors.Join(err, s.closeSharedResources()) }()
 	defer part("port", base, s.mux.Run)()
 	defer part("log store", base, s.disk.Run)()
 	defer part("peers", base, s.peers.Run)()
@@ -49,8 +49,8 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("disk space", base, s.space.run)()
 	defer part("HTTP", base, s.web.run)()
 
-	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertised(), "http", s.web.address(), "version", s.cfg.Version)
-	err = s.store.Run(ctx, s.awaitClocks, s.term) // transfers leadership when ctx ends
+	s.log.Info("node starting", "name", s.cfg.Name, "listen", s.cfg.Listen, "advertise", s.cfg.advertisedAddress(), "http", s.web.listenAddress(), "version", s.cfg.Version)
+	err = s.store.Run(ctx, s.awaitClocks, s.runLeaderTerm) // transfers leadership when ctx ends
 	if cause := context.Cause(ctx); err == nil && ctx.Err() != nil && !errors.Is(cause, context.Canceled) {
 		err = cause
 	}
@@ -66,11 +66,11 @@ func (s *Server) Run(ctx context.Context) (err error) {
 func (s *Server) awaitClocks(term context.Context) {
 	empty := false
 	s.store.View(func(st *fsm.State) { empty = st.Now() == 0 })
-	s.clocks.await(term, empty)
+	s.clocks.awaitMajority(term, empty)
 }
 
-// term does this node's work as the leader.
-func (s *Server) term(leadership context.Context) error {
+// runLeaderTerm does this node's work as the leader.
+func (s *Server) runLeaderTerm(leadership context.Context) error {
 	set := s.store.Subscribe("time", fsm.TimeSet, fsm.StateRestored)
 	defer set.Close()
 	g, ctx := errgroup.WithContext(leadership)
@@ -79,7 +79,7 @@ func (s *Server) term(leadership context.Context) error {
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
 	g.Go(func() error { // the audit shows its changes as this node's
-		return s.pilot.Lead(auth.With(ctx, auth.Identity{Kind: auth.Node, Node: s.cfg.Name, Remote: s.cfg.advertised()}))
+		return s.pilot.Lead(auth.With(ctx, auth.Identity{Kind: auth.Node, Node: s.cfg.Name, Remote: s.cfg.advertisedAddress()}))
 	})
 	g.Go(func() error { return noticeSetTime(ctx, set.Ready()) })
 	return g.Wait()
@@ -136,7 +136,7 @@ func (s *Server) serveGRPC(ctx context.Context) error {
 	}
 	close(s.stopping)
 	s.guard.EndAll(fmt.Errorf("node %s is stopping: %w", s.cfg.Name, raftnode.ErrClosed))
-	late := time.AfterFunc(drainTime, s.grpc.Stop)
+	late := time.AfterFunc(drainTimeout, s.grpc.Stop)
 	s.grpc.GracefulStop()
 	late.Stop()
 	s.guard.Wait()

@@ -21,9 +21,9 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// sameState compares the state of this node with the state of the other voters, by hashes that all
+// stateComparer compares the state of this node with the state of the other voters, by hashes that all
 // take after the same log entry. A node that differs from most voters no longer serves or leads.
-type sameState struct {
+type stateComparer struct {
 	peers    *peers.Set
 	store    *state.Store
 	name     string
@@ -36,12 +36,12 @@ type sameState struct {
 }
 
 const (
-	compareAgain = time.Second // until all voters have taken the hash
-	compareTries = 60
+	compareRetryDelay = time.Second // until all voters have taken the hash
+	compareTries      = 60
 )
 
-func newSameState(p *peers.Set, store *state.Store, name string, outvoted func(string), log hclog.Logger, reg prometheus.Registerer) *sameState {
-	c := &sameState{peers: p, store: store, name: name, outvoted: outvoted, log: log, gauge: prometheus.NewGauge(prometheus.GaugeOpts{
+func newStateComparer(p *peers.Set, store *state.Store, name string, outvoted func(string), log hclog.Logger, reg prometheus.Registerer) *stateComparer {
+	c := &stateComparer{peers: p, store: store, name: name, outvoted: outvoted, log: log, gauge: prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "weir_state_differs",
 		Help: "1 if this node's state differs from that of most voters, so that the node does not serve.",
 	})}
@@ -53,24 +53,24 @@ func newSameState(p *peers.Set, store *state.Store, name string, outvoted func(s
 }
 
 // run compares each new hash until ctx ends.
-func (c *sameState) run(ctx context.Context) error {
+func (c *stateComparer) run(ctx context.Context) error {
 	for {
 		select {
 		case <-c.store.Hashed():
 		case <-ctx.Done():
 			return nil
 		}
-		for tries := 0; tries < compareTries && !c.compare(ctx); tries++ {
-			if retry.Sleep(ctx, compareAgain) != nil {
+		for tries := 0; tries < compareTries && !c.compareHashes(ctx); tries++ {
+			if retry.Sleep(ctx, compareRetryDelay) != nil {
 				return nil
 			}
 		}
 	}
 }
 
-// compare asks the other voters once, and reports whether all have answered with a hash for the
+// compareHashes asks the other voters once, and reports whether all have answered with a hash for the
 // newest entry, or this node is outvoted.
-func (c *sameState) compare(ctx context.Context) (done bool) {
+func (c *stateComparer) compareHashes(ctx context.Context) (done bool) {
 	own := c.store.Hashes()[0]
 	members := slices.DeleteFunc(c.peers.Members(), func(m raftnode.Member) bool { return !m.Voter })
 	sums := make([][]byte, len(members)) // nil: none for this entry and build
@@ -80,13 +80,13 @@ func (c *sameState) compare(ctx context.Context) (done bool) {
 			if m.Name == c.name {
 				sums[i] = own.Sum[:]
 			} else {
-				sums[i] = c.ask(ctx, m, own.Index)
+				sums[i] = c.fetchHash(ctx, m, own.Index)
 			}
 		})
 	}
 	asked.Wait()
-	v := judge(own.Sum[:], sums)
-	c.warn("")
+	v := judgeHashes(own.Sum[:], sums)
+	c.setWarning("")
 	switch {
 	case v.outvoted:
 		why := fmt.Sprintf("this node's state differs from that of most nodes (after log entry %d): %s", own.Index, raftnode.ResetHint)
@@ -97,7 +97,7 @@ func (c *sameState) compare(ctx context.Context) (done bool) {
 		}
 		c.outvoted(why)
 	case v.differ && v.all:
-		c.warn(fmt.Sprintf("the nodes' states differ after log entry %d, and most nodes do not agree on one: compare them, and reset all but one", own.Index))
+		c.setWarning(fmt.Sprintf("the nodes' states differ after log entry %d, and most nodes do not agree on one: compare them, and reset all but one", own.Index))
 	}
 	return v.all || v.outvoted
 }
@@ -109,7 +109,7 @@ type verdict struct {
 	outvoted bool // most voters have the same state, and this node another one
 }
 
-func judge(own []byte, sums [][]byte) verdict {
+func judgeHashes(own []byte, sums [][]byte) verdict {
 	v := verdict{all: true}
 	count := map[string]int{}
 	for _, s := range sums {
@@ -126,7 +126,7 @@ func judge(own []byte, sums [][]byte) verdict {
 	return v
 }
 
-func (c *sameState) ask(ctx context.Context, m raftnode.Member, index uint64) []byte {
+func (c *stateComparer) fetchHash(ctx context.Context, m raftnode.Member, index uint64) []byte {
 	conn, err := c.peers.Conn(string(m.ID))
 	if err != nil {
 		return nil // it is down, which is reported elsewhere
@@ -145,7 +145,7 @@ func (c *sameState) ask(ctx context.Context, m raftnode.Member, index uint64) []
 	return nil
 }
 
-func (c *sameState) warn(text string) {
+func (c *stateComparer) setWarning(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.warning == "" && text != "" {
@@ -154,7 +154,7 @@ func (c *sameState) warn(text string) {
 	c.warning = text
 }
 
-func (c *sameState) why() string {
+func (c *stateComparer) currentWarning() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.warning

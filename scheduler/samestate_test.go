@@ -17,7 +17,7 @@ func TestMostVotersDecideWhichStateIsRight(t *testing.T) {
 		"two of five against it":       {b, [][]byte{a, b, a, none, none}, verdict{differ: true}},
 		"three of five against it":     {b, [][]byte{a, b, a, a, none}, verdict{differ: true, outvoted: true}},
 	} {
-		if got := judge(c.own, c.sums); got != c.want {
+		if got := judgeHashes(c.own, c.sums); got != c.want {
 			t.Errorf("%s: %+v, want %+v", name, got, c.want)
 		}
 	}

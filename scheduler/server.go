@@ -28,8 +28,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// drainTime is how long calls in progress may take when the node stops.
-const drainTime = 3 * time.Second
+// drainTimeout is how long calls in progress may take when the node stops.
+const drainTimeout = 3 * time.Second
 
 // Run runs a node until ctx ends. Then it transfers its leadership, lets calls in
 // progress end, and stops.
@@ -74,9 +74,9 @@ type Server struct {
 	pilot  *autopilot.Pilot
 	grpc   *grpc.Server
 	clocks *clocks
-	same   *sameState
-	expiry *expiry
-	space  *space
+	same   *stateComparer
+	expiry *expiryMonitor
+	space  *diskMonitor
 	recent *recentlog.Log
 	web    *web
 
@@ -94,7 +94,7 @@ func Open(cfg Config, logger hclog.Logger, hooks Hooks) (*Server, error) {
 	if l, ok := logger.(hclog.InterceptLogger); ok {
 		l.RegisterSink(s.recent)
 	}
-	for _, open := range []func() error{s.openIdentity, s.openPort, s.openState, s.openLogStore, s.connect} {
+	for _, open := range []func() error{s.openIdentity, s.openPort, s.openState, s.openLogStore, s.wireServices} {
 		if err := open(); err != nil {
 			if errors.Is(err, fs.ErrPermission) {
 				err = &raftnode.ConfigError{Err: err}
@@ -129,12 +129,12 @@ func (s *Server) openPort() error {
 		return fmt.Errorf("listen for clients, workers and nodes (--listen): %w", err)
 	}
 	s.port = port
-	s.mux = raftnode.NewMux(port, s.tls.ServerConfig(), s.log.Named("port"), s.alert)
+	s.mux = raftnode.NewMux(port, s.tls.ServerConfig(), s.log.Named("port"), s.auditRefusedConnection)
 	return nil
 }
 
-// alert records a refused connection in the audit.
-func (s *Server) alert(remote, what string) { s.guard.Alert(remote, what) }
+// auditRefusedConnection records a refused connection in the audit.
+func (s *Server) auditRefusedConnection(remote, what string) { s.guard.Alert(remote, what) }
 
 func (s *Server) openState() (err error) {
 	profile, err := raftnode.ProfileByName(s.cfg.Profile)
@@ -142,14 +142,14 @@ func (s *Server) openState() (err error) {
 		return err
 	}
 	s.store, err = state.Open(raftnode.Config{
-		DataDir: s.cfg.DataDir, Name: s.cfg.Name, Advertise: s.cfg.advertised(),
+		DataDir: s.cfg.DataDir, Name: s.cfg.Name, Advertise: s.cfg.advertisedAddress(),
 		BootstrapExpect: s.cfg.BootstrapExpect, Join: s.cfg.Join,
 		GossipKeyFile: s.cfg.gossipKey(), GossipOptional: s.cfg.GossipKeyFile == "", GossipListen: s.cfg.GossipListen,
 		Profile: profile, LogStore: s.cfg.LogStore, SnapshotEntries: s.cfg.SnapshotEntries,
 		Raft: s.mux.Raft(), DialTLS: s.tls.ClientConfig, Dial: s.hooks.Dial, Faults: s.hooks.Faults,
-		Audit:          s.alert,
+		Audit:          s.auditRefusedConnection,
 		MayVote:        func(id raftnode.NodeID) error { return s.pilot.MayVote(id) },
-		Unreadable:     s.unreadable(),
+		Unreadable:     s.unreadableDataHandler(),
 		MembersChanged: func(ctx context.Context, c raftnode.MemberChange) error { return s.api.MembersChanged(ctx, c) },
 		Version:        s.cfg.Version, Revision: s.cfg.Revision, Logger: s.log.Named("raft"), Registerer: s.registry,
 	})
@@ -162,8 +162,8 @@ func (s *Server) openState() (err error) {
 // logsDir has the build logs, in the data directory.
 const logsDir = "logs"
 
-// unreadable returns what to do when this program is too old for the node's data.
-func (s *Server) unreadable() func(error) {
+// unreadableDataHandler returns what to do when this program is too old for the node's data.
+func (s *Server) unreadableDataHandler() func(error) {
 	if s.cfg.Unreadable == nil {
 		return nil
 	}
@@ -183,45 +183,45 @@ func (s *Server) openLogStore() (err error) {
 	return err
 }
 
-// connect makes the services and connects them to each other.
-func (s *Server) connect() error {
+// wireServices makes the services and connects them to each other.
+func (s *Server) wireServices() error {
 	node := s.store.Node()
 	cluster := func() string { return string(node.ClusterID()) }
-	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: dialer(s.hooks.Dial)})
+	s.peers = peers.New(peers.Config{Credentials: s.tls.Dialing(), Cluster: cluster, Members: node.Members, Dial: contextDialer(s.hooks.Dial)})
 	s.guard = auth.New(auth.Config{State: s.store, Leads: s.Leads, Cluster: cluster, Name: s.cfg.Name,
 		Empty: func() bool { return node.Status().LastIndex == 0 }, Why: func() string { return node.Status().Why }, Unfit: node.Unfit, Logger: s.log})
-	timings := leader.Timings(s.profile())
+	timings := leader.Timings(s.timingProfile())
 	timings.Arrived = func(w leader.Arrival) { s.logs.NoteArrival(w) }
 	s.leader = leader.New(timings, s.store, s.log.Named("lead"), s.registry)
 	s.logs = buildlog.New(buildlog.Config{
-		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.heard,
+		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.workerLiveness,
 		Logger: s.log.Named("logs"), Meter: s.registry,
 	})
-	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describe(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
+	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
-	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.profile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, Logger: s.log.Named("autopilot")})
+	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
-		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.pins, Registerer: s.registry, Now: s.hooks.Now,
-		CompareClocks: func(ctx context.Context) bool { return s.clocks.compare(ctx, clocksTimeout) },
+		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
+		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, clocksTimeout) },
 	})
 	s.grpc = grpc.NewServer(s.api.Options()...)
 	s.api.Register(s.grpc)
-	s.clocks = newClocks(s.peers, s.cfg.Name, s.wall, s.store, s.log.Named("clocks"), s.registry)
-	s.same = newSameState(s.peers, s.store, s.cfg.Name, s.unfit, s.log.Named("state"), s.registry)
-	s.space = &space{dir: s.cfg.DataDir, log: s.log.Named("disk")}
+	s.clocks = newClocks(s.peers, s.cfg.Name, s.wallTime, s.store, s.log.Named("clocks"), s.registry)
+	s.same = newStateComparer(s.peers, s.store, s.cfg.Name, s.evictCallers, s.log.Named("state"), s.registry)
+	s.space = &diskMonitor{dir: s.cfg.DataDir, log: s.log.Named("disk")}
 	watchBackup(s.registry, s.store)
-	s.expiry = newExpiry(s.tls, s.log.Named("tls"), s.registry)
+	s.expiry = newExpiryMonitor(s.tls, s.log.Named("tls"), s.registry)
 	return s.openWeb()
 }
 
-// unfit ends what clients and workers have open here, so that they go to another node.
-func (s *Server) unfit(why string) {
+// evictCallers ends what clients and workers have open here, so that they go to another node.
+func (s *Server) evictCallers(why string) {
 	s.guard.EndAll(fmt.Errorf("node %s does not serve: %w: %s", s.cfg.Name, raftnode.ErrClosed, why))
 }
 
-// wall returns the time of this machine's clock.
-func (s *Server) wall() time.Time {
+// wallTime returns the time of this machine's clock.
+func (s *Server) wallTime() time.Time {
 	if s.hooks.Wall != nil {
 		return s.hooks.Wall()
 	}
@@ -233,7 +233,7 @@ func (s *Server) leaderAsMember() (raftnode.Member, bool) {
 	return raftnode.Member{Peer: p, Leader: ok}, ok
 }
 
-func (s *Server) profile() raftnode.Profile {
+func (s *Server) timingProfile() raftnode.Profile {
 	p, err := raftnode.ProfileByName(s.cfg.Profile)
 	if err != nil { // Validate has checked it
 		return raftnode.Default
@@ -241,15 +241,15 @@ func (s *Server) profile() raftnode.Profile {
 	return p
 }
 
-// heard returns what the leader knows about a worker's connection, for readers of its log.
-func (s *Server) heard(pool, worker string) buildlog.Liveness {
+// workerLiveness returns what the leader knows about a worker's connection, for readers of its log.
+func (s *Server) workerLiveness(pool, worker string) buildlog.Liveness {
 	if w := s.leader.Worker(pool, worker); w != nil {
 		return buildlog.Liveness{Known: w.Connected || w.LastHeardMsAgo > 0, Connected: w.Connected, Ago: time.Duration(w.LastHeardMsAgo) * time.Millisecond}
 	}
 	return buildlog.Liveness{}
 }
 
-func (s *Server) pins() []string {
+func (s *Server) caPins() []string {
 	var all []string
 	for _, p := range s.tls.Pins() {
 		all = append(all, p.String())
@@ -257,15 +257,15 @@ func (s *Server) pins() []string {
 	return all
 }
 
-func dialer(dial raftnode.DialFunc) func(context.Context, string) (net.Conn, error) {
+func contextDialer(dial raftnode.DialFunc) func(context.Context, string) (net.Conn, error) {
 	if dial == nil {
 		return nil
 	}
 	return func(ctx context.Context, address string) (net.Conn, error) { return dial(ctx, "tcp", address) }
 }
 
-// describe returns a node's state in a few words.
-func describe(st raftnode.Status) string {
+// describeNodeState returns a node's state in a few words.
+func describeNodeState(st raftnode.Status) string {
 	text := fmt.Sprintf("%s in term %d", st.State, st.Term)
 	if st.Leader.Name != "" {
 		text += ", follows " + st.Leader.Name
@@ -285,11 +285,11 @@ func (s *Server) close() error {
 	if s.port != nil {
 		errs = append(errs, s.port.Close())
 	}
-	return errors.Join(append(errs, s.release())...)
+	return errors.Join(append(errs, s.closeSharedResources())...)
 }
 
-// release closes what the parts of the server share.
-func (s *Server) release() error {
+// closeSharedResources closes what the parts of the server share.
+func (s *Server) closeSharedResources() error {
 	var errs []error
 	if l, ok := s.log.(hclog.InterceptLogger); ok {
 		l.DeregisterSink(s.recent)
@@ -310,4 +310,4 @@ func (s *Server) Store() *state.Store { return s.store }
 func (s *Server) Leads() bool { _, ok := s.store.Leading(); return ok }
 
 // HTTPAddress is where the node serves monitoring, or "" if it does not.
-func (s *Server) HTTPAddress() string { return s.web.address() }
+func (s *Server) HTTPAddress() string { return s.web.listenAddress() }

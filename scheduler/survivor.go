@@ -32,7 +32,7 @@ type Survivor struct {
 // the configuration it needs DataDir, TLSDir, LogStore and Join. The caller closes the survivor.
 func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor, error) {
 	data, err := state.OpenSurvivor(raftnode.Config{
-		DataDir: cfg.DataDir, LogStore: cfg.LogStore, Name: cfg.Name, Advertise: cfg.advertised(), Logger: log,
+		DataDir: cfg.DataDir, LogStore: cfg.LogStore, Name: cfg.Name, Advertise: cfg.advertisedAddress(), Logger: log,
 	})
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 // the node knows.
 func (s *Survivor) Alternative() error {
 	voters, alive := 0, 0
-	newer, newest := "", s.end()
+	newer, newest := "", s.logEnd()
 	for _, m := range s.Members {
 		if m.Suffrage == "voter" {
 			voters++
@@ -190,7 +190,7 @@ func (s *Survivor) Member(name string) *pb.SurvivorMember {
 	return nil
 }
 
-func (s *Survivor) end() raftnode.LogEnd {
+func (s *Survivor) logEnd() raftnode.LogEnd {
 	return raftnode.LogEnd{Term: s.LastTerm, Index: s.LastIndex}
 }
 
@@ -206,8 +206,8 @@ func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 		return fmt.Errorf("%s does not answer (%s): run this command there first, and start that node; if it has moved, add its address to --join", first.Name, first.Error)
 	case !ok:
 		return fmt.Errorf("%s was not recovered from this node's cluster: run this command there first; if you did, run 'weir server reset' here", first.Name)
-	case s.end().After(kept):
-		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.end())
+	case s.logEnd().After(kept):
+		return fmt.Errorf("%s was recovered up to %v, but this node has %v: to give up the rest and this node's build logs, run 'weir server reset --force'", first.Name, kept, s.logEnd())
 	case len(s.cfg.Join) == 0:
 		return fmt.Errorf("this node would not find the cluster again: add %s to its join addresses", first.Address)
 	}

@@ -34,7 +34,7 @@ func (s *Server) openWeb() error {
 	}
 	s.web.listener = l
 	s.web.server = &http.Server{
-		Handler:           s.pages(),
+		Handler:           s.monitoringHandler(),
 		TLSConfig:         webTLS(s.tls),
 		ReadHeaderTimeout: 5 * time.Second,
 		ReadTimeout:       10 * time.Second,
@@ -46,14 +46,14 @@ func (s *Server) openWeb() error {
 	return nil
 }
 
-func (s *Server) pages() http.Handler {
+func (s *Server) monitoringHandler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(s.registry, promhttp.HandlerOpts{MaxRequestsInFlight: 4}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "ok")
 	})
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if why := s.unready(); len(why) > 0 {
+		if why := s.unreadyReasons(); len(why) > 0 {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			fmt.Fprintln(w, "not ready: "+strings.Join(why, "\nnot ready: "))
 			return
@@ -65,13 +65,13 @@ func (s *Server) pages() http.Handler {
 	return mux
 }
 
-// unready returns the reasons why this node should get no traffic.
-func (s *Server) unready() []string {
+// unreadyReasons returns the reasons why this node should get no traffic.
+func (s *Server) unreadyReasons() []string {
 	var why []string
 	if st := s.store.Node().Status(); !st.Ready {
 		why = append(why, st.Why)
 	}
-	if text := s.clocks.why(); text != "" {
+	if text := s.clocks.skewWarning(); text != "" {
 		why = append(why, text)
 	}
 	if text := s.logs.Incomplete(); text != "" {
@@ -96,8 +96,8 @@ func webTLS(node *mtls.Node) *tls.Config {
 	}
 }
 
-// address returns where the pages are served, or "" if they are not.
-func (w *web) address() string {
+// listenAddress returns where the pages are served, or "" if they are not.
+func (w *web) listenAddress() string {
 	if w.listener == nil {
 		return ""
 	}

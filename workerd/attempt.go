@@ -42,7 +42,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	}
 	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
-		outcome, err = w.execute(a, task, exec)
+		outcome, err = w.executeJob(a, task, exec)
 		stopTimeout()
 	} else {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
@@ -54,18 +54,18 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if hint := task.Spec.GetCacheHint(); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), left)
 	}
-	w.end(a, cleanOutcome(outcome), label, time.Since(start))
+	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
 }
 
-// execute runs the job and writes its log. An error means that the worker is at fault,
+// executeJob runs the job and writes its log. An error means that the worker is at fault,
 // not the job.
-func (w *Worker) execute(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, error) {
+func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, error) {
 	log, err := w.spool.Create(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt})
 	if err != nil {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 		return nil, err
 	}
-	a.hasLog(log)
+	a.setLog(log)
 	w.session.Started(a.lease)
 	outcome, err := runExecutor(a.ctx, exec, task, log)
 	if err == nil {
@@ -121,9 +121,9 @@ func runExecutor(ctx context.Context, exec executor.Executor, task executor.Task
 	return o, err
 }
 
-// end stores and reports a result, or drops it if the attempt was fenced. An empty label
+// endAttempt stores and reports a result, or drops it if the attempt was fenced. An empty label
 // stands for the outcome's usual metrics label.
-func (w *Worker) end(a *attempt, outcome *pb.Outcome, label string, took time.Duration) {
+func (w *Worker) endAttempt(a *attempt, outcome *pb.Outcome, label string, took time.Duration) {
 	label = cmp.Or(label, outcomeLabels[outcome.Kind])
 	err := journal.ErrOver
 	if a.isFenced() {
@@ -132,9 +132,9 @@ func (w *Worker) end(a *attempt, outcome *pb.Outcome, label string, took time.Du
 	} else if err = w.journal.Finish(a.lease, outcome); err != nil && !errors.Is(err, journal.ErrOver) {
 		w.log.Error("could not store job result: the job runs again if this worker dies before it delivers the result", "lease", a.lease, "error", err)
 	}
-	w.metrics.ended(label, took)
+	w.metrics.observeAttempt(label, took)
 	w.log.Debug("job ended", "lease", a.lease, "job", a.grant.Job, "outcome", label, "message", outcome.Message, "took", took)
-	w.table.leave(a)
+	w.table.removeAttempt(a)
 	if !errors.Is(err, journal.ErrOver) {
 		w.session.Finished(&pb.FinishedAttempt{Lease: a.lease, Outcome: outcome})
 	}
@@ -189,8 +189,8 @@ func errorLabel(err error) string {
 	return ""
 }
 
-// restarted is the outcome of an attempt that a restart of the worker interrupted.
-func restarted() *pb.Outcome {
+// restartedOutcome is the outcome of an attempt that a restart of the worker interrupted.
+func restartedOutcome() *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, Message: "worker restarted"}
 }
 
@@ -222,4 +222,4 @@ func oneLine(s string) string {
 
 func jobName(id uint64) string { return strconv.FormatUint(id, 10) }
 
-func ms(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
+func durationFromMillis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }

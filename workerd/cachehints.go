@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/cachehints"
 )
 
-// cacheHintsStored is how often cache hints are written to disk.
-const cacheHintsStored = time.Minute
+// cacheHintsSaveInterval is how often cache hints are written to disk.
+const cacheHintsSaveInterval = time.Minute
 
 // openCacheHints loads the cache hints that earlier processes stored. A damaged file
 // causes only a warning: without it, some builds run without their caches.
@@ -42,7 +42,7 @@ func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
 // watchCacheHints tells the cluster when caches are gone, so that it no longer prefers
 // this worker for their cache hints.
 func (w *Worker) watchCacheHints(ctx context.Context) {
-	look, store := time.NewTicker(healthEvery), time.NewTicker(cacheHintsStored)
+	look, store := time.NewTicker(healthInterval), time.NewTicker(cacheHintsSaveInterval)
 	defer look.Stop()
 	defer store.Stop()
 	for {

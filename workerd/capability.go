@@ -24,7 +24,7 @@ const envConnect = "WEIR_CONNECT"
 // takeCapability reads the capability from connect or from the environment, and removes
 // it from the environment in any case.
 func takeCapability(connect string) (capability.Capability, error) {
-	scrubbed := errors.Join(scrub(EnvCapability), scrub(envConnect))
+	scrubbed := errors.Join(scrubEnvVar(EnvCapability), scrubEnvVar(envConnect))
 	if err := os.Unsetenv(envConnect); err != nil {
 		return capability.Capability{}, fmt.Errorf("remove %s from the environment: %w", envConnect, err)
 	}
@@ -56,13 +56,13 @@ func capabilityFile(connect string) (string, error) {
 	return filepath.Abs(strings.TrimPrefix(connect, "@"))
 }
 
-// scrub overwrites a variable's value in the memory that /proc/PID/environ shows.
+// scrubEnvVar overwrites a variable's value in the memory that /proc/PID/environ shows.
 // os.Unsetenv leaves that memory as it is.
-func scrub(name string) error {
+func scrubEnvVar(name string) error {
 	if _, ok := os.LookupEnv(name); !ok {
 		return nil
 	}
-	from, to, err := environment()
+	from, to, err := environBounds()
 	if err != nil {
 		return err
 	}
@@ -90,8 +90,8 @@ func scrub(name string) error {
 	return nil
 }
 
-// environment finds that memory: fields 50 and 51 of /proc/self/stat.
-func environment() (from, to int64, err error) {
+// environBounds finds that memory: fields 50 and 51 of /proc/self/stat.
+func environBounds() (from, to int64, err error) {
 	b, err := os.ReadFile("/proc/self/stat")
 	if err != nil {
 		return 0, 0, err

@@ -179,20 +179,20 @@ func (c *Config) Validate() error {
 	bad(c.Slots < 1 || c.Slots > maxSlots, "--slots %d: give a number from 1 to %d", c.Slots, maxSlots)
 	bad(c.JobUser == "" && os.Geteuid() == 0,
 		"--job-user is missing: a worker that runs as root needs another user for its jobs")
-	bad(c.StateDir != "" && within(c.WorkDir, c.StateDir),
+	bad(c.StateDir != "" && isWithin(c.WorkDir, c.StateDir),
 		"--work-dir %s is inside the state directory, which jobs must not reach: choose another directory", c.WorkDir)
 	bad(c.UpdateCommand != "" && !filepath.IsAbs(c.UpdateCommand), "--update-command %s: give the absolute path of a program", c.UpdateCommand)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
 	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
 	bad(c.DrainWait < 0, "--drain-wait %v is negative", c.DrainWait)
 	bad(c.SpoolLimit < minSpool, "--spool-limit %v is too small: give at least %v", bytesize.Size(c.SpoolLimit), bytesize.Size(minSpool))
-	bad(c.MetricsListen != "" && !loopback(c.MetricsListen),
+	bad(c.MetricsListen != "" && !isLoopback(c.MetricsListen),
 		"--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7002", c.MetricsListen)
 	bad(hclog.LevelFromString(c.LogLevel) == hclog.NoLevel, "--log-level %q is unknown: use trace, debug, info, warn or error", c.LogLevel)
 	if _, err := dial.ParseProxy(c.HTTPProxy); err != nil {
 		errs = append(errs, fmt.Errorf("--http-proxy: %w", err))
 	}
-	if _, err := c.labels(); err != nil {
+	if _, err := c.parseLabels(); err != nil {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
@@ -213,8 +213,8 @@ func (c *Config) NewLogger(w io.Writer) hclog.Logger {
 	})
 }
 
-// within reports whether path is dir or below it.
-func within(path, dir string) bool {
+// isWithin reports whether path is dir or below it.
+func isWithin(path, dir string) bool {
 	p, err1 := filepath.Abs(path)
 	d, err2 := filepath.Abs(dir)
 	if err1 != nil || err2 != nil {
@@ -224,7 +224,7 @@ func within(path, dir string) bool {
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, "../")
 }
 
-func loopback(addr string) bool {
+func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())

@@ -52,7 +52,7 @@ func TestEveryMistakeIsNamed(t *testing.T) {
 	}
 }
 
-func TestACapabilityIsForItsPool(t *testing.T) {
+func TestCapabilityIsForItsPool(t *testing.T) {
 	c := sessiontest.Start(t, 1)
 	capa, err := c.Capability(t).With(capability.ParamPool, "linux")
 	if err != nil {

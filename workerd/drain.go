@@ -13,11 +13,11 @@ const (
 	// lateGrantWait is how long a draining worker still accepts grants, which the leader may
 	// have sent before it knew.
 	lateGrantWait = 250 * time.Millisecond
-	// lastWords is how long a worker that was told to stop at once tries to deliver
+	// finalDeliveryTimeout is how long a worker that was told to stop at once tries to deliver
 	// results.
-	lastWords = 5 * time.Second
-	// watchEvery is how often a leaving worker checks whether everything is delivered.
-	watchEvery = 20 * time.Millisecond
+	finalDeliveryTimeout = 5 * time.Second
+	// deliveryPollInterval is how often a leaving worker checks whether everything is delivered.
+	deliveryPollInterval = 20 * time.Millisecond
 )
 
 // Drain makes the worker take no new jobs, wait for the running ones, deliver their
@@ -28,10 +28,10 @@ func (w *Worker) Drain() { w.leave.raise(); w.drain.raise() }
 // It may follow Drain.
 func (w *Worker) Stop() { w.leave.raise(); w.stop.raise() }
 
-// work waits until the worker is told to leave, or until background ends because the
+// runUntilShutdown waits until the worker is told to leave, or until background ends because the
 // cluster refuses the worker. It returns when no job runs and everything that can be
 // delivered has been.
-func (w *Worker) work(ctx, background context.Context) {
+func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	ended := context.AfterFunc(ctx, w.Stop)
 	defer ended()
 	refused := background.Done()
@@ -40,18 +40,18 @@ func (w *Worker) work(ctx, background context.Context) {
 	case <-w.stop.ch:
 	case <-refused:
 	}
-	if !w.stop.set() && !isClosed(refused) {
-		running, _ := w.table.load()
-		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.set())
+	if !w.stop.isRaised() && !isClosed(refused) {
+		running, _ := w.table.currentLoad()
+		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.isRaised())
 		w.StatusChanged()
 		w.waitIdle(refused)
 	}
-	if w.stop.set() || isClosed(refused) {
+	if w.stop.isRaised() || isClosed(refused) {
 		w.killAll()
-		w.deliver(refused, nil, min(lastWords, w.cfg.DrainWait))
+		w.awaitDelivery(refused, nil, min(finalDeliveryTimeout, w.cfg.DrainWait))
 		return
 	}
-	w.deliver(refused, w.stop.ch, w.cfg.DrainWait)
+	w.awaitDelivery(refused, w.stop.ch, w.cfg.DrainWait)
 }
 
 // waitIdle waits until no job runs and no new one can start, or until the worker is
@@ -77,24 +77,24 @@ func (w *Worker) waitIdle(refused <-chan struct{}) {
 // killAll kills every attempt and waits until all have ended.
 func (w *Worker) killAll() {
 	w.stop.raise()
-	w.table.close("worker was shut down")
-	running, _ := w.table.load()
+	w.table.refuseNewGrants("worker was shut down")
+	running, _ := w.table.currentLoad()
 	w.log.Info("stopping: killing running jobs", "running", running)
 	w.StatusChanged()
-	for _, a := range w.table.attempts() {
+	for _, a := range w.table.listAttempts() {
 		a.stop(executor.ErrKilled)
 	}
 	for running > 0 {
 		<-w.table.wake
-		running, _ = w.table.load()
+		running, _ = w.table.currentLoad()
 	}
 }
 
-// deliver waits until the cluster has acknowledged every result and sealed every log, or
+// awaitDelivery waits until the cluster has acknowledged every result and sealed every log, or
 // until waiting is pointless. The rest stays on disk.
-func (w *Worker) deliver(refused, hurry <-chan struct{}, timeout time.Duration) {
+func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Duration) {
 	over := time.After(timeout)
-	tick := time.NewTicker(watchEvery)
+	tick := time.NewTicker(deliveryPollInterval)
 	defer tick.Stop()
 	for {
 		logs, bytes, _ := w.spool.Usage()

@@ -17,16 +17,16 @@ import (
 
 // A job that fills the worker's disk with its output goes on and succeeds, its log
 // says what is missing, and the worker takes no other job until there is room.
-func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
+func TestFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		b := newFixture(t)
 		b.start(func(c *Config) {
 			c.StateDir, c.WorkDir, c.MinFree = filepath.Join(dir, "state"), dir, 64<<10
 		})
-		b.until("a ready worker", func() bool { return b.worker.why() == "" })
+		b.until("a ready worker", func() bool { return b.worker.noNewJobsReason() == "" })
 		b.grant(1, "chatty")
 		b.runs(1)
-		b.until("the disk to be full", func() bool { return strings.Contains(b.worker.why(), "nearly full") })
+		b.until("the disk to be full", func() bool { return strings.Contains(b.worker.noNewJobsReason(), "nearly full") })
 		close(b.script.release)
 		if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("outcome %v", o)
@@ -36,7 +36,7 @@ func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 		if !strings.HasPrefix(text, "Building on w\n") || !strings.HasSuffix(text, end) {
 			t.Errorf("the log ends with %q", text[max(0, len(text)-200):])
 		}
-		b.until("room for new jobs", func() bool { return b.worker.why() == "" })
+		b.until("room for new jobs", func() bool { return b.worker.noNewJobsReason() == "" })
 		b.grant(2, "ok")
 		if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			t.Errorf("outcome %v of the job after it", o)
@@ -46,7 +46,7 @@ func TestAFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 
 // No log can be begun on the worker's disk: the attempt has one all the same, which says
 // why and ends, so that nobody waits for it.
-func TestAnAttemptWithoutRoomForALogHasOne(t *testing.T) {
+func TestAttemptWithoutRoomForALogHasOne(t *testing.T) {
 	disktest.Inodes(t, 64, func(t *testing.T, dir string) {
 		b := newFixture(t)
 		b.start(func(c *Config) { c.StateDir, c.WorkDir = filepath.Join(dir, "state"), dir })
@@ -63,7 +63,7 @@ func TestAnAttemptWithoutRoomForALogHasOne(t *testing.T) {
 	})
 }
 
-func TestAChangeOfNumbersIsNotLogged(t *testing.T) {
+func TestChangeOfNumbersIsNotLogged(t *testing.T) {
 	var said strings.Builder
 	w := &Worker{log: hclog.New(&hclog.LoggerOptions{Output: &said}), drain: newSignal(), stop: newSignal()}
 	for _, c := range []struct {

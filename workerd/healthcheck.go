@@ -11,9 +11,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/health"
 )
 
-// checker returns the health checker for executors that have a test build. It also notes
+// newHealthChecker returns the health checker for executors that have a test build. It also notes
 // the executors that depend on other services, or set their own pace.
-func (w *Worker) checker(executors map[string]executor.Executor) *health.Checker {
+func (w *Worker) newHealthChecker(executors map[string]executor.Executor) *health.Checker {
 	c := health.Config{Interval: w.cfg.HealthCheck, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
 	for _, kind := range slices.Sorted(maps.Keys(executors)) {
 		if e, ok := executors[kind].(executor.Dependent); ok {

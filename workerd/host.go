@@ -25,7 +25,7 @@ var _ session.Host = host{}
 // Running implements session.Host.
 func (h host) Running() []*pb.RunningAttempt {
 	var running []*pb.RunningAttempt
-	for _, a := range h.table.attempts() {
+	for _, a := range h.table.listAttempts() {
 		running = append(running, &pb.RunningAttempt{Lease: a.lease, LogBytes: a.logBytes()})
 	}
 	return running
@@ -36,8 +36,8 @@ func (h host) HighestLease() uint64 { return h.journal.Highest() }
 
 // Status implements session.Host.
 func (h host) Status() *pb.WorkerStatus {
-	why := h.why()
-	return &pb.WorkerStatus{Ready: why == "", Draining: h.leaving(), Why: why, MaxJobs: h.maxJobs()}
+	why := h.noNewJobsReason()
+	return &pb.WorkerStatus{Ready: why == "", Draining: h.isLeaving(), Why: why, MaxJobs: h.maxJobs()}
 }
 
 // Results implements session.Host. While a result is being stored, its attempt still
@@ -45,7 +45,7 @@ func (h host) Status() *pb.WorkerStatus {
 func (h host) Results() []*pb.FinishedAttempt {
 	var results []*pb.FinishedAttempt
 	for _, r := range h.journal.Results() {
-		if _, storing := h.table.get(r.Lease); !storing {
+		if _, storing := h.table.findAttempt(r.Lease); !storing {
 			results = append(results, &pb.FinishedAttempt{Lease: r.Lease, Outcome: r.Outcome})
 		}
 	}
@@ -55,7 +55,7 @@ func (h host) Results() []*pb.FinishedAttempt {
 // Welcome implements session.Host. It stores the cluster's addresses.
 func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
-	if err := h.state.remember(now); err != nil {
+	if err := h.state.saveCluster(now); err != nil {
 		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
 	}
 	return nil
@@ -65,28 +65,28 @@ func (h host) Welcome(w *pb.Welcome) error {
 // first.
 func (h host) Grants(grants []*pb.Grant) {
 	for _, g := range grants {
-		if _, ok := h.table.get(g.Lease); ok {
+		if _, ok := h.table.findAttempt(g.Lease); ok {
 			continue
 		}
 		if o := h.journal.Result(g.Lease); o != nil {
 			h.session.Finished(&pb.FinishedAttempt{Lease: g.Lease, Outcome: o})
 			continue
 		}
-		h.accept(g)
+		h.acceptGrant(g)
 	}
 }
 
-// accept starts the attempt for a new lease.
-func (h host) accept(g *pb.Grant) {
+// acceptGrant starts the attempt for a new lease.
+func (h host) acceptGrant(g *pb.Grant) {
 	ticket, fresh := h.journal.Begin(journal.Lease{Number: g.Lease, Job: g.Job, Attempt: g.Attempt})
 	if !fresh {
 		h.log.Warn("refused a lease that this worker has already started", "lease", g.Lease, "job", g.Job)
-		h.session.Finished(&pb.FinishedAttempt{Lease: g.Lease, Outcome: restarted()})
+		h.session.Finished(&pb.FinishedAttempt{Lease: g.Lease, Outcome: restartedOutcome()})
 		return
 	}
 	a := newAttempt(g)
-	task, exec, err := h.prepare(a)
-	if refusal := h.table.enter(a); err == nil && refusal != "" {
+	task, exec, err := h.prepareTask(a)
+	if refusal := h.table.addAttempt(a); err == nil && refusal != "" {
 		err = errors.New(refusal)
 	}
 	h.attempts.Go(func() {
@@ -97,12 +97,12 @@ func (h host) accept(g *pb.Grant) {
 	})
 }
 
-// prepare turns a grant into a task and finds the executor for it.
-func (h host) prepare(a *attempt) (executor.Task, executor.Executor, error) {
+// prepareTask turns a grant into a task and finds the executor for it.
+func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) {
 	g := a.grant
 	task := executor.Task{
 		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool,
-		Spec: new(pb.JobSpec), TimeLimit: ms(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
+		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
@@ -116,7 +116,7 @@ func (h host) prepare(a *attempt) (executor.Task, executor.Executor, error) {
 	if !ok {
 		return task, nil, errors.New("the worker does not run jobs of kind " + kind)
 	}
-	secrets, refused, err := h.keys.unseal(g, task.Spec)
+	secrets, refused, err := h.keys.unsealSecrets(g, task.Spec)
 	if refused != nil {
 		exec = executor.Standard(executor.Refuse(refused), h.cfg.Name)
 	}
@@ -136,7 +136,7 @@ func smallerLimit(a, b int64) int64 {
 func (h host) Stops(stops []*pb.Stop) {
 	for _, s := range stops {
 		fenced := s.Reason != pb.StopReason_STOP_CANCELLED
-		a, ok := h.table.get(s.Lease)
+		a, ok := h.table.findAttempt(s.Lease)
 		switch {
 		case ok && fenced:
 			h.log.Info("killing job: its lease is over", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
@@ -167,7 +167,7 @@ func (h host) FinishAcks(acks []*pb.FinishAck) {
 			h.metrics.refused.Inc()
 			h.log.Info("result came too late: the lease was over", "lease", ack.Lease, "recorded", ack.Outcome.GetKind())
 		}
-		if _, storing := h.table.get(ack.Lease); !storing {
+		if _, storing := h.table.findAttempt(ack.Lease); !storing {
 			h.journal.Settle(ack.Lease)
 		}
 	}

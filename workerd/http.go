@@ -37,14 +37,14 @@ func (w *Worker) listenHTTP() (*httpServer, error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(w.reg, promhttp.HandlerOpts{}))
-	mux.HandleFunc("GET /healthz", func(rw http.ResponseWriter, _ *http.Request) { answer(rw, "") })
-	mux.HandleFunc("GET /readyz", func(rw http.ResponseWriter, _ *http.Request) { answer(rw, w.unready()) })
+	mux.HandleFunc("GET /healthz", func(rw http.ResponseWriter, _ *http.Request) { writeHealthReply(rw, "") })
+	mux.HandleFunc("GET /readyz", func(rw http.ResponseWriter, _ *http.Request) { writeHealthReply(rw, w.unreadyReason()) })
 	return &httpServer{lis: lis, server: &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}}, nil
 }
 
-// unready says why the worker would get no job now; "" if it would.
-func (w *Worker) unready() string {
-	if why := w.why(); why != "" {
+// unreadyReason says why the worker would get no job now; "" if it would.
+func (w *Worker) unreadyReason() string {
+	if why := w.noNewJobsReason(); why != "" {
 		return why
 	}
 	if w.session.Link() == nil {
@@ -53,7 +53,7 @@ func (w *Worker) unready() string {
 	return ""
 }
 
-func answer(rw http.ResponseWriter, why string) {
+func writeHealthReply(rw http.ResponseWriter, why string) {
 	if why != "" {
 		rw.WriteHeader(http.StatusServiceUnavailable)
 		_, _ = fmt.Fprintln(rw, why) // the client is gone if it fails
@@ -72,7 +72,7 @@ func (h *httpServer) run(ctx context.Context) error {
 	return nil
 }
 
-func (h *httpServer) address() string {
+func (h *httpServer) listenAddress() string {
 	if h == nil {
 		return "none"
 	}

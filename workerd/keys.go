@@ -64,9 +64,9 @@ func keyIDs(keys []seal.Key) []string {
 	return ids
 }
 
-// unseal decrypts the secrets of a granted job. If they were encrypted for another job, this
+// unsealSecrets decrypts the secrets of a granted job. If they were encrypted for another job, this
 // job must not run, and refused is its outcome.
-func (r *keyring) unseal(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]byte, refused *pb.Outcome, err error) {
+func (r *keyring) unsealSecrets(g *pb.Grant, spec *pb.JobSpec) (secrets map[string][]byte, refused *pb.Outcome, err error) {
 	if spec.Sealed == nil {
 		return nil, nil, nil
 	}

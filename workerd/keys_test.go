@@ -143,7 +143,7 @@ func (b *fixture) startTelling(k seal.Key) *pb.WorkerHello {
 	return b.start(func(c *Config) { c.keys = []seal.Key{k} })
 }
 
-func TestACapabilityThatCameAsALineCannotBeReadAgain(t *testing.T) {
+func TestCapabilityThatCameAsALineCannotBeReadAgain(t *testing.T) {
 	b := newFixture(t)
 	b.start(func(c *Config) { c.file = "" })
 	if err := b.worker.Reload(); err == nil || !strings.Contains(err.Error(), "--connect FILE") {

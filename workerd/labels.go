@@ -17,8 +17,8 @@ import (
 // maxLabels is how many labels the cluster accepts from a worker.
 const maxLabels = 32
 
-// labels parses the operator's name=value pairs and sorts them by name.
-func (c *Config) labels() ([]*pb.Label, error) {
+// parseLabels parses the operator's name=value pairs and sorts them by name.
+func (c *Config) parseLabels() ([]*pb.Label, error) {
 	var labels []*pb.Label
 	for _, text := range c.Labels {
 		name, value, ok := strings.Cut(text, "=")

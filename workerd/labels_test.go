@@ -32,7 +32,7 @@ func TestGivenLabelsWin(t *testing.T) {
 		{Config{Labels: []string{"userns=no", "gpu=a100"}}, "arch=amd64 gpu=a100 os=linux userns=no"},
 		{Config{Labels: []string{"obuilder=yes", "arch=riscv64"}}, "arch=riscv64 obuilder=yes os=linux userns=yes"},
 	} {
-		given, err := c.cfg.labels()
+		given, err := c.cfg.parseLabels()
 		if got := listed(withFound(given, found)); err != nil || got != c.want {
 			t.Errorf("%v: %s, %v; want %s", c.cfg.Labels, got, err, c.want)
 		}
@@ -41,7 +41,7 @@ func TestGivenLabelsWin(t *testing.T) {
 	for n := range maxLabels - 1 {
 		many.Labels = append(many.Labels, fmt.Sprintf("a%02d=x", n))
 	}
-	given, err := many.labels()
+	given, err := many.parseLabels()
 	if all := withFound(given, found); err != nil || len(all) != maxLabels || !strings.HasSuffix(listed(all), "a30=x os=linux") {
 		t.Errorf("beside %d that are given: %s, %v", len(given), listed(all), err)
 	}

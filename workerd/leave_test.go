@@ -33,7 +33,7 @@ func (b *fixture) draining() {
 	}
 }
 
-func TestADrainedWorkerEndsItsJobsFirst(t *testing.T) {
+func TestDrainedWorkerEndsItsJobsFirst(t *testing.T) {
 	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = deadline })
 	b.grant(1, "wait")
@@ -74,7 +74,7 @@ func TestADrainedWorkerEndsItsJobsFirst(t *testing.T) {
 	}
 }
 
-func TestAnIdleWorkerDrainsAtOnce(t *testing.T) {
+func TestIdleWorkerDrainsAtOnce(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.worker.Drain()
@@ -84,7 +84,7 @@ func TestAnIdleWorkerDrainsAtOnce(t *testing.T) {
 	}
 }
 
-func TestASecondSignalKillsTheJobs(t *testing.T) {
+func TestSecondSignalKillsTheJobs(t *testing.T) {
 	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = deadline })
 	b.grant(1, "stubborn")
@@ -104,7 +104,7 @@ func TestASecondSignalKillsTheJobs(t *testing.T) {
 	}
 }
 
-func TestADrainDoesNotWaitForEverForTheCluster(t *testing.T) {
+func TestDrainDoesNotWaitForEverForTheCluster(t *testing.T) {
 	b := newFixture(t)
 	b.start(func(c *Config) { c.DrainWait = 0 })
 	b.grant(1, "ok")
@@ -120,7 +120,7 @@ func TestADrainDoesNotWaitForEverForTheCluster(t *testing.T) {
 	b.sealed(1)
 }
 
-func TestARevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
+func TestRevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "stubborn")
@@ -135,7 +135,7 @@ func TestARevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
 	}
 }
 
-func TestALostClusterEndsNoJob(t *testing.T) {
+func TestLostClusterEndsNoJob(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")

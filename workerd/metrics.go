@@ -58,14 +58,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) ended(kind string, took time.Duration) {
+func (m *metrics) observeAttempt(kind string, took time.Duration) {
 	m.outcomes.WithLabelValues(kind).Inc()
 	m.seconds.WithLabelValues(kind).Observe(took.Seconds())
 }
 
-func (m *metrics) pruned(took time.Duration) { m.pruning.Observe(took.Seconds()) }
+func (m *metrics) observePrune(took time.Duration) { m.pruning.Observe(took.Seconds()) }
 
-func (m *metrics) flushed(took time.Duration) { m.fsync.Observe(took.Seconds()) }
+func (m *metrics) observeFsync(took time.Duration) { m.fsync.Observe(took.Seconds()) }
 
 // outcomeLabels is fixed, so that no label comes from outside.
 var outcomeLabels = map[pb.OutcomeKind]string{
@@ -83,16 +83,16 @@ const (
 	unavailableLabel = "service_unavailable" // the cluster counts it as a worker error
 )
 
-// watch registers the metrics that are read at each scrape.
-func (w *Worker) watch(reg prometheus.Registerer) {
+// registerGauges registers the metrics that are read at each scrape.
+func (w *Worker) registerGauges(reg prometheus.Registerer) {
 	gauge := func(name, help string, read func() float64) {
 		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "weir_worker_" + name, Help: help}, read))
 	}
-	gauge("running", "Running attempts.", func() float64 { n, _ := w.table.load(); return float64(n) })
-	gauge("slots_used", "Slots that running attempts take.", func() float64 { _, n := w.table.load(); return float64(n) })
+	gauge("running", "Running attempts.", func() float64 { n, _ := w.table.currentLoad(); return float64(n) })
+	gauge("slots_used", "Slots that running attempts take.", func() float64 { _, n := w.table.currentLoad(); return float64(n) })
 	gauge("slots", "Slots of this worker.", func() float64 { return float64(w.cfg.Slots) })
 	gauge("ready", "1 while the worker takes new jobs.", func() float64 {
-		if w.why() == "" {
+		if w.noNewJobsReason() == "" {
 			return 1
 		}
 		return 0

@@ -16,7 +16,7 @@ import (
 
 // A worker that is rolled back to an earlier release leaves what the later one has
 // stored as it is, and says so.
-func TestAFileOfALaterReleaseStopsTheWorker(t *testing.T) {
+func TestFileOfALaterReleaseStopsTheWorker(t *testing.T) {
 	for name, content := range map[string]string{
 		"journal":       "weir worker journal 2\nrecords of another kind",
 		clusterFile:     `{"version": 2, "cluster_id": ["other"], "addresses": {}}`,

@@ -94,7 +94,7 @@ func (d *disk) knows(t *testing.T, lease uint64) bool {
 
 // While the disk holds a lease's number back nothing of its job has begun, and
 // when the job begins the number is durable.
-func TestALeaseIsDurableBeforeItsJobBegins(t *testing.T) {
+func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
 	for lease := uint64(1); lease <= 3; lease++ {
@@ -122,7 +122,7 @@ func TestALeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 }
 
 // A lease whose number the disk refuses is given back, and its job never begins.
-func TestALeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
+func TestLeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
 	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
 	d.breaks(unix.EIO)
@@ -131,7 +131,7 @@ func TestALeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
 	if o.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || !strings.Contains(o.Message, "write journal") || !strings.Contains(o.Message, unix.EIO.Error()) {
 		t.Errorf("outcome %v", o)
 	}
-	if why := b.worker.why(); !strings.Contains(why, unix.EIO.Error()) {
+	if why := b.worker.noNewJobsReason(); !strings.Contains(why, unix.EIO.Error()) {
 		t.Errorf("the worker takes new jobs, or says only %q", why)
 	}
 	d.breaks(nil)

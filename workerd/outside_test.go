@@ -26,7 +26,7 @@ func (l *leaning) Unready() string {
 }
 
 // While what an executor needs is away the worker says that it is not ready, and why.
-func TestAWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
+func TestWorkerIsNotReadyWithoutWhatItsJobsNeed(t *testing.T) {
 	b := newFixture(t)
 	e := &leaning{script: b.script}
 	b.build = func(Env) (map[string]executor.Executor, error) {

@@ -31,8 +31,8 @@ const (
 const DefaultHostPage = "http://127.0.0.1:9100/metrics"
 
 const (
-	pageTime  = 5 * time.Second
-	pageBytes = 8 << 20 // uncompressed
+	pageTimeout = 5 * time.Second
+	pageBytes   = 8 << 20 // uncompressed
 	// packedBytes is the largest compressed page that the leader accepts. A message above
 	// the nodes' own limit would end the session.
 	packedBytes = 1 << 20
@@ -48,7 +48,7 @@ type pages struct {
 
 // newPages adds the pages of NAME=URL pairs, which may replace the default one.
 func newPages(own prometheus.Gatherer, pairs []string) (*pages, error) {
-	p := &pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTime}}
+	p := &pages{own: own, others: map[string]string{HostPage: DefaultHostPage}, client: &http.Client{Timeout: pageTimeout}}
 	for _, pair := range pairs {
 		name, where, _ := strings.Cut(pair, "=")
 		if err := checkPage(name, where); err != nil {
@@ -78,16 +78,16 @@ func checkPage(name, where string) error {
 	return nil
 }
 
-// page returns a page, gzipped.
-func (p *pages) page(ctx context.Context, name string) ([]byte, error) {
+// gzippedPage returns a page, gzipped.
+func (p *pages) gzippedPage(ctx context.Context, name string) ([]byte, error) {
 	var packed bytes.Buffer
 	zip := gzip.NewWriter(&packed)
-	write := p.relay
+	write := p.relayPage
 	switch {
 	case p.from != nil:
-		write = p.ask
+		write = p.writePage
 	case name == MetricsPage:
-		write = p.gather
+		write = p.gatherOwnMetrics
 	}
 	if err := errors.Join(write(ctx, name, zip), zip.Close()); err != nil {
 		return nil, err
@@ -98,8 +98,8 @@ func (p *pages) page(ctx context.Context, name string) ([]byte, error) {
 	return packed.Bytes(), nil
 }
 
-func (p *pages) ask(ctx context.Context, name string, to io.Writer) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, pageTime, fmt.Errorf("the worker did not answer within %v: check its log", pageTime))
+func (p *pages) writePage(ctx context.Context, name string, to io.Writer) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, pageTimeout, fmt.Errorf("the worker did not answer within %v: check its log", pageTimeout))
 	defer cancel()
 	text, err := p.from(ctx, name)
 	if err == nil && len(text) > pageBytes {
@@ -112,7 +112,7 @@ func (p *pages) ask(ctx context.Context, name string, to io.Writer) error {
 	return err
 }
 
-func (p *pages) gather(_ context.Context, _ string, to io.Writer) error {
+func (p *pages) gatherOwnMetrics(_ context.Context, _ string, to io.Writer) error {
 	families, err := p.own.Gather()
 	if err != nil {
 		return fmt.Errorf("gather metrics: %w", err)
@@ -126,7 +126,7 @@ func (p *pages) gather(_ context.Context, _ string, to io.Writer) error {
 	return nil
 }
 
-func (p *pages) relay(ctx context.Context, name string, to io.Writer) error {
+func (p *pages) relayPage(ctx context.Context, name string, to io.Writer) error {
 	where, ok := p.others[name]
 	if !ok {
 		all := append(slices.Sorted(maps.Keys(p.others)), MetricsPage)

@@ -41,7 +41,7 @@ func TestLargePageIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, size = range []int{0, pageBytes} {
-		zipped, err := p.page(t.Context(), "big")
+		zipped, err := p.gzippedPage(t.Context(), "big")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -54,7 +54,7 @@ func TestLargePageIsRefused(t *testing.T) {
 		}
 	}
 	size = pageBytes + 1
-	if _, err := p.page(t.Context(), "big"); err == nil || !strings.Contains(err.Error(), "more than") {
+	if _, err := p.gzippedPage(t.Context(), "big"); err == nil || !strings.Contains(err.Error(), "more than") {
 		t.Errorf("%d bytes: %v", size, err)
 	}
 }
@@ -70,7 +70,7 @@ func TestPageThatPacksBadlyIsRefused(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if zipped, err := p.page(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
+	if zipped, err := p.gzippedPage(t.Context(), "noise"); err == nil || !strings.Contains(err.Error(), "is too large") {
 		t.Errorf("%d bytes, %v", len(zipped), err)
 	}
 }

@@ -59,7 +59,7 @@ func (b *fixture) begun(lease uint64) {
 	}
 }
 
-func TestAKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
+func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 	b := newFixture(t)
 	p, first := b.startProcess()
 	b.grant(1, "ok")
@@ -92,7 +92,7 @@ func TestAKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 	b.sealed(1)
 }
 
-func TestAStoppedWorkerIsFencedWhenItGoesOn(t *testing.T) {
+func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
 	b := newFixture(t)
 	b.Welcome.HeartbeatMs = 200 // it has missed some when it goes on
 	p, first := b.startProcess()
@@ -115,7 +115,7 @@ func TestAStoppedWorkerIsFencedWhenItGoesOn(t *testing.T) {
 	b.result(2) // fails on a result of lease 1
 }
 
-func TestTheCapabilityLeavesTheProcess(t *testing.T) {
+func TestCapabilityLeavesTheProcess(t *testing.T) {
 	b := newFixture(t)
 	secret := b.cluster.Capability(t)
 	c := exec.Command(os.Args[0])

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// renewalCheckEvery is how often timeouts are checked. One long timer would stand
+	// renewalCheckInterval is how often timeouts are checked. One long timer would stand
 	// still while the machine sleeps.
-	renewalCheckEvery = 100 * time.Millisecond
+	renewalCheckInterval = 100 * time.Millisecond
 	// maxKillMargin is how early a job is killed before its timeout ends, at most. For a
 	// short timeout, it is an eighth.
 	maxKillMargin = 2 * time.Second
-	// killing is how long this process may take to kill a job before the watchdog kills
+	// watchdogKillDelay is how long this process may take to kill a job before the watchdog kills
 	// this process.
-	killing = time.Second
+	watchdogKillDelay = time.Second
 )
 
 // enforceRenewalTimeout kills an attempt of a job with a concurrency key if the cluster
@@ -35,7 +35,7 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 	go func() {
 		defer close(ended)
 		defer w.watchdog.Release(a.lease)
-		tick := time.NewTicker(renewalCheckEvery)
+		tick := time.NewTicker(renewalCheckInterval)
 		defer tick.Stop()
 		for {
 			select {
@@ -55,14 +55,14 @@ func (w *Worker) enforceRenewalTimeout(a *attempt) (stop func()) {
 // checkRenewal kills an attempt whose renewal timeout is nearly over, and gives the
 // watchdog its next deadline.
 func (w *Worker) checkRenewal(a *attempt) {
-	length := ms(a.grant.LeashMs)
+	length := durationFromMillis(a.grant.LeashMs)
 	now, until := session.Boottime(), w.session.Renewed()+length
 	if now >= until-min(length/8, maxKillMargin) {
 		if a.stop(executor.ErrUnrenewed) {
 			w.log.Warn("killing job: the cluster acknowledged no renewal of its lease within the renewal timeout",
 				"lease", a.lease, "job", a.grant.Job, "timeout", length)
 		}
-		until = now + killing
+		until = now + watchdogKillDelay
 	}
 	if err := w.watchdog.Allow(a.lease, until); err != nil {
 		a.stop(err)

@@ -203,8 +203,8 @@ func readCluster(path string) (c cluster, err error) {
 	return c, nil
 }
 
-// remember stores the cluster's addresses if they have changed.
-func (s *stateDir) remember(now cluster) error {
+// saveCluster stores the cluster's addresses if they have changed.
+func (s *stateDir) saveCluster(now cluster) error {
 	if now.ID == s.cluster.ID && slices.Equal(now.Addresses, s.cluster.Addresses) {
 		return nil
 	}

@@ -14,9 +14,9 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
-// table holds attempts from their grant until their result is stored, and enforces the
+// attemptTable holds attempts from their grant until their result is stored, and enforces the
 // number of slots.
-type table struct {
+type attemptTable struct {
 	slots int
 	wake  chan struct{} // buffer 1: an attempt has ended
 
@@ -28,19 +28,19 @@ type table struct {
 	closed  string     // why new grants are refused; empty: they are not
 }
 
-func newTable(slots int) *table {
-	return &table{slots: slots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
+func newAttemptTable(slots int) *attemptTable {
+	return &attemptTable{slots: slots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
 }
 
-// enter adds an attempt. If it returns a refusal, the attempt must not run, but it stays
+// addAttempt adds an attempt. If it returns a refusal, the attempt must not run, but it stays
 // in the table until its result is stored.
-func (t *table) enter(a *attempt) (refusal string) {
+func (t *attemptTable) addAttempt(a *attempt) (refusal string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch {
 	case t.closed != "":
 		refusal = t.closed
-	case t.used-t.fenced()+a.slots > t.slots:
+	case t.used-t.fencedSlots()+a.slots > t.slots:
 		refusal = "the worker has no free slot for the job"
 	}
 	if refusal != "" {
@@ -53,9 +53,9 @@ func (t *table) enter(a *attempt) (refusal string) {
 	return refusal
 }
 
-// fenced counts the slots of attempts that are being killed because their leases are
+// fencedSlots counts the slots of attempts that are being killed because their leases are
 // over. The cluster has already given these slots to other jobs.
-func (t *table) fenced() (slots int) {
+func (t *attemptTable) fencedSlots() (slots int) {
 	for _, a := range t.running {
 		if a.isFenced() {
 			slots += a.slots
@@ -66,7 +66,7 @@ func (t *table) fenced() (slots int) {
 
 // giveTurns lets waiting attempts start while slots are free, in the order of their
 // grants.
-func (t *table) giveTurns() {
+func (t *attemptTable) giveTurns() {
 	for len(t.waiting) > 0 && t.taken+t.waiting[0].slots <= t.slots {
 		a := t.waiting[0]
 		t.waiting = t.waiting[1:]
@@ -75,24 +75,24 @@ func (t *table) giveTurns() {
 	}
 }
 
-// killTime is how long the next attempt waits for a fenced one to end before it is
+// fencedExitTimeout is how long the next attempt waits for a fenced one to end before it is
 // refused.
-const killTime = 30 * time.Second
+const fencedExitTimeout = 30 * time.Second
 
 // awaitTurn waits until the attempt has its slots or was stopped.
-func (t *table) awaitTurn(a *attempt) error {
-	timer := time.NewTimer(killTime)
+func (t *attemptTable) awaitTurn(a *attempt) error {
+	timer := time.NewTimer(fencedExitTimeout)
 	defer timer.Stop()
 	select {
 	case <-a.turn:
 	case <-a.ctx.Done():
 	case <-timer.C:
-		return fmt.Errorf("the worker has no free slot for the job: an earlier job did not end within %v after its lease", killTime)
+		return fmt.Errorf("the worker has no free slot for the job: an earlier job did not end within %v after its lease", fencedExitTimeout)
 	}
 	return nil
 }
 
-func (t *table) leave(a *attempt) {
+func (t *attemptTable) removeAttempt(a *attempt) {
 	t.mu.Lock()
 	delete(t.running, a.lease)
 	t.used -= a.slots
@@ -108,15 +108,15 @@ func (t *table) leave(a *attempt) {
 	}
 }
 
-func (t *table) get(lease uint64) (*attempt, bool) {
+func (t *attemptTable) findAttempt(lease uint64) (*attempt, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	a, ok := t.running[lease]
 	return a, ok
 }
 
-// attempts returns a copy.
-func (t *table) attempts() []*attempt {
+// listAttempts returns a copy.
+func (t *attemptTable) listAttempts() []*attempt {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	all := make([]*attempt, 0, len(t.running))
@@ -126,21 +126,21 @@ func (t *table) attempts() []*attempt {
 	return all
 }
 
-func (t *table) load() (running, slots int) {
+func (t *attemptTable) currentLoad() (running, slots int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return len(t.running), t.used
 }
 
-// close refuses all later grants, for the given reason.
-func (t *table) close(why string) {
+// refuseNewGrants refuses all later grants, for the given reason.
+func (t *attemptTable) refuseNewGrants(why string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.closed = why
 }
 
 // closeWhenIdle closes the table if nothing runs, and reports whether it did.
-func (t *table) closeWhenIdle(why string) bool {
+func (t *attemptTable) closeWhenIdle(why string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.running) > 0 {
@@ -198,7 +198,7 @@ func (a *attempt) isFenced() bool {
 	return a.fenced
 }
 
-func (a *attempt) hasLog(log interface{ Size() int64 }) {
+func (a *attempt) setLog(log interface{ Size() int64 }) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.log = log

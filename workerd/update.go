@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// updateTime is how long an update command may take.
-	updateTime = 5 * time.Minute
+	// updateTimeout is how long an update command may take.
+	updateTimeout = 5 * time.Minute
 	// updateTail is how much of its last output is kept.
 	updateTail = 2 << 10
 	// updateFile holds the error of the latest update.
@@ -36,7 +36,7 @@ func (w *Worker) beginUpdate() {
 // Restart reports, once Run has returned, that the worker was told to update itself: the
 // caller should start the program again with the same arguments. It is false if the worker
 // was also told to stop by its own machine.
-func (w *Worker) Restart() bool { return w.update.set() && !w.leave.set() }
+func (w *Worker) Restart() bool { return w.update.isRaised() && !w.leave.isRaised() }
 
 // runUpdate runs the operator's update command. It stores an error for the next process,
 // which reports it to the cluster. The worker restarts in any case: it is needed, even
@@ -73,7 +73,7 @@ func (w *Worker) runUpdate(ctx context.Context) {
 // runUpdateCommand returns an error of one line that ends with the last line of the
 // command's output.
 func runUpdateCommand(ctx context.Context, program string) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, updateTime, fmt.Errorf("it took longer than %v", updateTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, updateTimeout, fmt.Errorf("it took longer than %v", updateTimeout))
 	defer cancel()
 	var out tail
 	cmd := exec.CommandContext(ctx, program)

@@ -74,7 +74,7 @@ type Worker struct {
 	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
 	cacheHints *cachehints.Record
-	table      *table
+	table      *attemptTable
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served
 	attempts   sync.WaitGroup
@@ -91,9 +91,9 @@ type signal struct {
 	ch   chan struct{}
 }
 
-func newSignal() signal     { return signal{ch: make(chan struct{})} }
-func (s *signal) raise()    { s.once.Do(func() { close(s.ch) }) }
-func (s *signal) set() bool { return isClosed(s.ch) }
+func newSignal() signal          { return signal{ch: make(chan struct{})} }
+func (s *signal) raise()         { s.once.Do(func() { close(s.ch) }) }
+func (s *signal) isRaised() bool { return isClosed(s.ch) }
 func isClosed(ch <-chan struct{}) bool {
 	select {
 	case <-ch:
@@ -107,11 +107,11 @@ func isClosed(ch <-chan struct{}) bool {
 // the executors. cfg must be complete; see [Config.Complete].
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
-		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newTable(cfg.Slots),
+		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots),
 		drain: newSignal(), stop: newSignal(), leave: newSignal(), update: newSignal(),
 	}
 	w.metrics = newMetrics(w.reg)
-	err := w.open(build)
+	err := w.openResources(build)
 	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
 		err = dataformat.Explain(cfg.StateDir, err)
 	}
@@ -121,24 +121,24 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("start worker: %w", err), w.close())
 	}
-	w.watch(w.reg)
+	w.registerGauges(w.reg)
 	return w, nil
 }
 
-func (w *Worker) open(build Build) error {
+func (w *Worker) openResources(build Build) error {
 	var err error
 	if w.state, err = openState(w.cfg.StateDir); err != nil {
 		return err
 	}
-	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{Logger: w.log.Named("journal"), Synced: w.metrics.flushed, Sync: w.cfg.syncJournal})
+	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal})
 	if err != nil {
 		return err
 	}
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
-	w.pruner = &diskspace.Pruner{MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.pruned,
-		Running: func() int { n, _ := w.table.load(); return n }}
+	w.pruner = &diskspace.Pruner{MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
+		Running: func() int { n, _ := w.table.currentLoad(); return n }}
 	found := machineLabels(cgroup.Machine)
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg,
 		AddCache: func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
@@ -151,14 +151,14 @@ func (w *Worker) open(build Build) error {
 	for kind, e := range executors {
 		w.executors[kind] = executor.Standard(e, w.cfg.Name)
 	}
-	w.health = w.checker(executors)
+	w.health = w.newHealthChecker(executors)
 	if err := w.openCacheHints(executors); err != nil {
 		return err
 	}
 	if w.http, err = w.listenHTTP(); err != nil {
 		return err
 	}
-	given, err := w.cfg.labels()
+	given, err := w.cfg.parseLabels()
 	if err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (w *Worker) open(build Build) error {
 	}
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
-		Page: pages.page, Disk: w.disk.Load,
+		Page: pages.gzippedPage, Disk: w.disk.Load,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Features:  featuresOf(executors).Names(),
@@ -196,13 +196,13 @@ func (w *Worker) open(build Build) error {
 // finishes its log. If the disk is full, the result is reported from memory.
 func (w *Worker) failInterrupted() {
 	for _, l := range w.journal.Unfinished() {
-		o := restarted()
+		o := restartedOutcome()
 		w.log.Info("attempt was interrupted by a restart", "lease", l.Number, "job", l.Job)
 		w.explainInLog(spool.ID{Lease: l.Number, Job: l.Job, Attempt: l.Attempt}, errors.New(o.Message))
 		if err := w.journal.Finish(l.Number, o); err != nil {
 			w.log.Error("could not store the result of an interrupted attempt", "lease", l.Number, "error", err)
 		}
-		w.metrics.ended(outcomeLabels[o.Kind], 0)
+		w.metrics.observeAttempt(outcomeLabels[o.Kind], 0)
 	}
 	for _, l := range w.spool.Pending() {
 		if _, err := l.Finish(); err != nil {
@@ -216,13 +216,13 @@ func (w *Worker) failInterrupted() {
 // as after Stop. No process of the worker is left when it returns; call Restart to learn
 // whether to start it again.
 func (w *Worker) Run(ctx context.Context) error {
-	w.log.Info("worker starts", "name", w.cfg.Name, "pool", w.cfg.Pool, "slots", w.cfg.Slots, "metrics", w.http.address(),
+	w.log.Info("worker starts", "name", w.cfg.Name, "pool", w.cfg.Pool, "slots", w.cfg.Slots, "metrics", w.http.listenAddress(),
 		"unacknowledged_results", w.journal.Waiting(), "version", w.cfg.Version)
 	background, end := context.WithCancel(context.WithoutCancel(ctx))
 	defer end()
 	group, background := errgroup.WithContext(background)
 	group.Go(func() error { return w.session.Run(background) })
-	group.Go(func() error { return w.ship(background) })
+	group.Go(func() error { return w.shipLogs(background) })
 	group.Go(func() error { w.spool.Run(background, w.spoolFailed); return nil })
 	group.Go(func() error { w.keepHealthy(background); return nil })
 	group.Go(func() error { w.health.Run(background); return nil })
@@ -231,7 +231,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}
-	w.work(ctx, background)
+	w.runUntilShutdown(ctx, background)
 	end()
 	err := group.Wait()
 	w.attempts.Wait()
@@ -261,8 +261,8 @@ func (w *Worker) close() error {
 	return errors.Join(errs...)
 }
 
-// ship delivers logs over their own connection.
-func (w *Worker) ship(ctx context.Context) error {
+// shipLogs delivers logs over their own connection.
+func (w *Worker) shipLogs(ctx context.Context) error {
 	// It ends only with ctx.
 	_ = logship.Run(ctx, logship.Config{
 		Dial: w.dialLogs, Moved: w.session.LinkChanged, Spool: w.spool, Logger: w.log.Named("logs"), Registerer: w.reg,
@@ -293,7 +293,7 @@ func (w *Worker) spoolFailed(err error) {
 // keepHealthy retries writes that the disk refused, and tells the cluster when the worker
 // becomes ready or not ready.
 func (w *Worker) keepHealthy(ctx context.Context) {
-	tick := time.NewTicker(healthEvery)
+	tick := time.NewTicker(healthInterval)
 	defer tick.Stop()
 	told := ""
 	for {
@@ -305,7 +305,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 		}
 		_ = w.journal.Sync() // why tells its error
 		w.finishLogs()
-		why := w.why()
+		why := w.noNewJobsReason()
 		if why == told {
 			continue
 		}
@@ -315,7 +315,7 @@ func (w *Worker) keepHealthy(ctx context.Context) {
 	}
 }
 
-const healthEvery = 2 * time.Second
+const healthInterval = 2 * time.Second
 
 // logReady logs when the worker stops taking new jobs, and when it takes them again. It
 // ignores a reason that differs only in numbers, such as free bytes.
@@ -323,7 +323,7 @@ func (w *Worker) logReady(told, why string) {
 	switch {
 	case why == "":
 		w.log.Info("takes new jobs again")
-	case !w.leaving() && numbers.ReplaceAllString(why, "") != numbers.ReplaceAllString(told, ""):
+	case !w.isLeaving() && numbers.ReplaceAllString(why, "") != numbers.ReplaceAllString(told, ""):
 		w.log.Warn("takes no new jobs", "why", why)
 	}
 }
@@ -334,15 +334,15 @@ var numbers = regexp.MustCompile(`[0-9]+`)
 // logged.
 func (w *Worker) finishLogs() {
 	for _, l := range w.spool.Pending() {
-		if _, runs := w.table.get(l.ID().Lease); !runs {
+		if _, runs := w.table.findAttempt(l.ID().Lease); !runs {
 			_, _ = l.Finish()
 		}
 	}
 }
 
-// why returns the reason why the worker takes no new jobs, or "" if it takes them.
-func (w *Worker) why() string {
-	if w.leaving() {
+// noNewJobsReason returns the reason why the worker takes no new jobs, or "" if it takes them.
+func (w *Worker) noNewJobsReason() string {
+	if w.isLeaving() {
 		return "draining"
 	}
 	if err := w.journal.Err(); err != nil {
@@ -354,7 +354,7 @@ func (w *Worker) why() string {
 	if why := w.pruner.Why(); why != "" {
 		return why
 	}
-	for _, dir := range w.dirs() {
+	for _, dir := range w.jobDirs() {
 		if why := diskspace.Shortage(dir, w.cfg.MinFree); why != "" {
 			return why
 		}
@@ -362,8 +362,8 @@ func (w *Worker) why() string {
 	return oneLine(cmp.Or(w.missingService(), w.health.Why()))
 }
 
-// dirs returns the directories that jobs fill.
-func (w *Worker) dirs() []string {
+// jobDirs returns the directories that jobs fill.
+func (w *Worker) jobDirs() []string {
 	dirs := []string{w.cfg.StateDir, w.cfg.WorkDir}
 	for _, c := range w.pruner.Caches {
 		dirs = append(dirs, c.Dir)
@@ -375,7 +375,7 @@ func (w *Worker) dirs() []string {
 // that a disk that hangs does not hold them up.
 func (w *Worker) measureDisk() {
 	var least *pb.Disk
-	for _, dir := range w.dirs() {
+	for _, dir := range w.jobDirs() {
 		if free, size, err := diskspace.Usage(dir); err == nil && (least == nil || free < least.FreeBytes) {
 			least = &pb.Disk{FreeBytes: free, SizeBytes: size}
 		}
@@ -383,7 +383,7 @@ func (w *Worker) measureDisk() {
 	w.disk.Store(least)
 }
 
-func (w *Worker) leaving() bool { return w.drain.set() || w.stop.set() }
+func (w *Worker) isLeaving() bool { return w.drain.isRaised() || w.stop.isRaised() }
 
 // StatusChanged makes the worker report its status now, as when the MaxJobs of an executor has changed.
 func (w *Worker) StatusChanged() { w.session.StatusChanged() }

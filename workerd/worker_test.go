@@ -214,7 +214,7 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestAJobFromGrantToAcknowledgement(t *testing.T) {
+func TestJobFromGrantToAcknowledgement(t *testing.T) {
 	b := newFixture(t)
 	if h := b.start(); !slices.Equal(h.Kinds, []string{"command"}) {
 		t.Errorf("the worker says that it takes jobs of the kinds %q", h.Kinds)
@@ -257,7 +257,7 @@ func TestHowJobsEnd(t *testing.T) {
 	}
 }
 
-func TestWhatCannotRunIsRefusedAndItsLogSaysWhy(t *testing.T) {
+func TestUnrunnableJobIsRefusedAndItsLogSaysWhy(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grantSpec(1, &pb.JobSpec{})
@@ -291,7 +291,7 @@ func (b *fixture) runsBoth(x, y uint64) {
 	}
 }
 
-func TestALeaseIsNeverStartedTwice(t *testing.T) {
+func TestLeaseIsNeverStartedTwice(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")
@@ -323,7 +323,7 @@ func TestALeaseIsNeverStartedTwice(t *testing.T) {
 	b.runs(2)
 }
 
-func TestACancelledJobEndsPolitely(t *testing.T) {
+func TestCancelledJobEndsPolitely(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "wait")
@@ -337,14 +337,14 @@ func TestACancelledJobEndsPolitely(t *testing.T) {
 	}
 }
 
-func TestAFencedJobDiesAndReportsNothing(t *testing.T) {
+func TestFencedJobDiesAndReportsNothing(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "stubborn")
 	b.runs(1)
 	b.stop(1, pb.StopReason_STOP_CANCELLED) // it does not listen
 	b.stop(1, pb.StopReason_STOP_FENCED)    // this ends its grace
-	b.until("its end", func() bool { n, _ := b.worker.table.load(); return n == 0 })
+	b.until("its end", func() bool { n, _ := b.worker.table.currentLoad(); return n == 0 })
 	b.grant(2, "ok")
 	b.runs(2)
 	b.result(2) // fails on a result of lease 1
@@ -357,7 +357,7 @@ func TestAFencedJobDiesAndReportsNothing(t *testing.T) {
 
 // The cluster gives the slots of a fenced job to others at once, and its processes take a
 // moment to end: the next job waits for that, and can be stopped meanwhile.
-func TestTheNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
+func TestNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
 	b := newFixture(t)
 	b.start() // two slots
 	b.grant(1, "slow to die")
@@ -377,7 +377,7 @@ func TestTheNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
 	if o := b.result(4); o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED {
 		t.Errorf("outcome %v", o)
 	}
-	if n, _ := b.worker.table.load(); n != 3 {
+	if n, _ := b.worker.table.currentLoad(); n != 3 {
 		t.Errorf("%d attempts are there, want the fenced ones and the one that waits", n)
 	}
 	close(b.script.release)
@@ -387,7 +387,7 @@ func TestTheNextJobWaitsForTheEndOfAFencedOne(t *testing.T) {
 	}
 }
 
-func TestASecondWorkerOnTheSameStateIsRefused(t *testing.T) {
+func TestSecondWorkerOnTheSameStateIsRefused(t *testing.T) {
 	b := newFixture(t)
 	b.start()
 	_, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
@@ -396,7 +396,7 @@ func TestASecondWorkerOnTheSameStateIsRefused(t *testing.T) {
 	}
 }
 
-func TestTheIdentityOutlivesARestart(t *testing.T) {
+func TestIdentityOutlivesARestart(t *testing.T) {
 	b := newFixture(t)
 	first := b.start()
 	b.until("the cluster's addresses", func() bool {
@@ -425,7 +425,7 @@ func TestTheIdentityOutlivesARestart(t *testing.T) {
 	}
 }
 
-func TestAStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
+func TestStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

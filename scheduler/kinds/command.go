@@ -115,13 +115,13 @@ func checkDir(dir string) error {
 		return nil
 	case len(dir) > MaxDir:
 		return fmt.Errorf("the working directory's name is %d bytes, at most %d are allowed", len(dir), MaxDir)
-	case leaves(dir):
+	case escapesDir(dir):
 		return fmt.Errorf("working directory %s: give it relative to the checkout, without '..'", Quote(dir))
 	}
 	return nil
 }
 
-// leaves reports whether a path may lead out of the directory that it starts in.
-func leaves(name string) bool {
+// escapesDir reports whether a path may lead out of the directory that it starts in.
+func escapesDir(name string) bool {
 	return path.IsAbs(name) || strings.ContainsRune(name, 0) || slices.Contains(strings.Split(name, "/"), "..")
 }

@@ -16,7 +16,7 @@ var custom = Kind{
 		kind := f.String("kind", "", "run a custom `kind` of job that the workers have a program for")
 		payload := f.String("payload", "", "with --kind: `file` to pass to that program (-: standard input)")
 		return func(s *Submission) error {
-			text, err := s.read("--payload", *payload)
+			text, err := s.readFlagFile("--payload", *payload)
 			s.Spec.Kind = &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: *kind, Payload: text}}
 			return err
 		}

@@ -40,7 +40,7 @@ var docker = Kind{
 			if f.Changed("dockerfile") {
 				d.Dockerfile = &pb.DockerJob_Path{Path: *inRepo}
 			} else {
-				text, err := s.read("--dockerfile-from", *local)
+				text, err := s.readFlagFile("--dockerfile-from", *local)
 				if err != nil {
 					return err
 				}
@@ -145,7 +145,7 @@ func checkDocker(s *pb.JobSpec) error {
 	switch t := d.Target; {
 	case t != "" && !reference.MatchString(t) || len(t) > maxReference:
 		return fmt.Errorf("target %s: want the name of a stage of the Dockerfile", Quote(t))
-	case len(d.Dir) > MaxDir || leaves(d.Dir):
+	case len(d.Dir) > MaxDir || escapesDir(d.Dir):
 		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)
 	case d.Dir != "" && s.Git == nil:
 		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one", Quote(d.Dir))
@@ -161,7 +161,7 @@ func checkDockerfile(d *pb.DockerJob, hasGit bool) error {
 		return checkText("Dockerfile", f.Contents)
 	case *pb.DockerJob_Path:
 		switch {
-		case f.Path == "" || len(f.Path) > MaxDir || leaves(f.Path):
+		case f.Path == "" || len(f.Path) > MaxDir || escapesDir(f.Path):
 			return fmt.Errorf("the Dockerfile %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(f.Path), MaxDir)
 		case !hasGit:
 			return fmt.Errorf("the Dockerfile %s is a file of the checkout, but the job has no repository: name one, or send the Dockerfile itself", Quote(f.Path))

@@ -43,7 +43,7 @@ var obuilder = Kind{
 // ReadSpec reads and checks an OBuilder spec; - is standard input. Errors in the spec begin with
 // FILE:LINE:COLUMN.
 func ReadSpec(file string, stdin io.Reader) (string, *spec.Spec, error) {
-	in, err := open(file, stdin)
+	in, err := openInput(file, stdin)
 	if err != nil {
 		return "", nil, fmt.Errorf("read the spec: %w", err)
 	}

@@ -86,7 +86,7 @@ func (o *Options) Sections() (common string, titlesAndFlags []string) {
 // Describe fills in the description of the job that the flags and the command ask for. Every
 // error is the caller's, except a *[ReadError].
 func (o *Options) Describe(s *Submission, argv []string) error {
-	k, err := o.choose(argv)
+	k, err := o.chooseKind(argv)
 	if err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	}
 	s.Spec.Pull, s.Spec.ShmBytes, s.Dir = *o.pull, int64(o.shm), *o.dir
 	if k.Command != nil {
-		env, err := variables("--env", *o.env)
+		env, err := parseVariables("--env", *o.env)
 		if err != nil {
 			return err
 		}
@@ -104,8 +104,8 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	return o.describe[k](s)
 }
 
-// choose returns the kind that the flags and the command ask for, and refuses flags of others.
-func (o *Options) choose(argv []string) (*Kind, error) {
+// chooseKind returns the kind that the flags and the command ask for, and refuses flags of others.
+func (o *Options) chooseKind(argv []string) (*Kind, error) {
 	var chosen *Kind
 	by := "a command"
 	for _, k := range All {
@@ -150,13 +150,13 @@ func withoutCommand() string {
 
 // refuseOthers refuses flags that have no effect with the chosen kind.
 func (o *Options) refuseOthers(chosen *Kind, by string) error {
-	own := o.takes(chosen)
+	own := o.flagsFor(chosen)
 	for _, k := range All {
 		of := "a command"
 		if len(k.ChosenBy) > 0 {
 			of = "--" + k.ChosenBy[0]
 		}
-		for _, f := range o.takes(k) {
+		for _, f := range o.flagsFor(k) {
 			if f.Changed && !slices.Contains(own, f) {
 				return fmt.Errorf("--%s has no effect with %s: it is for %s", f.Name, by, of)
 			}
@@ -165,8 +165,8 @@ func (o *Options) refuseOthers(chosen *Kind, by string) error {
 	return nil
 }
 
-// takes lists the flags that have an effect with a kind.
-func (o *Options) takes(k *Kind) (flags []*pflag.Flag) {
+// flagsFor lists the flags that have an effect with a kind.
+func (o *Options) flagsFor(k *Kind) (flags []*pflag.Flag) {
 	add := func(f *pflag.Flag) { flags = append(flags, f) }
 	if k.Command != nil {
 		o.command.VisitAll(add)
@@ -189,8 +189,8 @@ func namesIn(f *pflag.FlagSet) (names []string) {
 	return names
 }
 
-// variables reads NAME=VALUE pairs. Its errors leave out the values, which may be secret.
-func variables(flag string, pairs []string) (list []*pb.EnvVar, err error) {
+// parseVariables reads NAME=VALUE pairs. Its errors leave out the values, which may be secret.
+func parseVariables(flag string, pairs []string) (list []*pb.EnvVar, err error) {
 	for _, text := range pairs {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok {
@@ -209,12 +209,12 @@ type ReadError struct{ error }
 
 func (e *ReadError) Unwrap() error { return e.error }
 
-// read reads the file that a flag names; - is standard input. An empty name reads nothing.
-func (s *Submission) read(flag, file string) ([]byte, error) {
+// readFlagFile reads the file that a flag names; - is standard input. An empty name reads nothing.
+func (s *Submission) readFlagFile(flag, file string) ([]byte, error) {
 	if file == "" {
 		return nil, nil
 	}
-	in, err := open(file, s.Stdin)
+	in, err := openInput(file, s.Stdin)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", flag, err)
 	}
@@ -229,7 +229,7 @@ func (s *Submission) read(flag, file string) ([]byte, error) {
 	return text, nil
 }
 
-func open(file string, stdin io.Reader) (io.ReadCloser, error) {
+func openInput(file string, stdin io.Reader) (io.ReadCloser, error) {
 	if file == "-" {
 		return io.NopCloser(stdin), nil
 	}

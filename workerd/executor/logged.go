@@ -24,11 +24,11 @@ type logged struct {
 
 func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
 	log := &lineWriter{to: out, atStart: true}
-	if err := log.line(FirstLine(e.worker)); err != nil {
+	if err := log.writeLine(FirstLine(e.worker)); err != nil {
 		return nil, fmt.Errorf("write log: %w", err)
 	}
 	outcome, err := e.next.Run(ctx, t, log)
-	if logErr := log.line(lastLine(outcome, err)); logErr != nil {
+	if logErr := log.writeLine(lastLine(outcome, err)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	return outcome, err
@@ -76,7 +76,7 @@ func (w *lineWriter) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func (w *lineWriter) line(s string) error {
+func (w *lineWriter) writeLine(s string) error {
 	if !w.atStart {
 		s = "\n" + s
 	}

@@ -52,7 +52,7 @@ func TestStandardMasksSecrets(t *testing.T) {
 }
 
 // An output that masking makes too long is refused, as any other that is: it is never cut.
-func TestAMaskedOutputThatIsTooLong(t *testing.T) {
+func TestMaskedOutputThatIsTooLong(t *testing.T) {
 	for size, kind := range map[int]pb.OutcomeKind{MaxOutput / 3: pb.OutcomeKind_OUTCOME_SUCCEEDED, MaxOutput/3 + 1: pb.OutcomeKind_OUTCOME_FAILED} {
 		e := Masked(executorFunc(func(context.Context, Task, io.Writer) (*pb.Outcome, error) {
 			return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED, Output: strings.Repeat("x", size)}, nil
@@ -67,7 +67,7 @@ func TestAMaskedOutputThatIsTooLong(t *testing.T) {
 
 // A log that is cut, a line that comes between two writes, and a message that is too
 // long leave no piece of a secret.
-func TestNoPieceOfASecretPasses(t *testing.T) {
+func TestMaskedHidesPartialSecrets(t *testing.T) {
 	const secret = "correct horse battery staple"
 	task := Task{Secrets: map[string][]byte{"token": []byte(secret)}, LogLimit: 20, TimeLimit: time.Second}
 	synctest.Test(t, func(t *testing.T) {

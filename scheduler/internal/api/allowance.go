@@ -17,7 +17,7 @@ func (s *Server) SetAllowance(ctx context.Context, req *pb.SetAllowanceRequest) 
 		Client: req.Client, Pool: req.Pool, Rate: req.Rate,
 		MaxQueued: req.MaxQueued, MaxRunning: req.MaxRunning, MaxUrgentPerHour: req.MaxUrgentPerHour,
 	}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.AllowanceLevel, Op: set}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.AllowanceLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return s.clientNow(req.Client), nil
@@ -29,7 +29,7 @@ func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest
 		return nil, err
 	}
 	set := &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: req.Client, Group: req.Group}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: set}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return s.clientNow(req.Client), nil

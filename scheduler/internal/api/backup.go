@@ -62,7 +62,7 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 
 // Note records when and where the state was backed up last.
 func (b backups) Note(ctx context.Context, req *pb.Backup) (*pb.NoteBackupReply, error) {
-	_, err := b.server.propose(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
+	_, err := b.server.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_NoteBackup{NoteBackup: req}})
 	return &pb.NoteBackupReply{}, err
 }
 

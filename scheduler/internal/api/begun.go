@@ -17,8 +17,8 @@ import (
 // addClient adds a client, or finds the one that an earlier try added.
 func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate float64) error {
 	add := &pb.Command_AddClient{AddClient: &pb.AddClient{Name: req.Name, Rate: rate}}
-	_, err := s.propose(ctx, &pb.Command{Op: add})
-	if s.begun(err, req.TokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
+	_, err := s.proposeAsCaller(ctx, &pb.Command{Op: add})
+	if s.isFromEarlierTry(err, req.TokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
 		if c, ok := st.Client(req.Name); ok {
 			return c.Created, c.Rate == rate
 		}
@@ -31,10 +31,10 @@ func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate f
 
 // createPool creates a pool, or finds the one that an earlier try created.
 func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
-	config := learning(req.Config)
+	config := withExplicitDefaults(req.Config)
 	create := &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: req.Name, Config: config}}
-	_, err := s.propose(ctx, &pb.Command{MinLevel: createLevel(req.Config), Op: create})
-	if s.begun(err, req.WorkerTokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
+	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: createLevel(req.Config), Op: create})
+	if s.isFromEarlierTry(err, req.WorkerTokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
 		if p, ok := st.Pool(req.Name); ok {
 			return p.Created, proto.Equal(p.Config, config)
 		}
@@ -47,10 +47,10 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 	return err
 }
 
-// begun reports whether err, a conflict, is about what an earlier try of the same call has
+// isFromEarlierTry reports whether err, a conflict, is about what an earlier try of the same call has
 // made: it is as requested, and only the owner of the token has been given a capability for it
 // since.
-func (s *Server) begun(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
+func (s *Server) isFromEarlierTry(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	if !refused || refusal.Kind != fsm.Conflict || len(token) == 0 {
 		return false

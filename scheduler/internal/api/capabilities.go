@@ -52,7 +52,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 		return nil, err
 	}
 	if len(req.TokenSha256) == 0 {
-		return &pb.NewCapability{Addresses: s.addresses(), CaPins: s.Pins()}, nil
+		return &pb.NewCapability{Addresses: s.memberAddresses(), CaPins: s.Pins()}, nil
 	}
 	made, err := s.newCapability(ctx, req.TokenSha256, &pb.Capability{
 		Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: req.Name, Pools: req.Pools, Note: "first of the client",
@@ -66,7 +66,7 @@ func (s *Server) AddClient(ctx context.Context, req *pb.AddClientRequest) (*pb.N
 // RemoveClient forgets a client and revokes its capabilities.
 func (s *Server) RemoveClient(ctx context.Context, req *pb.RemoveClientRequest) (*pb.RemoveClientReply, error) {
 	remove := &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: req.Name}}
-	result, err := s.propose(ctx, &pb.Command{Op: remove})
+	result, err := s.proposeAsCaller(ctx, &pb.Command{Op: remove})
 	if err != nil {
 		return nil, err
 	}
@@ -85,7 +85,7 @@ func (s *Server) SetClientRate(ctx context.Context, req *pb.SetClientRateRequest
 		return nil, err
 	}
 	set := &pb.Command_SetClientRate{SetClientRate: &pb.SetClientRate{Name: req.Name, Rate: req.Rate}}
-	if _, err := s.propose(ctx, &pb.Command{Op: set}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{Op: set}); err != nil {
 		return nil, err
 	}
 	return &pb.Client{Name: req.Name, Rate: req.Rate}, nil
@@ -97,7 +97,7 @@ func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitReque
 		return nil, err
 	}
 	set := &pb.Command_SetClientLimit{SetClientLimit: &pb.SetClientLimit{Name: req.Name, MaxRunning: req.MaxRunning}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: set}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.ConcurrencyLevel, Op: set}); err != nil {
 		return nil, err
 	}
 	return &pb.Client{Name: req.Name, MaxRunning: req.MaxRunning}, nil
@@ -106,7 +106,7 @@ func (s *Server) SetClientLimit(ctx context.Context, req *pb.SetClientLimitReque
 // ListClients returns every client.
 func (s *Server) ListClients(ctx context.Context, req *pb.ListClientsRequest) (*pb.ListClientsReply, error) {
 	reply := &pb.ListClientsReply{}
-	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for c := range st.Clients() {
 			reply.Clients = append(reply.Clients, fsm.ClientPB(c))
 		}
@@ -127,7 +127,7 @@ func (s *Server) CreateCapability(ctx context.Context, req *pb.CreateCapabilityR
 // ListCapabilities returns the capabilities, including revoked ones on request.
 func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesRequest) (*pb.ListCapabilitiesReply, error) {
 	reply := &pb.ListCapabilitiesReply{}
-	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for c := range st.Capabilities() {
 			if c.Revoked == 0 || req.Revoked {
 				reply.Capabilities = append(reply.Capabilities, fsm.CapabilityPB(c))
@@ -140,7 +140,7 @@ func (s *Server) ListCapabilities(ctx context.Context, req *pb.ListCapabilitiesR
 // RevokeCapability revokes a capability. Streams opened with it end within a second.
 func (s *Server) RevokeCapability(ctx context.Context, req *pb.RevokeCapabilityRequest) (*pb.RevokeCapabilityReply, error) {
 	revoke := &pb.Command_RevokeCapability{RevokeCapability: &pb.RevokeCapability{Id: req.Id}}
-	if _, err := s.propose(ctx, &pb.Command{Op: revoke}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{Op: revoke}); err != nil {
 		return nil, err
 	}
 	c, err := s.localCapability(req.Id)
@@ -156,7 +156,7 @@ func (s *Server) newCapability(ctx context.Context, token []byte, c *pb.Capabili
 	if c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP {
 		command.MinLevel = fsm.BackupCapabilityLevel
 	}
-	result, err := s.propose(ctx, command)
+	result, err := s.proposeAsCaller(ctx, command)
 	if err != nil {
 		return nil, err
 	}
@@ -164,7 +164,7 @@ func (s *Server) newCapability(ctx context.Context, token []byte, c *pb.Capabili
 	if err != nil {
 		return nil, err
 	}
-	return &pb.NewCapability{Capability: made, Addresses: s.addresses(), CaPins: s.Pins()}, nil
+	return &pb.NewCapability{Capability: made, Addresses: s.memberAddresses(), CaPins: s.Pins()}, nil
 }
 
 func (s *Server) localCapability(id string) (*pb.Capability, error) {
@@ -203,7 +203,7 @@ func (s *Server) checkPools(names []string) error {
 
 func checkToken(hash []byte) error {
 	if len(hash) != sha256.Size {
-		return invalid("the token's SHA-256 is %d bytes, want %d", len(hash), sha256.Size)
+		return invalidError("the token's SHA-256 is %d bytes, want %d", len(hash), sha256.Size)
 	}
 	return nil
 }

@@ -23,7 +23,7 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 	}
 	reply := &pb.ListChangesReply{}
 	size := 0
-	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		reply.Forgotten = st.ForgottenChanges()
 		list := st.Changes(req.After)
 		if req.Last {
@@ -59,6 +59,6 @@ func (s *Server) recordChange(ctx context.Context, c *pb.RecordChange) error {
 	if level < fsm.AuditLevel {
 		return nil
 	}
-	_, err := s.propose(ctx, &pb.Command{MinLevel: fsm.AuditLevel, Op: &pb.Command_RecordChange{RecordChange: c}})
+	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.AuditLevel, Op: &pb.Command_RecordChange{RecordChange: c}})
 	return err
 }

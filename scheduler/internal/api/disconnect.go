@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// keptFor is how long a job goes on after its client has disconnected, unless the client
+	// defaultDisconnectGrace is how long a job goes on after its client has disconnected, unless the client
 	// asked for another time.
-	keptFor = 10 * time.Second
-	// keptMost is the longest time that a client can ask for.
-	keptMost = 5 * time.Minute
-	// returnFor is how long clients have to reconnect to a new leader: a client may learn
+	defaultDisconnectGrace = 10 * time.Second
+	// maxDisconnectGrace is the longest time that a client can ask for.
+	maxDisconnectGrace = 5 * time.Minute
+	// reconnectTimeout is how long clients have to reconnect to a new leader: a client may learn
 	// only from its keepalive that the old one is gone.
-	returnFor = 30 * time.Second
-	// lookEvery is how often the jobs of disconnected clients are checked.
-	lookEvery = time.Second
+	reconnectTimeout = 30 * time.Second
+	// absenceCheckInterval is how often the jobs of disconnected clients are checked.
+	absenceCheckInterval = time.Second
 )
 
 // absences holds the jobs that are cancelled unless their clients come back, and since when
@@ -45,56 +45,56 @@ func newAbsences(now func() time.Time) *absences {
 	return &absences{now: now, since: map[fsm.JobID]time.Time{}, some: make(chan struct{}, 1)}
 }
 
-// begin records that a job's client has disconnected, or has not connected yet.
-func (a *absences) begin(id fsm.JobID) { a.beginFor(id, keptFor) }
+// markAway records that a job's client has disconnected, or has not connected yet.
+func (a *absences) markAway(id fsm.JobID) { a.markAwayFor(id, defaultDisconnectGrace) }
 
-// beginFor is begin for a client that may be away for another time than keptFor.
-func (a *absences) beginFor(id fsm.JobID, away time.Duration) {
+// markAwayFor is begin for a client that may be away for another time than defaultDisconnectGrace.
+func (a *absences) markAwayFor(id fsm.JobID, away time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.since[id] = a.now().Add(away - keptFor)
-	poke(a.some)
+	a.since[id] = a.now().Add(away - defaultDisconnectGrace)
+	wakeWaiter(a.some)
 }
 
-// mayBeAway is how long the client of a watch may be away before its job is cancelled.
-func mayBeAway(req *pb.WatchRequest) time.Duration {
+// disconnectGraceOf is how long the client of a watch may be away before its job is cancelled.
+func disconnectGraceOf(req *pb.WatchRequest) time.Duration {
 	if req.AwayMs == 0 {
-		return keptFor
+		return defaultDisconnectGrace
 	}
-	return min(time.Duration(req.AwayMs)*time.Millisecond, keptMost)
+	return min(time.Duration(req.AwayMs)*time.Millisecond, maxDisconnectGrace)
 }
 
-// beginAll records at the beginning of a term that no client has connected yet, neither for
+// markAllAway records at the beginning of a term that no client has connected yet, neither for
 // these jobs nor for those of an earlier term.
-func (a *absences) beginAll(ids []fsm.JobID) {
+func (a *absences) markAllAway(ids []fsm.JobID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	from := a.now().Add(returnFor - keptFor)
+	from := a.now().Add(reconnectTimeout - defaultDisconnectGrace)
 	for id := range a.since {
 		a.since[id] = from
 	}
 	for _, id := range ids {
 		a.since[id] = from
 	}
-	poke(a.some)
+	wakeWaiter(a.some)
 }
 
-// look removes the jobs whose clients are back, and returns those that must be cancelled now.
-func (a *absences) look(kept func(fsm.JobID) bool) (over []fsm.JobID, left bool) {
+// collectExpired removes the jobs whose clients are back, and returns those that must be cancelled now.
+func (a *absences) collectExpired(kept func(fsm.JobID) bool) (over []fsm.JobID, left bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for id, since := range a.since {
 		switch {
 		case kept(id):
 			delete(a.since, id)
-		case a.now().Sub(since) >= keptFor:
+		case a.now().Sub(since) >= defaultDisconnectGrace:
 			over = append(over, id)
 		}
 	}
 	return over, len(a.since) > 0
 }
 
-func (a *absences) end(id fsm.JobID) {
+func (a *absences) forgetJob(id fsm.JobID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.since, id)
@@ -104,10 +104,10 @@ func (a *absences) end(id fsm.JobID) {
 // leads. A new leader does not know which clients were connected, so it first gives them
 // time to come back. The state says which jobs need a connected client.
 func (s *Server) Lead(leadership context.Context) error {
-	if retry.Sleep(leadership, lookEvery) != nil { // let the workers reconnect first
+	if retry.Sleep(leadership, absenceCheckInterval) != nil { // let the workers reconnect first
 		return nil
 	}
-	s.absences.beginAll(clientBound(s.Store.Copy(nil)))
+	s.absences.markAllAway(clientBound(s.Store.Copy(nil)))
 	for {
 		select {
 		case <-s.absences.some:
@@ -115,21 +115,21 @@ func (s *Server) Lead(leadership context.Context) error {
 			return nil
 		}
 		for left := true; left; {
-			if retry.Sleep(leadership, lookEvery) != nil {
+			if retry.Sleep(leadership, absenceCheckInterval) != nil {
 				return nil
 			}
 			var over []fsm.JobID
-			over, left = s.absences.look(s.watches.kept)
+			over, left = s.absences.collectExpired(s.watches.isKeptAlive)
 			for _, id := range over {
-				s.abandon(leadership, id)
+				s.cancelAbandonedJob(leadership, id)
 			}
 		}
 	}
 }
 
-// abandon cancels a job whose client is gone. If that fails, it is tried again.
-func (s *Server) abandon(leadership context.Context, id fsm.JobID) {
-	if s.watches.kept(id) { // the client came back meanwhile
+// cancelAbandonedJob cancels a job whose client is gone. If that fails, it is tried again.
+func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
+	if s.watches.isKeptAlive(id) { // the client came back meanwhile
 		return
 	}
 	if job, refusal := s.localJob(uint64(id)); refusal == nil && job.State != pb.JobState_JOB_STATE_SETTLED {
@@ -140,7 +140,7 @@ func (s *Server) abandon(leadership context.Context, id fsm.JobID) {
 			return
 		}
 	}
-	s.absences.end(id)
+	s.absences.forgetJob(id)
 }
 
 // clientBound returns the unfinished jobs that were submitted to end with their clients.
@@ -196,8 +196,8 @@ func mayKeep(id auth.Identity) error {
 	return &fsm.Refusal{Kind: reason.Denied, Message: "cancel_on_disconnect needs the right to cancel jobs: use a submit, operator or admin capability (weir cap create)"}
 }
 
-// left reports whether the client ended the stream, not this node.
-func left(stream context.Context) bool {
+// hasClientLeft reports whether the client ended the stream, not this node.
+func hasClientLeft(stream context.Context) bool {
 	cause := context.Cause(stream)
 	return errors.Is(cause, context.Canceled) || errors.Is(cause, context.DeadlineExceeded)
 }

@@ -16,39 +16,39 @@ func TestAbsences(t *testing.T) {
 		after := func(d time.Duration, want ...fsm.JobID) {
 			t.Helper()
 			<-time.After(d)
-			over, _ := a.look(func(id fsm.JobID) bool { return here[id] })
+			over, _ := a.collectExpired(func(id fsm.JobID) bool { return here[id] })
 			if slices.Sort(over); !slices.Equal(over, want) {
 				t.Errorf("jobs %v end, want %v", over, want)
 			}
 		}
-		a.begin(1)
-		a.begin(2)
-		after(keptFor - time.Second)
+		a.markAway(1)
+		a.markAway(2)
+		after(defaultDisconnectGrace - time.Second)
 		here[1] = true
 		after(time.Second, 2)
 		here[1] = false
-		after(keptFor, 2) // it was forgotten when its client came
-		a.begin(1)
-		after(keptFor-time.Second, 2)
-		a.begin(1) // it came and left again
-		after(keptFor-time.Second, 2)
+		after(defaultDisconnectGrace, 2) // it was forgotten when its client came
+		a.markAway(1)
+		after(defaultDisconnectGrace-time.Second, 2)
+		a.markAway(1) // it came and left again
+		after(defaultDisconnectGrace-time.Second, 2)
 		after(time.Second, 1, 2)
 
-		a.end(1)
-		a.beginFor(1, mayBeAway(&pb.WatchRequest{AwayMs: 45_000})) // it asked for more time
+		a.forgetJob(1)
+		a.markAwayFor(1, disconnectGraceOf(&pb.WatchRequest{AwayMs: 45_000})) // it asked for more time
 		after(45*time.Second-time.Second, 2)
 		after(time.Second, 1, 2)
-		if most := mayBeAway(&pb.WatchRequest{AwayMs: 1 << 31}); most != keptMost {
+		if most := disconnectGraceOf(&pb.WatchRequest{AwayMs: 1 << 31}); most != maxDisconnectGrace {
 			t.Errorf("a client may be away for %v", most)
 		}
 
-		a.beginAll([]fsm.JobID{3}) // another term: nobody has come yet
-		after(returnFor - time.Second)
+		a.markAllAway([]fsm.JobID{3}) // another term: nobody has come yet
+		after(reconnectTimeout - time.Second)
 		after(time.Second, 1, 2, 3)
 		for id := range fsm.JobID(3) {
-			a.end(id + 1)
+			a.forgetJob(id + 1)
 		}
-		if _, left := a.look(func(fsm.JobID) bool { return false }); left {
+		if _, left := a.collectExpired(func(fsm.JobID) bool { return false }); left {
 			t.Error("something is left")
 		}
 	})

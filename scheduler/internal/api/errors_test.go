@@ -102,7 +102,7 @@ func TestMayRepeatOnlyWhatChangedNothing(t *testing.T) {
 	}
 }
 
-func TestWhatAFailedConnectionMeans(t *testing.T) {
+func TestFailedConnectionErrors(t *testing.T) {
 	lost := status.Error(codes.Unavailable, "connection refused")
 	for name, c := range map[string]struct {
 		err      error

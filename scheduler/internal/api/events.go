@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	// eventsEvery is how often a reader of events is told how far the log is. A node
+	// eventProgressInterval is how often a reader of events is told how far the log is. A node
 	// without a leader sends its readers elsewhere after at most this time.
-	eventsEvery = 5 * time.Second
-	eventsBatch = 500
+	eventProgressInterval = 5 * time.Second
+	eventsBatch           = 500
 )
 
 // eventNames maps the kinds of event that are shown to their names. Events about logs
@@ -43,10 +43,10 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	if err != nil {
 		return err
 	}
-	if err := stream.SendHeader(staleness(s.Store.Node().Status())); err != nil {
+	if err := stream.SendHeader(stalenessHeader(s.Store.Node().Status())); err != nil {
 		return err
 	}
-	ticker := time.NewTicker(eventsEvery)
+	ticker := time.NewTicker(eventProgressInterval)
 	defer ticker.Stop()
 	late := true // tell the reader at once where the stream begins
 	for {
@@ -57,7 +57,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 		r.at = next
 		batch := &pb.Events{From: next.Index, Skip: next.Skip}
 		for i := range found {
-			if r.wants(&found[i]) {
+			if r.wantsEvent(&found[i]) {
 				batch.Events = append(batch.Events, eventPB(&found[i]))
 			}
 		}
@@ -109,7 +109,7 @@ func (s *Server) eventReader(ctx context.Context, req *pb.WatchEventsRequest) (*
 	}
 	for _, kind := range r.kinds {
 		if !slices.Contains(EventKinds(), kind) {
-			return nil, invalid("unknown kind of event %s: use %s", quote(kind), strings.Join(EventKinds(), ", "))
+			return nil, invalidError("unknown kind of event %s: use %s", quote(kind), strings.Join(EventKinds(), ", "))
 		}
 	}
 	end := s.Store.End()
@@ -140,7 +140,7 @@ func goneRefusal(err error) error {
 	return &fsm.Refusal{Kind: fsm.Invalid, Message: err.Error()}
 }
 
-func (r *eventReader) wants(e *state.Past) bool {
+func (r *eventReader) wantsEvent(e *state.Past) bool {
 	name, ok := eventNames[e.Kind]
 	if !ok || r.pool != "" && e.Pool != r.pool || len(r.kinds) > 0 && !slices.Contains(r.kinds, name) {
 		return false

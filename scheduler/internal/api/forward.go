@@ -26,7 +26,7 @@ const (
 	surveyWait  = 800 * time.Millisecond
 	callTimeout = 4800 * time.Millisecond
 	leaderPoll  = 25 * time.Millisecond
-	onTheWay    = 100 * time.Millisecond // for the answer to reach the caller
+	replyMargin = 100 * time.Millisecond // for the answer to reach the caller
 )
 
 // Peers provides connections to the other members.
@@ -55,10 +55,10 @@ type Forwarder struct {
 // leader.
 func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	m := methods[info.FullMethod]
-	if m.stays(req) {
-		reply, err := f.here(ctx, req, info, next)
+	if m.isServedLocally(req) {
+		reply, err := f.callLocally(ctx, req, info, next)
 		if !m.local && (err == nil || auth.From(ctx).Kind != auth.Unverified) {
-			_ = grpc.SetHeader(ctx, staleness(f.Status())) // fails only if the caller has gone
+			_ = grpc.SetHeader(ctx, stalenessHeader(f.Status())) // fails only if the caller has gone
 		}
 		return reply, err
 	}
@@ -66,26 +66,26 @@ func (f *Forwarder) Unary(ctx context.Context, req any, info *grpc.UnaryServerIn
 	defer cancel()
 	giveUp := giveUpAt(ctx)
 	for {
-		reply, err := f.try(ctx, m, req, info, next)
+		reply, err := f.tryCall(ctx, m, req, info, next)
 		if err == nil || !mayRepeat(err) || auth.Forwarded(ctx) {
 			return reply, err
 		}
-		if err := f.pause(ctx, giveUp); err != nil {
+		if err := f.pauseForLeader(ctx, giveUp); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// try makes one attempt, on this node or on the leader.
-func (f *Forwarder) try(ctx context.Context, m *method, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+// tryCall makes one attempt, on this node or on the leader.
+func (f *Forwarder) tryCall(ctx context.Context, m *method, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if f.Leads() {
-		return f.here(ctx, req, info, next)
+		return f.callLocally(ctx, req, info, next)
 	}
-	way, err := f.toLeader(ctx)
+	way, err := f.routeToLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	out := f.outgoing(ctx)
+	out := f.outgoingContext(ctx)
 	if !m.yield {
 		led, stop := f.WhileLed(out, way.leader)
 		defer stop()
@@ -109,7 +109,7 @@ func unlessDeposed(led context.Context, err error) error {
 	return err
 }
 
-func (f *Forwarder) here(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (f *Forwarder) callLocally(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	if auth.From(ctx).Kind == auth.Unverified {
 		var err error
 		if ctx, err = f.Guard.Confirm(ctx, info.FullMethod); err != nil {
@@ -119,37 +119,37 @@ func (f *Forwarder) here(ctx context.Context, req any, info *grpc.UnaryServerInf
 	return next(ctx, req)
 }
 
-// way is the connection to a leader. The zero value means that this node leads.
-type way struct {
+// leaderRoute is the connection to a leader. The zero value means that this node leads.
+type leaderRoute struct {
 	leader raftnode.NodeID
 	conn   grpc.ClientConnInterface
 }
 
-func (w way) here() bool { return w.conn == nil }
+func (w leaderRoute) isLocal() bool { return w.conn == nil }
 
-// toLeader returns the way to the leader. It does not forward a forwarded call again: two nodes
+// routeToLeader returns the way to the leader. It does not forward a forwarded call again: two nodes
 // that disagree on who leads would pass it back and forth for ever.
-func (f *Forwarder) toLeader(ctx context.Context) (way, error) {
+func (f *Forwarder) routeToLeader(ctx context.Context) (leaderRoute, error) {
 	if auth.Forwarded(ctx) {
-		return way{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
+		return leaderRoute{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
 	}
 	leader, ok := f.Leader()
 	if !ok || leader.Name == f.Name { // elected, but not leading yet
-		return way{}, raftnode.ErrNotLeader
+		return leaderRoute{}, raftnode.ErrNotLeader
 	}
-	return f.wayTo(leader)
+	return f.routeTo(leader)
 }
 
-func (f *Forwarder) wayTo(leader raftnode.Peer) (way, error) {
+func (f *Forwarder) routeTo(leader raftnode.Peer) (leaderRoute, error) {
 	conn, err := f.Peers.Conn(leader.Address)
 	if err != nil {
-		return way{}, fmt.Errorf("%w: %w", raftnode.ErrNotLeader, err)
+		return leaderRoute{}, fmt.Errorf("%w: %w", raftnode.ErrNotLeader, err)
 	}
-	return way{leader.ID, conn}, nil
+	return leaderRoute{leader.ID, conn}, nil
 }
 
-// outgoing passes the caller's token and address on to the leader.
-func (f *Forwarder) outgoing(ctx context.Context) context.Context {
+// outgoingContext passes the caller's token and address on to the leader.
+func (f *Forwarder) outgoingContext(ctx context.Context) context.Context {
 	pairs := []string{reason.MetaForwardedFor, auth.From(ctx).Remote}
 	if known := auth.From(ctx).Cluster; known != "" {
 		pairs = append(pairs, reason.MetaKnownAs, known)
@@ -183,26 +183,26 @@ func (f *Forwarder) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	if err != nil {
 		return err
 	}
-	if to.here() {
+	if to.isLocal() {
 		return f.streamHere(srv, ss, info, next)
 	}
-	return f.pass(ss, to, f.outgoing(ss.Context()), info.FullMethod, m)
+	return f.proxyStream(ss, to, f.outgoingContext(ss.Context()), info.FullMethod, m)
 }
 
 // awaitLeader returns the way to the leader, which may be this node. It waits a short time for
 // an election.
-func (f *Forwarder) awaitLeader(ctx context.Context) (way, error) {
+func (f *Forwarder) awaitLeader(ctx context.Context) (leaderRoute, error) {
 	giveUp := giveUpAt(ctx)
 	for {
 		if f.Leads() {
-			return way{}, nil
+			return leaderRoute{}, nil
 		}
-		to, err := f.toLeader(ctx)
+		to, err := f.routeToLeader(ctx)
 		if err == nil || auth.Forwarded(ctx) {
 			return to, err
 		}
-		if err := f.pause(ctx, giveUp); err != nil {
-			return way{}, err
+		if err := f.pauseForLeader(ctx, giveUp); err != nil {
+			return leaderRoute{}, err
 		}
 	}
 }
@@ -226,9 +226,9 @@ type inContext struct {
 
 func (s inContext) Context() context.Context { return s.ctx }
 
-// pass connects a stream to the same method of the leader until either side ends it, or this
+// proxyStream connects a stream to the same method of the leader until either side ends it, or this
 // node learns of another leader.
-func (f *Forwarder) pass(ss grpc.ServerStream, to way, out context.Context, name string, m *method, first ...proto.Message) error {
+func (f *Forwarder) proxyStream(ss grpc.ServerStream, to leaderRoute, out context.Context, name string, m *method, first ...proto.Message) error {
 	out, cancel := context.WithCancel(out)
 	defer cancel()
 	if !m.yield {
@@ -242,21 +242,21 @@ func (f *Forwarder) pass(ss grpc.ServerStream, to way, out context.Context, name
 	}
 	ended := make(chan error, 1)
 	go func() {
-		err := passDown(ss, up, m)
+		err := forwardReplies(ss, up, m)
 		ended <- err
 		auth.End(ss.Context(), err) // wakes the receiver below
 	}()
-	if err := passUp(ss, up, m, first); err != nil {
+	if err := forwardRequests(ss, up, m, first); err != nil {
 		cancel()
 	}
 	return <-ended
 }
 
-// passUp forwards the caller's messages until the caller closes its side.
-func passUp(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto.Message) error {
+// forwardRequests forwards the caller's messages until the caller closes its side.
+func forwardRequests(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto.Message) error {
 	for _, msg := range first {
 		if err := up.SendMsg(msg); err != nil {
-			return nil // passDown gets the reason
+			return nil // forwardReplies gets the reason
 		}
 	}
 	for {
@@ -272,8 +272,8 @@ func passUp(ss grpc.ServerStream, up grpc.ClientStream, m *method, first []proto
 	}
 }
 
-// passDown forwards the other node's messages until that node ends the stream.
-func passDown(ss grpc.ServerStream, up grpc.ClientStream, m *method) error {
+// forwardReplies forwards the other node's messages until that node ends the stream.
+func forwardReplies(ss grpc.ServerStream, up grpc.ClientStream, m *method) error {
 	if _, err := up.Header(); err == nil { // tells the caller that the stream has begun
 		if err := ss.SendHeader(metadata.MD{}); err != nil {
 			return err
@@ -296,8 +296,8 @@ func passDown(ss grpc.ServerStream, up grpc.ClientStream, m *method) error {
 // stops listening, if that comes first.
 func answerBy(ctx context.Context) time.Time {
 	by := time.Now().Add(callTimeout)
-	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-onTheWay).Before(by) {
-		return deadline.Add(-onTheWay)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-replyMargin).Before(by) {
+		return deadline.Add(-replyMargin)
 	}
 	return by
 }
@@ -306,14 +306,14 @@ func answerBy(ctx context.Context) time.Time {
 // is none.
 func giveUpAt(ctx context.Context) time.Time {
 	at := time.Now().Add(leaderWait)
-	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-onTheWay).Before(at) {
-		return deadline.Add(-surveyWait - onTheWay)
+	if deadline, ok := ctx.Deadline(); ok && deadline.Add(-surveyWait-replyMargin).Before(at) {
+		return deadline.Add(-surveyWait - replyMargin)
 	}
 	return at
 }
 
-// pause waits a moment for a leader. It returns an error if waiting is no use.
-func (f *Forwarder) pause(ctx context.Context, giveUp time.Time) error {
+// pauseForLeader waits a moment for a leader. It returns an error if waiting is no use.
+func (f *Forwarder) pauseForLeader(ctx context.Context, giveUp time.Time) error {
 	if time.Now().After(giveUp) {
 		return f.Survey.NoLeader()
 	}

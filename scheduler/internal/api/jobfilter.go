@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// alsoOf returns a filter on the outcome and source that a listing asks for, or nil.
-func alsoOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
+// extraFilterOf returns a filter on the outcome and source that a listing asks for, or nil.
+func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	if len(req.Outcomes) == 0 && req.Repository == "" && req.Commit == "" {
 		return nil
 	}

@@ -19,7 +19,7 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 	}
 	built := &fsm.Job{Submission: &fsm.Submission{Spec: spec}, Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED}}
 	plain := &fsm.Job{Submission: &fsm.Submission{Spec: []byte{}}}
-	if alsoOf(&pb.ListJobsRequest{Pool: "p"}) != nil {
+	if extraFilterOf(&pb.ListJobsRequest{Pool: "p"}) != nil {
 		t.Error("a listing that asks for no source looks at it")
 	}
 	for _, c := range []struct {
@@ -35,7 +35,7 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 		{&pb.ListJobsRequest{Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_FAILED}}, true},
 		{&pb.ListJobsRequest{Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_LOST}, Commit: "aa"}, false},
 	} {
-		also := alsoOf(c.req)
+		also := extraFilterOf(c.req)
 		if also(built) != c.want || also(plain) {
 			t.Errorf("%v: finds the build: %v, and a job without a source: %v", c.req, also(built), also(plain))
 		}

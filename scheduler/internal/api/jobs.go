@@ -19,9 +19,9 @@ const (
 	maxPageBytes = MaxMessage / 2
 )
 
-// read shows the state: this node's own if the caller accepts a stale answer, otherwise the
+// readState shows the state: this node's own if the caller accepts a stale answer, otherwise the
 // leader's, which includes every acknowledged write.
-func (s *Server) read(ctx context.Context, stale bool, f func(*fsm.State)) error {
+func (s *Server) readState(ctx context.Context, stale bool, f func(*fsm.State)) error {
 	if stale {
 		s.Store.View(f)
 		return nil
@@ -33,7 +33,7 @@ func (s *Server) read(ctx context.Context, stale bool, f func(*fsm.State)) error
 func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, error) {
 	var job *fsm.Job
 	var missing error
-	err := s.read(ctx, req.Stale, func(st *fsm.State) { job, missing = st.Job(fsm.JobID(req.Id)) })
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) { job, missing = st.Job(fsm.JobID(req.Id)) })
 	if err := errors.Join(err, missing); err != nil {
 		return nil, err
 	}
@@ -57,7 +57,7 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	var page []*fsm.Job
 	var next fsm.JobID
 	known := true
-	err = s.read(ctx, req.Stale, func(st *fsm.State) {
+	err = s.readState(ctx, req.Stale, func(st *fsm.State) {
 		page, next = st.Jobs(filter)
 		// Between two pages a deleted pool may lose its last jobs: that is the end of the list.
 		known = req.Pool == "" || req.Before > 0 || hasPool(st, req.Pool)
@@ -94,7 +94,7 @@ func hasPool(st *fsm.State, name string) bool {
 func listFilter(id auth.Identity, req *pb.ListJobsRequest) (fsm.Filter, error) {
 	f := fsm.Filter{
 		Pool: req.Pool, Client: req.Client, States: req.States,
-		Before: fsm.JobID(req.Before), Limit: int(min(req.Limit, maxPage)), Hint: req.CacheHint, Also: alsoOf(req),
+		Before: fsm.JobID(req.Before), Limit: int(min(req.Limit, maxPage)), Hint: req.CacheHint, Also: extraFilterOf(req),
 	}
 	if id.Kind == auth.Submit {
 		client, err := id.SubmitsFor(req.Client)

@@ -14,14 +14,14 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
-	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && !lasting(job, req.Attempt)) {
+	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && !isAttemptFixed(job, req.Attempt)) {
 		name := pb.JobService_ReadLog_FullMethodName
 		to, err := s.Forwarder.awaitLeader(ctx)
 		if err != nil {
 			return err
 		}
-		if !to.here() {
-			return s.Forwarder.pass(stream, to, s.Forwarder.outgoing(ctx), name, methods[name], req)
+		if !to.isLocal() {
+			return s.Forwarder.proxyStream(stream, to, s.Forwarder.outgoingContext(ctx), name, methods[name], req)
 		}
 		if id.Kind == auth.Unverified { // this node has just become the leader and can check the token itself
 			if ctx, err = s.Guard.Confirm(ctx, name); err != nil {
@@ -44,16 +44,16 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 		req.Local, req.PassedOn = false, false
 	}
 	if req.Stale {
-		if err := stream.SendHeader(staleness(s.Store.Node().Status())); err != nil {
+		if err := stream.SendHeader(stalenessHeader(s.Store.Node().Status())); err != nil {
 			return err
 		}
 	}
 	return s.Logs.Read(ctx, req, stream.Send)
 }
 
-// lasting reports whether this node's record of a job is enough to tell which attempt's log is
+// isAttemptFixed reports whether this node's record of a job is enough to tell which attempt's log is
 // meant, however far the node lags behind. A settled job gets no further attempts.
-func lasting(j *fsm.Job, attempt uint32) bool {
+func isAttemptFixed(j *fsm.Job, attempt uint32) bool {
 	_, known := j.Attempt(fsm.AttemptNo(attempt))
 	return known && attempt != 0 || j.State == pb.JobState_JOB_STATE_SETTLED
 }

@@ -121,12 +121,12 @@ func (s *Server) MembersChanged(ctx context.Context, c raftnode.MemberChange) er
 	if auth.From(ctx).Kind == 0 { // the leader's own address has changed
 		ctx = auth.With(ctx, auth.Identity{Kind: auth.Node, Node: c.Member.Name, Remote: c.Member.Address})
 	}
-	return madeAnyway(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
+	return unrecordedChangeError(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
 }
 
-// madeAnyway returns the error of a change that was made but not recorded. It has an unknown
+// unrecordedChangeError returns the error of a change that was made but not recorded. It has an unknown
 // outcome, so that nobody takes the change for one that was not made.
-func madeAnyway(err error) error {
+func unrecordedChangeError(err error) error {
 	if err == nil {
 		return nil
 	}

@@ -26,11 +26,11 @@ func (obedient) RemoveMember(context.Context, *pb.RemoveMemberRequest) (*pb.Remo
 
 // The leader changes the members and leads no more before it has recorded that. The call
 // is not made again elsewhere: there the member would be unknown, or known already.
-func TestAChangeOfMembersThatIsNotRecorded(t *testing.T) {
-	if err := madeAnyway(raftnode.ErrNotLeader); reasonFor(err) != reason.UnknownOutcome || mayRepeat(err) {
+func TestChangeOfMembersThatIsNotRecorded(t *testing.T) {
+	if err := unrecordedChangeError(raftnode.ErrNotLeader); reasonFor(err) != reason.UnknownOutcome || mayRepeat(err) {
 		t.Errorf("the answer is %v", err)
 	}
-	if err := madeAnyway(nil); err != nil {
+	if err := unrecordedChangeError(nil); err != nil {
 		t.Errorf("a change that was recorded: %v", err)
 	}
 }
@@ -41,7 +41,7 @@ type logsOf map[string]int
 func (logsOf) Incomplete() string                            { return "" }
 func (l logsOf) OnlyOn(_ context.Context, member string) int { return l[member] }
 
-func TestAMemberWithTheOnlyCopyOfLogsIsKept(t *testing.T) {
+func TestMemberWithTheOnlyCopyOfLogsIsKept(t *testing.T) {
 	m := &membership{MembershipServer: obedient{}, logs: logsOf{"n1": 3}}
 	ctx := auth.With(t.Context(), auth.Identity{Kind: auth.Admin})
 	_, err := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})

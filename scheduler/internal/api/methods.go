@@ -20,7 +20,7 @@ type method struct {
 }
 
 // methods maps the full name of every method of every service to its description.
-var methods = describe(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto)
+var methods = describeMethods(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto)
 
 // localMethods are answered by the node that is asked. Workers' streams are redirected or
 // relayed by rules of their own, and logs come from any node that stores them.
@@ -71,7 +71,7 @@ var readMethods = []string{
 	pb.BackupService_Save_FullMethodName,
 }
 
-func describe(files ...protoreflect.FileDescriptor) map[string]*method {
+func describeMethods(files ...protoreflect.FileDescriptor) map[string]*method {
 	all := map[string]*method{}
 	for _, file := range files {
 		for i := range file.Services().Len() {
@@ -100,8 +100,8 @@ func describe(files ...protoreflect.FileDescriptor) map[string]*method {
 func (m *method) newIn() proto.Message  { return m.in.New().Interface() }
 func (m *method) newOut() proto.Message { return m.out.New().Interface() }
 
-// stays reports whether the node that was asked answers this request itself.
-func (m *method) stays(req any) bool {
+// isServedLocally reports whether the node that was asked answers this request itself.
+func (m *method) isServedLocally(req any) bool {
 	if m.local {
 		return true
 	}

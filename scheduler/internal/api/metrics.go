@@ -35,9 +35,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// unary is the outermost interceptor of unary calls: it turns errors into statuses, and counts
+// interceptUnary is the outermost interceptor of unary calls: it turns errors into statuses, and counts
 // calls.
-func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (m *metrics) interceptUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
 	begun := time.Now()
 	reply, err := next(ctx, req)
 	err = Status(err)
@@ -46,8 +46,8 @@ func (m *metrics) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo
 	return reply, err
 }
 
-// stream is the outermost interceptor of streams.
-func (m *metrics) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+// interceptStream is the outermost interceptor of streams.
+func (m *metrics) interceptStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	open := m.streams.WithLabelValues(info.FullMethod)
 	open.Inc()
 	defer open.Dec()

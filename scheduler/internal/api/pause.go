@@ -18,7 +18,7 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	names := slices.Compact(slices.Sorted(slices.Values(req.Names)))
 	switch {
 	case req.All && len(names) > 0:
-		return nil, invalid("the request names workers and also asks for all: choose one")
+		return nil, invalidError("the request names workers and also asks for all: choose one")
 	case req.All:
 		var err error
 		if names, err = s.workersOf(ctx, req.Pool); err != nil || len(names) == 0 {
@@ -39,7 +39,7 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	pause := &pb.Command_PauseWorkers{PauseWorkers: &pb.PauseWorkers{
 		Pool: req.Pool, Names: order, Resume: req.Resume, Reason: req.Reason, Create: req.Create,
 	}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: level, Op: pause}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: level, Op: pause}); err != nil {
 		return nil, err
 	}
 	return &pb.PauseWorkersReply{Workers: names}, nil
@@ -48,7 +48,7 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 // notPaused returns the workers that are not paused yet. An order without a reason must not
 // replace the reasons of the others.
 func (s *Server) notPaused(ctx context.Context, pool string, names []string) (left []string, err error) {
-	err = s.read(ctx, false, func(st *fsm.State) {
+	err = s.readState(ctx, false, func(st *fsm.State) {
 		for _, name := range names {
 			if w, ok := st.Worker(pool, name); !ok || w.Pause == nil {
 				left = append(left, name)
@@ -63,7 +63,7 @@ func (s *Server) workersOf(ctx context.Context, pool string) (names []string, er
 	if _, err := s.localPool(pool); err != nil {
 		return nil, err
 	}
-	err = s.read(ctx, false, func(st *fsm.State) {
+	err = s.readState(ctx, false, func(st *fsm.State) {
 		for w := range st.Workers(pool) {
 			names = append(names, w.Name)
 		}
@@ -78,7 +78,7 @@ func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.P
 	}
 	if !req.Resume && req.Reason == "" {
 		kept := false
-		err := s.read(ctx, false, func(st *fsm.State) {
+		err := s.readState(ctx, false, func(st *fsm.State) {
 			p, ok := st.Pool(req.Name)
 			kept = ok && p.Pause != nil // with its reason
 		})
@@ -90,7 +90,7 @@ func (s *Server) PausePool(ctx context.Context, req *pb.PausePoolRequest) (*pb.P
 		}
 	}
 	pause := &pb.Command_PausePool{PausePool: &pb.PausePool{Name: req.Name, Resume: req.Resume, Reason: req.Reason}}
-	if _, err := s.propose(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: pause}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: pause}); err != nil {
 		return nil, err
 	}
 	return s.localPool(req.Name)

@@ -24,9 +24,9 @@ func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err erro
 		}
 		l := p.Config
 		err = cmp.Or(
-			atMost(p.Name, "time-limit", "running time", millis(spec.TimeLimitMs), millis(l.GetTimeLimitMs())),
-			atMost(p.Name, "wait-limit", "waiting", millis(spec.WaitLimitMs), millis(l.GetWaitLimitMs())),
-			atMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.GetLogLimitBytes())))
+			checkAtMost(p.Name, "time-limit", "running time", durationFromMillis(spec.TimeLimitMs), durationFromMillis(l.GetTimeLimitMs())),
+			checkAtMost(p.Name, "wait-limit", "waiting", durationFromMillis(spec.WaitLimitMs), durationFromMillis(l.GetWaitLimitMs())),
+			checkAtMost(p.Name, "log-limit", "log", bytesize.Size(spec.LogLimitBytes), bytesize.Size(l.GetLogLimitBytes())))
 		if err != nil && st.KnowsKey(client, req.Key.GetId()) {
 			err = nil // a repeat gets the answer that it had
 		}
@@ -34,8 +34,8 @@ func (s *Server) checkPoolLimits(client string, req *pb.SubmitRequest) (err erro
 	return err
 }
 
-// atMost refuses a value above the limit that a pool has set with a flag.
-func atMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
+// checkAtMost refuses a value above the limit that a pool has set with a flag.
+func checkAtMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, most N) error {
 	if most == 0 || asked <= most {
 		return nil
 	}
@@ -44,4 +44,4 @@ func atMost[N time.Duration | bytesize.Size](pool, flag, what string, asked, mos
 		asked, what, pool, most, pool, flag)}
 }
 
-func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }
+func durationFromMillis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -60,15 +60,15 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 		if err != nil {
 			return nil, err
 		}
-		config, err := changed(old.Config, req)
+		config, err := updatedPoolConfig(old.Config, req)
 		if err == nil {
 			err = checkRecipient(config)
 		}
 		if err != nil {
 			return nil, err
 		}
-		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: learning(config), Base: old.Config}}
-		_, err = s.propose(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
+		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: withExplicitDefaults(config), Base: old.Config}}
+		_, err = s.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
 		switch {
 		case err == nil:
 			return s.localPool(req.Name)
@@ -78,8 +78,8 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 	}
 }
 
-// changed returns a pool's configuration after the request's resets and changes.
-func changed(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, error) {
+// updatedPoolConfig returns a pool's configuration after the request's resets and changes.
+func updatedPoolConfig(old *pb.PoolConfig, req *pb.UpdatePoolRequest) (*pb.PoolConfig, error) {
 	config := &pb.PoolConfig{}
 	proto.Merge(config, old)
 	if err := resetFields(config, req); err != nil {
@@ -106,15 +106,15 @@ func createLevel(config *pb.PoolConfig) uint32 {
 func checkRecipient(config *pb.PoolConfig) error {
 	if r := config.GetRecipient(); r != "" {
 		if err := seal.CheckRecipient(r); err != nil {
-			return invalid("%v", err)
+			return invalidError("%v", err)
 		}
 	}
 	return nil
 }
 
-// learning writes out defaults that must not change the meaning of older log entries: a pool
+// withExplicitDefaults writes out defaults that must not change the meaning of older log entries: a pool
 // learns, and its idle workers steal, unless it is told not to.
-func learning(config *pb.PoolConfig) *pb.PoolConfig {
+func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 	spelled := &pb.PoolConfig{}
 	proto.Merge(spelled, config)
 	for _, s := range fsm.Settings {
@@ -132,9 +132,9 @@ func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
 		f := r.Descriptor().Fields().ByName(protoreflect.Name(name))
 		switch {
 		case f == nil:
-			return invalid("a pool has no setting %s: use the names of PoolConfig's fields", quote(name))
+			return invalidError("a pool has no setting %s: use the names of PoolConfig's fields", quote(name))
 		case req.Config.ProtoReflect().Has(f):
-			return invalid("setting %s is both set and reset: choose one", name)
+			return invalidError("setting %s is both set and reset: choose one", name)
 		}
 		r.Clear(f)
 	}
@@ -147,7 +147,7 @@ func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb
 		return nil, err
 	}
 	remove := &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: req.Name}}
-	if _, err := s.propose(ctx, &pb.Command{Op: remove}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{Op: remove}); err != nil {
 		return nil, err
 	}
 	return &pb.DeletePoolReply{}, nil
@@ -157,7 +157,7 @@ func (s *Server) DeletePool(ctx context.Context, req *pb.DeletePoolRequest) (*pb
 func (s *Server) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.ListPoolsReply, error) {
 	id := auth.From(ctx)
 	reply := &pb.ListPoolsReply{}
-	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for p := range st.Pools() {
 			if id.InPool(p.Name) {
 				reply.Pools = append(reply.Pools, s.showPool(p))
@@ -246,7 +246,7 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 		}
 	}
 	var known []*pb.Worker
-	err := s.read(ctx, req.Stale, func(st *fsm.State) {
+	err := s.readState(ctx, req.Stale, func(st *fsm.State) {
 		for w := range st.Workers(req.Pool) {
 			known = append(known, fsm.WorkerPB(w))
 		}
@@ -285,14 +285,14 @@ func (s *Server) ForgetWorker(ctx context.Context, req *pb.ForgetWorkerRequest) 
 		}
 	}
 	forget := &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: req.Pool, Name: req.Name}}
-	if _, err := s.propose(ctx, &pb.Command{Op: forget}); err != nil {
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{Op: forget}); err != nil {
 		return nil, err
 	}
 	return &pb.ForgetWorkerReply{}, nil
 }
 
-// propose commits a command on behalf of the caller.
-func (s *Server) propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
+// proposeAsCaller commits a command on behalf of the caller.
+func (s *Server) proposeAsCaller(ctx context.Context, c *pb.Command) (fsm.Result, error) {
 	if c.MinLevel >= fsm.FirstGatedLevel {
 		if err := s.Store.AwaitLevel(ctx, c.MinLevel); err != nil {
 			return fsm.Result{}, err

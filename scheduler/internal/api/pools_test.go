@@ -23,7 +23,7 @@ func TestPoolsLearnAndStealByDefault(t *testing.T) {
 		{&pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF}, false, true},
 	} {
 		before := proto.Clone(c.given)
-		got := (&fsm.Pool{Config: learning(c.given)}).Limits()
+		got := (&fsm.Pool{Config: withExplicitDefaults(c.given)}).Limits()
 		if got.Learn == pb.Switch_SWITCH_ON != c.learn || got.Steal == pb.Switch_SWITCH_ON != c.steal || !proto.Equal(before, c.given) {
 			t.Errorf("%v: learns: %v, steals: %v; want %v, %v", c.given, got.Learn, got.Steal, c.learn, c.steal)
 		}

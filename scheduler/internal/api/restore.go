@@ -68,20 +68,20 @@ type restore struct {
 }
 
 func (r *restore) run(ctx context.Context, file *backup.Reader) error {
-	err := r.stage(ctx, file)
+	err := r.stageSnapshot(ctx, file)
 	if err == nil {
-		err = r.replace(ctx, file.Header)
+		err = r.replaceState(ctx, file.Header)
 	}
 	if err != nil && r.parts > 0 { // the state drops the parts by itself, but only later
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTimeout)
 		defer cancel()
-		_, _ = r.propose(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
+		_, _ = r.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{}}})
 	}
 	return err
 }
 
-// stage writes the state in the file to the log.
-func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
+// stageSnapshot writes the state in the file to the log.
+func (r *restore) stageSnapshot(ctx context.Context, file *backup.Reader) error {
 	buf := make([]byte, logpack.MaxBytes)
 	for {
 		n, err := io.ReadFull(file, buf)
@@ -93,7 +93,7 @@ func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
 			if part.Packed == nil {
 				part.Data = buf[:n]
 			}
-			if _, err := r.propose(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
+			if _, err := r.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BackupLevel, Op: &pb.Command_StageSnapshot{StageSnapshot: part}}); err != nil {
 				return err
 			}
 			r.parts++
@@ -104,8 +104,8 @@ func (r *restore) stage(ctx context.Context, file *backup.Reader) error {
 	}
 }
 
-// replace makes the staged state the cluster's state.
-func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
+// replaceState makes the staged state the cluster's state.
+func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 	var skip, level uint32
 	if r.from != "" { // this cluster does not know which ids the other one gave after the snapshot
 		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkip() })
@@ -114,7 +114,7 @@ func (r *restore) replace(ctx context.Context, h *pb.SnapshotFile) error {
 	if r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel }); undoable {
 		level = fsm.UndoLevel
 	}
-	_, err := r.propose(ctx, &pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
+	_, err := r.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{
 		Upload: r.id, Parts: r.parts, Cluster: r.from, SkipJobs: skip, Undoable: undoable,
 		Origin: fmt.Sprintf("cluster=%s index=%d saved=%s", h.ClusterId, h.Index, time.UnixMilli(h.SavedMs).UTC().Format(time.RFC3339)),
 	}}})

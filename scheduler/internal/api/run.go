@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// refreshEvery is how often the watcher of a waiting job is told its place in the queue.
-const refreshEvery = time.Second
+// refreshInterval is how often the watcher of a waiting job is told its place in the queue.
+const refreshInterval = time.Second
 
 // Run passes events on to the watchers until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
@@ -18,12 +18,12 @@ func (s *Server) Run(ctx context.Context) error {
 	defer sub.Close()
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	parts.Go(func() { s.watches.follow(ctx, sub) })
+	parts.Go(func() { s.watches.followEvents(ctx, sub) })
 	parts.Go(func() { s.watches.keepFresh(ctx) })
 	return nil
 }
 
-func (w *watches) follow(ctx context.Context, sub *state.Subscription) {
+func (w *watches) followEvents(ctx context.Context, sub *state.Subscription) {
 	var events []fsm.Event
 	for {
 		select {
@@ -33,9 +33,9 @@ func (w *watches) follow(ctx context.Context, sub *state.Subscription) {
 		}
 		var lost bool
 		if events, lost = sub.Take(events); lost {
-			w.lost()
+			w.handleLostEvents()
 		}
-		w.tell(events)
+		w.dispatchEvents(events)
 	}
 }
 
@@ -47,18 +47,18 @@ func (w *watches) keepFresh(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		w.tick(ctx)
+		w.refreshWhileWaiting(ctx)
 	}
 }
 
-// tick refreshes until nobody waits.
-func (w *watches) tick(ctx context.Context) {
-	ticker := time.NewTicker(refreshEvery)
+// refreshWhileWaiting refreshes until nobody waits.
+func (w *watches) refreshWhileWaiting(ctx context.Context) {
+	ticker := time.NewTicker(refreshInterval)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ticker.C:
-			if !w.refresh() {
+			if !w.wakeWaitingWatchers() {
 				return
 			}
 		case <-ctx.Done():

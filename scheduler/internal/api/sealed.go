@@ -14,18 +14,18 @@ func checkSealed(s *pb.JobSpec) error {
 	case sealed == nil:
 		return nil
 	case len(sealed.Box) == 0 || len(sealed.Box) > seal.MaxBox:
-		return invalid("the job's sealed secrets are %d bytes, want 1 to %d", len(sealed.Box), seal.MaxBox)
+		return invalidError("the job's sealed secrets are %d bytes, want 1 to %d", len(sealed.Box), seal.MaxBox)
 	case len(sealed.Ids) == 0 || len(sealed.Ids) > seal.MaxSecrets:
-		return invalid("the job has %d sealed secrets, want 1 to %d", len(sealed.Ids), seal.MaxSecrets)
+		return invalidError("the job has %d sealed secrets, want 1 to %d", len(sealed.Ids), seal.MaxSecrets)
 	case !slices.IsSorted(sealed.Ids) || len(slices.Compact(slices.Clone(sealed.Ids))) < len(sealed.Ids):
-		return invalid("the ids of the job's sealed secrets are not sorted, or contain duplicates")
+		return invalidError("the ids of the job's sealed secrets are not sorted, or contain duplicates")
 	}
 	if err := seal.CheckKeyID(sealed.Key); err != nil {
-		return invalid("the job's sealed secrets: %v", err)
+		return invalidError("the job's sealed secrets: %v", err)
 	}
 	for _, id := range sealed.Ids {
 		if err := seal.CheckID(id); err != nil {
-			return invalid("%v", err)
+			return invalidError("%v", err)
 		}
 	}
 	return nil

@@ -45,7 +45,7 @@ func TestSealedSecrets(t *testing.T) {
 
 // A submit that is repeated seals anew, to another key after a rotation, and is still
 // the same; with a secret more it is another one.
-func TestARepeatedSealIsTheSameSubmit(t *testing.T) {
+func TestRepeatedSealIsTheSameSubmit(t *testing.T) {
 	digest := func(secrets map[string][]byte) [32]byte {
 		t.Helper()
 		key, err := seal.NewKey()

@@ -83,12 +83,12 @@ func New(c Config) *Server {
 
 // Limits of the connections that clients and workers make.
 const (
-	MaxMessage    = 4 << 20
-	mostStreams   = 16_000             // open on one connection; more are refused
-	maxStreams    = mostStreams + 1000 // calls on one connection; gRPC makes further ones wait without an error
-	pingInterval  = 10 * time.Second
-	pingTimeout   = 5 * time.Second
-	minClientPing = 3 * time.Second
+	MaxMessage     = 4 << 20
+	maxOpenStreams = 16_000                // open on one connection; more are refused
+	maxStreams     = maxOpenStreams + 1000 // calls on one connection; gRPC makes further ones wait without an error
+	pingInterval   = 10 * time.Second
+	pingTimeout    = 5 * time.Second
+	minClientPing  = 3 * time.Second
 )
 
 // Options returns the options of the gRPC server: the limits, and the interceptors that every
@@ -98,8 +98,8 @@ func (s *Server) Options() []grpc.ServerOption {
 	m, guard, forwarder := newMetrics(s.Registerer), s.Guard, s.Forwarder
 	return []grpc.ServerOption{
 		grpc.Creds(raftnode.ServerCredentials()),
-		grpc.ChainUnaryInterceptor(m.unary, guard.Unary, forwarder.Unary, guard.Audit),
-		grpc.ChainStreamInterceptor(m.stream, newStreamLimit(mostStreams).stream, guard.Stream, forwarder.Stream, guard.AuditStream),
+		grpc.ChainUnaryInterceptor(m.interceptUnary, guard.Unary, forwarder.Unary, guard.Audit),
+		grpc.ChainStreamInterceptor(m.interceptStream, newStreamLimit(maxOpenStreams).interceptStream, guard.Stream, forwarder.Stream, guard.AuditStream),
 		grpc.MaxRecvMsgSize(MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
 		grpc.InitialWindowSize(client.StreamWindow), grpc.InitialConnWindowSize(client.ConnWindow),

@@ -59,7 +59,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 	if err := auth.From(ctx).MayUsePool(req.Pool); err != nil {
 		return nil, err
 	}
-	evicted, err := s.evictees(ctx, req)
+	evicted, err := s.findJobsToEvict(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +72,7 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 			expire := &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{
 				Lease: uint64(j.Lease), Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: why,
 			}}
-			r, err := s.propose(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: expire})
+			r, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.PauseLevel, Op: expire})
 			if r.Refusal != nil && r.Refusal.Kind == fsm.Fenced {
 				return nil // it has ended meanwhile
 			}
@@ -90,12 +90,12 @@ func (s *Server) EvictJobs(ctx context.Context, req *pb.EvictJobsRequest) (*pb.E
 	return reply, err
 }
 
-// evictees finds the requested jobs. If the worker does not run one of them, it returns an
+// findJobsToEvict finds the requested jobs. If the worker does not run one of them, it returns an
 // error and nothing is evicted.
-func (s *Server) evictees(ctx context.Context, req *pb.EvictJobsRequest) (jobs []*fsm.Job, err error) {
+func (s *Server) findJobsToEvict(ctx context.Context, req *pb.EvictJobsRequest) (jobs []*fsm.Job, err error) {
 	running := map[uint64]*fsm.Job{}
 	known := false
-	err = s.read(ctx, false, func(st *fsm.State) {
+	err = s.readState(ctx, false, func(st *fsm.State) {
 		_, known = st.Worker(req.Pool, req.Worker)
 		for j := range st.WorkerLeases(req.Pool, req.Worker) {
 			running[uint64(j.ID)] = j

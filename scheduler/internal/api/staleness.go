@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// staleness is the header of an answer from a node's own state. It says how old the answer may be.
-func staleness(st raftnode.Status) metadata.MD {
+// stalenessHeader is the header of an answer from a node's own state. It says how old the answer may be.
+func stalenessHeader(st raftnode.Status) metadata.MD {
 	md, heard := metadata.MD{}, "has not heard from a leader since it started"
 	if st.LastContact >= 0 {
 		md.Set(reason.MetaLastContact, fmt.Sprint(st.LastContact.Milliseconds()))

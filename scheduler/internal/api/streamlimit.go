@@ -21,22 +21,22 @@ type streamLimit struct {
 
 func newStreamLimit(most int) *streamLimit { return &streamLimit{most: most, open: map[string]int{}} }
 
-// stream is an interceptor.
-func (c *streamLimit) stream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+// interceptStream is an interceptor.
+func (c *streamLimit) interceptStream(srv any, ss grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
 	from, ok := peer.FromContext(ss.Context())
 	if !ok {
 		return next(srv, ss)
 	}
 	address := from.Addr.String()
-	if !c.enter(address) {
+	if !c.acquireSlot(address) {
 		return &fsm.Refusal{Kind: fsm.Full, Message: fmt.Sprintf(
 			"the connection from %s has %d open streams, the limit: open another connection, or ask another node", address, c.most)}
 	}
-	defer c.leave(address)
+	defer c.releaseSlot(address)
 	return next(srv, ss)
 }
 
-func (c *streamLimit) enter(address string) bool {
+func (c *streamLimit) acquireSlot(address string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open[address] >= c.most {
@@ -46,7 +46,7 @@ func (c *streamLimit) enter(address string) bool {
 	return true
 }
 
-func (c *streamLimit) leave(address string) {
+func (c *streamLimit) releaseSlot(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open[address]--; c.open[address] == 0 {

@@ -21,7 +21,7 @@ func TestCrowdedConnection(t *testing.T) {
 	c := newStreamLimit(2)
 	open := func(port int, next func() error) error {
 		from := &peer.Peer{Addr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}}
-		return c.stream(nil, streamFrom{ctx: peer.NewContext(t.Context(), from)}, nil, func(any, grpc.ServerStream) error { return next() })
+		return c.interceptStream(nil, streamFrom{ctx: peer.NewContext(t.Context(), from)}, nil, func(any, grpc.ServerStream) error { return next() })
 	}
 	fine := func() error { return nil }
 	err := open(1, func() error {

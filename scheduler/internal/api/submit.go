@@ -25,20 +25,20 @@ type submission struct {
 
 // Submit makes one job.
 func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
-	sub, err := s.prepare(auth.From(ctx), req)
+	sub, err := s.prepareSubmission(auth.From(ctx), req)
 	if err != nil {
 		return nil, err
 	}
 	result, err := s.Store.Propose(ctx, sub.command)
-	sub.settle(result, err)
+	sub.handleResult(result, err)
 	if err != nil {
 		return nil, err
 	}
 	return submitReply(req.Seq, result), nil
 }
 
-// prepare checks a request and turns it into a command.
-func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
+// prepareSubmission checks a request and turns it into a command.
+func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
 	client, err := id.SubmitsFor(req.Client)
 	if err != nil {
 		return submission{}, err
@@ -51,10 +51,10 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 	}
 	spec, err := marshal.Marshal(seal.WithoutBox(req.Spec))
 	if err != nil {
-		return submission{}, invalid("cannot store the job's description: %v", err)
+		return submission{}, invalidError("cannot store the job's description: %v", err)
 	}
 	if len(spec) > fsm.MaxSpecBytes {
-		return submission{}, invalid("the job's description is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
+		return submission{}, invalidError("the job's description is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
 	}
 	digest, err := digestOf(req.Spec, spec)
 	if err != nil {
@@ -67,7 +67,7 @@ func (s *Server) prepare(id auth.Identity, req *pb.SubmitRequest) (submission, e
 	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
-		await = s.absences.begin
+		await = s.absences.markAway
 	}
 	return submission{
 		release: release, await: await,
@@ -103,7 +103,7 @@ func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err e
 		bare := proto.CloneOf(spec)
 		bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
 		if marshalled, err = marshal.Marshal(bare); err != nil {
-			return sum, invalid("cannot store the job's description: %v", err)
+			return sum, invalidError("cannot store the job's description: %v", err)
 		}
 	}
 	return sha256.Sum256(marshalled), nil
@@ -120,19 +120,19 @@ func onBehalf(id auth.Identity) *pb.Actor {
 
 func checkSubmit(req *pb.SubmitRequest) error {
 	if err := fsm.ValidateName("pool", req.Pool); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if req.Key != nil {
 		if err := fsm.ValidateRequestKey(req.Key.Id); err != nil {
-			return invalid("%v", err)
+			return invalidError("%v", err)
 		}
 	}
 	return validateSpec(req.Spec)
 }
 
-// settle tells the planner the outcome of the grant. If the job depends on its client, it
+// handleResult tells the planner the outcome of the grant. If the job depends on its client, it
 // begins to wait for that client.
-func (p submission) settle(result fsm.Result, err error) {
+func (p submission) handleResult(result fsm.Result, err error) {
 	if p.release != nil {
 		p.release(err == nil && result.Lease != 0)
 	}

@@ -36,19 +36,19 @@ func (s *Server) SubmitStream(stream grpc.BidiStreamingServer[pb.SubmitRequest, 
 	replies := newReplyQueue()
 	sent := make(chan error, 1)
 	go func() {
-		err := replies.send(stream)
+		err := replies.sendReplies(stream)
 		sent <- err
 		if err != nil {
 			auth.End(stream.Context(), err)
 		}
 	}()
-	err := s.receive(stream, id, replies)
-	replies.finish()
+	err := s.receiveSubmissions(stream, id, replies)
+	replies.closeInput()
 	return errors.Join(err, <-sent)
 }
 
-// receive proposes the jobs that arrive, until the client has no more.
-func (s *Server) receive(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
+// receiveSubmissions proposes the jobs that arrive, until the client has no more.
+func (s *Server) receiveSubmissions(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply], id auth.Identity, replies *replyQueue) error {
 	for {
 		req, err := stream.Recv()
 		if err == io.EOF {
@@ -57,22 +57,22 @@ func (s *Server) receive(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.Su
 		if err != nil {
 			return err
 		}
-		if !replies.begin() {
+		if !replies.reserveSlot() {
 			return nil // the sender says why
 		}
-		sub, err := s.prepare(id, req)
+		sub, err := s.prepareSubmission(id, req)
 		if err != nil {
-			replies.put(submitFailure(req.Seq, err))
+			replies.addReply(submitFailure(req.Seq, err))
 			continue
 		}
 		seq := req.Seq
 		s.Store.ProposeAsync(sub.command, func(result fsm.Result, err error) {
-			sub.settle(result, err)
+			sub.handleResult(result, err)
 			if err != nil {
-				replies.put(submitFailure(seq, err))
+				replies.addReply(submitFailure(seq, err))
 				return
 			}
-			replies.put(submitReply(seq, result))
+			replies.addReply(submitReply(seq, result))
 		})
 	}
 }
@@ -104,8 +104,8 @@ func newReplyQueue() *replyQueue {
 	return &replyQueue{room: make(chan struct{}, maxInFlight), failed: make(chan struct{}), wake: make(chan struct{}, 1)}
 }
 
-// begin makes room for one more job. It returns false if a reply could not be sent.
-func (q *replyQueue) begin() bool {
+// reserveSlot makes room for one more job. It returns false if a reply could not be sent.
+func (q *replyQueue) reserveSlot() bool {
 	select {
 	case q.room <- struct{}{}:
 	case <-q.failed:
@@ -117,35 +117,35 @@ func (q *replyQueue) begin() bool {
 	return true
 }
 
-func (q *replyQueue) put(r *pb.SubmitReply) {
+func (q *replyQueue) addReply(r *pb.SubmitReply) {
 	q.mu.Lock()
 	q.ready = append(q.ready, r)
 	q.waiting--
 	q.mu.Unlock()
-	q.poke()
+	q.wakeSender()
 }
 
-// finish records that no more jobs will begin.
-func (q *replyQueue) finish() {
+// closeInput records that no more jobs will begin.
+func (q *replyQueue) closeInput() {
 	q.mu.Lock()
 	q.ending = true
 	q.mu.Unlock()
-	q.poke()
+	q.wakeSender()
 }
 
-func (q *replyQueue) poke() {
+func (q *replyQueue) wakeSender() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-// send sends replies until the last one is out, or the stream is broken.
-func (q *replyQueue) send(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply]) error {
+// sendReplies sends replies until the last one is out, or the stream is broken.
+func (q *replyQueue) sendReplies(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.SubmitReply]) error {
 	var batch []*pb.SubmitReply
 	for range q.wake {
 		last := false
-		batch, last = q.take(batch[:0])
+		batch, last = q.takeReplies(batch[:0])
 		for _, r := range batch {
 			if err := stream.Send(r); err != nil {
 				close(q.failed)
@@ -160,8 +160,8 @@ func (q *replyQueue) send(stream grpc.BidiStreamingServer[pb.SubmitRequest, pb.S
 	return nil
 }
 
-// take swaps the ready replies out, and reports whether they are the last.
-func (q *replyQueue) take(empty []*pb.SubmitReply) (ready []*pb.SubmitReply, last bool) {
+// takeReplies swaps the ready replies out, and reports whether they are the last.
+func (q *replyQueue) takeReplies(empty []*pb.SubmitReply) (ready []*pb.SubmitReply, last bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	ready, q.ready = q.ready, empty

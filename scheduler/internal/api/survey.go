@@ -33,13 +33,13 @@ func (s *Survey) NoLeader() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.at) > time.Second {
-		s.text = s.take()
+		s.text = s.surveyMembers()
 		s.at = time.Now()
 	}
 	return &fsm.Refusal{Kind: reason.NoLeader, Message: s.text}
 }
 
-func (s *Survey) take() string {
+func (s *Survey) surveyMembers() string {
 	members := s.Peers.Members()
 	others := make([]raftnode.Member, 0, len(members))
 	for _, m := range members {
@@ -47,13 +47,13 @@ func (s *Survey) take() string {
 			others = append(others, m)
 		}
 	}
-	said, states := s.ask(others)
+	said, states := s.queryMembers(others)
 	var b strings.Builder
 	fmt.Fprintf(&b, "no leader, nothing was changed: node %s answers (%s)", s.Name, s.Self())
 	for _, line := range said {
 		b.WriteString("; " + line)
 	}
-	b.WriteString(". " + s.count(members, states).advice())
+	b.WriteString(". " + s.countVoters(members, states).recoveryAdvice())
 	return b.String()
 }
 
@@ -74,7 +74,7 @@ type electorate struct {
 	ailing     []string // likewise
 }
 
-func (s *Survey) count(members []raftnode.Member, states map[string]nodeState) (e electorate) {
+func (s *Survey) countVoters(members []raftnode.Member, states map[string]nodeState) (e electorate) {
 	for _, m := range members {
 		if !m.Voter {
 			continue
@@ -102,7 +102,7 @@ func (s *Survey) count(members []raftnode.Member, states map[string]nodeState) (
 
 const lastResort = "If the data of most nodes is gone for good, the last resort is 'weir server recover'"
 
-func (e electorate) advice() string {
+func (e electorate) recoveryAdvice() string {
 	need := e.voters/2 + 1
 	switch {
 	case e.voters <= 1:
@@ -121,15 +121,15 @@ func (e electorate) advice() string {
 	}
 }
 
-// ask returns one line for each node, and the nodes' states by name.
-func (s *Survey) ask(others []raftnode.Member) (lines []string, states map[string]nodeState) {
+// queryMembers returns one line for each node, and the nodes' states by name.
+func (s *Survey) queryMembers(others []raftnode.Member) (lines []string, states map[string]nodeState) {
 	ctx, cancel := context.WithTimeout(context.Background(), surveyWait)
 	defer cancel()
 	lines = make([]string, len(others))
 	found := make([]nodeState, len(others))
 	var wg sync.WaitGroup
 	for i, m := range others {
-		wg.Go(func() { lines[i], found[i] = s.askOne(ctx, m) })
+		wg.Go(func() { lines[i], found[i] = s.queryMember(ctx, m) })
 	}
 	wg.Wait()
 	states = map[string]nodeState{}
@@ -139,7 +139,7 @@ func (s *Survey) ask(others []raftnode.Member) (lines []string, states map[strin
 	return lines, states
 }
 
-func (s *Survey) askOne(ctx context.Context, m raftnode.Member) (string, nodeState) {
+func (s *Survey) queryMember(ctx context.Context, m raftnode.Member) (string, nodeState) {
 	who := fmt.Sprintf("node %s (%s)", m.Name, m.Address)
 	conn, err := s.Peers.Conn(string(m.ID))
 	if err != nil {

@@ -36,17 +36,17 @@ func TestOnlyVotersMakeAMajority(t *testing.T) {
 		"one wiped of three":  {three, map[string]nodeState{"n2": emptied, "n3": up}, "Enough nodes are up"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := s.count(c.members, c.answered).advice(); !strings.Contains(got, c.want) {
+			if got := s.countVoters(c.members, c.answered).recoveryAdvice(); !strings.Contains(got, c.want) {
 				t.Errorf("%q lacks %q", got, c.want)
 			}
 		})
 	}
 	disk = "no space left on device"
-	full := s.count(three, map[string]nodeState{"n2": ailing, "n3": up}).advice()
+	full := s.countVoters(three, map[string]nodeState{"n2": ailing, "n3": up}).recoveryAdvice()
 	if !strings.Contains(full, "some have failing disks (see above): n1, n2. Make room") {
 		t.Errorf("with full disks: %q", full)
 	}
-	if alone := s.count(three, nil).advice(); !strings.Contains(alone, "only 1 answered") {
+	if alone := s.countVoters(three, nil).recoveryAdvice(); !strings.Contains(alone, "only 1 answered") {
 		t.Errorf("with a full disk, alone: %q", alone)
 	}
 }

@@ -13,7 +13,7 @@ func (s *Server) UpdateWorker(ctx context.Context, req *pb.UpdateWorkerRequest) 
 		return nil, err
 	}
 	if req.BootId == "" {
-		return nil, invalid("update worker %s: the request lacks the worker's boot id: use 'weir worker update'", quote(req.Name))
+		return nil, invalidError("update worker %s: the request lacks the worker's boot id: use 'weir worker update'", quote(req.Name))
 	}
 	fresh, over, err := s.Leader.Update(req.Pool, req.Name, req.BootId)
 	if fresh {

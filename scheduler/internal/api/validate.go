@@ -22,7 +22,7 @@ const (
 // validateSpec refuses a job that could never run, before it costs a commit.
 func validateSpec(s *pb.JobSpec) error {
 	if s == nil {
-		return invalid("the job has no description")
+		return invalidError("the job has no description")
 	}
 	for _, check := range []func(*pb.JobSpec) error{checkKind, checkGit, checkNeeds, checkBounds, checkSealed} {
 		if err := check(s); err != nil {
@@ -35,7 +35,7 @@ func validateSpec(s *pb.JobSpec) error {
 // checkKind checks what the job does, and within which limits.
 func checkKind(s *pb.JobSpec) error {
 	if err := kinds.Check(s); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	return nil
 }
@@ -46,14 +46,14 @@ func checkGit(s *pb.JobSpec) error {
 		return nil
 	}
 	if _, err := gitaddress.Parse(s.Git.Url); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	commits, err := gitaddress.ParseCommits(s.Git.Commits)
 	if err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if s.Sealed != nil && !slices.Equal(commits, s.Git.Commits) {
-		return invalid("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's description, so the node cannot change it")
+		return invalidError("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's description, so the node cannot change it")
 	}
 	s.Git.Commits = commits
 	return nil
@@ -61,18 +61,18 @@ func checkGit(s *pb.JobSpec) error {
 
 func checkBounds(s *pb.JobSpec) error {
 	if s.TimeLimitMs < 0 || s.TimeLimitMs > MaxTimeLimit.Milliseconds() {
-		return invalid("the time limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.TimeLimitMs)*time.Millisecond, MaxTimeLimit)
+		return invalidError("the time limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.TimeLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.WaitLimitMs < 0 || s.WaitLimitMs > MaxTimeLimit.Milliseconds() {
-		return invalid("the wait limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
+		return invalidError("the wait limit is %v, want 0 (the pool's) to %v (30 days)", time.Duration(s.WaitLimitMs)*time.Millisecond, MaxTimeLimit)
 	}
 	if s.LogLimitBytes < 0 || s.LogLimitBytes > MaxLogLimit {
-		return invalid("the log limit is %d bytes, want 0 (the pool's) to %d", s.LogLimitBytes, int64(MaxLogLimit))
+		return invalidError("the log limit is %d bytes, want 0 (the pool's) to %d", s.LogLimitBytes, int64(MaxLogLimit))
 	}
 	return nil
 }
 
-func invalid(format string, args ...any) error {
+func invalidError(format string, args ...any) error {
 	return &fsm.Refusal{Kind: reason.Invalid, Message: fmt.Sprintf(format, args...)}
 }
 
@@ -80,25 +80,25 @@ func quote(text string) string { return kinds.Quote(text) }
 
 func checkNeeds(s *pb.JobSpec) error {
 	if s.Slots > fsm.MaxSlots {
-		return invalid("the job asks for %d slots, at most %d are allowed", s.Slots, fsm.MaxSlots)
+		return invalidError("the job asks for %d slots, at most %d are allowed", s.Slots, fsm.MaxSlots)
 	}
 	if err := fsm.ValidateHint(s.CacheHint); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if err := fsm.ValidateConcurrency(s.Concurrency.GetKey(), s.Concurrency.GetMost()); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if s.Concurrency != nil && s.Concurrency.Key == "" {
-		return invalid("the job has a concurrency limit without a key")
+		return invalidError("the job has a concurrency limit without a key")
 	}
 	if s.Priority > fsm.MaxPriority {
-		return invalid("priority %d is out of range: 0 to %d", s.Priority, fsm.MaxPriority)
+		return invalidError("priority %d is out of range: 0 to %d", s.Priority, fsm.MaxPriority)
 	}
 	if err := fsm.ValidateRetryExits(s.RetryExitCodes); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if err := fsm.ValidateLabels(s.Labels); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	return nil
 }

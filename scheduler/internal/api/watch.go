@@ -31,19 +31,19 @@ func (s *Server) Watch(req *pb.WatchRequest, stream grpc.ServerStreamingServer[p
 		}
 	}
 	w := s.watches.watchJob(fsm.JobID(req.Id))
-	err = s.watch(ctx, w, req.CancelOnDisconnect, stream)
+	err = s.streamJobEvents(ctx, w, req.CancelOnDisconnect, stream)
 	s.watches.forgetJob(w)
-	if w.keeps && left(stream.Context()) {
-		s.absences.beginFor(w.id, mayBeAway(req))
+	if w.keeps && hasClientLeft(stream.Context()) {
+		s.absences.markAwayFor(w.id, disconnectGraceOf(req))
 	}
 	return err
 }
 
-func (s *Server) watch(ctx context.Context, w *jobWatch, keep bool, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
+func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, stream grpc.ServerStreamingServer[pb.JobEvent]) error {
 	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
 		return err
 	}
-	for since := time.Now(); ; since = s.watches.refreshed() {
+	for since := time.Now(); ; since = s.watches.lastRefresh() {
 		job, refusal := s.localJob(uint64(w.id))
 		if refusal != nil {
 			return refusal
@@ -52,9 +52,9 @@ func (s *Server) watch(ctx context.Context, w *jobWatch, keep bool, stream grpc.
 			return err
 		}
 		if keep && !w.keeps {
-			s.watches.keep(w)
+			s.watches.markKeepAlive(w)
 		}
-		s.watches.waits(w, job.Pool, job.Waiting())
+		s.watches.setWaiting(w, job.Pool, job.Waiting())
 		if now := s.seeJob(job, since); now != w.seen {
 			event := &pb.JobEvent{Job: fsm.JobPB(job, true), Ahead: now.ahead, Why: now.why}
 			if err := stream.Send(event); err != nil {
@@ -73,16 +73,16 @@ func (s *Server) watch(ctx context.Context, w *jobWatch, keep bool, stream grpc.
 	}
 }
 
-// sight is what a watcher was sent. Records of the state never change, so equal pointers mean
+// jobView is what a watcher was sent. Records of the state never change, so equal pointers mean
 // equal jobs.
-type sight struct {
+type jobView struct {
 	job   *fsm.Job
 	ahead uint64
 	why   string
 }
 
-func (s *Server) seeJob(job *fsm.Job, since time.Time) sight {
-	now := sight{job: job}
+func (s *Server) seeJob(job *fsm.Job, since time.Time) jobView {
+	now := jobView{job: job}
 	if job.Waiting() {
 		if ahead, why, err := s.Leader.Why(job.ID, since); err == nil {
 			now.ahead, now.why = uint64(ahead), why
@@ -99,8 +99,8 @@ func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStrea
 		return err
 	}
 	defer cancel()
-	w := s.watches.watchSettled(auth.From(ctx))
-	defer s.watches.forgetSettled(w)
+	w := s.watches.watchFinished(auth.From(ctx))
+	defer s.watches.forgetFinished(w)
 	if err := stream.SendHeader(metadata.MD{}); err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStrea
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		batch, err := w.take()
+		batch, err := w.takeFinished()
 		if err != nil {
 			return err
 		}

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// maxSettled is how many settled jobs wait for a slow reader of WatchSettled.
-const maxSettled = 1 << 16
+// maxFinishedBacklog is how many settled jobs wait for a slow reader of WatchSettled.
+const maxFinishedBacklog = 1 << 16
 
 // fullRefresh is after how many seconds all waiting watchers are woken, even if nothing has
 // happened in their pools.
@@ -21,9 +21,9 @@ const fullRefresh = 5
 type watches struct {
 	mu      sync.Mutex
 	jobs    map[fsm.JobID]map[*jobWatch]struct{}
-	waiting map[string]map[*jobWatch]struct{}     // by pool: watchers of jobs that wait
-	settled map[string]map[*settledWatch]struct{} // by client; "" gets all
-	dirty   map[string]bool                       // pools in which something has happened
+	waiting map[string]map[*jobWatch]struct{}      // by pool: watchers of jobs that wait
+	settled map[string]map[*finishedWatch]struct{} // by client; "" gets all
+	dirty   map[string]bool                        // pools in which something has happened
 	ticks   int
 	at      time.Time // of the last refresh
 
@@ -34,14 +34,14 @@ type watches struct {
 type jobWatch struct {
 	id   fsm.JobID
 	wake chan struct{}
-	seen sight  // what was sent last; only the handler uses it
-	pool string // its key in waiting; empty: it is not there
+	seen jobView // what was sent last; only the handler uses it
+	pool string  // its key in waiting; empty: it is not there
 
 	keeps bool // the job is cancelled after its last such watcher has left
 }
 
-// settledWatch is one WatchSettled.
-type settledWatch struct {
+// finishedWatch is one WatchSettled.
+type finishedWatch struct {
 	id   auth.Identity
 	wake chan struct{}
 
@@ -53,7 +53,7 @@ type settledWatch struct {
 func newWatches() *watches {
 	return &watches{
 		jobs: map[fsm.JobID]map[*jobWatch]struct{}{}, waiting: map[string]map[*jobWatch]struct{}{},
-		settled: map[string]map[*settledWatch]struct{}{}, dirty: map[string]bool{}, some: make(chan struct{}, 1),
+		settled: map[string]map[*finishedWatch]struct{}{}, dirty: map[string]bool{}, some: make(chan struct{}, 1),
 	}
 }
 
@@ -61,28 +61,28 @@ func (w *watches) watchJob(id fsm.JobID) *jobWatch {
 	watch := &jobWatch{id: id, wake: make(chan struct{}, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	insert(w.jobs, id, watch)
+	addToSet(w.jobs, id, watch)
 	return watch
 }
 
 func (w *watches) forgetJob(watch *jobWatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	remove(w.jobs, watch.id, watch)
+	removeFromSet(w.jobs, watch.id, watch)
 	if watch.pool != "" {
-		remove(w.waiting, watch.pool, watch)
+		removeFromSet(w.waiting, watch.pool, watch)
 	}
 }
 
-// keep marks a watcher whose job depends on it.
-func (w *watches) keep(watch *jobWatch) {
+// markKeepAlive marks a watcher whose job depends on it.
+func (w *watches) markKeepAlive(watch *jobWatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch.keeps = true
 }
 
-// kept reports whether a job has a watcher that it depends on.
-func (w *watches) kept(id fsm.JobID) bool {
+// isKeptAlive reports whether a job has a watcher that it depends on.
+func (w *watches) isKeptAlive(id fsm.JobID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for watch := range w.jobs[id] {
@@ -93,9 +93,9 @@ func (w *watches) kept(id fsm.JobID) bool {
 	return false
 }
 
-// waits records whether a watcher's job waits, so that the watcher is woken by events in the
+// setWaiting records whether a watcher's job waits, so that the watcher is woken by events in the
 // pool.
-func (w *watches) waits(watch *jobWatch, pool string, waiting bool) {
+func (w *watches) setWaiting(watch *jobWatch, pool string, waiting bool) {
 	if !waiting {
 		pool = ""
 	}
@@ -105,43 +105,43 @@ func (w *watches) waits(watch *jobWatch, pool string, waiting bool) {
 		return
 	}
 	if watch.pool != "" {
-		remove(w.waiting, watch.pool, watch)
+		removeFromSet(w.waiting, watch.pool, watch)
 	}
 	if watch.pool = pool; pool != "" {
-		insert(w.waiting, pool, watch)
-		poke(w.some)
+		addToSet(w.waiting, pool, watch)
+		wakeWaiter(w.some)
 	}
 }
 
-func (w *watches) watchSettled(id auth.Identity) *settledWatch {
-	watch := &settledWatch{id: id, wake: make(chan struct{}, 1)}
+func (w *watches) watchFinished(id auth.Identity) *finishedWatch {
+	watch := &finishedWatch{id: id, wake: make(chan struct{}, 1)}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	insert(w.settled, id.Client, watch)
+	addToSet(w.settled, id.Client, watch)
 	return watch
 }
 
-func (w *watches) forgetSettled(watch *settledWatch) {
+func (w *watches) forgetFinished(watch *finishedWatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	remove(w.settled, watch.id.Client, watch)
+	removeFromSet(w.settled, watch.id.Client, watch)
 }
 
-// tell passes events on to the watchers.
-func (w *watches) tell(events []fsm.Event) {
+// dispatchEvents passes events on to the watchers.
+func (w *watches) dispatchEvents(events []fsm.Event) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.jobs) == 0 && len(w.settled) == 0 {
 		return
 	}
 	for i := range events {
-		w.tellOne(&events[i])
+		w.dispatchEvent(&events[i])
 	}
 }
 
-func (w *watches) tellOne(e *fsm.Event) {
+func (w *watches) dispatchEvent(e *fsm.Event) {
 	for watch := range w.jobs[e.Job] {
-		poke(watch.wake)
+		wakeWaiter(watch.wake)
 	}
 	if len(w.waiting[e.Pool]) > 0 {
 		w.dirty[e.Pool] = true
@@ -150,35 +150,35 @@ func (w *watches) tellOne(e *fsm.Event) {
 		return
 	}
 	for watch := range w.settled[e.Client] {
-		watch.add(e)
+		watch.addEvent(e)
 	}
 	if e.Client != "" {
 		for watch := range w.settled[""] {
-			watch.add(e)
+			watch.addEvent(e)
 		}
 	}
 }
 
-// lost handles missed events: every watcher of a job reads the state again, and the readers of
+// handleLostEvents handles missed events: every watcher of a job reads the state again, and the readers of
 // WatchSettled get an error.
-func (w *watches) lost() {
+func (w *watches) handleLostEvents() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, watchers := range w.jobs {
 		for watch := range watchers {
-			poke(watch.wake)
+			wakeWaiter(watch.wake)
 		}
 	}
 	for _, watchers := range w.settled {
 		for watch := range watchers {
-			watch.miss()
+			watch.markMissed()
 		}
 	}
 }
 
-// refresh wakes the watchers of waiting jobs in pools where something has happened, and now and
+// wakeWaitingWatchers wakes the watchers of waiting jobs in pools where something has happened, and now and
 // then all of them. It returns false if there are none.
-func (w *watches) refresh() bool {
+func (w *watches) wakeWaitingWatchers() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ticks, w.at = w.ticks+1, time.Now()
@@ -187,22 +187,22 @@ func (w *watches) refresh() bool {
 			continue
 		}
 		for watch := range watchers {
-			poke(watch.wake)
+			wakeWaiter(watch.wake)
 		}
 	}
 	clear(w.dirty)
 	return len(w.waiting) > 0
 }
 
-// refreshed returns when waiting watchers were last woken. They share what they are shown,
+// lastRefresh returns when waiting watchers were last woken. They share what they are shown,
 // which is no older than that.
-func (w *watches) refreshed() time.Time {
+func (w *watches) lastRefresh() time.Time {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.at
 }
 
-func (s *settledWatch) add(e *fsm.Event) {
+func (s *finishedWatch) addEvent(e *fsm.Event) {
 	if !s.id.InPool(e.Pool) {
 		return
 	}
@@ -211,24 +211,24 @@ func (s *settledWatch) add(e *fsm.Event) {
 	if s.next == nil {
 		s.next = &pb.SettledJobs{}
 	}
-	if len(s.next.Jobs) >= maxSettled {
+	if len(s.next.Jobs) >= maxFinishedBacklog {
 		s.lost = true
 	} else {
 		s.next.Jobs = append(s.next.Jobs, uint64(e.Job))
 		s.next.Outcomes = append(s.next.Outcomes, e.Outcome)
 	}
-	poke(s.wake)
+	wakeWaiter(s.wake)
 }
 
-func (s *settledWatch) miss() {
+func (s *finishedWatch) markMissed() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.lost = true
-	poke(s.wake)
+	wakeWaiter(s.wake)
 }
 
-// take returns what has settled since the last call.
-func (s *settledWatch) take() (*pb.SettledJobs, error) {
+// takeFinished returns what has settled since the last call.
+func (s *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lost {
@@ -242,22 +242,22 @@ func (s *settledWatch) take() (*pb.SettledJobs, error) {
 	return batch, nil
 }
 
-func insert[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
+func addToSet[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
 	if m[k] == nil {
 		m[k] = map[W]struct{}{}
 	}
 	m[k][w] = struct{}{}
 }
 
-func remove[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
+func removeFromSet[K comparable, W comparable](m map[K]map[W]struct{}, k K, w W) {
 	delete(m[k], w)
 	if len(m[k]) == 0 {
 		delete(m, k)
 	}
 }
 
-// poke wakes whoever waits on a channel that holds one token.
-func poke(wake chan struct{}) {
+// wakeWaiter wakes whoever waits on a channel that holds one token.
+func wakeWaiter(wake chan struct{}) {
 	select {
 	case wake <- struct{}{}:
 	default:

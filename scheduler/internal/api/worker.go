@@ -32,7 +32,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 	}
 	hello := first.Hello
 	if hello == nil {
-		return invalid("a worker's first message must be a hello")
+		return invalidError("a worker's first message must be a hello")
 	}
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
@@ -49,7 +49,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 		}
 		return s.Leader.Serve(stream, hello, by)
 	case r.relay != nil:
-		return s.relay(stream, *r.relay, pb.WorkerService_Session_FullMethodName, first)
+		return s.relayToLeader(stream, *r.relay, pb.WorkerService_Session_FullMethodName, first)
 	default:
 		return stream.Send(&pb.NodeMessage{Redirect: r.redirect})
 	}
@@ -63,7 +63,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 	}
 	hello := first.Hello
 	if hello == nil || len(first.Offers) > 0 || len(first.Chunks) > 0 {
-		return invalid("a log stream's first message must be only a hello")
+		return invalidError("a log stream's first message must be only a hello")
 	}
 	if err := workerOf(stream.Context(), hello.Pool, hello.Name); err != nil {
 		return err
@@ -76,7 +76,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 		}
 		return s.Logs.Ship(stream, hello, by)
 	case r.relay != nil:
-		return s.relay(stream, *r.relay, pb.WorkerService_ShipLogs_FullMethodName, first)
+		return s.relayToLeader(stream, *r.relay, pb.WorkerService_ShipLogs_FullMethodName, first)
 	default:
 		return stream.Send(&pb.LogDown{Redirect: r.redirect})
 	}
@@ -85,7 +85,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 // awaitHello receives the first message. It ends a stream that sends none.
 func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, error) {
 	timer := time.AfterFunc(helloTimeout, func() {
-		auth.End(ctx, invalid("the worker sent nothing for %v", helloTimeout))
+		auth.End(ctx, invalidError("the worker sent nothing for %v", helloTimeout))
 	})
 	defer timer.Stop()
 	return receive()
@@ -98,7 +98,7 @@ func workerOf(ctx context.Context, pool, name string) error {
 		return nil // the leader checks the token (confirmWorker)
 	}
 	if err := errors.Join(fsm.ValidateName("pool", pool), fsm.ValidateName("worker", name)); err != nil {
-		return invalid("%v", err)
+		return invalidError("%v", err)
 	}
 	if slices.Contains(id.Pools, pool) {
 		return nil
@@ -121,7 +121,7 @@ func (s *Server) confirmWorker(ctx context.Context, method, pool, name string) (
 			return leader.Caller{}, err
 		}
 	}
-	return caller(ctx), nil
+	return callerOf(ctx), nil
 }
 
 // route says what happens to a worker's stream on this node.
@@ -160,7 +160,7 @@ func (s *Server) routeWorker(ctx context.Context, wantsRelay bool) route {
 	if ok && leader.Name == s.Name { // elected, but not leading yet
 		ok = false
 	}
-	redirect := &pb.Redirect{Addresses: s.addresses(), Why: fmt.Sprintf("node %s is not the leader and knows none", s.Name)}
+	redirect := &pb.Redirect{Addresses: s.memberAddresses(), Why: fmt.Sprintf("node %s is not the leader and knows none", s.Name)}
 	if ok {
 		redirect.Leader, redirect.Why = leader.Address, fmt.Sprintf("node %s is the leader, not %s", leader.Name, s.Name)
 	}
@@ -170,18 +170,18 @@ func (s *Server) routeWorker(ctx context.Context, wantsRelay bool) route {
 	return route{redirect: redirect}
 }
 
-// relay passes a worker's stream on to the leader.
-func (s *Server) relay(stream grpc.ServerStream, leader raftnode.Peer, name string, first proto.Message) error {
-	to, err := s.Forwarder.wayTo(leader)
+// relayToLeader passes a worker's stream on to the leader.
+func (s *Server) relayToLeader(stream grpc.ServerStream, leader raftnode.Peer, name string, first proto.Message) error {
+	to, err := s.Forwarder.routeTo(leader)
 	if err != nil {
 		return err
 	}
-	out := metadata.AppendToOutgoingContext(s.Forwarder.outgoing(stream.Context()), reason.MetaRelayedBy, s.Name)
-	return s.Forwarder.pass(stream, to, out, name, methods[name], first)
+	out := metadata.AppendToOutgoingContext(s.Forwarder.outgoingContext(stream.Context()), reason.MetaRelayedBy, s.Name)
+	return s.Forwarder.proxyStream(stream, to, out, name, methods[name], first)
 }
 
-// addresses returns the advertised addresses of the members.
-func (s *Server) addresses() []string {
+// memberAddresses returns the advertised addresses of the members.
+func (s *Server) memberAddresses() []string {
 	var all []string
 	for _, m := range s.Forwarder.Peers.Members() {
 		all = append(all, m.Address)
@@ -189,7 +189,7 @@ func (s *Server) addresses() []string {
 	return all
 }
 
-func caller(ctx context.Context) leader.Caller {
+func callerOf(ctx context.Context) leader.Caller {
 	id := auth.From(ctx)
 	return leader.Caller{CapabilityID: id.Capability, Remote: id.Remote, RelayedBy: id.RelayedBy, Cluster: id.Cluster}
 }

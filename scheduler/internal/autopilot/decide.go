@@ -49,11 +49,11 @@ type step struct {
 	swap   bool // a demotion that makes room for the promotion that follows
 }
 
-// next takes a vote before it gives it to another member. In the other order the quorum would grow
+// nextStep takes a vote before it gives it to another member. In the other order the quorum would grow
 // for a moment, and two of its votes could fail with one zone.
-func (c cluster) next() step {
-	promotion := c.promotion()
-	return cmp.Or(c.demotionBefore(promotion), promotion, c.demotion(), c.removal(), c.handover())
+func (c cluster) nextStep() step {
+	promotion := c.nextPromotion()
+	return cmp.Or(c.demotionBefore(promotion), promotion, c.nextDemotion(), c.nextRemoval(), c.nextHandover())
 }
 
 // demotionBefore returns the demotion that would follow a promotion, if the voters that remain
@@ -67,29 +67,29 @@ func (c cluster) demotionBefore(promotion step) step {
 	for i, m := range after.members {
 		after.members[i].Voter = m.Voter || m.ID == promotion.member.ID
 	}
-	s := after.demotion()
+	s := after.nextDemotion()
 	remains := func(m member) bool { return m.Voter && m.ID != s.member.ID }
-	stable := c.count(func(m member) bool { return remains(m) && c.stable(m) })
-	if s.action == "" || s.member == promotion.member || 2*stable <= c.count(remains) {
+	stable := c.countMembers(func(m member) bool { return remains(m) && c.isStable(m) })
+	if s.action == "" || s.member == promotion.member || 2*stable <= c.countMembers(remains) {
 		return step{}
 	}
 	s.why, s.swap = s.why+"; "+promotion.member.Name+" gets its vote", true
 	return s
 }
 
-func (c cluster) stable(m member) bool {
+func (c cluster) isStable(m member) bool {
 	return m.Health == raftnode.Healthy && m.lasted >= c.stableAfter
 }
 
-// works changes only after stableAfter, so that a restart or a short outage moves no vote.
-func (c cluster) works(m member) bool {
+// isWorking changes only after stableAfter, so that a restart or a short outage moves no vote.
+func (c cluster) isWorking(m member) bool {
 	if m.Voter {
 		return m.Health == raftnode.Healthy || m.lasted < c.stableAfter
 	}
-	return c.stable(m)
+	return c.isStable(m)
 }
 
-func (c cluster) count(which func(member) bool) (n int) {
+func (c cluster) countMembers(which func(member) bool) (n int) {
 	for _, m := range c.members {
 		if which(m) {
 			n++
@@ -98,18 +98,18 @@ func (c cluster) count(which func(member) bool) (n int) {
 	return n
 }
 
-// candidates returns the members whose votes autopilot moves, the most suitable first.
-func (c cluster) candidates() []member {
+// rankCandidates returns the members whose votes autopilot moves, the most suitable first.
+func (c cluster) rankCandidates() []member {
 	all := slices.DeleteFunc(slices.Clone(c.members), func(m member) bool { return m.zone == "" || m.demoted })
 	slices.SortFunc(all, func(a, b member) int {
-		return cmp.Or(first(c.works(a), c.works(b)), first(!a.standby, !b.standby), first(a.Voter, b.Voter),
-			first(a.Leader, b.Leader), cmp.Compare(a.Name, b.Name))
+		return cmp.Or(compareTrueFirst(c.isWorking(a), c.isWorking(b)), compareTrueFirst(!a.standby, !b.standby), compareTrueFirst(a.Voter, b.Voter),
+			compareTrueFirst(a.Leader, b.Leader), cmp.Compare(a.Name, b.Name))
 	})
 	return all
 }
 
-// first orders true before false.
-func first(a, b bool) int {
+// compareTrueFirst orders true before false.
+func compareTrueFirst(a, b bool) int {
 	switch {
 	case a == b:
 		return 0
@@ -124,45 +124,45 @@ func bestOf(candidates []member, zone string) member {
 	return candidates[slices.IndexFunc(candidates, func(m member) bool { return m.zone == zone })]
 }
 
-func (c cluster) promotion() step {
-	candidates := c.candidates()
-	spare := slices.DeleteFunc(slices.Clone(candidates), func(m member) bool { return m.Voter || !c.works(m) })
+func (c cluster) nextPromotion() step {
+	candidates := c.rankCandidates()
+	spare := slices.DeleteFunc(slices.Clone(candidates), func(m member) bool { return m.Voter || !c.isWorking(m) })
 	for _, m := range spare {
-		served := c.count(func(o member) bool { return o.zone == m.zone && o.Voter && c.works(o) }) > 0
+		served := c.countMembers(func(o member) bool { return o.zone == m.zone && o.Voter && c.isWorking(o) }) > 0
 		if bestOf(candidates, m.zone).ID == m.ID && (m.ready || !served) { // until it is ready, its zone would have two votes
 			return step{action: promote, member: m.Peer, why: "it is the most suitable node of zone " + m.zone}
 		}
 	}
-	if working := c.count(func(m member) bool { return m.Voter && c.works(m) }); working < c.minVoters && len(spare) > 0 {
+	if working := c.countMembers(func(m member) bool { return m.Voter && c.isWorking(m) }); working < c.minVoters && len(spare) > 0 {
 		return step{action: promote, member: spare[0].Peer, why: fmt.Sprintf("fewer than %d voters work", c.minVoters)}
 	}
 	return step{}
 }
 
-func (c cluster) demotion() step {
-	candidates := c.candidates()
+func (c cluster) nextDemotion() step {
+	candidates := c.rankCandidates()
 	for _, m := range slices.Backward(candidates) {
 		best := bestOf(candidates, m.zone)
-		others := c.count(func(o member) bool { return o.Voter && c.stable(o) && o.ID != m.ID })
+		others := c.countMembers(func(o member) bool { return o.Voter && c.isStable(o) && o.ID != m.ID })
 		switch {
 		case !m.Voter || others < c.minVoters:
-		case !c.works(m):
+		case !c.isWorking(m):
 			return step{action: demote, member: m.Peer, why: fmt.Sprintf("it has been %s for %v", m.Health, m.lasted.Round(time.Second))}
-		case best.ID != m.ID && best.Voter && c.stable(best) && best.ready:
+		case best.ID != m.ID && best.Voter && c.isStable(best) && best.ready:
 			return step{action: demote, member: m.Peer, why: "zone " + m.zone + " has a more suitable node"}
 		}
 	}
 	return step{}
 }
 
-// removal removes nobody while several members are silent: that is more likely a fault of the network.
-func (c cluster) removal() step {
+// nextRemoval removes nobody while several members are silent: that is more likely a fault of the network.
+func (c cluster) nextRemoval() step {
 	silent := func(m member) bool { return m.Health == raftnode.Silent }
-	if c.removeDeadAfter == 0 || c.count(silent) != 1 {
+	if c.removeDeadAfter == 0 || c.countMembers(silent) != 1 {
 		return step{}
 	}
 	m := c.members[slices.IndexFunc(c.members, silent)]
-	if m.lasted < c.removeDeadAfter || c.count(func(o member) bool { return o.Voter && c.stable(o) }) < c.minVoters {
+	if m.lasted < c.removeDeadAfter || c.countMembers(func(o member) bool { return o.Voter && c.isStable(o) }) < c.minVoters {
 		return step{}
 	}
 	return step{action: remove, member: m.Peer, why: fmt.Sprintf("it has been silent for %v", m.lasted.Round(time.Second))}
@@ -172,13 +172,13 @@ func (c cluster) removal() step {
 // leader may have had a reason to hand over.
 const tenure = 6
 
-func (c cluster) handover() step {
+func (c cluster) nextHandover() step {
 	preferred := func(m member) bool { return m.zone == c.leaderZone }
-	if c.leaderZone == "" || c.led < tenure*c.stableAfter || c.count(func(m member) bool { return m.Leader && preferred(m) }) > 0 {
+	if c.leaderZone == "" || c.led < tenure*c.stableAfter || c.countMembers(func(m member) bool { return m.Leader && preferred(m) }) > 0 {
 		return step{}
 	}
-	for _, m := range c.candidates() {
-		if preferred(m) && m.Voter && m.ready && c.stable(m) {
+	for _, m := range c.rankCandidates() {
+		if preferred(m) && m.Voter && m.ready && c.isStable(m) {
 			return step{action: transfer, member: m.Peer, why: "it is in the preferred zone, " + m.zone}
 		}
 	}

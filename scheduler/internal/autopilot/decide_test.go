@@ -40,12 +40,14 @@ func parse(text string) cluster {
 // settle takes steps until there are none, and checks that none costs too many working voters.
 func settle(t *testing.T, c *cluster) string {
 	t.Helper()
-	working := func() int { return c.count(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy }) }
+	working := func() int {
+		return c.countMembers(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
+	}
 	var steps []string
-	for s := c.next(); s.action != ""; s = c.next() {
+	for s := c.nextStep(); s.action != ""; s = c.nextStep() {
 		steps = append(steps, fmt.Sprint(s.action, " ", s.member.Name))
 		i := slices.IndexFunc(c.members, func(m member) bool { return m.Peer == s.member })
-		if s.action == promote && (c.members[i].demoted || !c.stable(c.members[i])) || len(steps) > 30 {
+		if s.action == promote && (c.members[i].demoted || !c.isStable(c.members[i])) || len(steps) > 30 {
 			t.Fatalf("%q in %+v", steps, c)
 		}
 		switch s.action {
@@ -58,7 +60,7 @@ func settle(t *testing.T, c *cluster) string {
 				c.members[j].Leader = i == j
 			}
 		}
-		if s.swap && (c.promotion().action == "" || 2*working() <= c.count(func(m member) bool { return m.Voter })) {
+		if s.swap && (c.nextPromotion().action == "" || 2*working() <= c.countMembers(func(m member) bool { return m.Voter })) {
 			t.Fatalf("%q leave no majority, or nobody to promote: %+v", steps, c)
 		}
 		if (s.action == demote && !s.swap || s.action == remove) && working() < c.minVoters {
@@ -112,8 +114,8 @@ func TestComesToRest(t *testing.T) {
 		}
 		c := parse(text)
 		steps := settle(t, &c)
-		for _, m := range c.candidates() {
-			if c.stable(m) && c.count(func(o member) bool { return o.zone == m.zone && o.Voter && c.works(o) }) == 0 {
+		for _, m := range c.rankCandidates() {
+			if c.isStable(m) && c.countMembers(func(o member) bool { return o.zone == m.zone && o.Voter && c.isWorking(o) }) == 0 {
 				t.Fatalf("%s: after %q zone %s has no voter", text, steps, m.zone)
 			}
 		}

@@ -17,24 +17,24 @@ func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 	if err := p.node.Verify(ctx); err != nil {
 		return nil, err
 	}
-	c := p.cluster()
-	majority := c.count(func(m member) bool { return m.Voter })/2 + 1
-	working := c.count(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
+	c := p.describeCluster()
+	majority := c.countMembers(func(m member) bool { return m.Voter })/2 + 1
+	working := c.countMembers(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
 	status := &pb.AutopilotStatus{
-		Settings: p.withDefaults(p.stored().Settings), FailureTolerance: uint32(max(0, working-majority)),
-		Healthy: c.count(func(m member) bool { return m.Health != raftnode.Healthy }) == 0,
+		Settings: p.withDefaults(p.storedRecord().Settings), FailureTolerance: uint32(max(0, working-majority)),
+		Healthy: c.countMembers(func(m member) bool { return m.Health != raftnode.Healthy }) == 0,
 	}
 	slices.SortFunc(c.members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
 	for _, m := range c.members {
-		status.Members = append(status.Members, c.health(m))
+		status.Members = append(status.Members, c.memberHealth(m))
 	}
 	return status, nil
 }
 
-func (c cluster) health(m member) *pb.MemberHealth {
+func (c cluster) memberHealth(m member) *pb.MemberHealth {
 	return &pb.MemberHealth{
 		Name: m.Name, Role: &pb.MemberRole{NodeId: string(m.ID), Zone: m.zone, Standby: m.standby, Demoted: m.demoted},
-		Voter: m.Voter, Leader: m.Leader, Health: string(m.Health), ForMs: m.lasted.Milliseconds(), Stable: c.stable(m),
+		Voter: m.Voter, Leader: m.Leader, Health: string(m.Health), ForMs: m.lasted.Milliseconds(), Stable: c.isStable(m),
 	}
 }
 
@@ -45,10 +45,10 @@ func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.Auto
 	}
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	a := proto.CloneOf(p.stored())
+	a := proto.CloneOf(p.storedRecord())
 	proto.Merge(a, &pb.Autopilot{Settings: change})
 	a.Settings.ProtoReflect().SetUnknown(nil) // nobody has checked them
-	return p.withDefaults(a.Settings), p.store(ctx, a)
+	return p.withDefaults(a.Settings), p.storeRecord(ctx, a)
 }
 
 // SetVote promotes or demotes a member for an operator. A member with a zone is not promoted here,
@@ -59,7 +59,7 @@ func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.Member
 	}
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	m, err := p.cluster().find(req.Member)
+	m, err := p.describeCluster().findMember(req.Member)
 	switch {
 	case err != nil:
 	case !req.Voter:
@@ -73,14 +73,14 @@ func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.Member
 	if err != nil {
 		return nil, err
 	}
-	c := p.cluster()
-	m, err = c.find(string(m.ID))
-	return c.health(m), err
+	c := p.describeCluster()
+	m, err = c.findMember(string(m.ID))
+	return c.memberHealth(m), err
 }
 
 // Added notes whether an operator wants a member that she has added to vote.
 func (p *Pilot) Added(ctx context.Context, id raftnode.NodeID, voter bool) error {
-	if !p.understood() {
+	if !p.supportsRoles() {
 		return nil
 	}
 	p.changing.Lock()

@@ -16,10 +16,10 @@ import (
 )
 
 const (
-	lookEvery  = time.Second
-	askEvery   = 10 * time.Second // a member that was ready when it last answered
-	askTimeout = 2 * time.Second
-	retryAfter = 10 * time.Second // a step that failed
+	observeInterval = time.Second
+	statusInterval  = 10 * time.Second // a member that was ready when it last answered
+	askTimeout      = 2 * time.Second
+	retryDelay      = 10 * time.Second // a step that failed
 )
 
 // Config is what a Pilot needs of its node.
@@ -41,11 +41,11 @@ type Pilot struct {
 
 	mu    sync.Mutex
 	begun time.Time // this leadership
-	seen  map[raftnode.NodeID]sighting
+	seen  map[raftnode.NodeID]observation
 }
 
-// sighting is what this leader has seen of a member.
-type sighting struct {
+// observation is what this leader has seen of a member.
+type observation struct {
 	health raftnode.Health
 	since  time.Time
 	status *pb.NodeStatus // nil: it does not answer
@@ -58,13 +58,13 @@ func New(c Config) *Pilot { return &Pilot{Config: c, node: c.Store.Node()} }
 // Lead cares for the members until leadership ends.
 func (p *Pilot) Lead(leadership context.Context) error {
 	begun := time.Now()
-	defer p.publish(time.Time{}, nil)
-	var seen map[raftnode.NodeID]sighting
+	defer p.publishObservations(time.Time{}, nil)
+	var seen map[raftnode.NodeID]observation
 	var failed failure
-	for tick := time.Tick(lookEvery); ; {
-		seen = p.look(leadership, seen)
-		p.publish(begun, seen)
-		p.steer(leadership, seen, &failed)
+	for tick := time.Tick(observeInterval); ; {
+		seen = p.observeMembers(leadership, seen)
+		p.publishObservations(begun, seen)
+		p.reconcileMembers(leadership, seen, &failed)
 		select {
 		case <-tick:
 		case <-leadership.Done():
@@ -73,20 +73,20 @@ func (p *Pilot) Lead(leadership context.Context) error {
 	}
 }
 
-func (p *Pilot) publish(begun time.Time, seen map[raftnode.NodeID]sighting) {
+func (p *Pilot) publishObservations(begun time.Time, seen map[raftnode.NodeID]observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.begun, p.seen = begun, seen
 }
 
-func (p *Pilot) look(ctx context.Context, before map[raftnode.NodeID]sighting) map[raftnode.NodeID]sighting {
-	seen := map[raftnode.NodeID]sighting{}
+func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]observation) map[raftnode.NodeID]observation {
+	seen := map[raftnode.NodeID]observation{}
 	for _, m := range p.node.Members() {
 		s := before[m.ID]
 		switch {
 		case m.Health != raftnode.Healthy:
 			s.status = nil
-		case !s.status.GetReady() || time.Since(s.asked) >= askEvery:
+		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			s.status, _ = p.Status(ctx, m.Peer) // its health says so
 			s.asked = time.Now()
@@ -103,9 +103,9 @@ func (p *Pilot) look(ctx context.Context, before map[raftnode.NodeID]sighting) m
 	return seen
 }
 
-// cluster describes the members as they are now.
-func (p *Pilot) cluster() cluster {
-	stored := p.stored()
+// describeCluster describes the members as they are now.
+func (p *Pilot) describeCluster() cluster {
+	stored := p.storedRecord()
 	s := p.withDefaults(stored.Settings)
 	c := cluster{
 		stableAfter: time.Duration(s.GetStableAfterMs()) * time.Millisecond, removeDeadAfter: time.Duration(s.GetRemoveDeadAfterMs()) * time.Millisecond,
@@ -132,26 +132,26 @@ type failure struct {
 	at time.Time
 }
 
-// steer takes the next step. Until all members understand roles, it leaves them alone.
-func (p *Pilot) steer(ctx context.Context, seen map[raftnode.NodeID]sighting, failed *failure) {
+// reconcileMembers takes the next step. Until all members understand roles, it leaves them alone.
+func (p *Pilot) reconcileMembers(ctx context.Context, seen map[raftnode.NodeID]observation, failed *failure) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
-	if !p.understood() || p.noteZones(ctx, seen) != nil { // the next look tries again
+	if !p.supportsRoles() || p.noteZones(ctx, seen) != nil { // the next look tries again
 		return
 	}
-	for p.takeNext(ctx, failed).swap { // the promotion must follow at once
+	for p.applyNextStep(ctx, failed).swap { // the promotion must follow at once
 	}
 }
 
-// takeNext returns the step that it has taken, if any.
-func (p *Pilot) takeNext(ctx context.Context, failed *failure) step {
-	s := p.cluster().next()
+// applyNextStep returns the step that it has taken, if any.
+func (p *Pilot) applyNextStep(ctx context.Context, failed *failure) step {
+	s := p.describeCluster().nextStep()
 	again := s.action == failed.action && s.member == failed.member
-	if s.action == "" || again && time.Since(failed.at) < retryAfter {
+	if s.action == "" || again && time.Since(failed.at) < retryDelay {
 		return step{}
 	}
 	log := p.Logger.With("action", s.action, "member", s.member.Name, "why", s.why)
-	switch err := p.take(ctx, s); {
+	switch err := p.applyStep(ctx, s); {
 	case err == nil:
 		*failed = failure{}
 		log.Info("changed the members")
@@ -165,7 +165,7 @@ func (p *Pilot) takeNext(ctx context.Context, failed *failure) step {
 	return step{}
 }
 
-func (p *Pilot) take(ctx context.Context, s step) error {
+func (p *Pilot) applyStep(ctx context.Context, s step) error {
 	id := string(s.member.ID)
 	switch s.action {
 	case promote:
@@ -183,24 +183,24 @@ func (p *Pilot) take(ctx context.Context, s step) error {
 
 // MayVote answers a member that asks for a vote; see raftnode.Config.
 func (p *Pilot) MayVote(id raftnode.NodeID) error {
-	c := p.cluster()
-	m, err := c.find(string(id))
+	c := p.describeCluster()
+	m, err := c.findMember(string(id))
 	switch {
 	case err != nil:
 		return err
 	case m.demoted:
 		return raftnode.ErrNoVote
-	case !c.stable(m):
+	case !c.isStable(m):
 		return fmt.Errorf("it must work for %v before it votes; its health is: %s", c.stableAfter, m.Health)
 	case m.zone == "":
 		return nil
-	case c.promotion().action != "":
+	case c.nextPromotion().action != "":
 		return errors.New("autopilot is giving out votes")
 	}
 	return raftnode.ErrNoVote
 }
 
-func (c cluster) find(nameOrID string) (member, error) {
+func (c cluster) findMember(nameOrID string) (member, error) {
 	i := slices.IndexFunc(c.members, func(m member) bool { return m.Name == nameOrID || string(m.ID) == nameOrID })
 	if i < 0 {
 		return member{}, fmt.Errorf("%w: %.80q: 'weir raft list' shows the members", raftnode.ErrNoMember, nameOrID)

@@ -12,19 +12,19 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-func (p *Pilot) understood() (yes bool) {
+func (p *Pilot) supportsRoles() (yes bool) {
 	p.Store.View(func(st *fsm.State) { yes = st.FeatureLevel() >= fsm.AutopilotLevel })
 	return yes
 }
 
-// stored returns the state's own record: do not change it.
-func (p *Pilot) stored() (a *pb.Autopilot) {
+// storedRecord returns the state's own record: do not change it.
+func (p *Pilot) storedRecord() (a *pb.Autopilot) {
 	p.Store.View(func(st *fsm.State) { a = st.Autopilot() })
 	return cmp.Or(a, &pb.Autopilot{})
 }
 
-func (p *Pilot) store(ctx context.Context, a *pb.Autopilot) error {
-	if proto.Equal(a, p.stored()) {
+func (p *Pilot) storeRecord(ctx context.Context, a *pb.Autopilot) error {
+	if proto.Equal(a, p.storedRecord()) {
 		return nil
 	}
 	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: fsm.AutopilotLevel, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
@@ -53,7 +53,7 @@ func roleOf(a *pb.Autopilot, id raftnode.NodeID) *pb.MemberRole {
 // changeRoles lets change edit the role of each member, and forgets those of former members. The
 // caller holds p.changing.
 func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *pb.MemberRole)) error {
-	old := p.stored()
+	old := p.storedRecord()
 	a := &pb.Autopilot{Settings: old.Settings}
 	for _, m := range p.node.Members() {
 		role := roleOf(old, m.ID)
@@ -61,11 +61,11 @@ func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *p
 			a.Roles = append(a.Roles, role)
 		}
 	}
-	return p.store(ctx, a)
+	return p.storeRecord(ctx, a)
 }
 
 // noteZones stores what members say about themselves: the next leader cannot ask a dead one.
-func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]sighting) error {
+func (p *Pilot) noteZones(ctx context.Context, seen map[raftnode.NodeID]observation) error {
 	return p.changeRoles(ctx, func(id raftnode.NodeID, role *pb.MemberRole) {
 		if status := seen[id].status; status != nil {
 			role.Zone, role.Standby = status.Zone, status.Standby

@@ -37,10 +37,10 @@ func asideKey(k store.Key, epoch uint64) store.Key {
 
 func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 
-// dropStrangers removes, once for each restore from a backup, the logs that are in the way of the
+// dropForeignLogs removes, once for each restore from a backup, the logs that are in the way of the
 // restored state. Otherwise its attempts would seem to have them. A node that starts only notes that
 // there was a restore: it may still have to apply the attempts that it has logs of.
-func (s *Service) dropStrangers(complete bool) {
+func (s *Service) dropForeignLogs(complete bool) {
 	s.restores.Lock()
 	defer s.restores.Unlock()
 	epoch, keep := s.restoreState()
@@ -49,29 +49,29 @@ func (s *Service) dropStrangers(complete bool) {
 		return
 	}
 	s.guard.guarded.replace(nil) // this restore may have undone the one that displaced them
-	strangers, sealed := s.findStrangers()
+	strangers, sealed := s.findForeignLogs()
 	if !keep {
-		s.drop(strangers)
+		s.dropLogs(strangers)
 		return
 	}
-	s.drop(slices.DeleteFunc(slices.Clone(strangers), func(k store.Key) bool { return s.stat(k).Complete }))
+	s.dropLogs(slices.DeleteFunc(slices.Clone(strangers), func(k store.Key) bool { return s.statLog(k).Complete }))
 	s.setAside(s.findDisplaced(strangers, sealed), epoch)
 	s.bringBackLogs()
 }
 
-// findDisplaced returns the sealed logs among the results of findStrangers that are not the state's.
-func (s *Service) findDisplaced(strangers []store.Key, sealed []sealedLog) []store.Key {
+// findDisplaced returns the sealed logs among the results of findForeignLogs that are not the state's.
+func (s *Service) findDisplaced(strangers []store.Key, sealed []completeLog) []store.Key {
 	for _, l := range sealed {
 		if !s.hasContent(l.key, l.log) {
 			strangers = append(strangers, l.key)
 		}
 	}
-	return slices.DeleteFunc(strangers, func(k store.Key) bool { return !s.stat(k).Complete })
+	return slices.DeleteFunc(strangers, func(k store.Key) bool { return !s.statLog(k).Complete })
 }
 
-// findStrangers returns the stored logs of known jobs whose attempts are unknown, and those for
+// findForeignLogs returns the stored logs of known jobs whose attempts are unknown, and those for
 // which the state has a digest.
-func (s *Service) findStrangers() (strangers []store.Key, sealed []sealedLog) {
+func (s *Service) findForeignLogs() (strangers []store.Key, sealed []completeLog) {
 	for some := range slices.Chunk(s.storedKeys(false), scanPage) {
 		s.Store.View(func(st *fsm.State) {
 			for _, k := range some {
@@ -82,7 +82,7 @@ func (s *Service) findStrangers() (strangers []store.Key, sealed []sealedLog) {
 				if a, known := j.Attempt(fsm.AttemptNo(k.Attempt)); !known {
 					strangers = append(strangers, k)
 				} else if a.Log != nil {
-					sealed = append(sealed, sealedLog{key: k, log: a.Log})
+					sealed = append(sealed, completeLog{key: k, log: a.Log})
 				}
 			}
 		})
@@ -101,7 +101,7 @@ func (s *Service) storedKeys(aside bool) (keys []store.Key) {
 
 // hasContent reports whether a stored log is the one that the state describes.
 func (s *Service) hasContent(k store.Key, log *pb.LogInfo) bool {
-	if info := s.stat(k); !info.Complete || info.Size != log.GetBytes() {
+	if info := s.statLog(k); !info.Complete || info.Size != log.GetBytes() {
 		return false
 	}
 	_, digest, err := s.Disk.Digest(k)
@@ -127,7 +127,7 @@ func (s *Service) setAside(keys []store.Key, epoch uint64) {
 func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err error) {
 	disk := s.guard.Store
 	for _, k := range keys {
-		if err = copyLog(disk, k, asideKey(k, epoch)); missing(err) {
+		if err = copyLog(disk, k, asideKey(k, epoch)); isLogMissing(err) {
 			s.Logger.Warn("a build log that the restore displaces is damaged or gone", "job", k.Job, "attempt", k.Attempt, "error", err)
 		} else if err != nil {
 			break
@@ -148,12 +148,12 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 // discardLog frees a key for another log. After a restart, a sealed log there may be one that a
 // restore has displaced.
 func (s *Service) discardLog(k store.Key) error {
-	if !s.stat(k).Complete {
+	if !s.statLog(k).Complete {
 		return s.Disk.Drop(k)
 	}
 	s.restores.Lock()
 	defer s.restores.Unlock()
-	if epoch, keep := s.restoreState(); keep && s.stat(k).Complete && !s.stat(asideKey(k, epoch)).Complete {
+	if epoch, keep := s.restoreState(); keep && s.statLog(k).Complete && !s.statLog(asideKey(k, epoch)).Complete {
 		s.setAside([]store.Key{k}, epoch)
 		return nil
 	}
@@ -169,31 +169,31 @@ func (s *Service) restoreState() (epoch uint64, keep bool) {
 // finishRestores moves the logs that could not be moved at a restore, also at one before this node
 // started. It tries less and less often, since each try may fill the disk.
 func (s *Service) finishRestores(ctx context.Context) error {
-	if err := s.caughtUp(ctx); err != nil {
+	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
 	}
 	s.restores.Lock()
 	if epoch, keep := s.restoreState(); keep {
-		left := slices.DeleteFunc(s.findDisplaced(s.findStrangers()), func(k store.Key) bool { return s.stat(asideKey(k, epoch)).Complete })
+		left := slices.DeleteFunc(s.findDisplaced(s.findForeignLogs()), func(k store.Key) bool { return s.statLog(asideKey(k, epoch)).Complete })
 		s.setAside(left, epoch)
 		s.bringBackLogs()
 	}
 	s.restores.Unlock()
-	for wait := s.every.repair; ; {
+	for wait := s.intervals.repair; ; {
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
 		if s.Unmoved() == "" {
-			wait = s.every.repair
+			wait = s.intervals.repair
 			continue
 		}
 		s.retryMoves()
-		wait = min(2*wait, s.every.sweep)
+		wait = min(2*wait, s.intervals.sweep)
 	}
 }
 
 func (s *Service) retryMoves() {
-	s.dropStrangers(true)
+	s.dropForeignLogs(true)
 	s.restores.Lock()
 	defer s.restores.Unlock()
 	if epoch, keep := s.restoreState(); keep {
@@ -233,13 +233,13 @@ func (s *Service) bringBackLogs() {
 		if !s.hasContent(k, log) {
 			if err := copyLog(s.Disk, aside, k); err != nil {
 				s.Logger.Warn("cannot bring back a build log; trying again", "job", k.Job, "attempt", k.Attempt, "error", err)
-				if !missing(err) {
+				if !isLogMissing(err) {
 					stranded = append(stranded, k)
 				}
 				continue
 			}
 		}
-		s.drop([]store.Key{aside})
+		s.dropLogs([]store.Key{aside})
 	}
 	s.stranded.replace(stranded)
 }

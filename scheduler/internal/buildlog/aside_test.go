@@ -33,7 +33,7 @@ func (c *cluster) restoreState(state []byte) {
 	c.propose(&pb.Command{Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{Upload: 1, Data: state}}})
 	c.propose(&pb.Command{Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{Upload: 1, Parts: 1, Undoable: true}}})
 	for _, n := range c.running() {
-		n.dropStrangers(true)
+		n.dropForeignLogs(true)
 	}
 }
 
@@ -97,7 +97,7 @@ func TestRestoreSetsALogAsideOnceThereIsRoom(t *testing.T) {
 
 		n.full.Store(true) // nor is it lost while it cannot be brought back
 		c.restoreState(undo)
-		if _, log := n.sealedLog(key); (&term{Service: n.Service}).copiesOf(sealedLog{key: key, log: log}, 0, nil, nil).all {
+		if _, log := n.lookUpLog(key); (&term{Service: n.Service}).copiesOf(completeLog{key: key, log: log}, 0, nil, nil).all {
 			t.Error("the audit would record the log as lost")
 		}
 		n.full.Store(false)

@@ -35,8 +35,8 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 			var last *pb.LogData
 			r := &reader{Service: c.start("n4", t.TempDir()).Service, job: fsm.JobID(id.Job), attempt: 1, lease: id.Lease}
 			r.to = func(d *pb.LogData) error { got, last = got+string(d.Data), d; return nil }
-			c.node(r.sources(log)[0]).behind.Store(earlier(t, history))
-			if _, err := r.holders(t.Context(), log); err != nil || got != "kept\n" || !last.GetComplete() {
+			c.node(r.orderSources(log)[0]).behind.Store(earlier(t, history))
+			if _, err := r.readFromHolders(t.Context(), log); err != nil || got != "kept\n" || !last.GetComplete() {
 				t.Errorf("the reader got %q, then %v and %v", got, last, err)
 			}
 		})
@@ -44,7 +44,7 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 }
 
 // A new leader may apply a lease later than its follower does. It must not say that the job waits.
-func TestALaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
+func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	_, id := w.log()
 	c.node("n1").behind.Store(earlier(t, func(c *cluster) { c.waiting() }))

@@ -23,14 +23,14 @@ type delivery struct {
 	*pb.LogChunk
 	size  int64 // bytes of the log
 	flow  *flow
-	final *final // what the whole log must be; nil: this is not its end
-	end   int64  // of what is stored now
+	final *endMarker // what the whole log must be; nil: this is not its end
+	end   int64      // of what is stored now
 }
 
-// chunks stores pieces of logs with few writes. An error means that the store is broken, not
+// storeChunks stores pieces of logs with few writes. An error means that the store is broken, not
 // one log, and ends the stream.
-func (h *shipment) chunks(chunks []*pb.LogChunk) error {
-	deliveries := h.admit(chunks)
+func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
+	deliveries := h.admitChunks(chunks)
 	pieces := make([]store.Piece, len(deliveries))
 	for i, d := range deliveries {
 		pieces[i] = store.Piece{Key: d.flow.key, Offset: d.Offset, Data: d.Data, Packed: d.Packed, Voucher: h.voucher}
@@ -49,14 +49,14 @@ func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 		d.end = w.End
 		switch err := w.Err; {
 		case isSpoilt(d):
-		case err != nil && !h.ships(d.flow): // the worker has a newer stream, which gets the error
+		case err != nil && !h.isSourceOf(d.flow): // the worker has a newer stream, which gets the error
 		case errors.Is(err, store.ErrGap), errors.Is(err, store.ErrMismatch) && w.End < d.final.bytes:
-			h.gap(d.flow, w.End)
-		case errors.Is(err, store.ErrComplete), errors.Is(err, store.ErrMismatch), missing(err):
+			h.requestResend(d.flow, w.End)
+		case errors.Is(err, store.ErrComplete), errors.Is(err, store.ErrMismatch), isLogMissing(err):
 			spoilt = append(spoilt, d.flow)
 			h.startOver(d.flow, err)
 		case err != nil:
-			h.t.took(err)
+			h.t.recordWriteResult(err)
 			return fmt.Errorf("store %s: %w", logName(d.flow.key), err)
 		default:
 			h.t.metrics.in.Add(float64(d.size))
@@ -64,15 +64,15 @@ func (h *shipment) chunks(chunks []*pb.LogChunk) error {
 		}
 	}
 	if len(stored) > 0 {
-		h.t.took(nil)
+		h.t.recordWriteResult(nil)
 	}
-	h.grown(slices.DeleteFunc(stored, isSpoilt))
+	h.recordGrowth(slices.DeleteFunc(stored, isSpoilt))
 	return nil
 }
 
-// admit finds the logs of chunks. It leaves out logs that were refused before, are sealed, or
+// admitChunks finds the logs of chunks. It leaves out logs that were refused before, are sealed, or
 // come on a newer stream, and refuses invalid ones.
-func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
+func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 	admitted := make([]delivery, 0, len(chunks))
 	h.t.mu.Lock()
 	for _, c := range chunks {
@@ -92,7 +92,7 @@ func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
 			d.size, d.Data = int64(n), nil
 		}
 		if e := d.End; e != nil {
-			d.final = &final{bytes: e.Bytes, at: now}
+			d.final = &endMarker{bytes: e.Bytes, at: now}
 			if copy(d.final.digest[:], e.Sha256) != len(d.final.digest) {
 				return fmt.Sprintf("invalid digest of %d bytes", len(e.Sha256))
 			}
@@ -110,31 +110,31 @@ func (h *shipment) admit(chunks []*pb.LogChunk) []delivery {
 	return left
 }
 
-// ships reports whether a log still comes on this stream.
-func (h *shipment) ships(f *flow) bool {
+// isSourceOf reports whether a log still comes on this stream.
+func (h *shipment) isSourceOf(f *flow) bool {
 	h.t.mu.Lock()
 	defer h.t.mu.Unlock()
 	return f.ship == h
 }
 
-// gap asks for missing bytes, once for all chunks that are already on their way.
-func (h *shipment) gap(f *flow, end int64) {
+// requestResend asks for missing bytes, once for all chunks that are already on their way.
+func (h *shipment) requestResend(f *flow, end int64) {
 	h.t.mu.Lock()
 	asked := f.gapped
 	f.gapped = true
 	if end < f.end && f.stage < proposed {
-		h.t.restart(f, end) // the disk has failed, and taken back what it could not sync
+		h.t.restartFlow(f, end) // the disk has failed, and taken back what it could not sync
 	}
 	h.t.mu.Unlock()
 	if asked {
 		return
 	}
-	h.ack(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
+	h.queueAcks(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
 }
 
-// grown records the logs' new ends and passes the bytes on. Complete logs are prepared for
+// recordGrowth records the logs' new ends and passes the bytes on. Complete logs are prepared for
 // sealing; for the others, the worker gets an acknowledgement.
-func (h *shipment) grown(deliveries []delivery) {
+func (h *shipment) recordGrowth(deliveries []delivery) {
 	if len(deliveries) == 0 {
 		return
 	}
@@ -144,16 +144,16 @@ func (h *shipment) grown(deliveries []delivery) {
 		f := d.flow
 		f.gapped = false
 		if d.final != nil {
-			t.complete(f, d.final)
+			t.markWhole(f, d.final)
 		} else {
 			f.end = max(f.end, d.end)
 			acks = append(acks, &pb.LogAck{Lease: f.lease, Want: d.end})
 		}
-		t.remember(f, d)
-		t.feed(f)
+		t.cacheChunk(f, d)
+		t.queueForPeers(f)
 	}
 	t.mu.Unlock()
-	h.ack(acks...)
+	h.queueAcks(acks...)
 }
 
 // startOver drops copies that differ from the worker's log, and asks for the log from its
@@ -168,7 +168,7 @@ func (h *shipment) startOver(f *flow, cause error) {
 	again := f.again
 	if !again {
 		f.again = true
-		t.restart(f, 0)
+		t.restartFlow(f, 0)
 		for i := range f.copies {
 			f.copies[i].again = true
 		}
@@ -185,19 +185,19 @@ func (h *shipment) startOver(f *flow, cause error) {
 	}
 	t.mu.Lock()
 	f.gapped = true
-	t.feed(f)
+	t.queueForPeers(f)
 	t.mu.Unlock()
-	h.ack(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
+	h.queueAcks(&pb.LogAck{Lease: f.lease, Want: 0, Resend: true})
 }
 
 // giveUp refuses the rest of a log. What is stored stays readable, as an incomplete log.
 func (h *shipment) giveUp(f *flow, format string, args ...any) {
 	h.t.mu.Lock()
-	h.t.close(f, nil)
+	h.t.closeFlow(f, nil)
 	h.t.mu.Unlock()
 	why := fmt.Sprintf(format, args...)
 	h.t.Logger.Warn("log refused", "job", f.key.Job, "attempt", f.key.Attempt, "worker", h.holder.Worker, "pool", h.holder.Pool, "why", why)
-	h.refuse(f.lease, "%s", why)
+	h.refuseLog(f.lease, "%s", why)
 }
 
 // overLimit returns why a chunk is refused, or "" if it is within the limit. Workers cut their

@@ -129,9 +129,9 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 		Logger: hclog.New(&hclog.LoggerOptions{Name: string(id), Output: testWriter{c.t}, Level: hclog.Debug}),
 	})
 	if _, ok := c.t.(*testing.T); ok { // benchmarks keep the real rhythm
-		n.every = rhythm{repair: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
+		n.intervals = intervals{repair: 20 * time.Millisecond, audit: 50 * time.Millisecond, sweep: 300 * time.Millisecond, yield: 100 * time.Millisecond, offer: time.Minute}
 		if c.alone {
-			n.every.repair = time.Hour
+			n.intervals.repair = time.Hour
 		}
 	}
 	n.server = grpc.NewServer(grpc.StreamInterceptor(func(srv any, s grpc.ServerStream, _ *grpc.StreamServerInfo, next grpc.StreamHandler) error {
@@ -198,7 +198,7 @@ func (c *cluster) lead(id raftnode.NodeID) *node {
 		}
 	})
 	n.resign = func() { cancel(); wg.Wait(); n.resign = nil }
-	for n.current() == nil {
+	for n.currentTerm() == nil {
 		retry.Sleep(context.Background(), time.Millisecond)
 	}
 	c.mu.Lock()

@@ -48,9 +48,9 @@ func (s *Service) CountDependentLogs(ctx context.Context, running map[raftnode.N
 		keys := make([]store.Key, len(some))
 		own := make([]*pb.LogReplicaAck, len(some))
 		for i, l := range some {
-			keys[i], own[i] = l.key, s.status(l.key)
+			keys[i], own[i] = l.key, s.replicaStatus(l.key)
 		}
-		answers := s.ask(ctx, peers, keys)
+		answers := s.queryLogStatuses(ctx, peers, keys)
 		peers = slices.DeleteFunc(peers, func(id raftnode.NodeID) bool { return answers[id] == nil })
 		answers[s.Self] = own
 		for i, l := range some {
@@ -78,7 +78,7 @@ func (s *Service) findExposedLogs(ready []string) (all []exposedLog) {
 			case a.Log == nil:
 				recent := a.Outcome == nil || now-a.Ended < shipGrace.Milliseconds()
 				all = append(all, exposedLog{key: keyOf(j.ID, a.No), onWorker: recent && isConnected(j, a)})
-			case !a.Log.Expired && held(a.Log, ready) < 2:
+			case !a.Log.Expired && countHolders(a.Log, ready) < 2:
 				all = append(all, exposedLog{key: keyOf(j.ID, a.No), log: a.Log})
 			}
 		}
@@ -88,7 +88,7 @@ func (s *Service) findExposedLogs(ready []string) (all []exposedLog) {
 
 // addTo counts the log for the members that it depends on. It is number i in the answers.
 func (l exposedLog) addTo(counts map[string]*pb.LogCounts, i int, answers statuses) {
-	have := sources(l.log, 0, i, answers)
+	have := findSources(l.log, 0, i, answers)
 	switch {
 	case l.onWorker:
 		for id, logs := range answers {

@@ -79,7 +79,7 @@ func TestHoldersThatAreOutOfReach(t *testing.T) {
 	}
 }
 
-func TestWhatIsSaidOfNodesThatAreDown(t *testing.T) {
+func TestDownNodesAreNamed(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
 	r := &reader{Service: c.node("n1").Service, job: 7, attempt: 1}
 	for want, log := range map[string]*pb.LogInfo{
@@ -87,7 +87,7 @@ func TestWhatIsSaidOfNodesThatAreDown(t *testing.T) {
 		"n2 and n3 had it but do not answer: restart one of them":                                         {Holders: []string{"n2", "n3"}},
 		"n2 and n3 may have it but do not answer":                                                         {Holders: []string{"n1"}},
 	} {
-		if got := r.downWhy(log, []raftnode.NodeID{"n2", "n3"}); !strings.Contains(got, want) {
+		if got := r.describeDownNodes(log, []raftnode.NodeID{"n2", "n3"}); !strings.Contains(got, want) {
 			t.Errorf("said %q, want %q", got, want)
 		}
 	}

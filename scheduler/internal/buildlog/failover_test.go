@@ -94,7 +94,7 @@ func (t *tail) ended() bool {
 	return d.GetComplete() || d.GetIncompleteWhy() != ""
 }
 
-func TestFollowAcrossTheSeal(t *testing.T) {
+func TestFollowAcrossCompletion(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	var tails []*tail
@@ -159,14 +159,14 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	l, id := w.log()
 	want := lines(1_000_000)
 	write(t, l, want)
-	eventually(t, "n3 has the log", func() bool { return n3.stat(keyFor(id)).Size == int64(len(want)) })
+	eventually(t, "n3 has the log", func() bool { return n3.statLog(keyFor(id)).Size == int64(len(want)) })
 	c.kill(c.node("n1"))
 	close(n2.hang)
-	if size := n2.stat(keyFor(id)).Size; size != 0 {
+	if size := n2.statLog(keyFor(id)).Size; size != 0 {
 		t.Fatalf("n2 has %d bytes of a log that it should have missed", size)
 	}
 	eventually(t, "n2 reaches n3", func() bool { // which it asks only once
-		return len(n2.ask(t.Context(), []raftnode.NodeID{"n3"}, []store.Key{keyFor(id)})) == 1
+		return len(n2.queryLogStatuses(t.Context(), []raftnode.NodeID{"n3"}, []store.Key{keyFor(id)})) == 1
 	})
 	c.lead("n2")
 	write(t, l, "the end\n")
@@ -187,7 +187,7 @@ func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	l, id := w.log()
 	write(t, l, lines(1000))
 	n2 := c.node("n2")
-	eventually(t, "n2 has the log", func() bool { return n2.stat(keyFor(id)).Size == 8000 })
+	eventually(t, "n2 has the log", func() bool { return n2.statLog(keyFor(id)).Size == 8000 })
 	w.stop()
 	c.kill(c.node("n1"))
 	if err := c.node("n3").disk.Drop(keyFor(id)); err != nil {

@@ -8,8 +8,8 @@ type hub struct {
 	readers map[uint64]map[chan struct{}]struct{} // by job
 }
 
-// join registers a reader of a job until leave is called.
-func (h *hub) join(job uint64) (wake chan struct{}, leave func()) {
+// addReader registers a reader of a job until leave is called.
+func (h *hub) addReader(job uint64) (wake chan struct{}, leave func()) {
 	wake = make(chan struct{}, 1)
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -30,26 +30,26 @@ func (h *hub) join(job uint64) (wake chan struct{}, leave func()) {
 	}
 }
 
-func (h *hub) job(id uint64) {
+func (h *hub) wakeJobReaders(id uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for c := range h.readers[id] {
-		poke(c)
+		wakeWaiter(c)
 	}
 }
 
-func (h *hub) all() {
+func (h *hub) wakeAllReaders() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, readers := range h.readers {
 		for c := range readers {
-			poke(c)
+			wakeWaiter(c)
 		}
 	}
 }
 
-// count returns how many reads are open.
-func (h *hub) count() int {
+// countReaders returns how many reads are open.
+func (h *hub) countReaders() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0
@@ -59,8 +59,8 @@ func (h *hub) count() int {
 	return n
 }
 
-// poke wakes the goroutine that waits on c, once for any number of pokes.
-func poke(c chan struct{}) {
+// wakeWaiter wakes the goroutine that waits on c, once for any number of pokes.
+func wakeWaiter(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:

@@ -10,47 +10,47 @@ import (
 )
 
 const (
-	placeWait  = 2 * time.Second // for bytes that other nodes have
-	quiet      = 2 * time.Second // of a worker, before its readers hear of a pause
-	lookAround = time.Second
+	placeWait        = 2 * time.Second // for bytes that other nodes have
+	pauseNoticeDelay = 2 * time.Second // of a worker, before its readers hear of a pause
+	pollInterval     = time.Second
 	// A reader stops waiting for an unsealed log when the attempt is over and the
 	// worker has been silent for this long.
-	lostFor    = 5 * time.Second  // the attempt ended because the worker was lost
-	unsealedAt = 10 * time.Second // the worker had reported the end, and may be starting again
+	lostWorkerTimeout  = 5 * time.Second  // the attempt ended because the worker was lost
+	endedWorkerTimeout = 10 * time.Second // the worker had reported the end, and may be starting again
 )
 
-// live reads an unsealed log on the leader.
-func (r *reader) live(ctx context.Context, t *term, pool string, a *fsm.Attempt) (done bool, err error) {
-	if err := r.placed(ctx, t, a); err != nil {
+// readLive reads an unsealed log on the leader.
+func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Attempt) (done bool, err error) {
+	if err := r.awaitPlacement(ctx, t, a); err != nil {
 		return true, err
 	}
-	grew, cancel := r.Disk.Watch(r.key())
+	grew, cancel := r.Disk.Watch(r.logKey())
 	defer cancel()
-	ticker := time.NewTicker(lookAround)
+	ticker := time.NewTicker(pollInterval)
 	defer ticker.Stop()
-	r.trouble = time.Time{}
-	r.recent = func(offset int64) ([]byte, int64) { return t.packed(r.key(), offset) }
+	r.unservedSince = time.Time{}
+	r.recent = func(offset int64) ([]byte, int64) { return t.cachedPiece(r.logKey(), offset) }
 	defer func() { r.recent = nil }()
 	for {
-		size := r.stat(r.key()).Size
-		if err := r.begin(size, false); err != nil {
+		size := r.statLog(r.logKey()).Size
+		if err := r.resolveOffset(size, false); err != nil {
 			return true, err
 		}
-		if err := r.stored(ctx, size); err != nil && !missing(err) {
+		if err := r.sendStored(ctx, size); err != nil && !isLogMissing(err) {
 			return true, err
 		}
-		now, ok := r.unsealed()
-		if !ok || r.current() != t {
+		now, ok := r.incompleteAttempt()
+		if !ok || r.currentTerm() != t {
 			return false, nil
 		}
-		if done, err := r.wait(t, pool, now); done || err != nil {
+		if done, err := r.explainPause(t, pool, now); done || err != nil {
 			return true, err
 		}
 		select {
 		case <-ctx.Done():
 			return true, context.Cause(ctx)
 		case <-t.ctx.Done():
-			return false, r.retry(ctx, unavailable("node %s is no longer the leader", r.nodeName(r.Self)))
+			return false, r.waitToRetry(ctx, unavailableError("node %s is no longer the leader", r.nodeName(r.Self)))
 		case <-grew:
 		case <-r.wake:
 		case <-ticker.C:
@@ -58,11 +58,11 @@ func (r *reader) live(ctx context.Context, t *term, pool string, a *fsm.Attempt)
 	}
 }
 
-// placed waits a short time until this node has what other nodes have of the log. What is here
+// awaitPlacement waits a short time until this node has what other nodes have of the log. What is here
 // can be read meanwhile.
-func (r *reader) placed(ctx context.Context, t *term, a *fsm.Attempt) error {
+func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) error {
 	t.mu.Lock()
-	f := t.open(r.key(), uint64(a.Lease), a.Started > t.began, r.stat(r.key()).Size)
+	f := t.openFlow(r.logKey(), uint64(a.Lease), a.Started > t.began, r.statLog(r.logKey()).Size)
 	t.mu.Unlock()
 	timer := time.NewTimer(placeWait)
 	defer timer.Stop()
@@ -76,9 +76,9 @@ func (r *reader) placed(ctx context.Context, t *term, a *fsm.Attempt) error {
 	return nil
 }
 
-// unsealed returns the current attempt, and false if its log is sealed or the attempt is gone.
-func (r *reader) unsealed() (*fsm.Attempt, bool) {
-	j, err := r.find()
+// incompleteAttempt returns the current attempt, and false if its log is sealed or the attempt is gone.
+func (r *reader) incompleteAttempt() (*fsm.Attempt, bool) {
+	j, err := r.findJob()
 	if err != nil {
 		return nil, false
 	}
@@ -86,39 +86,39 @@ func (r *reader) unsealed() (*fsm.Attempt, bool) {
 	return a, ok && a.Log == nil
 }
 
-// wait tells a reader that has everything stored here why there is no more. done means that the
+// explainPause tells a reader that has everything stored here why there is no more. done means that the
 // reader will not wait for the rest.
-func (r *reader) wait(t *term, pool string, a *fsm.Attempt) (done bool, err error) {
-	live := r.liveness(t, pool, a.Worker)
+func (r *reader) explainPause(t *term, pool string, a *fsm.Attempt) (done bool, err error) {
+	live := r.workerLiveness(t, pool, a.Worker)
 	if t.ctx.Err() != nil {
 		return false, nil // a node that no longer leads knows nothing about workers
 	}
 	over := a.Outcome != nil
-	if why := r.lost(pool, a); over && why != "" {
-		return true, r.incomplete("attempt %d is over, and the rest of its log is lost: %s", a.No, why)
+	if why := r.lossReason(pool, a); over && why != "" {
+		return true, r.sendIncomplete("attempt %d is over, and the rest of its log is lost: %s", a.No, why)
 	}
-	if over && r.givenUp(a, live) {
-		return true, r.incomplete("attempt %d is over; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.remedy(pool, a, live))
+	if over && r.shouldGiveUp(a, live) {
+		return true, r.sendIncomplete("attempt %d is over; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.suggestRemedy(pool, a, live))
 	}
 	if !r.follow {
 		state := "is still running"
 		if over {
 			state = "is over"
 		}
-		return true, r.incomplete("attempt %d %s; worker %s of pool %s holds the rest; %s", a.No, state, a.Worker, pool, live)
+		return true, r.sendIncomplete("attempt %d %s; worker %s of pool %s holds the rest; %s", a.No, state, a.Worker, pool, live)
 	}
-	if !live.Connected && live.Ago > quiet && time.Since(r.moved) > quiet {
-		return false, r.note("waiting for the rest of the log: worker %s of pool %s holds the rest; %s", a.Worker, pool, live)
+	if !live.Connected && live.Ago > pauseNoticeDelay && time.Since(r.lastSentAt) > pauseNoticeDelay {
+		return false, r.sendNote("waiting for the rest of the log: worker %s of pool %s holds the rest; %s", a.Worker, pool, live)
 	}
-	if trouble := r.Trouble(); trouble != "" && time.Since(r.moved) > quiet {
-		return false, r.note("waiting for the rest of the log: node %s cannot store it: %s", r.nodeName(r.Self), trouble)
+	if trouble := r.Trouble(); trouble != "" && time.Since(r.lastSentAt) > pauseNoticeDelay {
+		return false, r.sendNote("waiting for the rest of the log: node %s cannot store it: %s", r.nodeName(r.Self), trouble)
 	}
 	return false, nil
 }
 
-// lost returns why nobody will ever send the rest of an attempt's log, or "" while its worker
+// lossReason returns why nobody will ever send the rest of an attempt's log, or "" while its worker
 // still may.
-func (r *reader) lost(pool string, a *fsm.Attempt) (why string) {
+func (r *reader) lossReason(pool string, a *fsm.Attempt) (why string) {
 	r.Store.View(func(st *fsm.State) {
 		switch w, ok := st.Worker(pool, a.Worker); {
 		case !ok:
@@ -130,20 +130,20 @@ func (r *reader) lost(pool string, a *fsm.Attempt) (why string) {
 	return why
 }
 
-// givenUp reports that the rest of a log will not come soon: its worker is away, or is
+// shouldGiveUp reports that the rest of a log will not come soon: its worker is away, or is
 // connected but sends nothing.
-func (r *reader) givenUp(a *fsm.Attempt, live Liveness) bool {
-	if r.over.IsZero() {
-		r.over = time.Now()
+func (r *reader) shouldGiveUp(a *fsm.Attempt, live Liveness) bool {
+	if r.endSeenAt.IsZero() {
+		r.endSeenAt = time.Now()
 	}
 	if !live.Connected {
-		return live.Ago > tolerated(a.Outcome)
+		return live.Ago > silenceTimeout(a.Outcome)
 	}
-	return time.Since(r.over) > r.every.offer && time.Since(r.moved) > r.every.offer
+	return time.Since(r.endSeenAt) > r.intervals.offer && time.Since(r.lastSentAt) > r.intervals.offer
 }
 
-// remedy says what an operator can do to get the rest of a log.
-func (r *reader) remedy(pool string, a *fsm.Attempt, live Liveness) string {
+// suggestRemedy says what an operator can do to get the rest of a log.
+func (r *reader) suggestRemedy(pool string, a *fsm.Attempt, live Liveness) string {
 	trouble := r.Trouble()
 	switch {
 	case live.Connected && trouble != "":
@@ -156,17 +156,17 @@ func (r *reader) remedy(pool string, a *fsm.Attempt, live Liveness) string {
 	return fmt.Sprintf("; its capability was revoked: start it with another one, or run 'weir worker forget %s %s' if it is gone for good", pool, a.Worker)
 }
 
-func tolerated(o *pb.Outcome) time.Duration {
+func silenceTimeout(o *pb.Outcome) time.Duration {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
-		return lostFor
+		return lostWorkerTimeout
 	}
-	return unsealedAt
+	return endedWorkerTimeout
 }
 
-// liveness returns what is known of a worker. If it was not heard in this term, it has been
+// workerLiveness returns what is known of a worker. If it was not heard in this term, it has been
 // silent at least since the term began.
-func (r *reader) liveness(t *term, pool, worker string) Liveness {
+func (r *reader) workerLiveness(t *term, pool, worker string) Liveness {
 	live := r.Heard(pool, worker)
 	if !live.Known {
 		live.Ago = time.Since(t.since)

@@ -3,41 +3,41 @@ package buildlog
 import "github.com/prometheus/client_golang/prometheus"
 
 type metrics struct {
-	in, out, copied, pulled            prometheus.Counter
-	sealed, refused, recopied, expired prometheus.Counter
-	refilled                           prometheus.Counter
-	streams                            prometheus.Gauge
-	sealLatency                        prometheus.Histogram
+	in, out, copied, pulled               prometheus.Counter
+	completed, refused, recopied, expired prometheus.Counter
+	refilled                              prometheus.Counter
+	streams                               prometheus.Gauge
+	completionLatency                     prometheus.Histogram
 }
 
 // newMetrics registers the metrics with reg, which may be nil.
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
-		in:       counter(reg, "received_bytes_total", "Log bytes received from workers while this node was the leader."),
-		out:      counter(reg, "read_bytes_total", "Log bytes sent to readers."),
-		copied:   counter(reg, "copied_bytes_total", "Log bytes copied to this node by leaders."),
-		pulled:   counter(reg, "pulled_bytes_total", "Log bytes that this node fetched from other nodes when it became the leader."),
-		sealed:   counter(reg, "sealed_total", "Logs that this node sealed as the leader."),
-		refused:  counter(reg, "refused_total", "Logs of workers that this node refused."),
-		recopied: counter(reg, "recopied_total", "Sealed logs that this node, as the leader, copied again because too few nodes held them."),
-		expired:  counter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
-		refilled: counter(reg, "refilled_total", "Build logs that were missing when this node started and that it has copied from other nodes."),
+		in:        newCounter(reg, "received_bytes_total", "Log bytes received from workers while this node was the leader."),
+		out:       newCounter(reg, "read_bytes_total", "Log bytes sent to readers."),
+		copied:    newCounter(reg, "copied_bytes_total", "Log bytes copied to this node by leaders."),
+		pulled:    newCounter(reg, "pulled_bytes_total", "Log bytes that this node fetched from other nodes when it became the leader."),
+		completed: newCounter(reg, "sealed_total", "Logs that this node sealed as the leader."),
+		refused:   newCounter(reg, "refused_total", "Logs of workers that this node refused."),
+		recopied:  newCounter(reg, "recopied_total", "Sealed logs that this node, as the leader, copied again because too few nodes held them."),
+		expired:   newCounter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
+		refilled:  newCounter(reg, "refilled_total", "Build logs that were missing when this node started and that it has copied from other nodes."),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
 			Namespace: "weir", Subsystem: "logs", Name: "worker_streams", Help: "Workers that are connected to send logs to this node.",
 		}),
-		sealLatency: prometheus.NewHistogram(prometheus.HistogramOpts{
+		completionLatency: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "weir", Subsystem: "logs", Name: "seal_seconds",
 			Help:    "Time from a log's end marker to its seal.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 16),
 		}),
 	}
 	if reg != nil {
-		reg.MustRegister(m.streams, m.sealLatency)
+		reg.MustRegister(m.streams, m.completionLatency)
 	}
 	return m
 }
 
-func counter(reg prometheus.Registerer, name, help string) prometheus.Counter {
+func newCounter(reg prometheus.Registerer, name, help string) prometheus.Counter {
 	c := prometheus.NewCounter(prometheus.CounterOpts{Namespace: "weir", Subsystem: "logs", Name: name, Help: help})
 	if reg != nil {
 		reg.MustRegister(c)
@@ -45,8 +45,8 @@ func counter(reg prometheus.Registerer, name, help string) prometheus.Counter {
 	return c
 }
 
-// watch registers the gauges, which are read when they are scraped.
-func (m *metrics) watch(reg prometheus.Registerer, s *Service) {
+// registerGauges registers the gauges, which are read when they are scraped.
+func (m *metrics) registerGauges(reg prometheus.Registerer, s *Service) {
 	if reg == nil {
 		return
 	}
@@ -55,24 +55,24 @@ func (m *metrics) watch(reg prometheus.Registerer, s *Service) {
 			Namespace: "weir", Subsystem: "logs", Name: name, Help: help,
 		}, f))
 	}
-	gauge("readers", "Open reads of logs on this node.", func() float64 { return float64(s.hub.count()) })
+	gauge("readers", "Open reads of logs on this node.", func() float64 { return float64(s.hub.countReaders()) })
 	gauge("missing", "Build logs that this node still has to copy from other nodes. Do not replace another node until it is 0.", func() float64 {
 		m := s.Missing()
 		return float64(m.Logs + m.Away)
 	})
 	gauge("unsealed", "Logs that are not sealed yet, on the leader.", func() float64 {
-		logs, _ := s.backlog()
+		logs, _ := s.replicationBacklog()
 		return float64(logs)
 	})
 	gauge("replication_lag_bytes", "Log bytes that the leader has not sent yet to the node that is furthest behind.", func() float64 {
-		_, lag := s.backlog()
+		_, lag := s.replicationBacklog()
 		return float64(lag)
 	})
 }
 
-// backlog counts the unsealed logs and the bytes that the slowest peer lacks.
-func (s *Service) backlog() (logs int, lag int64) {
-	t := s.current()
+// replicationBacklog counts the unsealed logs and the bytes that the slowest peer lacks.
+func (s *Service) replicationBacklog() (logs int, lag int64) {
+	t := s.currentTerm()
 	if t == nil {
 		return 0, 0
 	}
@@ -81,7 +81,7 @@ func (s *Service) backlog() (logs int, lag int64) {
 	for _, r := range t.peers {
 		var behind int64
 		for _, f := range t.flows {
-			if c := f.replica(r); c != nil && !c.whole {
+			if c := f.replicaFor(r); c != nil && !c.whole {
 				behind += f.end - max(c.sent, 0)
 			}
 		}

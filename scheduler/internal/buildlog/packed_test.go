@@ -93,7 +93,7 @@ func TestRecentPieces(t *testing.T) {
 		return delivery{LogChunk: &pb.LogChunk{Offset: int64(from), Packed: make([]byte, length/4)}, size: int64(length)}
 	}
 	for i := range 100 {
-		term.remember(f, piece(i*logpack.MaxBytes, logpack.MaxBytes))
+		term.cacheChunk(f, piece(i*logpack.MaxBytes, logpack.MaxBytes))
 		f.end = int64((i + 1) * logpack.MaxBytes)
 	}
 	if f.recent.held > recentPacked || term.recent != f.recent.held || len(f.recent.packed) < 10 {
@@ -108,7 +108,7 @@ func TestRecentPieces(t *testing.T) {
 			t.Errorf("at %d: %d bytes, packed %v; want %d, %v", c.offset, n, packed != nil, c.n, c.packed)
 		}
 	}
-	term.remember(f, piece(int(first), 1000)) // it was sent again
+	term.cacheChunk(f, piece(int(first), 1000)) // it was sent again
 	if len(f.recent.packed) != 1 {
 		t.Errorf("%d pieces are left after a piece was sent again", len(f.recent.packed))
 	}

@@ -16,17 +16,17 @@ import (
 )
 
 const (
-	askTimeout  = time.Second     // for a peer's LogStatus; it answers from memory
-	pullStall   = 3 * time.Second // without a byte
-	pullsAtOnce = 8
+	askTimeout       = time.Second     // for a peer's LogStatus; it answers from memory
+	pullStallTimeout = 3 * time.Second // without a byte
+	pullsAtOnce      = 8
 )
 
 // statuses is what each node that answered has of some logs, in the order of the request.
 type statuses map[raftnode.NodeID][]*pb.LogReplicaAck
 
-// ask asks several nodes at once what they have of some logs. The result lacks nodes that did
+// queryLogStatuses asks several nodes at once what they have of some logs. The result lacks nodes that did
 // not answer.
-func (s *Service) ask(ctx context.Context, nodes []raftnode.NodeID, keys []store.Key) statuses {
+func (s *Service) queryLogStatuses(ctx context.Context, nodes []raftnode.NodeID, keys []store.Key) statuses {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	req := &pb.LogStatusRequest{Logs: make([]*pb.LogKey, len(keys))}
@@ -37,7 +37,7 @@ func (s *Service) ask(ctx context.Context, nodes []raftnode.NodeID, keys []store
 	var g errgroup.Group
 	for i, id := range nodes {
 		g.Go(func() error {
-			peer, err := s.node(id)
+			peer, err := s.nodeClient(id)
 			if err != nil {
 				return err
 			}
@@ -78,16 +78,16 @@ func (t *term) placeLoop(ctx context.Context) error {
 			for i, f := range flows {
 				keys[i] = f.key
 			}
-			others, _ := t.others()
-			found := t.ask(ctx, others, keys)
+			others, _ := t.otherVoters()
+			found := t.queryLogStatuses(ctx, others, keys)
 			for i, f := range flows {
-				from, more := t.better(f, i, found)
+				from, more := t.nodesWithMore(f, i, found)
 				if !more {
-					t.place(f)
+					t.markPlaced(f)
 					continue
 				}
 				pulls.Go(func() error {
-					t.pull(ctx, f, from)
+					t.pullLog(ctx, f, from)
 					return nil
 				})
 			}
@@ -95,9 +95,9 @@ func (t *term) placeLoop(ctx context.Context) error {
 	}
 }
 
-// better returns the nodes that have more of the log than this one, the one with the most
+// nodesWithMore returns the nodes that have more of the log than this one, the one with the most
 // first.
-func (t *term) better(f *flow, i int, found statuses) (from []raftnode.NodeID, more bool) {
+func (t *term) nodesWithMore(f *flow, i int, found statuses) (from []raftnode.NodeID, more bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for id, logs := range found {
@@ -111,15 +111,15 @@ func (t *term) better(f *flow, i int, found statuses) (from []raftnode.NodeID, m
 	return from, len(from) > 0
 }
 
-// pull fetches what other nodes have of a log beyond the end here.
-func (t *term) pull(ctx context.Context, f *flow, from []raftnode.NodeID) {
+// pullLog fetches what other nodes have of a log beyond the end here.
+func (t *term) pullLog(ctx context.Context, f *flow, from []raftnode.NodeID) {
 	for _, id := range from {
-		start := t.stat(f.key).Size
-		end, err := t.fetch(ctx, f.key, id)
+		start := t.statLog(f.key).Size
+		end, err := t.fetchLog(ctx, f.key, id)
 		t.metrics.pulled.Add(float64(end - start))
 		t.mu.Lock()
 		f.end = max(f.end, end)
-		t.feed(f)
+		t.queueForPeers(f)
 		t.mu.Unlock()
 		if err == nil {
 			t.Logger.Debug("fetched a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "from", start, "to", end)
@@ -127,19 +127,19 @@ func (t *term) pull(ctx context.Context, f *flow, from []raftnode.NodeID) {
 		}
 		t.Logger.Warn("cannot fetch a log from another node", "job", f.key.Job, "attempt", f.key.Attempt, "peer", t.nodeName(id), "error", err)
 	}
-	t.place(f)
+	t.markPlaced(f)
 }
 
-// fetch copies what another node has of a log beyond the end here, and returns the new end.
-func (s *Service) fetch(ctx context.Context, k store.Key, from raftnode.NodeID) (end int64, err error) {
-	end = s.stat(k).Size
+// fetchLog copies what another node has of a log beyond the end here, and returns the new end.
+func (s *Service) fetchLog(ctx context.Context, k store.Key, from raftnode.NodeID) (end int64, err error) {
+	end = s.statLog(k).Size
 	conn, err := s.Peers.Conn(string(from))
 	if err != nil {
 		return end, err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	stall := time.AfterFunc(pullStall, func() { cancel(fmt.Errorf("no bytes for %v", pullStall)) })
+	stall := time.AfterFunc(pullStallTimeout, func() { cancel(fmt.Errorf("no bytes for %v", pullStallTimeout)) })
 	defer stall.Stop()
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
 		Job: k.Job, Attempt: k.Attempt, Offset: end, Local: true, Packed: true,
@@ -147,9 +147,9 @@ func (s *Service) fetch(ctx context.Context, k store.Key, from raftnode.NodeID) 
 	for err == nil {
 		var d *pb.LogData
 		if d, err = stream.Recv(); err == nil {
-			stall.Reset(pullStall)
+			stall.Reset(pullStallTimeout)
 			err = s.keepCopy(k, d)
-			end = max(end, s.stat(k).Size)
+			end = max(end, s.statLog(k).Size)
 		}
 	}
 	if errors.Is(err, io.EOF) {
@@ -168,12 +168,12 @@ func (s *Service) keepCopy(k store.Key, d *pb.LogData) error {
 	return w.Err
 }
 
-// place tells the worker where to continue: no other node has more of the log.
-func (t *term) place(f *flow) {
+// markPlaced tells the worker where to continue: no other node has more of the log.
+func (t *term) markPlaced(f *flow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	close(f.placed)
 	if f.ship != nil && f.stage != closed {
-		f.ship.ack(&pb.LogAck{Lease: f.lease, Want: f.end})
+		f.ship.queueAcks(&pb.LogAck{Lease: f.lease, Want: f.end})
 	}
 }

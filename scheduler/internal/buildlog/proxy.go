@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// unavailable is an error after which another node, or a later try, may succeed.
-func unavailable(format string, args ...any) error {
+// unavailableError is an error after which another node, or a later try, may succeed.
+func unavailableError(format string, args ...any) error {
 	return status.Errorf(codes.Unavailable, format, args...)
 }
 
@@ -30,25 +30,25 @@ var errSplit = errors.New("the answer does not continue where the reader is")
 // errBehind means that a node answers for a sealed log as if it were incomplete.
 var errBehind = errors.New("it does not know yet that the log is sealed")
 
-// readStall is how long a node that has all of a log may send nothing. A reader that does not
+// readStallTimeout is how long a node that has all of a log may send nothing. A reader that does not
 // follow gives up soon after.
-const readStall = 2 * time.Second
+const readStallTimeout = 2 * time.Second
 
 // errSilent means that a node has a log but sends nothing.
-var errSilent = fmt.Errorf("it has sent nothing for %v", readStall)
+var errSilent = fmt.Errorf("it has sent nothing for %v", readStallTimeout)
 
-func silence(ctx context.Context) error {
+func stallError(ctx context.Context) error {
 	if context.Cause(ctx) == errSilent {
 		return errSilent
 	}
 	return nil
 }
 
-// proxy passes on what another node sends of the log, from the next byte on, whichever node
+// proxyFrom passes on what another node sends of the log, from the next byte on, whichever node
 // sent the last one. done means that the reader has had the last message, or that err is for
 // the reader. whole says that the node has all of the log: if it is silent, it hangs, and the
 // reader tries the next node without waiting for the connection to break.
-func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (done bool, err error) {
+func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool) (done bool, err error) {
 	conn, err := r.Peers.Conn(string(from))
 	if err != nil {
 		return false, err
@@ -57,46 +57,46 @@ func (r *reader) proxy(ctx context.Context, from raftnode.NodeID, whole bool) (d
 	defer cancel(nil)
 	var stall *time.Timer
 	if whole {
-		stall = time.AfterFunc(readStall, func() { cancel(errSilent) })
+		stall = time.AfterFunc(readStallTimeout, func() { cancel(errSilent) })
 		defer stall.Stop()
 	}
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
-		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.packs,
+		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.acceptsPacked,
 	})
 	if err != nil {
-		return false, cmp.Or(silence(ctx), err)
+		return false, cmp.Or(stallError(ctx), err)
 	}
 	for began := time.Now(); ; {
 		d, err := stream.Recv()
-		if err := silence(ctx); err != nil {
+		if err := stallError(ctx); err != nil {
 			return false, err
 		}
 		if stall != nil {
 			stall.Stop() // the reader may be slow
 		}
 		if time.Since(began) > followWait {
-			r.trouble = time.Time{} // it was served, if with nothing new
+			r.unservedSince = time.Time{} // it was served, if with nothing new
 		}
 		if errors.Is(err, io.EOF) {
 			return false, io.ErrUnexpectedEOF
 		}
 		if err != nil {
-			return definite(err), err
+			return isDefinitive(err), err
 		}
 		if whole && (d.IncompleteWhy != "" || d.Note != "") {
 			return false, errBehind
 		}
-		if done, err := r.pass(d); done || err != nil {
+		if done, err := r.forwardMessage(d); done || err != nil {
 			return !errors.Is(err, errSplit), err
 		}
 		if stall != nil {
-			stall.Reset(readStall)
+			stall.Reset(readStallTimeout)
 		}
 	}
 }
 
-// pass passes one message on.
-func (r *reader) pass(d *pb.LogData) (done bool, err error) {
+// forwardMessage passes one message on.
+func (r *reader) forwardMessage(d *pb.LogData) (done bool, err error) {
 	r.lease = d.Lease
 	if r.offset < 0 {
 		r.offset = d.Offset
@@ -111,13 +111,13 @@ func (r *reader) pass(d *pb.LogData) (done bool, err error) {
 		if d.Offset != r.offset {
 			return false, fmt.Errorf("%w: at %d, not %d", errSplit, d.Offset, r.offset)
 		}
-		return false, r.send(d.Data, d.Packed, int64(n))
+		return false, r.sendBytes(d.Data, d.Packed, int64(n))
 	}
-	return d.Complete || d.IncompleteWhy != "", r.out(d)
+	return d.Complete || d.IncompleteWhy != "", r.sendMessage(d)
 }
 
-// definite reports whether another node would give the same answer.
-func definite(err error) bool {
+// isDefinitive reports whether another node would give the same answer.
+func isDefinitive(err error) bool {
 	switch status.Code(err) {
 	case codes.InvalidArgument, codes.PermissionDenied:
 		return true
@@ -125,33 +125,33 @@ func definite(err error) bool {
 	return false
 }
 
-// holders reads a sealed log from its holders or, failing that, from any node that has it.
-func (r *reader) holders(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
+// readFromHolders reads a sealed log from its holders or, failing that, from any node that has it.
+func (r *reader) readFromHolders(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
 	var errs []error
-	order := r.sources(log)
+	order := r.orderSources(log)
 	for _, id := range order {
-		done, err := r.proxy(ctx, id, true)
+		done, err := r.proxyFrom(ctx, id, true)
 		if done || ctx.Err() != nil {
 			return true, err
 		}
 		errs = append(errs, fmt.Errorf("node %s: %w", r.nodeName(id), err))
 	}
-	return r.unsent(ctx, log, order, unavailable("no node sends the %s: %v", logName(r.key()), errors.Join(errs...)))
+	return r.handleUnavailableLog(ctx, log, order, unavailableError("no node sends the %s: %v", logName(r.logKey()), errors.Join(errs...)))
 }
 
 // A node that has the log but does not answer may only be restarting. A reader
 // waits for it this long, and a reader that follows a little longer.
 const (
-	downFor       = 2 * time.Second
-	downForFollow = 4 * time.Second
+	holderDownTimeout       = 2 * time.Second
+	holderDownFollowTimeout = 4 * time.Second
 )
 
-// unsent decides what to answer if no other node sends a sealed log: that it has expired, or
+// handleUnavailableLog decides what to answer if no other node sends a sealed log: that it has expired, or
 // that the nodes that have it are down. cause is why it was not sent.
-func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.NodeID, cause error) (done bool, err error) {
-	key := r.key()
-	here := r.stat(key)
-	found := r.ask(ctx, others, []store.Key{key})
+func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, others []raftnode.NodeID, cause error) (done bool, err error) {
+	key := r.logKey()
+	here := r.statLog(key)
+	found := r.queryLogStatuses(ctx, others, []store.Key{key})
 	has, evicted := here.Complete, here.Expired
 	var silent []raftnode.NodeID
 	for _, id := range others {
@@ -165,26 +165,26 @@ func (r *reader) unsent(ctx context.Context, log *pb.LogInfo, others []raftnode.
 	switch {
 	case ctx.Err() != nil:
 		return true, context.Cause(ctx)
-	case has, len(silent) == 0 && !evicted && !r.restored():
-		return false, r.retry(ctx, cause)
+	case has, len(silent) == 0 && !evicted && !r.predatesRestore():
+		return false, r.waitToRetry(ctx, cause)
 	case len(silent) == 0:
-		return true, r.gone()
+		return true, r.expiredError()
 	}
-	why, wait := r.downWhy(log, silent), downFor
+	why, wait := r.describeDownNodes(log, silent), holderDownTimeout
 	if r.follow {
-		wait = downForFollow
+		wait = holderDownFollowTimeout
 	}
-	if !r.trouble.IsZero() && time.Since(r.trouble) > wait {
+	if !r.unservedSince.IsZero() && time.Since(r.unservedSince) > wait {
 		if 2*len(silent) < len(others)+1 {
-			return true, r.incomplete("%s", why)
+			return true, r.sendIncomplete("%s", why)
 		}
-		return true, unavailable("%s", why) // this node may be the one that is cut off
+		return true, unavailableError("%s", why) // this node may be the one that is cut off
 	}
-	return false, r.retry(ctx, unavailable("%s", why))
+	return false, r.waitToRetry(ctx, unavailableError("%s", why))
 }
 
-// downWhy names the silent nodes that may have the log.
-func (r *reader) downWhy(log *pb.LogInfo, silent []raftnode.NodeID) string {
+// describeDownNodes names the silent nodes that may have the log.
+func (r *reader) describeDownNodes(log *pb.LogInfo, silent []raftnode.NodeID) string {
 	var names, holders []string
 	for _, id := range silent {
 		names = append(names, r.nodeName(id))
@@ -201,11 +201,11 @@ func (r *reader) downWhy(log *pb.LogInfo, silent []raftnode.NodeID) string {
 		do, one = "do", "one of them"
 	}
 	return fmt.Sprintf("no node that answers has the %s; %s %s it but %s not answer: restart %s, then read on ('weir status' shows the nodes)",
-		logName(r.key()), strings.Join(them, " and "), has, do, one)
+		logName(r.logKey()), strings.Join(them, " and "), has, do, one)
 }
 
-// sources returns the other members, with the recorded holders first.
-func (r *reader) sources(log *pb.LogInfo) (ids []raftnode.NodeID) {
+// orderSources returns the other members, with the recorded holders first.
+func (r *reader) orderSources(log *pb.LogInfo) (ids []raftnode.NodeID) {
 	for _, m := range r.Peers.Members() {
 		if m.ID != r.Self {
 			ids = append(ids, m.ID)

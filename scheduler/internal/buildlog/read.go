@@ -22,8 +22,8 @@ const (
 	followWait = 5 * time.Second
 	// readWait is how long any other waits: its caller is to hear within 5 s, from
 	// whatever node, why there is no answer.
-	readWait = 2500 * time.Millisecond
-	again    = 100 * time.Millisecond // between two tries
+	readWait   = 2500 * time.Millisecond
+	retryDelay = 100 * time.Millisecond // between two tries
 )
 
 // Read sends an attempt's log from the request's offset: from this node's store if it has all
@@ -35,14 +35,14 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 	if req.Local {
 		return s.readStored(ctx, req, send)
 	}
-	wake, leave := s.hub.join(req.Job)
+	wake, leave := s.hub.addReader(req.Job)
 	defer leave()
 	r := &reader{
 		Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: req.Offset,
-		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, packs: req.Packed, to: send, wake: wake,
+		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, acceptsPacked: req.Packed, to: send, wake: wake,
 	}
 	for {
-		if done, err := r.step(ctx); done || err != nil {
+		if done, err := r.readNextSource(ctx); done || err != nil {
 			return err
 		}
 	}
@@ -50,48 +50,48 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 
 // readStored sends what this node stores, for another node to copy.
 func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
-	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), packs: req.Packed, to: send}
-	info, ok := s.Disk.Stat(r.key())
+	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), acceptsPacked: req.Packed, to: send}
+	info, ok := s.Disk.Stat(r.logKey())
 	if !ok || info.Expired {
-		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has nothing of the %s", s.nodeName(s.Self), logName(r.key()))}
+		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has nothing of the %s", s.nodeName(s.Self), logName(r.logKey()))}
 	}
-	return r.stored(ctx, info.Size)
+	return r.sendStored(ctx, info.Size)
 }
 
 // reader is one call of Read.
 type reader struct {
 	*Service
-	job      fsm.JobID
-	attempt  fsm.AttemptNo // 0: not chosen yet
-	lease    uint64        // the attempt's
-	offset   int64         // of the next byte; negative: from the end
-	follow   bool
-	stale    bool
-	passedOn bool
-	packs    bool // it takes packed data
-	recent   func(offset int64) (packed []byte, n int64)
-	to       func(*pb.LogData) error
-	wake     chan struct{} // the state says something new of the job
-	moved    time.Time     // when the last byte was sent
-	trouble  time.Time     // since when nobody serves the log; zero: somebody does
-	noted    bool          // the reader knows of the pause
-	over     time.Time     // when the reader saw that the attempt is; zero: it was not
+	job           fsm.JobID
+	attempt       fsm.AttemptNo // 0: not chosen yet
+	lease         uint64        // the attempt's
+	offset        int64         // of the next byte; negative: from the end
+	follow        bool
+	stale         bool
+	passedOn      bool
+	acceptsPacked bool // it takes packed data
+	recent        func(offset int64) (packed []byte, n int64)
+	to            func(*pb.LogData) error
+	wake          chan struct{} // the state says something new of the job
+	lastSentAt    time.Time     // when the last byte was sent
+	unservedSince time.Time     // since when nobody serves the log; zero: somebody does
+	noted         bool          // the reader knows of the pause
+	endSeenAt     time.Time     // when the reader saw that the attempt is; zero: it was not
 }
 
-func (r *reader) key() store.Key { return keyOf(r.job, r.attempt) }
+func (r *reader) logKey() store.Key { return keyOf(r.job, r.attempt) }
 
-func (r *reader) out(d *pb.LogData) error {
+func (r *reader) sendMessage(d *pb.LogData) error {
 	d.Lease = r.lease
 	return r.to(d)
 }
 
-// step reads as far as the current source goes. done means that the reader has had the last
+// readNextSource reads as far as the current source goes. done means that the reader has had the last
 // message.
-func (r *reader) step(ctx context.Context) (done bool, err error) {
-	j, err := r.find()
-	if err != nil && r.current() == nil { // a follower may not know yet a job that was just submitted
+func (r *reader) readNextSource(ctx context.Context) (done bool, err error) {
+	j, err := r.findJob()
+	if err != nil && r.currentTerm() == nil { // a follower may not know yet a job that was just submitted
 		r.catchUp(ctx)
-		j, err = r.find()
+		j, err = r.findJob()
 	}
 	if err != nil {
 		return true, err
@@ -103,20 +103,20 @@ func (r *reader) step(ctx context.Context) (done bool, err error) {
 	r.attempt, r.lease = a.No, uint64(a.Lease)
 	switch {
 	case a.Log.GetExpired():
-		return true, r.gone()
+		return true, r.expiredError()
 	case a.Log != nil:
-		return r.sealed(ctx, a.Log)
+		return r.readComplete(ctx, a.Log)
 	}
-	if t := r.current(); t != nil {
-		return r.live(ctx, t, j.Pool, a)
+	if t := r.currentTerm(); t != nil {
+		return r.readLive(ctx, t, j.Pool, a)
 	}
 	if r.stale && a.Outcome == nil { // afterwards only the leader knows whether the rest will come
-		return r.ownCopy(ctx)
+		return r.readOwnCopy(ctx)
 	}
-	return r.elsewhere(ctx)
+	return r.readFromLeader(ctx)
 }
 
-func (r *reader) find() (j *fsm.Job, err error) {
+func (r *reader) findJob() (j *fsm.Job, err error) {
 	r.Store.View(func(st *fsm.State) { j, err = st.Job(r.job) })
 	return j, err
 }
@@ -128,17 +128,17 @@ func (r *reader) catchUp(ctx context.Context) {
 	_ = r.Store.Node().CatchUp(ctx) // without a leader, what is here has to do
 }
 
-// gone is the answer for a log that no node has any more.
-func (r *reader) gone() error {
+// expiredError is the answer for a log that no node has any more.
+func (r *reader) expiredError() error {
 	why := "the %s has expired: it was removed to stay within --log-budget, or lost with the nodes that had it"
-	if r.restored() {
+	if r.predatesRestore() {
 		why = "log not restored: the %s is from before the cluster was restored from a snapshot or recovered, and no node has it"
 	}
-	return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf(why, logName(r.key()))}
+	return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf(why, logName(r.logKey()))}
 }
 
-// restored reports whether the attempt is from before the state was restored from a backup.
-func (r *reader) restored() (before bool) {
+// predatesRestore reports whether the attempt is from before the state was restored from a backup.
+func (r *reader) predatesRestore() (before bool) {
 	r.Store.View(func(st *fsm.State) {
 		if j, err := st.Job(r.job); err == nil {
 			a, ok := j.Attempt(r.attempt)
@@ -155,15 +155,15 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	case last != nil && r.attempt < last.No:
 		return true, &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("attempt %d of job %d was removed: only the newest %d are kept", r.attempt, j.ID, fsm.MaxAttempts)}
 	case r.passedOn: // the node that asks knows the attempt
-		return true, unavailable("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
+		return true, unavailableError("node %s does not know attempt %d of job %d yet", r.nodeName(r.Self), r.attempt, j.ID)
 	case last != nil && (!r.follow || !j.Waiting()):
 		return true, &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("job %d has no attempt %d; the newest is %d", j.ID, r.attempt, last.No)}
 	case j.State == pb.JobState_JOB_STATE_SETTLED:
-		return true, r.incomplete("job %d never ran, so it has no log", j.ID)
+		return true, r.sendIncomplete("job %d never ran, so it has no log", j.ID)
 	case !r.follow:
-		return true, r.incomplete("job %d has not started, so it has no log yet: it waits in pool %s", j.ID, j.Pool)
+		return true, r.sendIncomplete("job %d has not started, so it has no log yet: it waits in pool %s", j.ID, j.Pool)
 	}
-	if err := r.note("job %d waits in pool %s: `weir job explain %d` says why", j.ID, j.Pool, j.ID); err != nil {
+	if err := r.sendNote("job %d waits in pool %s: `weir job explain %d` says why", j.ID, j.Pool, j.ID); err != nil {
 		return true, err
 	}
 	select {
@@ -174,52 +174,52 @@ func (r *reader) noAttempt(ctx context.Context, j *fsm.Job) (done bool, err erro
 	}
 }
 
-// sealed reads a complete log, from this node or another one.
-func (r *reader) sealed(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
-	if err := r.begin(log.Bytes, true); err != nil {
+// readComplete reads a complete log, from this node or another one.
+func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
+	if err := r.resolveOffset(log.Bytes, true); err != nil {
 		return true, err
 	}
-	if r.whole(r.key(), log) {
-		err := r.stored(ctx, log.Bytes)
+	if r.hasWholeLog(r.logKey(), log) {
+		err := r.sendStored(ctx, log.Bytes)
 		if err == nil {
-			return true, r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true})
+			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true})
 		}
-		if !missing(err) {
+		if !isLogMissing(err) {
 			return true, err
 		}
 		r.Logger.Warn("cannot read a stored log", "job", r.job, "attempt", r.attempt, "error", err)
 	}
 	if r.passedOn {
-		return true, unavailable("node %s has no whole copy of the %s", r.nodeName(r.Self), logName(r.key()))
+		return true, unavailableError("node %s has no whole copy of the %s", r.nodeName(r.Self), logName(r.logKey()))
 	}
-	return r.holders(ctx, log)
+	return r.readFromHolders(ctx, log)
 }
 
-// begin converts an offset from the end into one from the beginning.
-func (r *reader) begin(size int64, final bool) error {
+// resolveOffset converts an offset from the end into one from the beginning.
+func (r *reader) resolveOffset(size int64, final bool) error {
 	if r.offset < 0 {
 		r.offset = max(0, size+r.offset)
 	}
 	if final && r.offset > size {
-		return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("offset %d is beyond the end: the %s has %d bytes", r.offset, logName(r.key()), size)}
+		return &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("offset %d is beyond the end: the %s has %d bytes", r.offset, logName(r.logKey()), size)}
 	}
 	return nil
 }
 
-// stored sends what this node's store has, up to end.
-func (r *reader) stored(ctx context.Context, end int64) error {
+// sendStored sends what this node's store has, up to end.
+func (r *reader) sendStored(ctx context.Context, end int64) error {
 	for r.offset < end {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if packed, n := r.asPacked(end); packed != nil {
-			if err := r.send(nil, packed, n); err != nil {
+			if err := r.sendBytes(nil, packed, n); err != nil {
 				return err
 			}
 			continue
 		}
 		buf := make([]byte, min(end-r.offset, readBytes))
-		n, err := r.Disk.ReadAt(r.key(), buf, r.offset)
+		n, err := r.Disk.ReadAt(r.logKey(), buf, r.offset)
 		if n > 0 {
 			if err := r.sendPlain(buf[:n]); err != nil {
 				return err
@@ -229,7 +229,7 @@ func (r *reader) stored(ctx context.Context, end int64) error {
 		if err == nil || errors.Is(err, io.EOF) {
 			err = store.ErrNotFound // it has been dropped meanwhile
 		}
-		return fmt.Errorf("read the %s: %w", logName(r.key()), err)
+		return fmt.Errorf("read the %s: %w", logName(r.logKey()), err)
 	}
 	return nil
 }
@@ -237,14 +237,14 @@ func (r *reader) stored(ctx context.Context, end int64) error {
 // asPacked returns the packed piece at the reader's offset, from memory or from the store. It
 // returns nil if there is none, or if the reader does not accept packed data.
 func (r *reader) asPacked(end int64) (packed []byte, n int64) {
-	if !r.packs {
+	if !r.acceptsPacked {
 		return nil, 0
 	}
 	if r.recent != nil {
 		packed, n = r.recent(r.offset)
 	}
 	if packed == nil {
-		packed, n, _ = r.Disk.PackedAt(r.key(), r.offset) // ReadAt tells what is wrong
+		packed, n, _ = r.Disk.PackedAt(r.logKey(), r.offset) // ReadAt tells what is wrong
 	}
 	if r.offset+n > end {
 		return nil, 0
@@ -253,50 +253,50 @@ func (r *reader) asPacked(end int64) (packed []byte, n int64) {
 }
 
 func (r *reader) sendPlain(data []byte) error {
-	if r.packs {
+	if r.acceptsPacked {
 		if packed := logpack.Pack(data); packed != nil {
-			return r.send(nil, packed, int64(len(data)))
+			return r.sendBytes(nil, packed, int64(len(data)))
 		}
 	}
-	return r.send(data, nil, int64(len(data)))
+	return r.sendBytes(data, nil, int64(len(data)))
 }
 
-// send sends n bytes of the log, plain or packed.
-func (r *reader) send(data, packed []byte, n int64) error {
-	err := r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed})
+// sendBytes sends n bytes of the log, plain or packed.
+func (r *reader) sendBytes(data, packed []byte, n int64) error {
+	err := r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed})
 	r.offset += n
-	r.moved, r.trouble, r.noted = time.Now(), time.Time{}, false
+	r.lastSentAt, r.unservedSince, r.noted = time.Now(), time.Time{}, false
 	r.metrics.out.Add(float64(n))
 	return err
 }
 
-func (r *reader) incomplete(format string, args ...any) error {
-	return r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), IncompleteWhy: fmt.Sprintf(format, args...)})
+func (r *reader) sendIncomplete(format string, args ...any) error {
+	return r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), IncompleteWhy: fmt.Sprintf(format, args...)})
 }
 
-// note tells the reader once why the log pauses.
-func (r *reader) note(format string, args ...any) error {
+// sendNote tells the reader once why the log pauses.
+func (r *reader) sendNote(format string, args ...any) error {
 	if r.noted || !r.follow {
 		return nil
 	}
 	r.noted = true
-	return r.out(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), Note: fmt.Sprintf(format, args...)})
+	return r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: max(r.offset, 0), Note: fmt.Sprintf(format, args...)})
 }
 
-// retry pauses before another try, or returns cause if nothing has come for too long.
-func (r *reader) retry(ctx context.Context, cause error) error {
-	if r.trouble.IsZero() {
-		r.trouble = time.Now()
+// waitToRetry pauses before another try, or returns cause if nothing has come for too long.
+func (r *reader) waitToRetry(ctx context.Context, cause error) error {
+	if r.unservedSince.IsZero() {
+		r.unservedSince = time.Now()
 	}
-	if waited := time.Since(r.trouble); waited > followWait || !r.follow && waited > readWait {
+	if waited := time.Since(r.unservedSince); waited > followWait || !r.follow && waited > readWait {
 		return cause
 	}
-	if time.Since(r.trouble) > time.Second {
-		if err := r.note("waiting for the rest of the log: %v", cause); err != nil {
+	if time.Since(r.unservedSince) > time.Second {
+		if err := r.sendNote("waiting for the rest of the log: %v", cause); err != nil {
 			return err
 		}
 	}
-	timer := time.NewTimer(again)
+	timer := time.NewTimer(retryDelay)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -307,17 +307,17 @@ func (r *reader) retry(ctx context.Context, cause error) error {
 	return nil
 }
 
-// elsewhere reads an unsealed log from the leader.
-func (r *reader) elsewhere(ctx context.Context) (done bool, err error) {
+// readFromLeader reads an unsealed log from the leader.
+func (r *reader) readFromLeader(ctx context.Context) (done bool, err error) {
 	if r.passedOn {
 		return true, raftnode.ErrNotLeader
 	}
 	leader, ok := r.Leader()
 	if !ok || leader.ID == r.Self {
-		return false, r.retry(ctx, fmt.Errorf("%w, and it knows no leader to ask for the %s", raftnode.ErrNotLeader, logName(r.key())))
+		return false, r.waitToRetry(ctx, fmt.Errorf("%w, and it knows no leader to ask for the %s", raftnode.ErrNotLeader, logName(r.logKey())))
 	}
 	led, stop := r.WhileLed(ctx, leader.ID)
-	done, err = r.proxy(led, leader.ID, false)
+	done, err = r.proxyFrom(led, leader.ID, false)
 	if cause := context.Cause(led); !done && errors.Is(cause, raftnode.ErrNotLeader) {
 		err = cause
 	}
@@ -325,7 +325,7 @@ func (r *reader) elsewhere(ctx context.Context) (done bool, err error) {
 	if done || ctx.Err() != nil {
 		return true, err
 	}
-	return false, r.retry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %w", raftnode.ErrNotLeader, leader.Name, logName(r.key()), brief{err}))
+	return false, r.waitToRetry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %w", raftnode.ErrNotLeader, leader.Name, logName(r.logKey()), brief{err}))
 }
 
 // brief shortens a call's error.

@@ -34,11 +34,11 @@ func kind(err error) string {
 }
 
 // An unsealed log never ends as if it were complete, on any node.
-func TestUnsealedLogSaysWhoHasTheRest(t *testing.T) {
+func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "so far\n")
-	eventually(t, "the leader has it", func() bool { return c.node("n1").stat(keyFor(id)).Size == 7 })
+	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 7 })
 	c.hear(Liveness{Known: true, Ago: 12 * time.Second})
 	for _, n := range c.running() {
 		got, last, err := n.read(t.Context(), request(id))
@@ -81,7 +81,7 @@ func TestLogOfALostWorker(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "last words\n")
-	eventually(t, "the leader has it", func() bool { return c.node("n1").stat(keyFor(id)).Size == 11 })
+	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
 	c.hear(Liveness{Known: true, Ago: time.Minute})
 	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
@@ -100,7 +100,7 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "last words\n")
-	eventually(t, "the leader has it", func() bool { return c.node("n1").stat(keyFor(id)).Size == 11 })
+	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_REVOKED}}})
 	c.hear(Liveness{Known: true, Ago: 12 * time.Second})
@@ -130,7 +130,7 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 	c.finish(id, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
 	c.hear(Liveness{Known: true, Connected: true})
 	n := c.node("n1")
-	n.every.offer = 50 * time.Millisecond
+	n.intervals.offer = 50 * time.Millisecond
 	x := follow(t.Context(), id, func() []*node { return []*node{n} })
 	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "it is connected but does not send it") {
 		t.Errorf("%v, %v", x.message(), err)
@@ -138,11 +138,11 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 }
 
 // A worker that comes back delivers the log of an attempt that is over.
-func TestLateLogIsSealed(t *testing.T) {
+func TestLateLogIsCompleted(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "before\n")
-	eventually(t, "the leader has it", func() bool { return c.node("n1").stat(keyFor(id)).Size == 7 })
+	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 7 })
 	w.stop()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	write(t, l, "after\n")
@@ -161,7 +161,7 @@ func TestOffsets(t *testing.T) {
 		req.Offset = offset
 		return c.node("n2").read(t.Context(), req)
 	}
-	eventually(t, "the leader has it", func() bool { return c.node("n1").stat(keyFor(id)).Size == 10 })
+	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 10 })
 	check := func(state string) {
 		for offset, want := range map[int64]string{0: "0123456789", 4: "456789", 10: "", -3: "789", -10: "0123456789", -99: "0123456789"} {
 			if got, _, err := read(offset); err != nil || got != want {
@@ -271,33 +271,33 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	c.find(log.Holders[0]).mute.Store(true)
 	began := time.Now()
 	n4.readComplete(fsm.JobID(id.Job), 1, want)
-	if took := time.Since(began); took < readStall {
+	if took := time.Since(began); took < readStallTimeout {
 		t.Errorf("it took %v: nobody has waited for %s, which is silent", took, log.Holders[0])
 	}
 }
 
 // A node whose term has just ended does not say that a worker was not heard: it
 // does not hear workers any more.
-func TestTheEndOfATermIsNoSilence(t *testing.T) {
+func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	_, id := w.log()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	n := c.node("n1")
-	term := n.current()
+	term := n.currentTerm()
 	term.since = time.Now().Add(-time.Hour)
 	c.hear(Liveness{}) // as the leader's part says when it is over
 	var said *pb.LogData
 	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
-	a, ok := r.unsealed()
+	a, ok := r.incompleteAttempt()
 	if !ok {
 		t.Fatal("the log is sealed")
 	}
-	if done, err := r.wait(term, "p", a); !done || err != nil || said.GetIncompleteWhy() == "" {
+	if done, err := r.explainPause(term, "p", a); !done || err != nil || said.GetIncompleteWhy() == "" {
 		t.Fatalf("the leader says %v, %v: this test proves nothing", said, err)
 	}
 	said = nil
 	n.resign()
-	if done, err := r.wait(term, "p", a); done || err != nil || said != nil {
+	if done, err := r.explainPause(term, "p", a); done || err != nil || said != nil {
 		t.Errorf("after its term it says %v, %v", said, err)
 	}
 }

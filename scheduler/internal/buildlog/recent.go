@@ -24,8 +24,8 @@ type piecePacked struct {
 	data      []byte
 }
 
-// remember keeps a chunk. mu is held.
-func (t *term) remember(f *flow, c delivery) {
+// cacheChunk keeps a chunk. mu is held.
+func (t *term) cacheChunk(f *flow, c delivery) {
 	end := c.Offset + c.size
 	f.recent.end, f.recent.data = 0, nil
 	switch r := &f.recent; {
@@ -55,8 +55,8 @@ func (t *term) forgetRecent(f *flow) {
 	f.recent = recent{}
 }
 
-// plain returns n bytes from an offset, or nil if they are not in memory.
-func (r *recent) plain(offset, n int64) []byte {
+// plainAt returns n bytes from an offset, or nil if they are not in memory.
+func (r *recent) plainAt(offset, n int64) []byte {
 	from := offset - (r.end - int64(len(r.data)))
 	if n == 0 || from < 0 || offset+n > r.end {
 		return nil
@@ -64,9 +64,9 @@ func (r *recent) plain(offset, n int64) []byte {
 	return r.data[from : from+n]
 }
 
-// at returns the packed piece that begins at an offset. next is where it or the next piece
+// pieceAt returns the packed piece that begins at an offset. next is where it or the next piece
 // begins, or 0 if there is none.
-func (r *recent) at(offset int64) (p piecePacked, next int64) {
+func (r *recent) pieceAt(offset int64) (p piecePacked, next int64) {
 	for i := len(r.packed) - 1; i >= 0 && r.packed[i].from >= offset; i-- {
 		p, next = r.packed[i], r.packed[i].from
 	}
@@ -79,7 +79,7 @@ func (r *recent) at(offset int64) (p piecePacked, next int64) {
 // cutAt returns up to most bytes of the log from an offset: packed as they came, or plain from
 // memory. If it returns neither, they must be read from the store. mu is held.
 func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
-	p, next := f.recent.at(offset)
+	p, next := f.recent.pieceAt(offset)
 	switch {
 	case p.data != nil:
 		return p.end - p.from, p.data, nil
@@ -87,18 +87,18 @@ func (f *flow) cutAt(offset, most int64) (n int64, packed, plain []byte) {
 		most = min(most, next-offset)
 	}
 	n = min(f.end-offset, most)
-	return n, nil, f.recent.plain(offset, n)
+	return n, nil, f.recent.plainAt(offset, n)
 }
 
-// packed returns the packed piece of a log that begins at an offset, and how many bytes of the
+// cachedPiece returns the packed piece of a log that begins at an offset, and how many bytes of the
 // log it holds.
-func (t *term) packed(key store.Key, offset int64) ([]byte, int64) {
+func (t *term) cachedPiece(key store.Key, offset int64) ([]byte, int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	f := t.flows[key]
 	if f == nil {
 		return nil, 0
 	}
-	p, _ := f.recent.at(offset)
+	p, _ := f.recent.pieceAt(offset)
 	return p.data, p.end - p.from
 }

@@ -24,14 +24,14 @@ const (
 
 // shortage is a sealed log for which the state lists too few members.
 type shortage struct {
-	sealedLog
+	completeLog
 	have   []raftnode.NodeID // that have all of it
 	enough bool              // and are a majority: only the record is wrong
 }
 
-// recopy copies logs to a majority of the members, at the configured pace. It returns how many
+// recopyLogs copies logs to a majority of the members, at the configured pace. It returns how many
 // are left.
-func (t *term) recopy(ctx context.Context, logs []shortage) (left int) {
+func (t *term) recopyLogs(ctx context.Context, logs []shortage) (left int) {
 	var failed atomic.Int64
 	var g errgroup.Group
 	g.SetLimit(recopyAtOnce)
@@ -57,20 +57,20 @@ func (t *term) recopy(ctx context.Context, logs []shortage) (left int) {
 
 func (t *term) recopyOne(ctx context.Context, l shortage) error {
 	if l.enough {
-		return t.move(ctx, l)
+		return t.recordHolders(ctx, l)
 	}
-	if err := t.obtain(ctx, l.key, l.log, l.have); err != nil {
+	if err := t.fetchCompleteLog(ctx, l.key, l.log, l.have); err != nil {
 		return err
 	}
 	timeout := recopyTimeout + time.Duration(l.log.Bytes)*time.Second/time.Duration(t.Pace)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	f, err := t.spread(l)
+	f, err := t.startRecopy(l)
 	if err != nil {
 		return err
 	}
 	select {
-	case err := <-f.settled:
+	case err := <-f.recopyResult:
 		if err == nil {
 			t.metrics.recopied.Inc()
 		}
@@ -78,13 +78,13 @@ func (t *term) recopyOne(ctx context.Context, l shortage) error {
 	case <-ctx.Done():
 		t.mu.Lock()
 		defer t.mu.Unlock()
-		t.close(f, context.Cause(ctx))
+		t.closeFlow(f, context.Cause(ctx))
 		return context.Cause(ctx)
 	}
 }
 
-// move records which members have the log.
-func (t *term) move(ctx context.Context, l shortage) error {
+// recordHolders records which members have the log.
+func (t *term) recordHolders(ctx context.Context, l shortage) error {
 	holders := make([]string, len(l.have))
 	for i, id := range l.have {
 		holders[i] = string(id)
@@ -100,23 +100,23 @@ func (t *term) move(ctx context.Context, l shortage) error {
 	return err
 }
 
-// obtain copies a whole sealed log to this node from nodes that have it.
-func (s *Service) obtain(ctx context.Context, key store.Key, log *pb.LogInfo, have []raftnode.NodeID) error {
-	if s.whole(key, log) {
+// fetchCompleteLog copies a whole sealed log to this node from nodes that have it.
+func (s *Service) fetchCompleteLog(ctx context.Context, key store.Key, log *pb.LogInfo, have []raftnode.NodeID) error {
+	if s.hasWholeLog(key, log) {
 		return nil
 	}
-	fin, err := sealedAs(log)
+	fin, err := endMarkerOf(log)
 	if err != nil {
 		return err
 	}
-	if info := s.stat(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Complete {
+	if info := s.statLog(key); info.Damaged || info.Expired || info.Size > log.Bytes || info.Complete {
 		if err := s.discardLog(key); err != nil {
 			return err
 		}
 	}
 	var errs []error
 	for _, id := range have {
-		if _, err := s.fetch(ctx, key, id); err != nil {
+		if _, err := s.fetchLog(ctx, key, id); err != nil {
 			errs = append(errs, err)
 			continue
 		}
@@ -129,30 +129,30 @@ func (s *Service) obtain(ctx context.Context, key store.Key, log *pb.LogInfo, ha
 	return fmt.Errorf("no node sent the whole %s: %w", logName(key), errors.Join(errs...))
 }
 
-// spread sends the log to the peers as if its worker had just finished it.
-func (t *term) spread(l shortage) (*flow, error) {
-	fin, err := sealedAs(l.log)
+// startRecopy sends the log to the peers as if its worker had just finished it.
+func (t *term) startRecopy(l shortage) (*flow, error) {
+	fin, err := endMarkerOf(l.log)
 	if err != nil {
 		return nil, err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if old := t.flows[l.key]; old != nil {
-		if old.settled != nil || old.ship != nil {
+		if old.recopyResult != nil || old.ship != nil {
 			return nil, fmt.Errorf("the %s is already being copied", logName(l.key))
 		}
-		t.close(old, nil) // a reader's
+		t.closeFlow(old, nil) // a reader's
 	}
 	f := &flow{
 		key: l.key, end: fin.bytes, final: fin, stage: whole,
-		placed: closedChannel, settled: make(chan error, 1),
+		placed: closedChannel, recopyResult: make(chan error, 1),
 	}
 	for _, r := range t.peers {
 		f.copies = append(f.copies, replica{to: r, sent: unknown})
 	}
 	t.flows[f.key] = f
 	t.unsynced = append(t.unsynced, unsynced{f, f.final})
-	t.feed(f)
-	poke(t.wakeSync)
+	t.queueForPeers(f)
+	wakeWaiter(t.wakeSync)
 	return f, nil
 }

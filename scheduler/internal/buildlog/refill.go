@@ -24,11 +24,11 @@ const (
 	refillBytes = 32 << 20
 	// refillPace is how many bytes a second a node copies that lacks its logs: fast, but
 	// with bandwidth left for Raft on a gigabit network.
-	refillPace  = 80 << 20
-	refillTries = 5    // of a log that a node says it has and does not send, before it counts as away
-	refillPage  = 4000 // logs asked for at a time
-	refillPause = 200 * time.Millisecond
-	refillRest  = 5 * time.Second // at most, between two rounds
+	refillPace     = 80 << 20
+	refillTries    = 5    // of a log that a node says it has and does not send, before it counts as away
+	refillPage     = 4000 // logs asked for at a time
+	refillPause    = 200 * time.Millisecond
+	maxRefillPause = 5 * time.Second // at most, between two rounds
 )
 
 // Missing counts the build logs that a node should have and still lacks.
@@ -50,7 +50,7 @@ func (m *shortfall) set(now Missing) {
 	m.now = now
 }
 
-func (m *shortfall) copied(n int) {
+func (m *shortfall) subtractCopied(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.now.Logs = max(0, m.now.Logs-n)
@@ -91,15 +91,15 @@ type gap struct {
 	from []raftnode.NodeID // that have it, or the most of it
 }
 
-// refill copies to a new node, or one that lost its logs, those that fewer than a majority of
+// refillMissingLogs copies to a new node, or one that lost its logs, those that fewer than a majority of
 // the others have. It ends when none is left, which is at once on a node that kept its disk.
-func (s *Service) refill(ctx context.Context) error {
-	if err := s.caughtUp(ctx); err != nil {
+func (s *Service) refillMissingLogs(ctx context.Context) error {
+	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
 	}
 	failures := make(map[store.Key]int)
 	for wait, began, first := refillPause, time.Now(), 0; ; {
-		gaps, away := s.gaps(ctx)
+		gaps, away := s.findGaps(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -126,12 +126,12 @@ func (s *Service) refill(ctx context.Context) error {
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
-		wait = min(2*wait, refillRest)
+		wait = min(2*wait, maxRefillPause)
 	}
 }
 
-// caughtUp returns once this node has applied what the cluster has committed.
-func (s *Service) caughtUp(ctx context.Context) error {
+// awaitCatchUp returns once this node has applied what the cluster has committed.
+func (s *Service) awaitCatchUp(ctx context.Context) error {
 	for {
 		if st := s.Store.Node().Status(); st.Ready && st.Applied >= st.Commit {
 			return nil
@@ -142,23 +142,23 @@ func (s *Service) caughtUp(ctx context.Context) error {
 	}
 }
 
-// gaps finds the logs that this node lacks, and which nodes have them. away counts the logs
+// findGaps finds the logs that this node lacks, and which nodes have them. away counts the logs
 // that only nodes that do not answer may have. A log that no node has is not a gap.
-func (s *Service) gaps(ctx context.Context) (found []gap, away int) {
-	others, quorum := s.others()
-	for some := range slices.Chunk(s.lacking(others, quorum), refillPage) {
+func (s *Service) findGaps(ctx context.Context) (found []gap, away int) {
+	others, quorum := s.otherVoters()
+	for some := range slices.Chunk(s.listMissingLogs(others, quorum), refillPage) {
 		keys := make([]store.Key, len(some))
 		for i, g := range some {
 			keys[i] = g.key
 		}
-		answers := s.ask(ctx, others, keys)
-		_, askNonvoters := s.nonvoters(ctx, others, keys)
+		answers := s.queryLogStatuses(ctx, others, keys)
+		_, askNonvoters := s.otherNonvoters(ctx, others, keys)
 		for i, g := range some {
-			if g.from = sources(g.log, s.stat(g.key).Size, i, answers); len(g.from) >= quorum {
+			if g.from = findSources(g.log, s.statLog(g.key).Size, i, answers); len(g.from) >= quorum {
 				continue
 			}
 			if len(g.from) == 0 && g.log != nil {
-				g.from = sources(g.log, 0, i, askNonvoters())
+				g.from = findSources(g.log, 0, i, askNonvoters())
 			}
 			switch {
 			case len(g.from) > 0:
@@ -171,9 +171,9 @@ func (s *Service) gaps(ctx context.Context) (found []gap, away int) {
 	return found, away
 }
 
-// lacking lists, oldest first, the logs that this node lacks or has only in part and for which
+// listMissingLogs lists, oldest first, the logs that this node lacks or has only in part and for which
 // the state lists too few other holders. The state lists no holders of unsealed logs.
-func (s *Service) lacking(others []raftnode.NodeID, quorum int) (all []gap) {
+func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []gap) {
 	members := make([]string, len(others))
 	for i, id := range others {
 		members[i] = string(id)
@@ -181,11 +181,11 @@ func (s *Service) lacking(others []raftnode.NodeID, quorum int) (all []gap) {
 	for j := range s.Store.Copy(nil).AllJobs() {
 		for i := range j.Attempts {
 			a := &j.Attempts[i]
-			if a.Outcome == nil && a.Log == nil || a.Log.GetExpired() || a.Log != nil && held(a.Log, members) >= quorum {
+			if a.Outcome == nil && a.Log == nil || a.Log.GetExpired() || a.Log != nil && countHolders(a.Log, members) >= quorum {
 				continue // a running build's worker has all of its log
 			}
 			k := keyOf(j.ID, a.No)
-			if info := s.stat(k); !info.Expired && (!info.Complete || info.Damaged) {
+			if info := s.statLog(k); !info.Expired && (!info.Complete || info.Damaged) {
 				all = append(all, gap{key: k, log: a.Log})
 			}
 		}
@@ -193,9 +193,9 @@ func (s *Service) lacking(others []raftnode.NodeID, quorum int) (all []gap) {
 	return all
 }
 
-// sources returns the nodes that have all of a sealed log. For an unsealed log it returns those
+// findSources returns the nodes that have all of a sealed log. For an unsealed log it returns those
 // that have the most of it, if that is more than this node has.
-func sources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftnode.NodeID) {
+func findSources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftnode.NodeID) {
 	most := here + 1
 	for id, logs := range answers {
 		switch a := logs[i]; {
@@ -213,8 +213,8 @@ func sources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftn
 	return from
 }
 
-// batch is how many of the next logs share a sync.
-func batch(gaps []gap) (n int) {
+// nextBatchSize is how many of the next logs share a sync.
+func nextBatchSize(gaps []gap) (n int) {
 	for bytes := int64(0); n < len(gaps) && n < refillLogs && bytes < refillBytes; n++ {
 		bytes += gaps[n].log.GetBytes()
 	}
@@ -224,7 +224,7 @@ func batch(gaps []gap) (n int) {
 // copyHere copies logs to this node's disk and returns how many it copied.
 func (s *Service) copyHere(ctx context.Context, gaps []gap, failures map[store.Key]int) (done int) {
 	for len(gaps) > 0 && ctx.Err() == nil {
-		n := batch(gaps)
+		n := nextBatchSize(gaps)
 		errs := s.copyBatch(ctx, gaps[:n])
 		copied := 0
 		for i, err := range errs {
@@ -239,7 +239,7 @@ func (s *Service) copyHere(ctx context.Context, gaps []gap, failures map[store.K
 				}
 			}
 		}
-		s.lacks.copied(copied)
+		s.lacks.subtractCopied(copied)
 		s.metrics.refilled.Add(float64(copied))
 		done += copied
 		gaps = gaps[n:]
@@ -269,9 +269,9 @@ func (s *Service) copyBatch(ctx context.Context, gaps []gap) (errs []error) {
 
 func (s *Service) copyOne(ctx context.Context, g gap) error {
 	if g.log != nil {
-		return s.obtain(ctx, g.key, g.log, g.from)
+		return s.fetchCompleteLog(ctx, g.key, g.log, g.from)
 	}
-	_, err := s.fetch(ctx, g.key, g.from[0])
+	_, err := s.fetchLog(ctx, g.key, g.from[0])
 	return err
 }
 
@@ -295,18 +295,18 @@ func (s *Service) OnlyOn(ctx context.Context, nameOrID string) (lost int) {
 		return 0 // the removal itself is refused
 	}
 	slices.Sort(rest)
-	var alone []sealedLog
+	var alone []completeLog
 	for j := range s.Store.Copy(nil).AllJobs() {
-		alone = appendSealed(alone, j, func(log *pb.LogInfo) bool { return held(log, rest) == 0 })
+		alone = appendCompleteLogs(alone, j, func(log *pb.LogInfo) bool { return countHolders(log, rest) == 0 })
 	}
 	for some := range slices.Chunk(alone, refillPage) {
 		keys := make([]store.Key, len(some))
 		for i, l := range some {
 			keys[i] = l.key
 		}
-		answers := s.ask(ctx, ask, keys)
+		answers := s.queryLogStatuses(ctx, ask, keys)
 		for i, l := range some {
-			if s.losing(l, i, member, answers) {
+			if s.isOnlyHolder(l, i, member, answers) {
 				lost++
 			}
 		}
@@ -314,19 +314,19 @@ func (s *Service) OnlyOn(ctx context.Context, nameOrID string) (lost int) {
 	return lost
 }
 
-// losing reports whether, as far as is known, a member has a log that no other member has.
-func (s *Service) losing(l sealedLog, i int, member raftnode.NodeID, answers statuses) bool {
+// isOnlyHolder reports whether, as far as is known, a member has a log that no other member has.
+func (s *Service) isOnlyHolder(l completeLog, i int, member raftnode.NodeID, answers statuses) bool {
 	has := slices.Contains(l.log.Holders, string(member))
 	if _, ok := answers[member]; ok || member == s.Self {
 		has = false // it says so itself
 	}
-	if s.whole(l.key, l.log) {
+	if s.hasWholeLog(l.key, l.log) {
 		if member != s.Self {
 			return false
 		}
 		has = true
 	}
-	for _, id := range sources(l.log, 0, i, answers) {
+	for _, id := range findSources(l.log, 0, i, answers) {
 		if id != member {
 			return false
 		}

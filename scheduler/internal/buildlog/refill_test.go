@@ -40,7 +40,7 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	l, lost := w.log()
 	write(t, l, "last words\n")
 	eventually(t, "a second node has them", func() bool {
-		return c.node("n2").stat(keyFor(lost)).Size+c.node("n3").stat(keyFor(lost)).Size >= 11
+		return c.node("n2").statLog(keyFor(lost)).Size+c.node("n3").statLog(keyFor(lost)).Size >= 11
 	})
 	w.stop()
 	c.hear(Liveness{Known: true, Ago: time.Minute})
@@ -63,7 +63,7 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 }
 
 // A node that kept its disk has its logs at once, and copies none that two others have.
-func TestARestartedNodeIsComplete(t *testing.T) {
+func TestRestartedNodeIsComplete(t *testing.T) {
 	c, w := selfish(t)
 	c.shipped(w, 20, 1000)
 	n3 := c.node("n3")
@@ -105,7 +105,7 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 	c.start(left.id, left.dir)
 	eventually(t, "the log to be copied, and the other one to be given up", func() bool {
 		return n4.Missing() == Missing{Counted: true} && n4.Away() == "" &&
-			(n4.whole(keyFor(away), c.logInfo(away)) || c.node("n5").whole(keyFor(away), c.logInfo(away)))
+			(n4.hasWholeLog(keyFor(away), c.logInfo(away)) || c.node("n5").hasWholeLog(keyFor(away), c.logInfo(away)))
 	})
 }
 

@@ -70,7 +70,7 @@ func TestOnlyTheHolderShips(t *testing.T) {
 	}
 }
 
-func TestSealedLogIsNeverOverwritten(t *testing.T) {
+func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "the truth\n")
@@ -182,7 +182,7 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 
 // A worker comes back while the leader's disk still has to do with what its old stream
 // brought, which does not fit. That must not touch what the new stream has brought since.
-func TestAnOldStreamSpoilsNothing(t *testing.T) {
+func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
 	c.prepare(nil)
 	hang, n := make(chan struct{}), c.node("n1")
@@ -210,7 +210,7 @@ func TestAnOldStreamSpoilsNothing(t *testing.T) {
 	young := c.stream(hello)
 	ask(t, young, offer)
 	send(young, &pb.LogChunk{Lease: id.Lease, Data: []byte(text), End: &pb.LogEnd{Bytes: int64(len(text)), Sha256: sum[:]}})
-	eventually(t, "the leader has it", func() bool { return n.stat(keyFor(id)).Complete })
+	eventually(t, "the leader has it", func() bool { return n.statLog(keyFor(id)).Complete })
 	close(goOn)
 	ask(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
 	close(hang)

@@ -18,8 +18,8 @@ const (
 	auditPage = 1000 // logs asked for at a time
 )
 
-// sealedLog is one sealed log of the state.
-type sealedLog struct {
+// completeLog is one sealed log of the state.
+type completeLog struct {
 	key  store.Key
 	log  *pb.LogInfo
 	over bool // its attempt is
@@ -32,12 +32,12 @@ func (t *term) repairLoop(ctx context.Context) error {
 	var audited time.Time
 	var cursor fsm.JobID
 	for {
-		if err := retry.Sleep(ctx, t.every.repair); err != nil {
+		if err := retry.Sleep(ctx, t.intervals.repair); err != nil {
 			return err
 		}
-		t.prune()
+		t.pruneFlows()
 		if now := t.memberIDs(); !slices.Equal(now, scanned) {
-			left, err := t.scan(ctx, now)
+			left, err := t.scanLogs(ctx, now)
 			if err != nil {
 				return err
 			}
@@ -45,12 +45,12 @@ func (t *term) repairLoop(ctx context.Context) error {
 				scanned = now
 			}
 		}
-		if time.Since(audited) >= t.every.audit {
+		if time.Since(audited) >= t.intervals.audit {
 			audited = time.Now()
-			t.repair(ctx, t.oldest(), true)
-			var logs []sealedLog
-			logs, cursor = t.page(cursor, func(*pb.LogInfo) bool { return true })
-			t.repair(ctx, logs, true)
+			t.repairLogs(ctx, t.oldestLogs(), true)
+			var logs []completeLog
+			logs, cursor = t.nextLogPage(cursor, func(*pb.LogInfo) bool { return true })
+			t.repairLogs(ctx, logs, true)
 		}
 	}
 }
@@ -66,8 +66,8 @@ func (t *term) memberIDs() (ids []string) {
 	return ids
 }
 
-// held counts the holders that are members.
-func held(log *pb.LogInfo, members []string) (n int) {
+// countHolders counts the holders that are members.
+func countHolders(log *pb.LogInfo, members []string) (n int) {
 	for _, id := range log.Holders {
 		if _, ok := slices.BinarySearch(members, id); ok {
 			n++
@@ -76,14 +76,14 @@ func held(log *pb.LogInfo, members []string) (n int) {
 	return n
 }
 
-// scan checks every sealed log and repairs those with too few holders. left is how many could
+// scanLogs checks every sealed log and repairs those with too few holders. left is how many could
 // not be repaired now.
-func (t *term) scan(ctx context.Context, members []string) (left int, err error) {
+func (t *term) scanLogs(ctx context.Context, members []string) (left int, err error) {
 	quorum := len(members)/2 + 1
 	for before := fsm.JobID(0); ; {
-		var short []sealedLog
-		short, before = t.page(before, func(log *pb.LogInfo) bool { return held(log, members) < quorum })
-		left += t.repair(ctx, short, false)
+		var short []completeLog
+		short, before = t.nextLogPage(before, func(log *pb.LogInfo) bool { return countHolders(log, members) < quorum })
+		left += t.repairLogs(ctx, short, false)
 		if before == 0 {
 			break
 		}
@@ -97,21 +97,21 @@ func (t *term) scan(ctx context.Context, members []string) (left int, err error)
 	return left, ctx.Err()
 }
 
-// page returns the wanted sealed logs of the next jobs, newest first, and where to continue, or
+// nextLogPage returns the wanted sealed logs of the next jobs, newest first, and where to continue, or
 // 0 if there are no more.
-func (t *term) page(before fsm.JobID, wanted func(*pb.LogInfo) bool) (logs []sealedLog, next fsm.JobID) {
+func (t *term) nextLogPage(before fsm.JobID, wanted func(*pb.LogInfo) bool) (logs []completeLog, next fsm.JobID) {
 	var jobs []*fsm.Job
 	t.Store.View(func(st *fsm.State) {
 		jobs, next = st.Jobs(fsm.Filter{Before: before, Limit: scanPage})
 	})
 	for _, j := range jobs {
-		logs = appendSealed(logs, j, wanted)
+		logs = appendCompleteLogs(logs, j, wanted)
 	}
 	return logs, next
 }
 
-// oldest returns the sealed logs of the oldest jobs, which are evicted first.
-func (t *term) oldest() (logs []sealedLog) {
+// oldestLogs returns the sealed logs of the oldest jobs, which are evicted first.
+func (t *term) oldestLogs() (logs []completeLog) {
 	var jobs []*fsm.Job
 	t.Store.View(func(st *fsm.State) {
 		for j := range st.AllJobs() {
@@ -121,16 +121,16 @@ func (t *term) oldest() (logs []sealedLog) {
 		}
 	})
 	for _, j := range jobs {
-		logs = appendSealed(logs, j, func(*pb.LogInfo) bool { return true })
+		logs = appendCompleteLogs(logs, j, func(*pb.LogInfo) bool { return true })
 	}
 	return logs
 }
 
-func appendSealed(logs []sealedLog, j *fsm.Job, wanted func(*pb.LogInfo) bool) []sealedLog {
+func appendCompleteLogs(logs []completeLog, j *fsm.Job, wanted func(*pb.LogInfo) bool) []completeLog {
 	for i := range j.Attempts {
 		a := &j.Attempts[i]
 		if a.Log != nil && !a.Log.Expired && wanted(a.Log) {
-			logs = append(logs, sealedLog{key: keyOf(j.ID, a.No), log: a.Log, over: a.Outcome != nil})
+			logs = append(logs, completeLog{key: keyOf(j.ID, a.No), log: a.Log, over: a.Outcome != nil})
 		}
 	}
 	return logs
@@ -143,18 +143,18 @@ type copies struct {
 	all     bool // every member answered
 }
 
-// repair asks the members which of some sealed logs they have. It copies a log that too few
+// repairLogs asks the members which of some sealed logs they have. It copies a log that too few
 // members have, unless they removed it to stay within their log budget; only in an audit can a listed
 // holder lack a log for that reason. A log that no member has is marked as expired.
-func (t *term) repair(ctx context.Context, logs []sealedLog, audit bool) (left int) {
+func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (left int) {
 	for some := range slices.Chunk(logs, auditPage) {
-		others, quorum := t.others()
+		others, quorum := t.otherVoters()
 		keys := make([]store.Key, len(some))
 		for i, l := range some {
 			keys[i] = l.key
 		}
-		found := t.ask(ctx, others, keys)
-		nonvoters, askNonvoters := t.nonvoters(ctx, others, keys)
+		found := t.queryLogStatuses(ctx, others, keys)
+		nonvoters, askNonvoters := t.otherNonvoters(ctx, others, keys)
 		var short []shortage
 		lost := 0
 		for i, l := range some {
@@ -169,7 +169,7 @@ func (t *term) repair(ctx context.Context, logs []sealedLog, audit bool) (left i
 			}
 			switch {
 			case len(c.have) == 0 && c.all:
-				if t.expire(l) && !c.evicted {
+				if t.expireLog(l) && !c.evicted {
 					lost++
 				}
 			case len(c.have) == 0, audit && !c.all:
@@ -182,14 +182,14 @@ func (t *term) repair(ctx context.Context, logs []sealedLog, audit bool) (left i
 		if lost > 0 {
 			t.Logger.Error("build logs are lost: no member has them, and none removed them to stay within its log budget", "logs", lost)
 		}
-		left += t.recopy(ctx, short)
+		left += t.recopyLogs(ctx, short)
 	}
 	return left
 }
 
-func (t *term) copiesOf(l sealedLog, i int, others []raftnode.NodeID, found statuses) copies {
-	c := copies{all: len(found) == len(others) && !t.stranded.has(l.key), evicted: t.stat(l.key).Expired}
-	if t.whole(l.key, l.log) {
+func (t *term) copiesOf(l completeLog, i int, others []raftnode.NodeID, found statuses) copies {
+	c := copies{all: len(found) == len(others) && !t.stranded.has(l.key), evicted: t.statLog(l.key).Expired}
+	if t.hasWholeLog(l.key, l.log) {
 		c.have = append(c.have, t.Self)
 	}
 	for id, answers := range found {
@@ -204,9 +204,9 @@ func (t *term) copiesOf(l sealedLog, i int, others []raftnode.NodeID, found stat
 	return c
 }
 
-// expire records in the cluster that nobody has a log any more. It returns false if the attempt
+// expireLog records in the cluster that nobody has a log any more. It returns false if the attempt
 // still runs.
-func (t *term) expire(l sealedLog) bool {
+func (t *term) expireLog(l completeLog) bool {
 	if !l.over {
 		return false
 	}
@@ -217,22 +217,22 @@ func (t *term) expire(l sealedLog) bool {
 	return true
 }
 
-// prune removes flows that will never be sealed: those opened for a reader, and logs that the
+// pruneFlows removes flows that will never be sealed: those opened for a reader, and logs that the
 // cluster has settled.
-func (t *term) prune() {
+func (t *term) pruneFlows() {
 	t.mu.Lock()
 	var idle []*flow
 	for _, f := range t.flows {
-		if f.ship == nil && f.settled == nil && f.stage == growing {
+		if f.ship == nil && f.recopyResult == nil && f.stage == growing {
 			idle = append(idle, f)
 		}
 	}
 	t.mu.Unlock()
 	for _, f := range idle {
-		a, log := t.sealedLog(f.key)
+		a, log := t.lookUpLog(f.key)
 		t.mu.Lock()
 		if f.ship == nil && (a == nil || log != nil || (f.holder == nil && a.Outcome != nil)) {
-			t.close(f, nil)
+			t.closeFlow(f, nil)
 		}
 		t.mu.Unlock()
 	}

@@ -74,7 +74,7 @@ func TestLogsFollowTheVotes(t *testing.T) {
 	c.start("n2", t.TempDir())
 	n2 := c.lead("n2")
 	for id, text := range all {
-		eventually(t, "the log's new place", func() bool { log := c.logInfo(id); return log.Expired || held(log, []string{"n2"}) == 1 })
+		eventually(t, "the log's new place", func() bool { log := c.logInfo(id); return log.Expired || countHolders(log, []string{"n2"}) == 1 })
 		n2.readComplete(fsm.JobID(id.Job), 1, text)
 	}
 }
@@ -92,9 +92,9 @@ func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 	for old, with := range map[raftnode.NodeID]raftnode.NodeID{"n1": "n4", "n2": "n5", "n3": "n6"} {
 		c.replace(old, with)
 		eventually(t, "every log has two members again", func() bool {
-			members := c.node(c.leaderID()).current().memberIDs()
+			members := c.node(c.leaderID()).currentTerm().memberIDs()
 			for id := range all {
-				if held(c.logInfo(id), members) < 2 {
+				if countHolders(c.logInfo(id), members) < 2 {
 					return false
 				}
 			}
@@ -127,7 +127,7 @@ func TestDamagedCopyIsMadeAgain(t *testing.T) {
 		eventually(t, "two nodes have it again", func() bool {
 			have := 0
 			for _, n := range c.running() {
-				if n.whole(keyFor(id), c.logInfo(id)) && n.stored(keyFor(id)) == text {
+				if n.hasWholeLog(keyFor(id), c.logInfo(id)) && n.stored(keyFor(id)) == text {
 					have++
 				}
 			}
@@ -234,26 +234,26 @@ func firstOf(all map[spool.ID]string) (id spool.ID) {
 // The commit goroutine answers a copy that was given up meanwhile: it must not
 // wait for anybody.
 func TestGivenUpCopyIsAnsweredLater(t *testing.T) {
-	tm, f := &term{}, &flow{settled: make(chan error, 1)}
-	tm.close(f, context.Canceled)
-	tm.close(f, nil)
-	if err := <-f.settled; !errors.Is(err, context.Canceled) {
+	tm, f := &term{}, &flow{recopyResult: make(chan error, 1)}
+	tm.closeFlow(f, context.Canceled)
+	tm.closeFlow(f, nil)
+	if err := <-f.recopyResult; !errors.Is(err, context.Canceled) {
 		t.Errorf("it was given up with %v", err)
 	}
 }
 
 // A log that starts over while the disk syncs is not durable by that sync.
-func TestASyncIsForWhatWasThere(t *testing.T) {
+func TestSyncCoversOnlyEarlierBytes(t *testing.T) {
 	tm, f := &term{wakeSync: make(chan struct{}, 1), quorum: 2}, &flow{}
-	tm.complete(f, &final{bytes: 3})
+	tm.markWhole(f, &endMarker{bytes: 3})
 	batch := tm.unsynced
 	tm.unsynced = nil
-	tm.restart(f, 0)
-	tm.complete(f, &final{bytes: 3})
-	if tm.synced(batch); f.stage != whole {
+	tm.restartFlow(f, 0)
+	tm.markWhole(f, &endMarker{bytes: 3})
+	if tm.markDurable(batch); f.stage != whole {
 		t.Errorf("the stage is %v after a sync that began before", f.stage)
 	}
-	if tm.synced(tm.unsynced); f.stage != durable {
+	if tm.markDurable(tm.unsynced); f.stage != durable {
 		t.Errorf("the stage is %v after its own sync", f.stage)
 	}
 }

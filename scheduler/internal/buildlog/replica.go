@@ -33,48 +33,48 @@ type receiver struct {
 func (s *Service) ReplicateLogs(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
 	r := &receiver{s: s, voucher: s.vouchers.Add(1), gapped: make(map[store.Key]bool), wake: make(chan struct{}, 1)}
 	ended := make(chan error, 1)
-	go func() { ended <- r.receive(stream) }() // ends with the handler, whose return ends the stream
-	return r.answer(stream, ended)
+	go func() { ended <- r.receivePieces(stream) }() // ends with the handler, whose return ends the stream
+	return r.sendAcks(stream, ended)
 }
 
-func (r *receiver) receive(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
+func (r *receiver) receivePieces(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
 	for {
 		msg, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if err := r.store(msg.Logs); err != nil {
+		if err := r.storePieces(msg.Logs); err != nil {
 			return err
 		}
-		poke(r.wake)
+		wakeWaiter(r.wake)
 	}
 }
 
-// store stores pieces in their order, with few writes. An error means that this node's disk
+// storePieces stores pieces in their order, with few writes. An error means that this node's disk
 // fails.
-func (r *receiver) store(pieces []*pb.LogReplica) error {
+func (r *receiver) storePieces(pieces []*pb.LogReplica) error {
 	from := 0
 	for i, p := range pieces {
 		if !p.Drop {
 			continue
 		}
-		if err := r.put(pieces[from:i]); err != nil {
+		if err := r.writePieces(pieces[from:i]); err != nil {
 			return err
 		}
-		r.drop(store.Key{Job: p.Job, Attempt: p.Attempt})
+		r.dropLog(store.Key{Job: p.Job, Attempt: p.Attempt})
 		from = i + 1
 	}
-	return r.put(pieces[from:])
+	return r.writePieces(pieces[from:])
 }
 
-func (r *receiver) drop(k store.Key) {
+func (r *receiver) dropLog(k store.Key) {
 	if err := r.s.dropCopy(k); err != nil {
-		r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: err.Error()})
+		r.queueAck(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: err.Error()})
 	}
 	delete(r.gapped, k)
 }
 
-func (r *receiver) put(pieces []*pb.LogReplica) error {
+func (r *receiver) writePieces(pieces []*pb.LogReplica) error {
 	parts := make([]store.Piece, len(pieces))
 	for i, p := range pieces {
 		parts[i] = store.Piece{Key: store.Key{Job: p.Job, Attempt: p.Attempt}, Offset: p.Offset, Data: p.Data, Packed: p.Packed, Voucher: r.voucher}
@@ -87,7 +87,7 @@ func (r *receiver) put(pieces []*pb.LogReplica) error {
 		if errors.Is(w.Err, store.ErrExpired) {
 			w = r.s.putAgain(parts[i])
 		}
-		sync, err := r.took(parts[i], w)
+		sync, err := r.handleWriteResult(parts[i], w)
 		if err != nil {
 			return err
 		}
@@ -99,25 +99,25 @@ func (r *receiver) put(pieces []*pb.LogReplica) error {
 	return nil
 }
 
-// took handles the outcome of storing a piece. sync means that the leader waits for it to be on
+// handleWriteResult handles the outcome of storing a piece. sync means that the leader waits for it to be on
 // disk.
-func (r *receiver) took(p store.Piece, w store.Written) (sync bool, err error) {
+func (r *receiver) handleWriteResult(p store.Piece, w store.Written) (sync bool, err error) {
 	k := p.Key
 	switch {
 	case errors.Is(w.Err, store.ErrGap):
 		if !r.gapped[k] {
 			r.gapped[k] = true
-			r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Gap: true, Stored: w.End})
+			r.queueAck(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Gap: true, Stored: w.End})
 		}
 		return false, nil
-	case errors.Is(w.Err, store.ErrComplete), errors.Is(w.Err, store.ErrMismatch), missing(w.Err):
-		r.tell(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: w.Err.Error()})
+	case errors.Is(w.Err, store.ErrComplete), errors.Is(w.Err, store.ErrMismatch), isLogMissing(w.Err):
+		r.queueAck(&pb.LogReplicaAck{Job: k.Job, Attempt: k.Attempt, Error: w.Err.Error()})
 		return false, nil
 	case w.Err != nil:
-		r.s.took(w.Err)
+		r.s.recordWriteResult(w.Err)
 		return false, fmt.Errorf("store the copy of the %s: %w", logName(k), w.Err)
 	}
-	r.s.took(nil)
+	r.s.recordWriteResult(nil)
 	delete(r.gapped, k)
 	n, _ := p.Len() // it was stored, so it has one
 	r.s.metrics.copied.Add(float64(n))
@@ -134,15 +134,15 @@ func (s *Service) putAgain(p store.Piece) store.Written {
 
 // dropCopy removes a copy that does not match, unless the cluster counts on it.
 func (s *Service) dropCopy(k store.Key) error {
-	if _, log := s.sealedLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.whole(k, log) {
+	if _, log := s.lookUpLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.hasWholeLog(k, log) {
 		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
 	}
 	return s.discardLog(k)
 }
 
-// sealedLog returns an attempt and the state's record of its log, which is nil until the log is
+// lookUpLog returns an attempt and the state's record of its log, which is nil until the log is
 // sealed.
-func (s *Service) sealedLog(k store.Key) (*fsm.Attempt, *pb.LogInfo) {
+func (s *Service) lookUpLog(k store.Key) (*fsm.Attempt, *pb.LogInfo) {
 	var a *fsm.Attempt
 	s.Store.View(func(st *fsm.State) {
 		if j, err := st.Job(fsm.JobID(k.Job)); err == nil {
@@ -155,7 +155,7 @@ func (s *Service) sealedLog(k store.Key) (*fsm.Attempt, *pb.LogInfo) {
 	return a, a.Log
 }
 
-func (r *receiver) tell(a *pb.LogReplicaAck) {
+func (r *receiver) queueAck(a *pb.LogReplicaAck) {
 	r.mu.Lock()
 	r.answers = append(r.answers, a)
 	r.mu.Unlock()
@@ -167,8 +167,8 @@ func (r *receiver) afterSync(keys []store.Key) {
 	r.mu.Unlock()
 }
 
-// answer is the only sender of the stream.
-func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks], ended <-chan error) error {
+// sendAcks is the only sender of the stream.
+func (r *receiver) sendAcks(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks], ended <-chan error) error {
 	for {
 		select {
 		case err := <-ended:
@@ -188,7 +188,7 @@ func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.Log
 			}
 		}
 		for _, k := range keys {
-			acks = append(acks, r.s.status(k))
+			acks = append(acks, r.s.replicaStatus(k))
 		}
 		if len(acks) == 0 {
 			continue
@@ -199,9 +199,9 @@ func (r *receiver) answer(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.Log
 	}
 }
 
-// status describes what this node has of a log.
-func (s *Service) status(k store.Key) *pb.LogReplicaAck {
-	info := s.stat(k)
+// replicaStatus describes what this node has of a log.
+func (s *Service) replicaStatus(k store.Key) *pb.LogReplicaAck {
+	info := s.statLog(k)
 	a := &pb.LogReplicaAck{
 		Job: k.Job, Attempt: k.Attempt, Stored: info.Size, Durable: info.Durable,
 		Sealed: info.Complete && !info.Damaged, Expired: info.Expired,
@@ -224,11 +224,11 @@ func (s *Service) LogStatus(_ context.Context, req *pb.LogStatusRequest) (*pb.Lo
 		return nil, &fsm.Refusal{Kind: fsm.Invalid, Message: fmt.Sprintf("the request names %d logs, at most %d are allowed", len(req.Logs), maxStatus)}
 	}
 	if s.Store.Node().Status().Ready {
-		s.dropStrangers(true) // or a log that is being brought back would count as lost
+		s.dropForeignLogs(true) // or a log that is being brought back would count as lost
 	}
 	reply := &pb.LogStatusReply{Logs: make([]*pb.LogReplicaAck, len(req.Logs))}
 	for i, k := range req.Logs {
-		reply.Logs[i] = s.status(store.Key{Job: k.Job, Attempt: k.Attempt})
+		reply.Logs[i] = s.replicaStatus(store.Key{Job: k.Job, Attempt: k.Attempt})
 	}
 	return reply, nil
 }

@@ -44,15 +44,15 @@ func newReplicator(t *term, id raftnode.NodeID) *replicator {
 	return &replicator{t: t, id: id, wake: make(chan struct{}, 1), down: time.Now()}
 }
 
-// failing reports whether another node should get the copies, because this peer has been away,
+// isFailing reports whether another node should get the copies, because this peer has been away,
 // or has left a request unanswered, for too long. mu is held.
-func (r *replicator) failing() bool {
+func (r *replicator) isFailing() bool {
 	if !r.down.IsZero() {
-		return time.Since(r.down) > tolerance
+		return time.Since(r.down) > peerTimeout
 	}
 	for _, f := range r.t.flows {
-		c := f.replica(r)
-		if c != nil && (c.asked || c.ended) && !c.whole && !c.failed && time.Since(c.since) > tolerance {
+		c := f.replicaFor(r)
+		if c != nil && (c.asked || c.ended) && !c.whole && !c.failed && time.Since(c.since) > peerTimeout {
 			return true
 		}
 	}
@@ -62,7 +62,7 @@ func (r *replicator) failing() bool {
 // push queues a flow. mu is held.
 func (r *replicator) push(f *flow) {
 	r.queue = append(r.queue, f)
-	poke(r.wake)
+	wakeWaiter(r.wake)
 }
 
 // start runs the replicator until stop is called. stop waits for it to end.
@@ -80,14 +80,14 @@ func (r *replicator) start(ctx context.Context) (stop func()) {
 func (r *replicator) run(ctx context.Context) {
 	logger, told, wait := r.t.Logger.With("peer", r.t.nodeName(r.id)), time.Time{}, redialPause
 	for ctx.Err() == nil {
-		worked, err := r.once(ctx)
+		worked, err := r.runStream(ctx)
 		if ctx.Err() != nil {
 			return
 		}
 		if worked {
 			wait = redialPause
 		}
-		if time.Since(told) > tellEvery {
+		if time.Since(told) > warnInterval {
 			told = time.Now()
 			logger.Warn("cannot copy logs to another node; trying again", "error", err)
 		}
@@ -98,11 +98,11 @@ func (r *replicator) run(ctx context.Context) {
 	}
 }
 
-// once runs one stream until it ends. worked reports whether the peer answered.
-func (r *replicator) once(ctx context.Context) (worked bool, err error) {
+// runStream runs one stream until it ends. worked reports whether the peer answered.
+func (r *replicator) runStream(ctx context.Context) (worked bool, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	peer, err := r.t.node(r.id)
+	peer, err := r.t.nodeClient(r.id)
 	if err != nil {
 		return false, err
 	}
@@ -113,15 +113,15 @@ func (r *replicator) once(ctx context.Context) (worked bool, err error) {
 	if err := stream.Send(&pb.LogReplicas{}); err != nil { // fails while it is not connected
 		return false, fmt.Errorf("open log copies: %w", recvError(stream, err))
 	}
-	r.begin()
-	defer r.broken()
+	r.requeueAllFlows()
+	defer r.markDown()
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		worked, err = r.receive(stream)
+		worked, err = r.receiveAcks(stream)
 		cancel(err)
 	}()
-	sendErr := r.send(ctx, stream)
+	sendErr := r.sendLoop(ctx, stream)
 	cancel(sendErr)
 	<-done
 	if errors.Is(err, context.Canceled) || err == nil {
@@ -140,15 +140,15 @@ func recvError(stream replicaStream, err error) error {
 	return err
 }
 
-// begin queues every unsealed log. The peer may have restarted, so it is not known how much of
+// requeueAllFlows queues every unsealed log. The peer may have restarted, so it is not known how much of
 // each it has.
-func (r *replicator) begin() {
+func (r *replicator) requeueAllFlows() {
 	t := r.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r.down, r.queue = time.Time{}, nil
 	for _, f := range t.flows {
-		c := f.replica(r)
+		c := f.replicaFor(r)
 		if c == nil {
 			continue
 		}
@@ -157,24 +157,24 @@ func (r *replicator) begin() {
 			sent = 0 // nothing was ever sent: it has nothing
 		}
 		*c = replica{to: r, sent: sent, drop: c.drop, again: c.again, failed: c.failed, whole: c.whole}
-		t.feed(f)
+		t.queueForPeers(f)
 	}
 }
 
-func (r *replicator) broken() {
+func (r *replicator) markDown() {
 	r.t.mu.Lock()
 	defer r.t.mu.Unlock()
 	r.down, r.queue = time.Now(), nil
 	for _, f := range r.t.flows {
-		if f.only == r {
-			r.t.release(f)
+		if f.eagerPeer == r {
+			r.t.clearEagerPeer(f)
 		}
 	}
 }
 
-func (r *replicator) send(ctx context.Context, stream replicaStream) error {
+func (r *replicator) sendLoop(ctx context.Context, stream replicaStream) error {
 	for {
-		msg := r.message()
+		msg := r.nextMessage()
 		if msg == nil {
 			select {
 			case <-ctx.Done():
@@ -189,11 +189,11 @@ func (r *replicator) send(ctx context.Context, stream replicaStream) error {
 	}
 }
 
-// message returns the next message, or nil if everything is sent.
-func (r *replicator) message() *pb.LogReplicas {
+// nextMessage returns the next message, or nil if everything is sent.
+func (r *replicator) nextMessage() *pb.LogReplicas {
 	msg := new(pb.LogReplicas)
-	for _, p := range r.pieces() {
-		if p.n > 0 && p.out.Data == nil && p.out.Packed == nil && !r.read(p) {
+	for _, p := range r.nextPieces() {
+		if p.n > 0 && p.out.Data == nil && p.out.Packed == nil && !r.readPiece(p) {
 			continue // it was dropped here: it starts over, or is damaged and not sealed
 		}
 		msg.Logs = append(msg.Logs, p.out)
@@ -204,8 +204,8 @@ func (r *replicator) message() *pb.LogReplicas {
 	return msg
 }
 
-// read reads a piece's bytes from this node's store.
-func (r *replicator) read(p piece) bool {
+// readPiece reads a piece's bytes from this node's store.
+func (r *replicator) readPiece(p piece) bool {
 	key := store.Key{Job: p.out.Job, Attempt: p.out.Attempt}
 	if packed, n, _ := r.t.Disk.PackedAt(key, p.out.Offset); n == p.n { // ReadAt tells what is wrong
 		p.out.Packed = packed
@@ -224,8 +224,8 @@ type piece struct {
 	n   int64 // bytes of it, to be read unless they are there
 }
 
-// pieces cuts the next pieces and counts them as sent.
-func (r *replicator) pieces() (cut []piece) {
+// nextPieces cuts the next pieces and counts them as sent.
+func (r *replicator) nextPieces() (cut []piece) {
 	t := r.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -234,18 +234,18 @@ func (r *replicator) pieces() (cut []piece) {
 		f := r.queue[0]
 		r.queue[0] = nil
 		r.queue = r.queue[1:]
-		c := f.replica(r)
+		c := f.replicaFor(r)
 		if c == nil {
 			continue
 		}
 		c.queued = false
-		if !f.owes(c) || (f.stage == closed && len(r.queue) > maxBehind) {
+		if !f.hasDataFor(c) || (f.stage == closed && len(r.queue) > maxBehind) {
 			continue
 		}
-		p := r.cut(f, c)
+		p := r.cutPiece(f, c)
 		bytes += p.n
 		cut = append(cut, p)
-		if f.owes(c) {
+		if f.hasDataFor(c) {
 			c.queued = true
 			r.queue = append(r.queue, f)
 		}
@@ -253,8 +253,8 @@ func (r *replicator) pieces() (cut []piece) {
 	return cut
 }
 
-// cut returns the next piece of one log.
-func (r *replicator) cut(f *flow, c *replica) piece {
+// cutPiece returns the next piece of one log.
+func (r *replicator) cutPiece(f *flow, c *replica) piece {
 	out := &pb.LogReplica{Job: f.key.Job, Attempt: f.key.Attempt}
 	switch {
 	case c.drop:
@@ -277,19 +277,19 @@ func (r *replicator) cut(f *flow, c *replica) piece {
 	return piece{out: out, n: n}
 }
 
-// receive handles the peer's answers.
-func (r *replicator) receive(stream replicaStream) (worked bool, err error) {
+// receiveAcks handles the peer's answers.
+func (r *replicator) receiveAcks(stream replicaStream) (worked bool, err error) {
 	for {
 		acks, err := stream.Recv()
 		if err != nil {
 			return worked, fmt.Errorf("copy logs: %w", err)
 		}
 		worked = true
-		r.t.propose(r.take(acks.Logs))
+		r.t.proposeCompletion(r.handleAcks(acks.Logs))
 	}
 }
 
-func (r *replicator) take(acks []*pb.LogReplicaAck) (ready []*flow) {
+func (r *replicator) handleAcks(acks []*pb.LogReplicaAck) (ready []*flow) {
 	t := r.t
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -298,19 +298,19 @@ func (r *replicator) take(acks []*pb.LogReplicaAck) (ready []*flow) {
 		if f == nil {
 			continue
 		}
-		c := f.replica(r)
+		c := f.replicaFor(r)
 		if c == nil {
 			continue
 		}
-		r.apply(f, c, a)
-		ready = t.consider(f, ready)
-		t.feed(f)
+		r.applyAck(f, c, a)
+		ready = t.appendIfReplicated(f, ready)
+		t.queueForPeers(f)
 	}
 	return ready
 }
 
-// apply records one answer.
-func (r *replicator) apply(f *flow, c *replica, a *pb.LogReplicaAck) {
+// applyAck records one answer.
+func (r *replicator) applyAck(f *flow, c *replica, a *pb.LogReplicaAck) {
 	switch {
 	case a.Error != "" && c.again:
 		c.failed = true

@@ -16,46 +16,46 @@ import (
 // lacks, wakes readers when a job changes, and drops the logs of removed jobs.
 func (s *Service) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.Go(func() error { return s.refill(ctx) })
-	g.Go(func() error { return s.heedEvents(ctx) })
+	g.Go(func() error { return s.refillMissingLogs(ctx) })
+	g.Go(func() error { return s.watchEvents(ctx) })
 	g.Go(func() error { return s.finishRestores(ctx) })
 	return g.Wait()
 }
 
-func (s *Service) heedEvents(ctx context.Context) error {
+func (s *Service) watchEvents(ctx context.Context) error {
 	sub := s.Store.Subscribe("logs", fsm.LeaseGranted, fsm.AttemptEnded, fsm.JobSettled,
 		fsm.LogSealed, fsm.LogMoved, fsm.LogExpired, fsm.JobTrimmed)
 	defer sub.Close()
-	s.dropStrangers(false)
-	sweep := time.NewTicker(s.every.sweep)
+	s.dropForeignLogs(false)
+	sweep := time.NewTicker(s.intervals.sweep)
 	defer sweep.Stop()
-	pieces := s.sweep(nil)
+	pieces := s.sweepLogs(nil)
 	var buf []fsm.Event
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-sweep.C:
-			pieces = s.sweep(pieces)
+			pieces = s.sweepLogs(pieces)
 		case <-sub.Ready():
 			events, lost := sub.Take(buf)
 			buf = events
 			if lost {
-				s.dropStrangers(s.Store.Node().Status().Ready)
-				s.hub.all()
-				pieces = s.sweep(pieces)
+				s.dropForeignLogs(s.Store.Node().Status().Ready)
+				s.hub.wakeAllReaders()
+				pieces = s.sweepLogs(pieces)
 				continue
 			}
-			s.heed(events)
+			s.handleEvents(events)
 		}
 	}
 }
 
-// heed wakes readers and drops the logs of trimmed jobs.
-func (s *Service) heed(events []fsm.Event) {
+// handleEvents wakes readers and drops the logs of trimmed jobs.
+func (s *Service) handleEvents(events []fsm.Event) {
 	var trimmed []store.Key
 	for i := range events {
-		s.hub.job(uint64(events[i].Job))
+		s.hub.wakeJobReaders(uint64(events[i].Job))
 		if events[i].Kind == fsm.JobTrimmed {
 			trimmed = s.keysOf(trimmed, events[i].Job)
 		}
@@ -65,7 +65,7 @@ func (s *Service) heed(events []fsm.Event) {
 	}
 	keep := false // the state before a restore may still have these jobs; a later sweep drops the logs
 	if s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() }); !keep {
-		s.drop(trimmed)
+		s.dropLogs(trimmed)
 	}
 }
 
@@ -83,7 +83,7 @@ func (s *Service) keysOf(keys []store.Key, job fsm.JobID) []store.Key {
 	return keys
 }
 
-func (s *Service) drop(keys []store.Key) {
+func (s *Service) dropLogs(keys []store.Key) {
 	if len(keys) == 0 {
 		return
 	}
@@ -95,10 +95,10 @@ func (s *Service) drop(keys []store.Key) {
 // pieces are incomplete copies of logs that were sealed without this node, and their sizes.
 type pieces map[store.Key]int64
 
-// sweep drops logs that are no longer needed: those of removed jobs and attempts, expired ones,
+// sweepLogs drops logs that are no longer needed: those of removed jobs and attempts, expired ones,
 // and incomplete copies of logs that were sealed without this node. A copy that has grown since
 // the last sweep is still being made. sweep returns the copies that are left.
-func (s *Service) sweep(last pieces) (left pieces) {
+func (s *Service) sweepLogs(last pieces) (left pieces) {
 	type stored struct {
 		key  store.Key
 		info store.Info
@@ -122,7 +122,7 @@ func (s *Service) sweep(last pieces) (left pieces) {
 		s.Store.View(func(st *fsm.State) {
 			for _, l := range some {
 				size, seen := last[l.key]
-				switch unwanted, piece := s.judge(st, l.key, l.info); {
+				switch unwanted, piece := s.classifyLog(st, l.key, l.info); {
 				case unwanted, piece && seen && size == l.info.Size:
 					idle = append(idle, l.key)
 				case piece:
@@ -130,14 +130,14 @@ func (s *Service) sweep(last pieces) (left pieces) {
 				}
 			}
 		})
-		s.drop(idle)
+		s.dropLogs(idle)
 	}
 	return left
 }
 
-// judge decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
+// classifyLog decides whether a log is unwanted or an incomplete copy. A log of an unknown job stays:
 // the job may just be new. So does one that a restore has displaced, for a day.
-func (s *Service) judge(st *fsm.State, k store.Key, info store.Info) (unwanted, piece bool) {
+func (s *Service) classifyLog(st *fsm.State, k store.Key, info store.Info) (unwanted, piece bool) {
 	if isAside(k) {
 		return !st.KeepsDisplacedLogs(), false
 	}

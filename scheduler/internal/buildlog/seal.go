@@ -13,26 +13,26 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// complete records that this node has the whole log, which is then synced to disk. mu is held.
+// markWhole records that this node has the whole log, which is then synced to disk. mu is held.
 // The caller then calls feed, which tells the peers where the log ends.
-func (t *term) complete(f *flow, fin *final) {
+func (t *term) markWhole(f *flow, fin *endMarker) {
 	if f.stage != growing {
 		return
 	}
 	f.stage, f.final, f.end = whole, fin, fin.bytes
 	t.unsynced = append(t.unsynced, unsynced{f, fin})
-	poke(t.wakeSync)
+	wakeWaiter(t.wakeSync)
 }
 
 // unsynced is a whole log that has to be synced, as it was then. If it starts over meanwhile,
 // it needs another sync.
 type unsynced struct {
 	*flow
-	was *final
+	was *endMarker
 }
 
-// is reports whether the log is still the same.
-func (u unsynced) is() bool { return u.stage == whole && u.final == u.was }
+// isUnchanged reports whether the log is still the same.
+func (u unsynced) isUnchanged() bool { return u.stage == whole && u.final == u.was }
 
 // syncLoop makes whole logs durable. All that wait share one sync.
 func (t *term) syncLoop(ctx context.Context) error {
@@ -59,7 +59,7 @@ func (t *term) syncLoop(ctx context.Context) error {
 			}
 			continue
 		}
-		t.propose(t.synced(batch))
+		t.proposeCompletion(t.markDurable(batch))
 	}
 }
 
@@ -69,35 +69,35 @@ func (t *term) syncFailed(batch []unsynced, cause error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range batch {
-		if !f.is() {
+		if !f.isUnchanged() {
 			continue
 		}
-		if f.settled != nil {
-			t.close(f.flow, cause)
+		if f.recopyResult != nil {
+			t.closeFlow(f.flow, cause)
 			continue
 		}
-		t.restart(f.flow, t.stat(f.key).Size)
+		t.restartFlow(f.flow, t.statLog(f.key).Size)
 		if f.ship != nil {
-			f.ship.ack(&pb.LogAck{Lease: f.lease, Want: f.end, Resend: true})
+			f.ship.queueAcks(&pb.LogAck{Lease: f.lease, Want: f.end, Resend: true})
 		}
 	}
 }
 
-func (t *term) synced(batch []unsynced) (ready []*flow) {
+func (t *term) markDurable(batch []unsynced) (ready []*flow) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range batch {
-		if f.is() {
+		if f.isUnchanged() {
 			f.stage = durable
-			ready = t.consider(f.flow, ready)
+			ready = t.appendIfReplicated(f.flow, ready)
 		}
 	}
 	return ready
 }
 
-// consider adds the flow to ready if a majority has all of it on disk. mu is held. The caller
+// appendIfReplicated adds the flow to ready if a majority has all of it on disk. mu is held. The caller
 // proposes what is ready after it has released mu.
-func (t *term) consider(f *flow, ready []*flow) []*flow {
+func (t *term) appendIfReplicated(f *flow, ready []*flow) []*flow {
 	if f.stage != durable {
 		return ready
 	}
@@ -114,28 +114,28 @@ func (t *term) consider(f *flow, ready []*flow) []*flow {
 	return append(ready, f)
 }
 
-// propose records in the state which logs are complete and who holds them. Raft entries are
+// proposeCompletion records in the state which logs are complete and who holds them. Raft entries are
 // shared, so there is one command for each log.
-func (t *term) propose(ready []*flow) {
+func (t *term) proposeCompletion(ready []*flow) {
 	if len(ready) == 0 {
 		return
 	}
 	commands := make([]*pb.Command, len(ready))
 	t.mu.Lock()
 	for i, f := range ready {
-		commands[i] = t.sealCommand(f)
+		commands[i] = t.completionCommand(f)
 	}
 	t.mu.Unlock()
 	for i, f := range ready {
-		t.Store.ProposeAsync(commands[i], func(_ fsm.Result, err error) { t.sealed(f, err) })
+		t.Store.ProposeAsync(commands[i], func(_ fsm.Result, err error) { t.handleProposalResult(f, err) })
 	}
 }
 
-// sealCommand returns the command for a log. mu is held.
-func (t *term) sealCommand(f *flow) *pb.Command {
-	holders := f.holders(t.Self)
+// completionCommand returns the command for a log. mu is held.
+func (t *term) completionCommand(f *flow) *pb.Command {
+	holders := f.holderIDs(t.Self)
 	slices.Sort(holders)
-	if f.settled != nil {
+	if f.recopyResult != nil {
 		return &pb.Command{Op: &pb.Command_MoveLog{MoveLog: &pb.MoveLog{
 			Job: f.key.Job, Attempt: f.key.Attempt, Holders: holders,
 		}}}
@@ -145,36 +145,36 @@ func (t *term) sealCommand(f *flow) *pb.Command {
 	}}}
 }
 
-// sealed handles the outcome of a proposal. It runs on the commit goroutine and must be quick.
-func (t *term) sealed(f *flow, err error) {
+// handleProposalResult handles the outcome of a proposal. It runs on the commit goroutine and must be quick.
+func (t *term) handleProposalResult(f *flow, err error) {
 	var refusal *fsm.Refusal
 	if err != nil && !errors.As(err, &refusal) {
-		t.unsealed(f, err)
+		t.handleFailedProposal(f, err)
 		return
 	}
 	t.mu.Lock()
 	ship := f.ship
-	t.close(f, err)
+	t.closeFlow(f, err)
 	t.mu.Unlock()
 	switch {
 	case err == nil:
-		t.metrics.sealed.Inc()
-		t.metrics.sealLatency.Observe(time.Since(f.final.at).Seconds())
+		t.metrics.completed.Inc()
+		t.metrics.completionLatency.Observe(time.Since(f.final.at).Seconds())
 		if ship != nil {
-			ship.ack(&pb.LogAck{Lease: f.lease, Sealed: true})
+			ship.queueAcks(&pb.LogAck{Lease: f.lease, Sealed: true})
 		}
 	case ship != nil:
-		ship.refuse(f.lease, "%v", refusal)
+		ship.refuseLog(f.lease, "%v", refusal)
 	}
 }
 
-// unsealed handles a proposal that failed or has an unknown outcome. Repeating it is harmless.
+// handleFailedProposal handles a proposal that failed or has an unknown outcome. Repeating it is harmless.
 // If this node no longer leads, the next leader starts over.
-func (t *term) unsealed(f *flow, err error) {
+func (t *term) handleFailedProposal(f *flow, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if f.settled != nil {
-		t.close(f, err)
+	if f.recopyResult != nil {
+		t.closeFlow(f, err)
 		return
 	}
 	if f.stage == proposed {
@@ -182,9 +182,9 @@ func (t *term) unsealed(f *flow, err error) {
 	}
 }
 
-// sealedAs returns the size and digest that the state has for a sealed log.
-func sealedAs(log *pb.LogInfo) (*final, error) {
-	fin := &final{bytes: log.GetBytes(), at: time.Now()}
+// endMarkerOf returns the size and digest that the state has for a sealed log.
+func endMarkerOf(log *pb.LogInfo) (*endMarker, error) {
+	fin := &endMarker{bytes: log.GetBytes(), at: time.Now()}
 	if copy(fin.digest[:], log.GetSha256()) != len(store.Digest{}) {
 		return nil, fmt.Errorf("invalid digest of %d bytes", len(log.GetSha256()))
 	}

@@ -22,7 +22,7 @@ func start(t testing.TB, names ...raftnode.NodeID) (*cluster, *worker) {
 	return c, c.work(spool.Memory(room))
 }
 
-func TestLogIsSealedOnAMajority(t *testing.T) {
+func TestLogIsCompletedOnAMajority(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	want := map[spool.ID]string{}
 	for i := range 100 {
@@ -63,7 +63,7 @@ func TestThirdCopyTrails(t *testing.T) {
 		return n
 	}
 	eventually(t, "both peers take copies", func() bool { // else both get all
-		t := c.node("n1").current()
+		t := c.node("n1").currentTerm()
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		return len(t.peers) == 2 && t.peers[0].down.IsZero() && t.peers[1].down.IsZero()
@@ -138,7 +138,7 @@ func TestSlowPeer(t *testing.T) {
 	c.node("n2").readComplete(fsm.JobID(id.Job), 1, strings.Repeat("x", 10<<20))
 }
 
-func TestNoMajorityNoSeal(t *testing.T) {
+func TestCompletionNeedsAMajority(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	c.kill(c.node("n2"))
 	n3 := c.node("n3")

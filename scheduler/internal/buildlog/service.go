@@ -58,12 +58,12 @@ const DefaultPace = 32 << 20
 type Service struct {
 	pb.UnimplementedNodeServiceServer
 	Config
-	metrics *metrics
-	hub     hub
-	every   rhythm
-	trouble trouble
-	lacks   shortfall
-	failed  chan struct{} // poked by each failure of the store
+	metrics   *metrics
+	hub       hub
+	intervals intervals
+	trouble   trouble
+	lacks     shortfall
+	failed    chan struct{} // poked by each failure of the store
 
 	refreshes refreshes
 	absences  absences
@@ -81,8 +81,8 @@ type Service struct {
 	term *term // nil: this node does not lead
 }
 
-// rhythm sets how often periodic work is done, and how long to wait.
-type rhythm struct {
+// intervals sets how often periodic work is done, and how long to wait.
+type intervals struct {
 	repair time.Duration // between comparisons of holders with members, on the leader
 	audit  time.Duration // between audits of the oldest logs, on the leader
 	sweep  time.Duration // between sweeps for unwanted logs, on every node
@@ -98,17 +98,17 @@ func New(c Config) *Service {
 	if c.HandOver == nil {
 		c.HandOver = func(ctx context.Context) error { return c.Store.Node().Transfer(ctx, "") }
 	}
-	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), every: rhythm{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
+	s := &Service{Config: c, metrics: newMetrics(c.Meter), failed: make(chan struct{}, 1), intervals: intervals{repair: 5 * time.Second, audit: time.Minute, sweep: 10 * time.Minute, yield: 2 * time.Second, offer: 10 * time.Second}}
 	s.guard, s.counting = &guardedStore{Store: c.Disk}, make(chan struct{}, 1)
 	s.Disk = s.guard
 	s.absences.wake = make(chan struct{}, 1)
 	s.refreshes.latest = map[store.Key]*refresh{}
-	s.metrics.watch(c.Meter, s)
+	s.metrics.registerGauges(c.Meter, s)
 	return s
 }
 
-// current returns the term in which this node leads, or nil.
-func (s *Service) current() *term {
+// currentTerm returns the term in which this node leads, or nil.
+func (s *Service) currentTerm() *term {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.term
@@ -118,7 +118,7 @@ func (s *Service) setTerm(t *term) {
 	s.mu.Lock()
 	s.term = t
 	s.mu.Unlock()
-	s.hub.all() // readers check again which node serves them
+	s.hub.wakeAllReaders() // readers check again which node serves them
 }
 
 // keyOf names an attempt's log.
@@ -126,20 +126,20 @@ func keyOf(job fsm.JobID, attempt fsm.AttemptNo) store.Key {
 	return store.Key{Job: uint64(job), Attempt: uint32(attempt)}
 }
 
-// stat is the store's Stat, but returns an empty log for an unknown one.
-func (s *Service) stat(k store.Key) store.Info {
+// statLog is the store's Stat, but returns an empty log for an unknown one.
+func (s *Service) statLog(k store.Key) store.Info {
 	info, _ := s.Disk.Stat(k)
 	return info
 }
 
-// whole reports whether this node has all of a sealed log.
-func (s *Service) whole(k store.Key, log *pb.LogInfo) bool {
-	info := s.stat(k)
+// hasWholeLog reports whether this node has all of a sealed log.
+func (s *Service) hasWholeLog(k store.Key, log *pb.LogInfo) bool {
+	info := s.statLog(k)
 	return info.Complete && !info.Damaged && info.Size == log.GetBytes()
 }
 
-// others returns the ids of the other voters, and the size of a majority.
-func (s *Service) others() (ids []raftnode.NodeID, quorum int) {
+// otherVoters returns the ids of the other voters, and the size of a majority.
+func (s *Service) otherVoters() (ids []raftnode.NodeID, quorum int) {
 	voters := 0
 	for _, m := range s.Peers.Members() {
 		if !m.Voter {
@@ -154,18 +154,18 @@ func (s *Service) others() (ids []raftnode.NodeID, quorum int) {
 	return ids, voters/2 + 1
 }
 
-// nonvoters returns the other members that are not among voters, and a function that asks them for some logs,
+// otherNonvoters returns the other members that are not among voters, and a function that asks them for some logs,
 // once. They get no new logs, but may have the only copies from when they voted.
-func (s *Service) nonvoters(ctx context.Context, voters []raftnode.NodeID, keys []store.Key) (ids []raftnode.NodeID, ask func() statuses) {
+func (s *Service) otherNonvoters(ctx context.Context, voters []raftnode.NodeID, keys []store.Key) (ids []raftnode.NodeID, ask func() statuses) {
 	for _, m := range s.Peers.Members() {
 		if !slices.Contains(voters, m.ID) && m.ID != s.Self {
 			ids = append(ids, m.ID)
 		}
 	}
-	return ids, sync.OnceValue(func() statuses { return s.ask(ctx, ids, keys) })
+	return ids, sync.OnceValue(func() statuses { return s.queryLogStatuses(ctx, ids, keys) })
 }
 
-func (s *Service) node(id raftnode.NodeID) (pb.NodeServiceClient, error) {
+func (s *Service) nodeClient(id raftnode.NodeID) (pb.NodeServiceClient, error) {
 	conn, err := s.Peers.Conn(string(id))
 	if err != nil {
 		return nil, err
@@ -183,9 +183,9 @@ func (s *Service) nodeName(id raftnode.NodeID) string {
 	return string(id)
 }
 
-// missing reports whether an error of the store concerns this log alone: it is gone, evicted or
+// isLogMissing reports whether an error of the store concerns this log alone: it is gone, evicted or
 // damaged here, but another node may have it.
-func missing(err error) bool {
+func isLogMissing(err error) bool {
 	return errors.Is(err, store.ErrNotFound) || errors.Is(err, store.ErrExpired) || errors.Is(err, store.ErrDamaged)
 }
 

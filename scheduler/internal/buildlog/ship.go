@@ -46,21 +46,21 @@ type shipment struct {
 // Ship receives a worker's logs until the stream or this node's leadership ends. On a node that
 // does not lead, it returns raftnode.ErrNotLeader.
 func (s *Service) Ship(stream pb.WorkerService_ShipLogsServer, hello *pb.LogHello, by leader.Caller) error {
-	t := s.current()
+	t := s.currentTerm()
 	if t == nil {
 		return raftnode.ErrNotLeader
 	}
 	key := sha256.Sum256(hello.InstanceKey)
 	h := t.newShipment(&pb.Holder{Pool: hello.Pool, Worker: hello.Name, KeySha256: key[:]})
 	ended := make(chan error, 1)
-	if !t.run(func() { ended <- h.receive(stream) }) {
+	if !t.startGoroutine(func() { ended <- h.receiveMessages(stream) }) {
 		return errTermOver
 	}
 	t.metrics.streams.Inc()
 	defer t.metrics.streams.Dec()
 	s.Logger.Debug("worker ships logs", "pool", hello.Pool, "worker", hello.Name, "from", by.Remote)
-	defer t.leave(h)
-	return h.answer(stream, ended)
+	defer t.detachShipment(h)
+	return h.sendAcks(stream, ended)
 }
 
 func (t *term) newShipment(holder *pb.Holder) *shipment {
@@ -76,8 +76,8 @@ func (t *term) newShipment(holder *pb.Holder) *shipment {
 	return h
 }
 
-// leave removes a stream that ended. Its logs wait for the worker's next one.
-func (t *term) leave(h *shipment) {
+// detachShipment removes a stream that ended. Its logs wait for the worker's next one.
+func (t *term) detachShipment(h *shipment) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, f := range h.flows {
@@ -86,8 +86,8 @@ func (t *term) leave(h *shipment) {
 	clear(h.flows)
 }
 
-// answer is the only sender of the stream.
-func (h *shipment) answer(stream WorkerStream, ended <-chan error) error {
+// sendAcks is the only sender of the stream.
+func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 	for {
 		select {
 		case err := <-ended:
@@ -98,7 +98,7 @@ func (h *shipment) answer(stream WorkerStream, ended <-chan error) error {
 		case <-h.t.ctx.Done():
 			return errTermOver
 		case <-h.wake:
-			if acks := h.take(); len(acks) > 0 {
+			if acks := h.takeAcks(); len(acks) > 0 {
 				if err := stream.Send(&pb.LogDown{Acks: acks}); err != nil {
 					return fmt.Errorf("send log acks: %w", err)
 				}
@@ -107,7 +107,7 @@ func (h *shipment) answer(stream WorkerStream, ended <-chan error) error {
 	}
 }
 
-func (h *shipment) take() []*pb.LogAck {
+func (h *shipment) takeAcks() []*pb.LogAck {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	acks := h.acks
@@ -116,8 +116,8 @@ func (h *shipment) take() []*pb.LogAck {
 	return acks
 }
 
-// ack queues answers to the worker. They replace earlier ones that were not sent yet.
-func (h *shipment) ack(acks ...*pb.LogAck) {
+// queueAcks queues answers to the worker. They replace earlier ones that were not sent yet.
+func (h *shipment) queueAcks(acks ...*pb.LogAck) {
 	if len(acks) == 0 {
 		return
 	}
@@ -132,30 +132,30 @@ func (h *shipment) ack(acks ...*pb.LogAck) {
 		}
 	}
 	h.mu.Unlock()
-	poke(h.wake)
+	wakeWaiter(h.wake)
 }
 
-func (h *shipment) refuse(lease uint64, format string, args ...any) {
+func (h *shipment) refuseLog(lease uint64, format string, args ...any) {
 	h.t.metrics.refused.Inc()
-	h.ack(&pb.LogAck{Lease: lease, Refused: true, Why: fmt.Sprintf(format, args...)})
+	h.queueAcks(&pb.LogAck{Lease: lease, Refused: true, Why: fmt.Sprintf(format, args...)})
 }
 
-// receive handles the worker's messages until the stream ends, shortly after the handler has
+// receiveMessages handles the worker's messages until the stream ends, shortly after the handler has
 // returned.
-func (h *shipment) receive(stream WorkerStream) error {
+func (h *shipment) receiveMessages(stream WorkerStream) error {
 	for first := true; ; first = false {
 		up, err := stream.Recv()
 		if err != nil {
 			return err
 		}
 		if len(up.Offers) > 0 {
-			h.offers(up.Offers)
+			h.handleOffers(up.Offers)
 			if first {
 				h.noteFirstOffers(up.Offers)
 			}
 		}
 		if len(up.Chunks) > 0 {
-			if err := h.chunks(up.Chunks); err != nil {
+			if err := h.storeChunks(up.Chunks); err != nil {
 				return err
 			}
 		}
@@ -164,34 +164,34 @@ func (h *shipment) receive(stream WorkerStream) error {
 
 // verdict is how the state answers an offer.
 type verdict struct {
-	refused string
-	sealed  bool
-	fresh   bool // granted in this term
+	refused  string
+	complete bool
+	fresh    bool // granted in this term
 }
 
-// offers accepts the logs that the worker may send, and refuses the others.
-func (h *shipment) offers(offers []*pb.LogOffer) {
+// handleOffers accepts the logs that the worker may send, and refuses the others.
+func (h *shipment) handleOffers(offers []*pb.LogOffer) {
 	verdicts := make([]verdict, len(offers))
 	h.t.Store.View(func(st *fsm.State) {
 		for i, o := range offers {
-			verdicts[i] = h.judge(st, o)
+			verdicts[i] = h.checkOffer(st, o)
 		}
 	})
 	for i, o := range offers {
 		switch v := verdicts[i]; {
-		case v.sealed:
-			h.ack(&pb.LogAck{Lease: o.Lease, Sealed: true})
+		case v.complete:
+			h.queueAcks(&pb.LogAck{Lease: o.Lease, Sealed: true})
 		case v.refused != "":
-			h.refuse(o.Lease, "%s", v.refused)
+			h.refuseLog(o.Lease, "%s", v.refused)
 		default:
-			h.begin(o, v.fresh)
+			h.attachLog(o, v.fresh)
 		}
 	}
 }
 
-// judge checks an offer against the state: the worker must hold the lease, or
+// checkOffer checks an offer against the state: the worker must hold the lease, or
 // have held it, and the log must not be sealed.
-func (h *shipment) judge(st *fsm.State, o *pb.LogOffer) verdict {
+func (h *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
 	j, a, ok := st.Attempt(fsm.LeaseID(o.Lease))
 	switch {
 	case !ok:
@@ -203,23 +203,23 @@ func (h *shipment) judge(st *fsm.State, o *pb.LogOffer) verdict {
 	case a.Log.GetExpired():
 		return verdict{refused: fmt.Sprintf("the log of job %d, attempt %d has expired", j.ID, a.No)}
 	}
-	return verdict{sealed: a.Log != nil, fresh: a.Started > h.t.began}
+	return verdict{complete: a.Log != nil, fresh: a.Started > h.t.began}
 }
 
-// begin makes this stream the source of a log. The worker is told where to start once that is
+// attachLog makes this stream the source of a log. The worker is told where to start once that is
 // known.
-func (h *shipment) begin(o *pb.LogOffer, fresh bool) {
+func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	t, key := h.t, keyOf(fsm.JobID(o.Job), fsm.AttemptNo(o.Attempt))
-	info := t.stat(key)
+	info := t.statLog(key)
 	if info.Damaged || info.Expired {
 		if err := t.Disk.Drop(key); err != nil {
 			t.Logger.Error("cannot drop an unusable log", "job", key.Job, "attempt", key.Attempt, "error", err)
 		}
-		info = t.stat(key)
+		info = t.statLog(key)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	f := t.open(key, o.Lease, fresh, info.Size)
+	f := t.openFlow(key, o.Lease, fresh, info.Size)
 	if f.ship != nil {
 		delete(f.ship.flows, f.lease)
 	}
@@ -227,7 +227,7 @@ func (h *shipment) begin(o *pb.LogOffer, fresh bool) {
 	h.flows[o.Lease] = f
 	select {
 	case <-f.placed:
-		h.ack(&pb.LogAck{Lease: o.Lease, Want: f.end})
+		h.queueAcks(&pb.LogAck{Lease: o.Lease, Want: f.end})
 	default: // place answers
 	}
 }

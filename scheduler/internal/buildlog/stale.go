@@ -13,55 +13,55 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// refreshEvery is how often a follower asks the leader for more of a log that has stale readers.
-const refreshEvery = 2 * time.Second
+// refreshInterval is how often a follower asks the leader for more of a log that has stale readers.
+const refreshInterval = 2 * time.Second
 
-// ownCopy reads the log of a running attempt from a follower's store. However many readers the log
+// readOwnCopy reads the log of a running attempt from a follower's store. However many readers the log
 // has here, the leader sends its bytes once.
-func (r *reader) ownCopy(ctx context.Context) (done bool, err error) {
-	grew, cancel := r.Disk.Watch(r.key())
+func (r *reader) readOwnCopy(ctx context.Context) (done bool, err error) {
+	grew, cancel := r.Disk.Watch(r.logKey())
 	defer cancel()
-	behind := r.refresh(ctx, r.key())
-	size := r.stat(r.key()).Size
-	if err := r.begin(size, false); err != nil {
+	behind := r.refreshCopy(ctx, r.logKey())
+	size := r.statLog(r.logKey()).Size
+	if err := r.resolveOffset(size, false); err != nil {
 		return true, err
 	}
-	if err := r.stored(ctx, size); err != nil && !missing(err) {
+	if err := r.sendStored(ctx, size); err != nil && !isLogMissing(err) {
 		return true, err
 	}
 	if _, led := r.Leader(); behind != nil && (led || r.follow) { // this node's disk may be full
-		return r.elsewhere(ctx)
+		return r.readFromLeader(ctx)
 	}
 	if !r.follow {
-		return true, r.incomplete("attempt %d is still running; this is what node %s has of its log", r.attempt, r.nodeName(r.Self))
+		return true, r.sendIncomplete("attempt %d is still running; this is what node %s has of its log", r.attempt, r.nodeName(r.Self))
 	}
-	r.trouble = time.Time{}
+	r.unservedSince = time.Time{}
 	select {
 	case <-ctx.Done():
 		return true, context.Cause(ctx)
 	case <-grew:
 	case <-r.wake:
-	case <-time.After(lookAround):
+	case <-time.After(pollInterval):
 	}
 	return false, nil
 }
 
-// refresh fetches what the leader has beyond this node's copy: not every follower is sent one.
-func (s *Service) refresh(ctx context.Context, k store.Key) error {
-	return s.refreshes.share(k, func() error {
+// refreshCopy fetches what the leader has beyond this node's copy: not every follower is sent one.
+func (s *Service) refreshCopy(ctx context.Context, k store.Key) error {
+	return s.refreshes.runShared(k, func() error {
 		leader, ok := s.Leader()
 		if !ok || leader.ID == s.Self {
 			return raftnode.ErrNotLeader
 		}
-		_, err := s.fetch(context.WithoutCancel(ctx), k, leader.ID) // other readers wait for it too
-		if status.Code(err) == codes.NotFound {                     // the build may have written nothing yet
+		_, err := s.fetchLog(context.WithoutCancel(ctx), k, leader.ID) // other readers wait for it too
+		if status.Code(err) == codes.NotFound {                        // the build may have written nothing yet
 			return nil
 		}
 		return err
 	})
 }
 
-// refreshes lets the readers of a log share one refresh at a time, and its result for refreshEvery.
+// refreshes lets the readers of a log share one refresh at a time, and its result for refreshInterval.
 type refreshes struct {
 	mu     sync.Mutex
 	latest map[store.Key]*refresh
@@ -72,13 +72,13 @@ type refresh struct {
 	ended  time.Time // zero while it runs
 }
 
-func (f *refresh) old() bool { return !f.ended.IsZero() && time.Since(f.ended) > refreshEvery }
+func (f *refresh) isExpired() bool { return !f.ended.IsZero() && time.Since(f.ended) > refreshInterval }
 
-func (r *refreshes) share(k store.Key, fetch func() error) error {
+func (r *refreshes) runShared(k store.Key, fetch func() error) error {
 	r.mu.Lock()
 	f, ok := r.latest[k]
-	if !ok || f.old() {
-		maps.DeleteFunc(r.latest, func(_ store.Key, f *refresh) bool { return f.old() })
+	if !ok || f.isExpired() {
+		maps.DeleteFunc(r.latest, func(_ store.Key, f *refresh) bool { return f.isExpired() })
 		f = &refresh{}
 		f.result = sync.OnceValue(func() error {
 			err := fetch()

@@ -44,7 +44,7 @@ func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
 		eventually(t, "all readers have "+line, func() bool { return int(read.Load()) == size*each*len(followers) })
 	}
 	leader := c.node("n1")
-	if open, sent := leader.hub.count(), int(value(leader.metrics.out)); open > 0 || sent > size*len(followers) {
+	if open, sent := leader.hub.countReaders(), int(value(leader.metrics.out)); open > 0 || sent > size*len(followers) {
 		t.Errorf("the leader has %d readers, and has sent %d bytes of a log of %d", open, sent, size)
 	}
 	write(t, l, "end\n")

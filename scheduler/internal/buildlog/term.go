@@ -39,7 +39,7 @@ type term struct {
 // Lead does the leader's part until the term ends: it receives logs from workers, copies them
 // to other nodes, seals them, and looks after the copies of sealed logs.
 func (s *Service) Lead(ctx context.Context) error {
-	s.dropStrangers(true)
+	s.dropForeignLogs(true)
 	leadership := ctx
 	g, ctx := errgroup.WithContext(leadership)
 	t := &term{
@@ -48,13 +48,13 @@ func (s *Service) Lead(ctx context.Context) error {
 		flows: make(map[store.Key]*flow),
 	}
 	s.Store.View(func(st *fsm.State) { t.began = st.Now() })
-	_, t.quorum = s.others()
-	g.Go(func() error { return t.replicate(ctx) })
+	_, t.quorum = s.otherVoters()
+	g.Go(func() error { return t.runReplicators(ctx) })
 	g.Go(func() error { return t.syncLoop(ctx) })
 	g.Go(func() error { return t.placeLoop(ctx) })
 	g.Go(func() error { return t.repairLoop(ctx) })
 	g.Go(func() error { return t.yieldLoop(ctx) })
-	g.Go(func() error { return t.sealUnseenLoop(ctx) })
+	g.Go(func() error { return t.completeUnseenLoop(ctx) })
 	s.setTerm(t)
 	err := g.Wait()
 	s.setTerm(nil)
@@ -68,8 +68,8 @@ func (s *Service) Lead(ctx context.Context) error {
 	return err
 }
 
-// run starts a goroutine that the term waits for. It returns false if the term is over.
-func (t *term) run(f func()) bool {
+// startGoroutine starts a goroutine that the term waits for. It returns false if the term is over.
+func (t *term) startGoroutine(f func()) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.over {
@@ -85,26 +85,26 @@ type flow struct {
 	key   store.Key
 	lease uint64
 
-	holder *pb.Holder // the worker that may seal it; nil until it offers the log
-	ship   *shipment  // the worker's stream; nil: not connected
-	gapped bool       // bytes were asked for again and have not come
-	end    int64      // stored here
-	final  *final     // the worker's end marker
-	stage  stage
-	copies []replica
-	only   *replicator // the one peer that gets it as it comes; nil: all do
-	upTo   int64       // the others get it up to here
-	paced  time.Time   // when upTo was last moved
-	recent recent
-	again  bool // it has been started over, and will not be once more
+	holder    *pb.Holder // the worker that may seal it; nil until it offers the log
+	ship      *shipment  // the worker's stream; nil: not connected
+	gapped    bool       // bytes were asked for again and have not come
+	end       int64      // stored here
+	final     *endMarker // the worker's end marker
+	stage     stage
+	copies    []replica
+	eagerPeer *replicator // the one peer that gets it as it comes; nil: all do
+	upTo      int64       // the others get it up to here
+	paced     time.Time   // when upTo was last moved
+	recent    recent
+	again     bool // it has been started over, and will not be once more
 
-	limit   atomic.Int64  // bytes it may have; 0: not looked up yet
-	placed  chan struct{} // closed once no other node can have more of it than this one
-	settled chan error    // of a sealed log that is copied again; nil for a worker's
+	limit        atomic.Int64  // bytes it may have; 0: not looked up yet
+	placed       chan struct{} // closed once no other node can have more of it than this one
+	recopyResult chan error    // of a sealed log that is copied again; nil for a worker's
 }
 
-// final is what a complete log must match.
-type final struct {
+// endMarker is what a complete log must match.
+type endMarker struct {
 	bytes  int64
 	digest store.Digest
 	at     time.Time
@@ -137,7 +137,7 @@ type replica struct {
 
 const unknown = -1
 
-func (f *flow) replica(r *replicator) *replica {
+func (f *flow) replicaFor(r *replicator) *replica {
 	for i := range f.copies {
 		if f.copies[i].to == r {
 			return &f.copies[i]
@@ -146,8 +146,8 @@ func (f *flow) replica(r *replicator) *replica {
 	return nil
 }
 
-// holders returns the nodes that have all of the log on disk.
-func (f *flow) holders(self raftnode.NodeID) []string {
+// holderIDs returns the nodes that have all of the log on disk.
+func (f *flow) holderIDs(self raftnode.NodeID) []string {
 	ids := []string{string(self)}
 	for i := range f.copies {
 		if f.copies[i].whole {
@@ -163,10 +163,10 @@ var closedChannel = func() chan struct{} {
 	return c
 }()
 
-// open returns the flow of a log, and makes it if there is none. mu is held. fresh means that
+// openFlow returns the flow of a log, and makes it if there is none. mu is held. fresh means that
 // the lease was granted in this term, so that no other node has any of the log. end is how much
 // of it is stored here, or was a moment ago: a worker may repeat bytes.
-func (t *term) open(key store.Key, lease uint64, fresh bool, end int64) *flow {
+func (t *term) openFlow(key store.Key, lease uint64, fresh bool, end int64) *flow {
 	if f := t.flows[key]; f != nil {
 		return f
 	}
@@ -174,15 +174,15 @@ func (t *term) open(key store.Key, lease uint64, fresh bool, end int64) *flow {
 	if !fresh && len(t.peers) > 0 {
 		f.placed = make(chan struct{})
 		t.unplaced = append(t.unplaced, f)
-		poke(t.wakePlace)
+		wakeWaiter(t.wakePlace)
 	}
 	f.copies = make([]replica, len(t.peers))
 	for i, r := range t.peers {
 		f.copies[i] = replica{to: r, sent: startOf(fresh)}
 	}
 	t.flows[key] = f
-	t.appoint(f)
-	t.feed(f)
+	t.selectEagerPeer(f)
+	t.queueForPeers(f)
 	return f
 }
 
@@ -193,10 +193,10 @@ func startOf(fresh bool) int64 {
 	return unknown
 }
 
-// close removes a flow from the term. A second call does nothing, since an answer may still
+// closeFlow removes a flow from the term. A second call does nothing, since an answer may still
 // arrive for a copy that was given up. mu is held; close never blocks, because the commit
 // goroutine calls it too.
-func (t *term) close(f *flow, err error) {
+func (t *term) closeFlow(f *flow, err error) {
 	if f.stage == closed {
 		return
 	}
@@ -208,16 +208,16 @@ func (t *term) close(f *flow, err error) {
 	if f.ship != nil {
 		delete(f.ship.flows, f.lease)
 	}
-	if f.settled != nil {
-		f.settled <- err
+	if f.recopyResult != nil {
+		f.recopyResult <- err
 	}
 }
 
-// restart makes a log grow again from an offset, because this node has lost the rest. mu is
+// restartFlow makes a log grow again from an offset, because this node has lost the rest. mu is
 // held. The worker may send different bytes if its machine crashed meanwhile. The peers rely on
 // this node to detect that, so they start over.
-func (t *term) restart(f *flow, end int64) {
-	f.stage, f.final, f.end, f.only = growing, nil, end, nil // from now on all peers get the log as it comes
+func (t *term) restartFlow(f *flow, end int64) {
+	f.stage, f.final, f.end, f.eagerPeer = growing, nil, end, nil // from now on all peers get the log as it comes
 	t.forgetRecent(f)
 	for i := range f.copies {
 		c := &f.copies[i]
@@ -225,11 +225,11 @@ func (t *term) restart(f *flow, end int64) {
 	}
 }
 
-// appoint selects one peer to get a new log as it comes, if a majority needs no more. The other
+// selectEagerPeer selects one peer to get a new log as it comes, if a majority needs no more. The other
 // peer trails: it gets the new part once a second, which costs little and still lets it take
 // over as the leader. It gets nothing of a log that ends before that. The peers take turns. mu
 // is held.
-func (t *term) appoint(f *flow) {
+func (t *term) selectEagerPeer(f *flow) {
 	if t.quorum != 2 || len(f.copies) < 2 {
 		return
 	}
@@ -238,42 +238,42 @@ func (t *term) appoint(f *flow) {
 			return
 		}
 	}
-	f.only, f.paced = f.copies[f.key.Job%uint64(len(f.copies))].to, time.Now()
+	f.eagerPeer, f.paced = f.copies[f.key.Job%uint64(len(f.copies))].to, time.Now()
 }
 
-// trail sends the new part of a log to the peers that trail, when it is time. They get all of
+// feedTrailingPeers sends the new part of a log to the peers that trail, when it is time. They get all of
 // it if the selected peer has not answered soon after the end. mu is held.
-func (t *term) trail(f *flow) {
+func (t *term) feedTrailingPeers(f *flow) {
 	switch {
-	case f.only == nil:
-	case f.final != nil && time.Since(f.final.at) > membersEvery:
-		t.release(f)
-	case f.final == nil && time.Since(f.paced) > trailEvery:
+	case f.eagerPeer == nil:
+	case f.final != nil && time.Since(f.final.at) > memberCheckInterval:
+		t.clearEagerPeer(f)
+	case f.final == nil && time.Since(f.paced) > trailInterval:
 		f.upTo, f.paced = f.end, time.Now()
-		t.feed(f)
+		t.queueForPeers(f)
 	}
 }
 
-// release makes all peers get the log as it comes. mu is held.
-func (t *term) release(f *flow) {
-	f.only = nil
-	t.feed(f)
+// clearEagerPeer makes all peers get the log as it comes. mu is held.
+func (t *term) clearEagerPeer(f *flow) {
+	f.eagerPeer = nil
+	t.queueForPeers(f)
 }
 
-// feed queues the flow at every peer that lacks a part of it. mu is held.
-func (t *term) feed(f *flow) {
+// queueForPeers queues the flow at every peer that lacks a part of it. mu is held.
+func (t *term) queueForPeers(f *flow) {
 	for i := range f.copies {
 		c := &f.copies[i]
-		if !c.queued && c.to.down.IsZero() && f.owes(c) {
+		if !c.queued && c.to.down.IsZero() && f.hasDataFor(c) {
 			c.queued = true
 			c.to.push(f)
 		}
 	}
 }
 
-// owes reports whether the peer has to be sent something.
-func (f *flow) owes(c *replica) bool {
-	trails := f.only != nil && f.only != c.to
+// hasDataFor reports whether the peer has to be sent something.
+func (f *flow) hasDataFor(c *replica) bool {
+	trails := f.eagerPeer != nil && f.eagerPeer != c.to
 	switch {
 	case c.whole || c.failed:
 		return false

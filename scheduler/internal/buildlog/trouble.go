@@ -10,13 +10,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// yieldEvery is how often a leader may transfer leadership because of its log store. If all
+// minYieldInterval is how often a leader may transfer leadership because of its log store. If all
 // disks are full, leadership must not go round and round.
-const yieldEvery = time.Minute
+const minYieldInterval = time.Minute
 
-// tellEvery is how often a repeated failure is logged. A full disk may still accept some writes
+// warnInterval is how often a repeated failure is logged. A full disk may still accept some writes
 // in between.
-const tellEvery = time.Minute
+const warnInterval = time.Minute
 
 // trouble tracks a log store that accepts nothing, mostly because its disk is full. A leader
 // with such a store may be healthy otherwise, but no log can be sealed, even if the other nodes
@@ -31,14 +31,14 @@ type trouble struct {
 	open    bool      // the end of the trouble has not been logged yet
 }
 
-// took records whether the store accepted a write.
-func (s *Service) took(err error) {
+// recordWriteResult records whether the store accepted a write.
+func (s *Service) recordWriteResult(err error) {
 	if errors.Is(err, store.ErrClosed) {
 		return
 	}
-	fresh, after := s.trouble.note(err, time.Now())
+	fresh, after := s.trouble.recordResult(err, time.Now())
 	if err != nil {
-		poke(s.failed)
+		wakeWaiter(s.failed)
 	}
 	switch {
 	case err == nil && after > 0:
@@ -48,8 +48,8 @@ func (s *Service) took(err error) {
 	}
 }
 
-// note returns whether to log new trouble or, on the first success, how long it lasted.
-func (t *trouble) note(err error, now time.Time) (fresh bool, after time.Duration) {
+// recordResult returns whether to log new trouble or, on the first success, how long it lasted.
+func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time.Duration) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	was := t.err
@@ -64,7 +64,7 @@ func (t *trouble) note(err error, now time.Time) (fresh bool, after time.Duratio
 	if was == nil {
 		t.since = now
 	}
-	if t.open || !t.told.IsZero() && now.Sub(t.told) < tellEvery {
+	if t.open || !t.told.IsZero() && now.Sub(t.told) < warnInterval {
 		return false, 0
 	}
 	t.told, t.open = now, true
@@ -81,14 +81,14 @@ func (s *Service) Trouble() string {
 	return fmt.Sprintf("its log store has accepted no logs for %v: %v", time.Since(s.trouble.since).Round(time.Second), s.trouble.err)
 }
 
-// yields reports, at most once in yieldEvery, that trouble has lasted and still goes on.
-func (t *trouble) yields(now time.Time, after time.Duration) bool {
+// shouldYield reports, at most once in minYieldInterval, that trouble has lasted and still goes on.
+func (t *trouble) shouldYield(now time.Time, after time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.err == nil || now.Sub(t.since) < after || now.Sub(t.last) > after {
 		return false
 	}
-	if !t.yielded.IsZero() && now.Sub(t.yielded) < yieldEvery {
+	if !t.yielded.IsZero() && now.Sub(t.yielded) < minYieldInterval {
 		return false
 	}
 	t.yielded = now
@@ -104,7 +104,7 @@ func (t *term) yieldLoop(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-t.failed:
 		}
-		if others, _ := t.others(); len(others) == 0 || !t.trouble.yields(time.Now(), t.every.yield) {
+		if others, _ := t.otherVoters(); len(others) == 0 || !t.trouble.shouldYield(time.Now(), t.intervals.yield) {
 			continue
 		}
 		t.Logger.Warn("transferring leadership: this node's log store accepts nothing")

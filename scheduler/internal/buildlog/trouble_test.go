@@ -63,8 +63,8 @@ func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 	var tr trouble
 	now := time.Now()
 	full := errors.New("full")
-	at := func(d time.Duration) bool { return tr.yields(now.Add(d), 2*time.Second) }
-	fail := func(d time.Duration) { tr.note(full, now.Add(d)) }
+	at := func(d time.Duration) bool { return tr.shouldYield(now.Add(d), 2*time.Second) }
+	fail := func(d time.Duration) { tr.recordResult(full, now.Add(d)) }
 	if at(0) {
 		t.Error("a store in order yields")
 	}
@@ -87,7 +87,7 @@ func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 	if fail(64 * time.Second); !at(64 * time.Second) {
 		t.Error("does not yield a minute later")
 	}
-	if _, after := tr.note(nil, now.Add(65*time.Second)); after != 65*time.Second || at(2*time.Minute) {
+	if _, after := tr.recordResult(nil, now.Add(65*time.Second)); after != 65*time.Second || at(2*time.Minute) {
 		t.Errorf("the end of %v of trouble", after)
 	}
 }

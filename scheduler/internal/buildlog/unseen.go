@@ -34,7 +34,7 @@ func (q *absences) add(a absence) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting = append(q.waiting, a)
-	poke(q.wake)
+	wakeWaiter(q.wake)
 }
 
 // takeByWorker empties the queue, and returns its entries by the worker's name.
@@ -84,9 +84,9 @@ func hasRun(a *fsm.Attempt) bool {
 	return false
 }
 
-// sealUnseenLoop searches the jobs once for all workers that have arrived meanwhile. It rests
+// completeUnseenLoop searches the jobs once for all workers that have arrived meanwhile. It rests
 // twenty times as long as it searches.
-func (t *term) sealUnseenLoop(ctx context.Context) error {
+func (t *term) completeUnseenLoop(ctx context.Context) error {
 	defer t.absences.takeByWorker() // the next term may have another state or time
 	for {
 		select {
@@ -98,9 +98,9 @@ func (t *term) sealUnseenLoop(ctx context.Context) error {
 		unseen := t.findUnseen(t.absences.takeByWorker())
 		took := time.Since(begun)
 		for _, u := range unseen {
-			t.sealEmpty(ctx, u)
+			t.completeEmptyLog(ctx, u)
 		}
-		if err := retry.Sleep(ctx, max(20*took, again)); err != nil {
+		if err := retry.Sleep(ctx, max(20*took, retryDelay)); err != nil {
 			return err
 		}
 	}
@@ -130,16 +130,16 @@ func (t *term) findUnseen(byWorker map[string][]absence) (unseen []unseenLog) {
 	return unseen
 }
 
-// sealEmpty delivers an empty log in the worker's place, unless the worker has offered the log or
+// completeEmptyLog delivers an empty log in the worker's place, unless the worker has offered the log or
 // a node has a part of it.
-func (t *term) sealEmpty(ctx context.Context, u unseenLog) {
+func (t *term) completeEmptyLog(ctx context.Context, u unseenLog) {
 	key := keyOf(fsm.JobID(u.offer.Job), fsm.AttemptNo(u.offer.Attempt))
-	size := t.stat(key).Size
+	size := t.statLog(key).Size
 	if size > 0 {
 		return
 	}
 	t.mu.Lock()
-	f := t.open(key, u.offer.Lease, false, size)
+	f := t.openFlow(key, u.offer.Lease, false, size)
 	t.mu.Unlock()
 	select {
 	case <-f.placed:
@@ -147,14 +147,14 @@ func (t *term) sealEmpty(ctx context.Context, u unseenLog) {
 		return
 	}
 	h := t.newShipment(u.holder)
-	defer t.leave(h)
+	defer t.detachShipment(h)
 	t.mu.Lock()
 	if f.holder == nil && f.end == 0 && f.stage == growing {
 		f.holder, f.ship, h.flows[f.lease] = h.holder, h, f
 	}
 	t.mu.Unlock()
 	empty := sha256.Sum256(nil)
-	if err := h.chunks([]*pb.LogChunk{{Lease: f.lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
+	if err := h.storeChunks([]*pb.LogChunk{{Lease: f.lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
 		t.Logger.Warn("cannot end the log of an attempt that its worker never saw", "error", err)
 	}
 }

@@ -71,7 +71,7 @@ func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
 		return c, nil
 	}
 	c, err := spread.New(func() (*grpc.ClientConn, error) {
-		return grpc.NewClient("passthrough:///"+to.address, s.options(to)...)
+		return grpc.NewClient("passthrough:///"+to.address, s.dialOptions(to)...)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", to.address, err)
@@ -97,8 +97,8 @@ func (s *Set) findTarget(member string) (target, error) {
 }
 
 const (
-	// pruneEvery is how long a connection to a former member may stay.
-	pruneEvery = time.Minute
+	// pruneInterval is how long a connection to a former member may stay.
+	pruneInterval = time.Minute
 	// learnInterval is how long a new member's IP address may be unknown.
 	learnInterval = 2 * time.Second
 )
@@ -107,7 +107,7 @@ const (
 // learns the members' IP addresses: a follower needs them for an election, whatever name servers do then.
 func (s *Set) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
-	ticker := time.NewTicker(pruneEvery)
+	ticker := time.NewTicker(pruneInterval)
 	defer ticker.Stop()
 	for learn := time.Tick(learnInterval); ; {
 		select {
@@ -116,14 +116,14 @@ func (s *Set) Run(ctx context.Context) error {
 				dial.Dialer{}.LearnNames(m.Address)
 			}
 		case <-ticker.C:
-			s.prune()
+			s.pruneConnections()
 		case <-ctx.Done():
 			return nil
 		}
 	}
 }
 
-func (s *Set) prune() {
+func (s *Set) pruneConnections() {
 	kept := map[target]bool{}
 	for _, m := range s.Members() {
 		kept[target{m.Name, m.Address}], kept[target{address: m.Address}] = true, true
@@ -151,7 +151,7 @@ func (s *Set) Close() error {
 	return errors.Join(errs...)
 }
 
-func (s *Set) options(to target) []grpc.DialOption {
+func (s *Set) dialOptions(to target) []grpc.DialOption {
 	creds := s.Credentials
 	if to.name != "" {
 		creds = namedCredentials{creds, to.name}
@@ -166,22 +166,22 @@ func (s *Set) options(to target) []grpc.DialOption {
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		grpc.WithInitialWindowSize(client.StreamWindow), grpc.WithInitialConnWindowSize(client.ConnWindow),
-		grpc.WithUnaryInterceptor(s.unary),
-		grpc.WithStreamInterceptor(s.stream),
+		grpc.WithUnaryInterceptor(s.interceptUnary),
+		grpc.WithStreamInterceptor(s.interceptStream),
 		grpc.WithDisableServiceConfig(),
 	}
 }
 
-func (s *Set) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	return call(s.mark(ctx), method, req, reply, cc, opts...)
+func (s *Set) interceptUnary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, call grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	return call(s.withClusterID(ctx), method, req, reply, cc, opts...)
 }
 
-func (s *Set) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	return open(s.mark(ctx), desc, cc, method, opts...)
+func (s *Set) interceptStream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	return open(s.withClusterID(ctx), desc, cc, method, opts...)
 }
 
-// mark adds the cluster's id to the call.
-func (s *Set) mark(ctx context.Context) context.Context {
+// withClusterID adds the cluster's id to the call.
+func (s *Set) withClusterID(ctx context.Context) context.Context {
 	if id := s.Cluster(); id != "" {
 		return metadata.AppendToOutgoingContext(ctx, reason.MetaClusterID, id)
 	}

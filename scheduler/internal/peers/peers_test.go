@@ -112,7 +112,7 @@ func TestConnections(t *testing.T) {
 	}
 
 	members = nil
-	set.prune()
+	set.pruneConnections()
 	if _, err := client.Status(ctx, &pb.StatusRequest{}); err == nil {
 		t.Error("the connection to a former member is open")
 	}
@@ -137,7 +137,7 @@ func TestRunPrunes(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error)
 		go func() { ended <- set.Run(ctx) }()
-		<-time.After(pruneEvery + time.Second) // in the bubble's own time
+		<-time.After(pruneInterval + time.Second) // in the bubble's own time
 		synctest.Wait()
 		set.mu.Lock()
 		if len(set.conns) != 0 {

@@ -24,11 +24,11 @@ type Limits struct {
 
 // Within returns the limits, lowered to others where these are lower.
 func (l Limits) Within(others Limits) Limits {
-	return Limits{CPUs: lower(l.CPUs, others.CPUs), Memory: lower(l.Memory, others.Memory), PIDs: lower(l.PIDs, others.PIDs)}
+	return Limits{CPUs: lowerLimit(l.CPUs, others.CPUs), Memory: lowerLimit(l.Memory, others.Memory), PIDs: lowerLimit(l.PIDs, others.PIDs)}
 }
 
-// lower returns the lower of two limits, where 0 means no limit.
-func lower[T int64 | float64](a, b T) T {
+// lowerLimit returns the lower of two limits, where 0 means no limit.
+func lowerLimit[T int64 | float64](a, b T) T {
 	if a == 0 || b == 0 {
 		return max(a, b)
 	}
@@ -106,19 +106,19 @@ func (machine) Delegated(dir string) bool {
 	return err == nil && value[0] == '1'
 }
 
-// remove removes the directory of a group.
-func remove(dir string) error {
+// removeGroupDir removes the directory of a group.
+func removeGroupDir(dir string) error {
 	if err := os.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove cgroup: %w", err)
 	}
 	return nil
 }
 
-// sweep removes the directories whose paths begin with prefix.
-func sweep(prefix string) (err error) {
+// removeGroupDirs removes the directories whose paths begin with prefix.
+func removeGroupDirs(prefix string) (err error) {
 	all, _ := filepath.Glob(prefix + "*") // the prefix has no pattern
 	for _, dir := range all {
-		err = errors.Join(err, remove(dir))
+		err = errors.Join(err, removeGroupDir(dir))
 	}
 	return err
 }
@@ -126,8 +126,8 @@ func sweep(prefix string) (err error) {
 // period is the period of the processor quota, in microseconds.
 const period = 100_000
 
-// number formats a limit for the kernel.
-func number(n int64, none string) string {
+// formatLimit formats a limit for the kernel.
+func formatLimit(n int64, none string) string {
 	if n == 0 {
 		return none
 	}
@@ -140,8 +140,8 @@ type setting struct {
 	limits      bool // it sets a limit, so a missing controller is an error
 }
 
-// set writes settings. A missing controller is an error only for a setting that sets a limit.
-func set(f Files, settings []setting) error {
+// writeSettings writes settings. A missing controller is an error only for a setting that sets a limit.
+func writeSettings(f Files, settings []setting) error {
 	for _, s := range settings {
 		err := f.WriteFile(s.file, []byte(s.value))
 		if errors.Is(err, fs.ErrNotExist) && !s.limits {
@@ -154,8 +154,8 @@ func set(f Files, settings []setting) error {
 	return nil
 }
 
-// counter returns the value of a line "key value" in a file.
-func counter(f Files, file, key string) (int64, error) {
+// readCounter returns the value of a line "key value" in a file.
+func readCounter(f Files, file, key string) (int64, error) {
 	text, err := f.ReadFile(file)
 	if err != nil {
 		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
@@ -168,8 +168,8 @@ func counter(f Files, file, key string) (int64, error) {
 	return 0, fmt.Errorf("read the events of a cgroup: %s has no %s", file, key)
 }
 
-// processes reads a file of process ids.
-func processes(f Files, file string) ([]int, error) {
+// readPIDs reads a file of process ids.
+func readPIDs(f Files, file string) ([]int, error) {
 	text, err := f.ReadFile(filepath.Join(file, "cgroup.procs"))
 	if err != nil {
 		return nil, fmt.Errorf("list the processes of a cgroup: %w", err)

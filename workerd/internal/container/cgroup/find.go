@@ -19,7 +19,7 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 		if text, err = f.ReadFile("/proc/self/mountinfo"); err != nil {
 			return "", nil, nil, err
 		}
-		has = mounted(string(text))
+		has = mountedControllers(string(text))
 	}
 	for _, c := range controllers {
 		if !slices.Contains(has, c) {
@@ -29,8 +29,8 @@ func Find(f Files) (version string, needed, missing []string, err error) {
 	return version, controllers, missing, nil
 }
 
-// mounted returns the mounted controllers of version 1 below the root, from mountinfo.
-func mounted(mountinfo string) (has []string) {
+// mountedControllers returns the mounted controllers of version 1 below the root, from mountinfo.
+func mountedControllers(mountinfo string) (has []string) {
 	for line := range strings.Lines(mountinfo) {
 		before, after, ok := strings.Cut(line, " - cgroup ")
 		fields := strings.Fields(before)
@@ -50,7 +50,7 @@ func IsReadOnly(f Files) bool {
 	readOnly := map[string]bool{}                 // by controller; the last mount hides earlier ones
 	for line := range strings.Lines(string(text)) {
 		fields := strings.Fields(line)
-		has := mounted(line)
+		has := mountedControllers(line)
 		if strings.Contains(line, " - cgroup2 ") && len(fields) > 5 && fields[4] == root {
 			has = controllers
 		}

@@ -17,16 +17,16 @@ import (
 // version1 has a tree of groups for each controller. A group need not be in all trees.
 type version1 struct{ Files }
 
-func (v version1) file(controller, group, name string) string {
+func (v version1) filePath(controller, group, name string) string {
 	return filepath.Join(root, controller, group, name)
 }
 
 // Home is the root, because in version 1 nobody takes controllers away.
 func (version1) Home() (string, error) { return "", nil }
 
-// someSwap is the size of the largest page. A group may have this much swap, so that it reaches its
+// swapAllowance is the size of the largest page. A group may have this much swap, so that it reaches its
 // memory limit first: Linux 6.18 does not count failures at the limit for memory and swap together.
-const someSwap = 2 << 20
+const swapAllowance = 2 << 20
 
 func (v version1) Limit(group string, l Limits) error {
 	for controller, limits := range map[string]bool{"memory": l.Memory > 0, "pids": l.PIDs > 0, "cpu": l.CPUs > 0} {
@@ -37,18 +37,18 @@ func (v version1) Limit(group string, l Limits) error {
 			return fmt.Errorf("make cgroup %s: %w", group, err)
 		}
 	}
-	withSwap := v.file("memory", group, "memory.memsw.limit_in_bytes") // some kernels do not have it
+	withSwap := v.filePath("memory", group, "memory.memsw.limit_in_bytes") // some kernels do not have it
 	most := int64(0)
 	if l.Memory > 0 {
-		most = l.Memory + someSwap
+		most = l.Memory + swapAllowance
 	}
-	return set(v, []setting{
+	return writeSettings(v, []setting{
 		{withSwap, "-1", false}, // it must never be lower than the next one
-		{v.file("memory", group, "memory.limit_in_bytes"), number(l.Memory, "-1"), l.Memory > 0},
-		{withSwap, number(most, "-1"), false}, // otherwise processes above the limit would use swap
-		{v.file("pids", group, "pids.max"), number(l.PIDs, "max"), l.PIDs > 0},
-		{v.file("cpu", group, "cpu.cfs_period_us"), strconv.Itoa(period), l.CPUs > 0},
-		{v.file("cpu", group, "cpu.cfs_quota_us"), number(int64(l.CPUs*period), "-1"), l.CPUs > 0},
+		{v.filePath("memory", group, "memory.limit_in_bytes"), formatLimit(l.Memory, "-1"), l.Memory > 0},
+		{withSwap, formatLimit(most, "-1"), false}, // otherwise processes above the limit would use swap
+		{v.filePath("pids", group, "pids.max"), formatLimit(l.PIDs, "max"), l.PIDs > 0},
+		{v.filePath("cpu", group, "cpu.cfs_period_us"), strconv.Itoa(period), l.CPUs > 0},
+		{v.filePath("cpu", group, "cpu.cfs_quota_us"), formatLimit(int64(l.CPUs*period), "-1"), l.CPUs > 0},
 	})
 }
 
@@ -68,7 +68,7 @@ func (v version1) Start(group string, _ *syscall.SysProcAttr, fork func() (int, 
 		if of < 0 {
 			continue
 		}
-		there := v.WriteFile(v.file(controllers[of], group, "tasks"), []byte("0"))
+		there := v.WriteFile(v.filePath(controllers[of], group, "tasks"), []byte("0"))
 		if errors.Is(there, fs.ErrNotExist) {
 			continue // the group has no such limit
 		}
@@ -76,7 +76,7 @@ func (v version1) Start(group string, _ *syscall.SysProcAttr, fork func() (int, 
 			return 0, fmt.Errorf("start a process in a cgroup: %v", there)
 		}
 		defer func() {
-			back := v.WriteFile(v.file(controllers[of], fields[2], "tasks"), []byte("0"))
+			back := v.WriteFile(v.filePath(controllers[of], fields[2], "tasks"), []byte("0"))
 			if back != nil {
 				err = fmt.Errorf("leave a cgroup: %v", back)
 			}
@@ -87,26 +87,26 @@ func (v version1) Start(group string, _ *syscall.SysProcAttr, fork func() (int, 
 
 func (v version1) Remove(group string) (err error) {
 	for _, controller := range controllers {
-		err = errors.Join(err, remove(v.file(controller, group, "")))
+		err = errors.Join(err, removeGroupDir(v.filePath(controller, group, "")))
 	}
 	return err
 }
 
 func (v version1) Sweep(prefix string) (err error) {
 	for _, controller := range controllers {
-		err = errors.Join(err, sweep(v.file(controller, prefix, "")))
+		err = errors.Join(err, removeGroupDirs(v.filePath(controller, prefix, "")))
 	}
 	return err
 }
 
 func (v version1) Kills(group string) (int64, error) {
-	return counter(v, v.file("memory", group, "memory.oom_control"), "oom_kill")
+	return readCounter(v, v.filePath("memory", group, "memory.oom_control"), "oom_kill")
 }
 
 // Shortages counts failures to get memory, because version 1 does not count kills in groups within
 // a group.
 func (v version1) Shortages(group string) (int64, error) {
-	text, err := v.ReadFile(v.file("memory", group, "memory.failcnt"))
+	text, err := v.ReadFile(v.filePath("memory", group, "memory.failcnt"))
 	if err != nil {
 		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
 	}
@@ -114,5 +114,5 @@ func (v version1) Shortages(group string) (int64, error) {
 }
 
 func (v version1) Processes(group string) ([]int, error) {
-	return processes(v, filepath.Join(root, "pids", group))
+	return readPIDs(v, filepath.Join(root, "pids", group))
 }

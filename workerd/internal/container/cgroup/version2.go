@@ -16,7 +16,7 @@ import (
 // version2 has one tree of groups.
 type version2 struct{ Files }
 
-func (v version2) file(group, name string) string { return filepath.Join(root, group, name) }
+func (v version2) filePath(group, name string) string { return filepath.Join(root, group, name) }
 
 // self is the group for our own processes within a home. The kernel lets only groups without
 // processes pass controllers on.
@@ -26,17 +26,17 @@ const self = "worker"
 // own group, after it has moved our processes into a group below. Groups elsewhere lose their
 // controllers when systemd no longer needs them.
 func (v version2) Home() (string, error) {
-	own, err := v.own()
+	own, err := v.ownGroup()
 	if err != nil {
 		return "", err
 	}
-	if parent, ok := strings.CutSuffix(own, "/"+self); ok && v.ours(parent) {
+	if parent, ok := strings.CutSuffix(own, "/"+self); ok && v.isDelegated(parent) {
 		return parent, nil // it is done
 	}
-	if !v.ours(own) {
+	if !v.isDelegated(own) {
 		return "", nil
 	}
-	if err := v.MkdirAll(v.file(own, self)); err != nil {
+	if err := v.MkdirAll(v.filePath(own, self)); err != nil {
 		return "", fmt.Errorf("make cgroup: %w", err)
 	}
 	for range 100 { // there may be new ones meanwhile
@@ -45,7 +45,7 @@ func (v version2) Home() (string, error) {
 			return own, err
 		}
 		for _, pid := range pids {
-			err := v.WriteFile(v.file(own, self+"/cgroup.procs"), fmt.Appendf(nil, "%d", pid))
+			err := v.WriteFile(v.filePath(own, self+"/cgroup.procs"), fmt.Appendf(nil, "%d", pid))
 			if err != nil && !errors.Is(err, unix.ESRCH) {
 				return "", fmt.Errorf("move our processes within the service's cgroup: %w", err)
 			}
@@ -54,9 +54,9 @@ func (v version2) Home() (string, error) {
 	return "", fmt.Errorf("move our processes within the service's cgroup: %s keeps getting new ones", own)
 }
 
-// ours reports whether we may use a group: systemd has delegated it, or it is the root that a
+// isDelegated reports whether we may use a group: systemd has delegated it, or it is the root that a
 // container sees.
-func (v version2) ours(group string) bool {
+func (v version2) isDelegated(group string) bool {
 	if strings.Trim(group, "/") == "" {
 		_, err := v.ReadFile(root + "/cgroup.type")
 		return err == nil // the machine's root group has no type
@@ -64,8 +64,8 @@ func (v version2) ours(group string) bool {
 	return v.Delegated(root + group)
 }
 
-// own returns the group of this process.
-func (v version2) own() (string, error) {
+// ownGroup returns the group of this process.
+func (v version2) ownGroup() (string, error) {
 	text, err := v.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return "", fmt.Errorf("find our cgroup: %w", err)
@@ -94,16 +94,16 @@ func (v version2) Limit(group string, l Limits) error {
 	if l.Memory > 0 {
 		swap = "0" // otherwise processes above the limit would use swap
 	}
-	return set(v, []setting{
-		{v.file(group, "memory.swap.max"), swap, false}, // some kernels do not have it
-		{v.file(group, "memory.max"), number(l.Memory, "max"), l.Memory > 0},
-		{v.file(group, "pids.max"), number(l.PIDs, "max"), l.PIDs > 0},
-		{v.file(group, "cpu.max"), fmt.Sprintf("%s %d", number(int64(l.CPUs*period), "max"), period), l.CPUs > 0},
+	return writeSettings(v, []setting{
+		{v.filePath(group, "memory.swap.max"), swap, false}, // some kernels do not have it
+		{v.filePath(group, "memory.max"), formatLimit(l.Memory, "max"), l.Memory > 0},
+		{v.filePath(group, "pids.max"), formatLimit(l.PIDs, "max"), l.PIDs > 0},
+		{v.filePath(group, "cpu.max"), fmt.Sprintf("%s %d", formatLimit(int64(l.CPUs*period), "max"), period), l.CPUs > 0},
 	})
 }
 
 func (v version2) Start(group string, attr *syscall.SysProcAttr, fork func() (int, error)) (int, error) {
-	dir, err := os.Open(v.file(group, ""))
+	dir, err := os.Open(v.filePath(group, ""))
 	if err != nil {
 		return 0, fmt.Errorf("start a process in a cgroup: %v", err)
 	}
@@ -112,16 +112,16 @@ func (v version2) Start(group string, attr *syscall.SysProcAttr, fork func() (in
 	return fork()
 }
 
-func (v version2) Remove(group string) error { return remove(v.file(group, "")) }
+func (v version2) Remove(group string) error { return removeGroupDir(v.filePath(group, "")) }
 
-func (v version2) Sweep(prefix string) error { return sweep(v.file(prefix, "")) }
+func (v version2) Sweep(prefix string) error { return removeGroupDirs(v.filePath(prefix, "")) }
 
 func (v version2) Kills(group string) (int64, error) {
-	return counter(v, v.file(group, "memory.events"), "oom_kill")
+	return readCounter(v, v.filePath(group, "memory.events"), "oom_kill")
 }
 
 func (v version2) Shortages(group string) (int64, error) {
-	return counter(v, v.file(group, "memory.events"), "max")
+	return readCounter(v, v.filePath(group, "memory.events"), "max")
 }
 
-func (v version2) Processes(group string) ([]int, error) { return processes(v, v.file(group, "")) }
+func (v version2) Processes(group string) ([]int, error) { return readPIDs(v, v.filePath(group, "")) }
