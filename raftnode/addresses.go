@@ -23,8 +23,8 @@ type relocation struct {
 	address string
 }
 
-// locate returns a member of the configuration with its present address.
-func (b *addressBook) locate(stored Peer) Peer {
+// withCurrentAddress returns a member of the configuration with its present address.
+func (b *addressBook) withCurrentAddress(stored Peer) Peer {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r, ok := b.moved[stored.ID]; ok && r.stored == stored {
@@ -41,8 +41,8 @@ func (b *addressBook) hasFound(p Peer) bool {
 	return ok && r.stored.Name == p.Name && r.address == p.Address
 }
 
-// record notes where a member has proved to be.
-func (b *addressBook) record(stored Peer, address string) {
+// recordMove notes where a member has proved to be.
+func (b *addressBook) recordMove(stored Peer, address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if address == stored.Address {

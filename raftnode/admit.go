@@ -10,10 +10,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// admit brings a node that asks to join one step closer to being a voter: it replaces a dead
+// admitPeer brings a node that asks to join one step closer to being a voter: it replaces a dead
 // member with the same name or address, adds the node as a non-voter, and promotes it once it
 // has caught up. The node repeats its request until it votes.
-func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
+func (n *Node) admitPeer(ctx context.Context, p Peer) (voter bool, err error) {
 	members := n.Members()
 	i := slices.IndexFunc(members, func(m Member) bool { return m.ID == p.ID })
 	if i < 0 {
@@ -23,7 +23,7 @@ func (n *Node) admit(ctx context.Context, p Peer) (voter bool, err error) {
 	m.Peer, _ = n.storedPeer(p.ID) // the node asks until the configuration has its address
 	switch {
 	case m.Peer != p:
-		err := n.move(ctx, m, p)
+		err := n.moveMember(ctx, m, p)
 		return m.Voter && err == nil, err
 	case m.Voter:
 		return true, nil
@@ -40,7 +40,7 @@ func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 		return fmt.Errorf("%w: both %s and %s have that name or address: start the one that has moved, or remove it", ErrRefused, members[0].Peer, members[1].Peer)
 	}
 	for _, m := range members {
-		if err := n.replace(ctx, m, p); err != nil {
+		if err := n.replaceWipedMember(ctx, m, p); err != nil {
 			return err
 		}
 	}
@@ -50,8 +50,8 @@ func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 // isInTheWay reports whether another member, as stored, has p's name or address. A member that has
 // proved to be at an address may take it: the other one has left, as when two swap.
 func (n *Node) isInTheWay(other, p Peer) bool {
-	isProved := n.addresses.hasFound(p) || p == n.self && !n.alive(other.ID)
-	other = n.addresses.locate(other)
+	isProved := n.addresses.hasFound(p) || p == n.self && !n.isAlive(other.ID)
+	other = n.addresses.withCurrentAddress(other)
 	if other.ID == n.self.ID {
 		other.Address = n.self.Address
 	}
@@ -71,12 +71,12 @@ func (n *Node) promoteJoiner(ctx context.Context, id NodeID) error {
 	return n.Promote(ctx, id)
 }
 
-// move changes the name or address of a member.
-func (n *Node) move(ctx context.Context, m Member, p Peer) error {
+// moveMember changes the name or address of a member.
+func (n *Node) moveMember(ctx context.Context, m Member, p Peer) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if other := peerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
@@ -91,22 +91,22 @@ func (n *Node) move(ctx context.Context, m Member, p Peer) error {
 		return err
 	}
 	n.log.Info("member changed its name or address", "from", m.Peer, "to", p, "id", p.ID)
-	return n.changed(ctx, "move", p, movedFrom(m.Peer, p))
+	return n.reportChange(ctx, "move", p, movedFrom(m.Peer, p))
 }
 
-// replace removes a member that lost its data: p has its name or address, but a new id.
-func (n *Node) replace(ctx context.Context, old Member, p Peer) error {
+// replaceWipedMember removes a member that lost its data: p has its name or address, but a new id.
+func (n *Node) replaceWipedMember(ctx context.Context, old Member, p Peer) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader // only the leader knows who is alive
 	}
-	if n.alive(old.ID) {
+	if n.isAlive(old.ID) {
 		return fmt.Errorf("%w: %s, another node with that name or address, is alive", ErrRefused, old.Peer)
 	}
 	if since := time.Since(n.leadingSince()); since < n.config.Profile.Heartbeat*2 {
 		return fmt.Errorf("%w: this leader was elected only %v ago and cannot tell yet whether %s is dead", ErrRefused, since.Round(time.Millisecond), old.Peer)
 	}
 	n.log.Info("member came back without data; replacing it", "member", old.Peer, "old_id", old.ID, "new_id", p.ID)
-	return n.remove(ctx, string(old.ID), false, "lost its data; joins again as node "+string(p.ID))
+	return n.removeMember(ctx, string(old.ID), false, "lost its data; joins again as node "+string(p.ID))
 }
 
 func (n *Node) leadingSince() time.Time {

@@ -18,13 +18,13 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// askTime bounds one question to one node.
-const askTime = 2 * time.Second
+// queryTimeout bounds one question to one node.
+const queryTimeout = 2 * time.Second
 
-// call runs f with a client of the membership service at an address. A node of another cluster
+// callMembership runs f with a client of the membership service at an address. A node of another cluster
 // refuses the call.
-func (n *Node) call(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
-	if cluster := n.cluster(); cluster != "" {
+func (n *Node) callMembership(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
+	if cluster := n.currentClusterID(); cluster != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, reason.MetaClusterID, string(cluster))
 	}
 	return n.callAny(ctx, address, f)
@@ -32,7 +32,7 @@ func (n *Node) call(ctx context.Context, address string, f func(context.Context,
 
 // callAny is call for nodes of any cluster.
 func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, askTime, fmt.Errorf("no answer within %v", askTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, fmt.Errorf("no answer within %v", queryTimeout))
 	defer cancel()
 	conn, err := grpc.NewClient("passthrough:///"+address,
 		grpc.WithTransportCredentials(mtls.Dialing(func(string) *tls.Config { return n.config.DialTLS(mtls.ProtoGRPC) })),
@@ -48,16 +48,16 @@ func (n *Node) callAny(ctx context.Context, address string, f func(context.Conte
 
 // askAll sends Hello to every join address and to every address that gossip has found, all at
 // once. It drops the errors of the latter.
-func (n *Node) askAll(ctx context.Context) []answer {
+func (n *Node) askAll(ctx context.Context) []helloAnswer {
 	listed := slices.DeleteFunc(slices.Clone(n.config.Join), func(a string) bool { return a == n.self.Address })
 	found := n.foundAddresses(listed)
-	answers := make([]answer, len(listed)+len(found))
+	answers := make([]helloAnswer, len(listed)+len(found))
 	var asking sync.WaitGroup
 	for i, address := range append(listed, found...) {
-		asking.Go(func() { answers[i] = n.hello(ctx, address) })
+		asking.Go(func() { answers[i] = n.queryIdentity(ctx, address) })
 	}
 	asking.Wait()
-	silent := func(a answer) bool { return a.err != nil }
+	silent := func(a helloAnswer) bool { return a.err != nil }
 	return append(answers[:len(listed):len(listed)], slices.DeleteFunc(answers[len(listed):], silent)...)
 }
 
@@ -68,7 +68,7 @@ func (n *Node) foundAddresses(listed []string) []string {
 		return nil
 	}
 	var addresses []string
-	for _, p := range g.peers() {
+	for _, p := range g.livePeers() {
 		if !slices.Contains(listed, p.Address) {
 			addresses = append(addresses, p.Address)
 		}
@@ -76,9 +76,9 @@ func (n *Node) foundAddresses(listed []string) []string {
 	return addresses
 }
 
-// hello asks a node who it is, and which cluster it belongs to.
-func (n *Node) hello(ctx context.Context, address string) answer {
-	a := answer{address: address}
+// queryIdentity asks a node who it is, and which cluster it belongs to.
+func (n *Node) queryIdentity(ctx context.Context, address string) helloAnswer {
+	a := helloAnswer{address: address}
 	a.err = n.callAny(ctx, address, func(ctx context.Context, c pb.MembershipClient) error {
 		r, err := c.Hello(ctx, &pb.HelloRequest{
 			NodeId: string(n.self.ID), Name: n.self.Name, Address: n.self.Address, NowMs: time.Now().UnixMilli(),
@@ -95,14 +95,14 @@ func (n *Node) hello(ctx context.Context, address string) answer {
 	return a
 }
 
-// announceEvery is how often a node asks to become a voter.
-const announceEvery = 250 * time.Millisecond
+// announceInterval is how often a node asks to become a voter.
+const announceInterval = 250 * time.Millisecond
 
-// announce asks the leader to make this node a voter, or to change its address, until that is
+// announceUntilVoter asks the leader to make this node a voter, or to change its address, until that is
 // done. A node that was removed does not ask. A node that was added by hand waits until it is a
 // member; an operator decides whether it votes.
-func (n *Node) announce(ctx context.Context) {
-	said := repeats{after: time.Minute}
+func (n *Node) announceUntilVoter(ctx context.Context) {
+	said := repeatFilter{after: time.Minute}
 	for {
 		must, known := n.mustAnnounce()
 		if !must && known {
@@ -115,17 +115,17 @@ func (n *Node) announce(ctx context.Context) {
 		if noVote {
 			break
 		}
-		if n.setBoot(report); report != "" && said.news(withoutNumbers(report)) {
+		if n.setBoot(report); report != "" && said.shouldLog(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
 		select {
-		case <-time.After(announceEvery):
+		case <-time.After(announceInterval):
 		case <-ctx.Done():
 			return
 		}
 	}
 	n.setBoot("")
-	if n.hasState && !slices.ContainsFunc(servers(n.raft.Load()), func(s raft.Server) bool { return s.ID == raft.ServerID(n.self.ID) }) {
+	if n.hasState && !slices.ContainsFunc(configuredServers(n.raft.Load()), func(s raft.Server) bool { return s.ID == raft.ServerID(n.self.ID) }) {
 		n.log.Warn(notMember)
 	}
 }
@@ -133,7 +133,7 @@ func (n *Node) announce(ctx context.Context) {
 // mustAnnounce reports whether this node has to ask, and whether that is known yet.
 func (n *Node) mustAnnounce() (must, known bool) {
 	byHand := n.dir.byHand()
-	for _, s := range servers(n.raft.Load()) {
+	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
 			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
 			return s.Address != n.self.raftAddress() || s.Suffrage != raft.Voter && seeks, true
@@ -146,25 +146,25 @@ func (n *Node) mustAnnounce() (must, known bool) {
 // asked. It returns the answers, or "" on success, and whether this node is to stay without a vote.
 func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 	if n.term.Load() != nil { // it leads, and its address has changed
-		if _, err := n.admit(ctx, n.self); err != nil {
+		if _, err := n.admitPeer(ctx, n.self); err != nil {
 			return fmt.Sprintf("changing this node's own address: %v", err), false
 		}
 		return "", false
 	}
-	var said []answer
+	var said []helloAnswer
 	led := false
 	addresses := n.joinAddresses()
 	for i := 0; i < len(addresses); i++ {
 		var reply *pb.JoinReply
-		err := n.call(ctx, addresses[i], func(ctx context.Context, c pb.MembershipClient) (err error) {
+		err := n.callMembership(ctx, addresses[i], func(ctx context.Context, c pb.MembershipClient) (err error) {
 			reply, err = c.Join(ctx, &pb.JoinRequest{
-				NodeId: string(n.self.ID), Name: n.self.Name, Address: n.self.Address, Timings: n.profiles.own.proto(),
+				NodeId: string(n.self.ID), Name: n.self.Name, Address: n.self.Address, Timings: n.profiles.own.toProto(),
 			})
 			return err
 		})
 		switch {
 		case err != nil:
-			said = append(said, answer{address: addresses[i], err: err})
+			said = append(said, helloAnswer{address: addresses[i], err: err})
 			continue
 		case reply.Added:
 			return "", reply.NoVote
@@ -172,9 +172,9 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 			addresses = append(addresses, reply.LeaderAddress)
 		}
 		led = led || reply.LeaderAddress != ""
-		said = append(said, answer{address: addresses[i], says: reply.Why})
+		said = append(said, helloAnswer{address: addresses[i], says: reply.Why})
 	}
-	waits := "joining cluster " + string(n.cluster())
+	waits := "joining cluster " + string(n.currentClusterID())
 	switch {
 	case led:
 	case n.hasState:
@@ -182,18 +182,18 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 	default:
 		waits += ", which has no leader yet: if this lasts, start the members that are down, and restore the data directories of those that are empty"
 	}
-	return describe(waits, said), false
+	return describeWait(waits, said), false
 }
 
-// strandedEvery is how often a node without a leader asks whether it was removed.
-const strandedEvery = 2 * time.Second
+// removalCheckInterval is how often a node without a leader asks whether it was removed.
+const removalCheckInterval = 2 * time.Second
 
 // noticeRemoval finds out whether this node was removed while it was down: nobody sends it the
 // entry that removed it.
 func (n *Node) noticeRemoval(ctx context.Context) {
-	look := time.NewTimer(strandedEvery)
+	look := time.NewTimer(removalCheckInterval)
 	defer look.Stop()
-	for ; ; look.Reset(strandedEvery) {
+	for ; ; look.Reset(removalCheckInterval) {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
@@ -211,7 +211,7 @@ func (n *Node) noticeRemoval(ctx context.Context) {
 func (n *Node) leaderLacksThis(ctx context.Context) bool {
 	for _, m := range n.Members() {
 		var now *pb.ListMembersReply
-		if m.ID == n.self.ID || n.call(ctx, m.Address, func(ctx context.Context, c pb.MembershipClient) (err error) {
+		if m.ID == n.self.ID || n.callMembership(ctx, m.Address, func(ctx context.Context, c pb.MembershipClient) (err error) {
 			now, err = c.ListMembers(ctx, &pb.ListMembersRequest{}) // only a leader answers
 			return err
 		}) != nil {

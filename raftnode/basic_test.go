@@ -96,7 +96,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 }
 
 // Where the node that is asked first cannot take over, another one does.
-func TestTheLeadershipGoesToANodeThatTakesIt(t *testing.T) {
+func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -105,7 +105,7 @@ func TestTheLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	leader := c.leader()
 	var heirs []Member
 	eventually(t, "two heirs", func() error {
-		if heirs = leader.node.heirs(); len(heirs) != 2 {
+		if heirs = leader.node.transferCandidates(); len(heirs) != 2 {
 			return fmt.Errorf("%v", heirs)
 		}
 		return nil
@@ -124,7 +124,7 @@ func TestTheLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 }
 
 // The leadership does not go to a dead node, though Raft may know of no difference.
-func TestTheLeadershipGoesToALiveNode(t *testing.T) {
+func TestLeadershipGoesToALiveNode(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 5, steady)
 	c.startAll()
@@ -139,7 +139,7 @@ func TestTheLeadershipGoesToALiveNode(t *testing.T) {
 	}
 	dead.kill()
 	eventually(t, "its silence", func() error {
-		if c.leader().node.alive(dead.node.ID()) {
+		if c.leader().node.isAlive(dead.node.ID()) {
 			return errors.New("it is held for alive")
 		}
 		return nil
@@ -178,7 +178,7 @@ func TestProposalsAreAnsweredByPosition(t *testing.T) {
 	})
 }
 
-func TestOnlyTheLeaderTakesProposals(t *testing.T) {
+func TestProposeRequiresLeader(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -224,7 +224,7 @@ func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
 	}
 }
 
-func TestAVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
+func TestVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()

@@ -72,7 +72,7 @@ func FuzzDecodeEntry(f *testing.F) {
 	})
 }
 
-func TestAnEntryOfAnotherVersionStopsTheNode(t *testing.T) {
+func TestEntryOfAnotherVersionStopsTheNode(t *testing.T) {
 	var told error
 	f := &replica{machine: &tally{}, observe: func(uint64, []any) {}, metrics: newMetrics(nil), unreadable: func(err error) { told = err }}
 	defer func() {
@@ -98,13 +98,13 @@ func TestEmptyEntriesNeverReachTheMachine(t *testing.T) {
 
 func TestQueueLimits(t *testing.T) {
 	p := newProposer(0, newMetrics(nil))
-	if err := p.add(proposal{command: []byte("x")}); !errors.Is(err, ErrNotLeader) {
+	if err := p.enqueueProposal(proposal{command: []byte("x")}); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("before it runs: %v", err)
 	}
 	p.open = true
 	big := make([]byte, MaxCommand)
 	for err := error(nil); err == nil; {
-		if err = p.add(proposal{command: big}); err != nil && !errors.Is(err, ErrBusy) {
+		if err = p.enqueueProposal(proposal{command: big}); err != nil && !errors.Is(err, ErrBusy) {
 			t.Fatal(err)
 		}
 	}
@@ -113,15 +113,15 @@ func TestQueueLimits(t *testing.T) {
 	}
 	for more := true; more; {
 		var b batch
-		b, more = p.take()
+		b, more = p.takeBatch()
 		if len(b.commands) != 1 {
 			t.Fatalf("%d commands of 1 MiB share an entry", len(b.commands))
 		}
 	}
 	for range 1000 {
-		must(t, p.add(proposal{command: make([]byte, 1000)}))
+		must(t, p.enqueueProposal(proposal{command: make([]byte, 1000)}))
 	}
-	b, _ := p.take()
+	b, _ := p.takeBatch()
 	if b.size > maxEntry || b.size < maxEntry-1100 {
 		t.Fatalf("an entry of %d bytes", b.size)
 	}

@@ -18,14 +18,14 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// askEvery is how often an empty node asks the others.
-const askEvery = 300 * time.Millisecond
+// bootstrapPollInterval is how often an empty node asks the others.
+const bootstrapPollInterval = 300 * time.Millisecond
 
-// claimLasts is how long an empty node keeps its promise to join a new cluster.
-const claimLasts = 10 * time.Second
+// claimTimeout is how long an empty node keeps its promise to join a new cluster.
+const claimTimeout = 10 * time.Second
 
-// answer is one node's answer to an empty node.
-type answer struct {
+// helloAnswer is one node's answer to an empty node.
+type helloAnswer struct {
 	address string
 	err     error
 	peer    Peer
@@ -35,9 +35,9 @@ type answer struct {
 	timings *timings
 }
 
-// decision is the next step of an empty node: join a cluster, make one with these peers, or,
+// bootstrapDecision is the next step of an empty node: join a cluster, make one with these peers, or,
 // with neither, wait for the given reason.
-type decision struct {
+type bootstrapDecision struct {
 	join   ClusterID
 	make   []Peer
 	waits  string
@@ -46,30 +46,30 @@ type decision struct {
 
 // bootstrapOrJoin returns once the node belongs to a cluster. A node with state already does.
 func (n *Node) bootstrapOrJoin(ctx context.Context) error {
-	if n.hasState || n.cluster() != "" {
+	if n.hasState || n.currentClusterID() != "" {
 		return nil
 	}
 	if expect := n.config.BootstrapExpect; expect > 0 && expect%2 == 0 {
 		n.log.Warn("an even number of nodes survives no more failures than one node fewer: use 3 or 5 nodes",
 			"bootstrap-expect", expect, "survives", (expect-1)/2)
 	}
-	said := repeats{after: time.Minute}
+	said := repeatFilter{after: time.Minute}
 	for {
-		if cluster, byHand := n.invitation(); cluster != "" {
+		if cluster, byHand := n.pendingInvitation(); cluster != "" {
 			if byHand {
 				if err := n.dir.setByHand(); err != nil {
 					return err
 				}
 			}
-			return n.adopt(cluster)
+			return n.adoptCluster(cluster)
 		}
 		answers := n.askAll(ctx)
-		d := decide(n.self, n.config.BootstrapExpect, n.profiles.own, answers)
+		d := decideBootstrap(n.self, n.config.BootstrapExpect, n.profiles.own, answers)
 		switch {
 		case d.refuse != nil:
 			return d.refuse
 		case d.join != "":
-			return n.adopt(d.join)
+			return n.adoptCluster(d.join)
 		case d.make != nil:
 			if err := n.makeCluster(ctx, d.make); err == nil {
 				return nil
@@ -77,20 +77,20 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 				d.waits = err.Error()
 			}
 		}
-		report := describe(d.waits, answers)
-		if n.setBoot(report); report != "" && said.news(withoutNumbers(report)) {
+		report := describeWait(d.waits, answers)
+		if n.setBoot(report); report != "" && said.shouldLog(withoutNumbers(report)) {
 			n.log.Info("waiting for a cluster", "report", report)
 		}
 		select {
-		case <-time.After(askEvery):
+		case <-time.After(bootstrapPollInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// decide is pure: the same answers give the same decision on every node.
-func decide(self Peer, expect int, own *timings, answers []answer) decision {
+// decideBootstrap is pure: the same answers give the same decision on every node.
+func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer) bootstrapDecision {
 	known := map[ClusterID]string{}
 	empty := []Peer{self}
 	silent, unlike := 0, ""
@@ -102,10 +102,10 @@ func decide(self Peer, expect int, own *timings, answers []answer) decision {
 		case a.cluster != "":
 			known[a.cluster] = a.address
 		case a.peer.Name == self.Name:
-			return decision{refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name)}
+			return bootstrapDecision{refuse: configError("%s is also named %q: every node needs its own name and certificate", a.address, a.peer.Name)}
 		case expect > 0 && a.expect > 0 && a.expect != expect:
 			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect", a.peer, a.expect, expect)
-		case own.differ(a.timings):
+		case own.differsFrom(a.timings):
 			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, oneProfile)
 		case !slices.ContainsFunc(empty, func(p Peer) bool { return p.ID == a.peer.ID }):
 			empty = append(empty, a.peer)
@@ -113,47 +113,47 @@ func decide(self Peer, expect int, own *timings, answers []answer) decision {
 	}
 	maps.DeleteFunc(known, func(old ClusterID, _ string) bool {
 		for other := range known {
-			if other.replaces(old) {
+			if other.isRecoveryOf(old) {
 				return true
 			}
 		}
 		return false
 	})
 	if len(known) > 1 {
-		return decision{waits: fmt.Sprintf("the join addresses belong to %d different clusters: keep those of one cluster", len(known))}
+		return bootstrapDecision{waits: fmt.Sprintf("the join addresses belong to %d different clusters: keep those of one cluster", len(known))}
 	}
 	for cluster := range known {
-		return decision{join: cluster}
+		return bootstrapDecision{join: cluster}
 	}
 	if unlike != "" {
-		return decision{waits: unlike}
+		return bootstrapDecision{waits: unlike}
 	}
 	return decideToMake(self, expect, empty, silent)
 }
 
 // decideToMake makes a cluster only when every listed address has answered that it is empty: a
 // silent node may hold the data of a cluster whose other nodes have lost theirs.
-func decideToMake(self Peer, expect int, empty []Peer, silent int) decision {
+func decideToMake(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
 	switch {
 	case expect == 0 && silent == 0 && len(empty) == 1:
-		return decision{waits: fmt.Sprintf("no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}
+		return bootstrapDecision{waits: fmt.Sprintf("no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}
 	case expect == 0:
-		return decision{waits: "no node at a join address belongs to a cluster yet, and this node makes none without --bootstrap-expect"}
+		return bootstrapDecision{waits: "no node at a join address belongs to a cluster yet, and this node makes none without --bootstrap-expect"}
 	case silent > 0:
-		return decision{waits: "a new cluster is made only after every join address has answered: start the silent nodes; if one is gone for good, " +
+		return bootstrapDecision{waits: "a new cluster is made only after every join address has answered: start the silent nodes; if one is gone for good, " +
 			"and no node holds data that you need, remove its address from --join on all nodes"}
 	case len(empty) < expect:
-		return decision{waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join", len(empty), expect)}
+		return bootstrapDecision{waits: fmt.Sprintf("found %d of the %d expected nodes: start the others, or add their addresses to --join", len(empty), expect)}
 	}
 	slices.SortFunc(empty, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	if empty[0].ID != self.ID {
-		return decision{waits: fmt.Sprintf("waiting for %s to make the cluster", empty[0])}
+		return bootstrapDecision{waits: fmt.Sprintf("waiting for %s to make the cluster", empty[0])}
 	}
-	return decision{make: empty}
+	return bootstrapDecision{make: empty}
 }
 
-// describe returns the reason for waiting, followed by the answer of each node.
-func describe(waits string, answers []answer) string {
+// describeWait returns the reason for waiting, followed by the answer of each node.
+func describeWait(waits string, answers []helloAnswer) string {
 	var b strings.Builder
 	b.WriteString(waits)
 	for _, a := range answers {
@@ -169,8 +169,8 @@ func describe(waits string, answers []answer) string {
 	return b.String()
 }
 
-// adopt makes this node part of a cluster.
-func (n *Node) adopt(cluster ClusterID) error {
+// adoptCluster makes this node part of a cluster.
+func (n *Node) adoptCluster(cluster ClusterID) error {
 	if err := n.dir.setClusterID(cluster); err != nil {
 		return err
 	}
@@ -180,36 +180,36 @@ func (n *Node) adopt(cluster ClusterID) error {
 	return nil
 }
 
-// claim asks this empty node to join a cluster that is being made. It agrees to one cluster at
+// acceptClaim asks this empty node to join a cluster that is being made. It agrees to one cluster at
 // a time, so that two clusters cannot be made with the same nodes.
-func (n *Node) claim(cluster ClusterID) error {
+func (n *Node) acceptClaim(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.clusterID != "" || n.hasState {
 		return fmt.Errorf("this node belongs to cluster %s", n.clusterID)
 	}
-	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimLasts {
+	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimTimeout {
 		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
 	}
 	n.claimed, n.claimedAt = cluster, time.Now()
 	return nil
 }
 
-// invite records that a cluster lists this empty node as a member: an operator has added it.
+// recordInvitation records that a cluster lists this empty node as a member: an operator has added it.
 // The member that connected tries again.
-func (n *Node) invite(cluster ClusterID) error {
+func (n *Node) recordInvitation(cluster ClusterID) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimLasts {
+	if n.claimed != "" && n.claimed != cluster && time.Since(n.claimedAt) < claimTimeout {
 		return fmt.Errorf("this node has just agreed to join cluster %s", n.claimed)
 	}
 	n.invited = cluster
 	return errors.New("this node is still joining")
 }
 
-// invitation returns the cluster that lists this node as a member, and whether an operator
+// pendingInvitation returns the cluster that lists this node as a member, and whether an operator
 // added it. The first nodes of a cluster agreed to join it instead.
-func (n *Node) invitation() (cluster ClusterID, byHand bool) {
+func (n *Node) pendingInvitation() (cluster ClusterID, byHand bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.invited, n.claimed != n.invited
@@ -225,20 +225,20 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	if cluster == "" {
 		cluster = ClusterID(uuid.NewString())
 	}
-	if err := n.claim(cluster); err != nil {
+	if err := n.acceptClaim(cluster); err != nil {
 		return err
 	}
-	ask, cancel := context.WithTimeout(ctx, claimLasts/4)
+	ask, cancel := context.WithTimeout(ctx, claimTimeout/4)
 	defer cancel()
 	for _, v := range voters {
 		if v.ID == n.self.ID {
 			continue
 		}
-		if err := n.stream.ask(ask, v, forClaim, cluster); err != nil {
+		if err := n.stream.sendRequest(ask, v, forClaim, cluster); err != nil {
 			return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
 		}
 	}
-	if time.Since(begun) > claimLasts/2 {
+	if time.Since(begun) > claimTimeout/2 {
 		return errors.New("the other nodes took too long to agree to join the new cluster")
 	}
 	var c raft.Configuration
@@ -249,7 +249,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 		return fmt.Errorf("write the first entry: %w", err)
 	}
 	n.log.Info("made a new cluster", "cluster", cluster, "voters", fmt.Sprint(voters))
-	return n.adopt(cluster)
+	return n.adoptCluster(cluster)
 }
 
 func (n *Node) setBoot(report string) {

@@ -16,40 +16,42 @@ import (
 func TestDecide(t *testing.T) {
 	a, b, c := Peer{"a", "na", "h:1"}, Peer{"b", "nb", "h:2"}, Peer{"c", "nc", "h:3"}
 	d, e := Peer{"d", "nd", "h:4"}, Peer{"e", "ne", "h:5"}
-	empty5 := func(p Peer) answer { return answer{address: p.Address, peer: p, expect: 5} }
-	empty := func(p Peer) answer { return answer{address: p.Address, peer: p, expect: 3} }
-	silent := answer{address: "h:9", err: errors.New("refused")}
-	of := func(p Peer, cluster ClusterID) answer { return answer{address: p.Address, peer: p, cluster: cluster} }
+	empty5 := func(p Peer) helloAnswer { return helloAnswer{address: p.Address, peer: p, expect: 5} }
+	empty := func(p Peer) helloAnswer { return helloAnswer{address: p.Address, peer: p, expect: 3} }
+	silent := helloAnswer{address: "h:9", err: errors.New("refused")}
+	of := func(p Peer, cluster ClusterID) helloAnswer {
+		return helloAnswer{address: p.Address, peer: p, cluster: cluster}
+	}
 	for name, test := range map[string]struct {
 		self    Peer
 		expect  int
-		answers []answer
+		answers []helloAnswer
 		want    string // join ID, make NAMES, refuse, or a part of the reason to wait
 	}{
-		"the smallest id makes it":              {a, 3, []answer{empty(b), empty(c)}, "make na nb nc"},
-		"the others wait for it":                {b, 3, []answer{empty(a), empty(c)}, "waiting for na (h:1) to make the cluster"},
-		"its own address among the others":      {a, 2, []answer{{address: "x", peer: a}, {address: b.Address, peer: b, expect: 2}}, "make na nb"},
-		"one node under two addresses":          {a, 3, []answer{empty(b), empty(b)}, "2 of the 3 expected"},
-		"too few":                               {a, 3, []answer{empty(b)}, "2 of the 3 expected"},
-		"a known cluster wins over everything":  {a, 3, []answer{empty(b), silent, of(c, "K")}, "join K"},
-		"also over others' settings":            {a, 3, []answer{empty5(b), {address: "h:2", peer: d, timings: WAN.timings()}, of(c, "K")}, "join K"},
-		"a wiped majority waits for the rest":   {a, 3, []answer{empty(b), silent}, "every join address has answered"},
-		"even when enough empty ones are there": {a, 2, []answer{empty(Peer{"b", "nb", "h:2"}), silent}, "with the same --bootstrap-expect"},
+		"the smallest id makes it":              {a, 3, []helloAnswer{empty(b), empty(c)}, "make na nb nc"},
+		"the others wait for it":                {b, 3, []helloAnswer{empty(a), empty(c)}, "waiting for na (h:1) to make the cluster"},
+		"its own address among the others":      {a, 2, []helloAnswer{{address: "x", peer: a}, {address: b.Address, peer: b, expect: 2}}, "make na nb"},
+		"one node under two addresses":          {a, 3, []helloAnswer{empty(b), empty(b)}, "2 of the 3 expected"},
+		"too few":                               {a, 3, []helloAnswer{empty(b)}, "2 of the 3 expected"},
+		"a known cluster wins over everything":  {a, 3, []helloAnswer{empty(b), silent, of(c, "K")}, "join K"},
+		"also over others' settings":            {a, 3, []helloAnswer{empty5(b), {address: "h:2", peer: d, timings: WAN.sharedTimings()}, of(c, "K")}, "join K"},
+		"a wiped majority waits for the rest":   {a, 3, []helloAnswer{empty(b), silent}, "every join address has answered"},
+		"even when enough empty ones are there": {a, 2, []helloAnswer{empty(Peer{"b", "nb", "h:2"}), silent}, "with the same --bootstrap-expect"},
 		"alone":                                 {a, 1, nil, "make na"},
-		"alone with a silent other":             {a, 1, []answer{silent}, "every join address"},
-		"never makes one":                       {a, 0, []answer{empty(b)}, "makes none"},
+		"alone with a silent other":             {a, 1, []helloAnswer{silent}, "every join address"},
+		"never makes one":                       {a, 0, []helloAnswer{empty(b)}, "makes none"},
 		"is added by hand":                      {a, 0, nil, "weir raft add a h:1 --name na"},
-		"two clusters":                          {a, 3, []answer{of(b, "K"), of(c, "L")}, "belong to 2 different clusters"},
-		"a cluster before and after a recovery": {a, 3, []answer{of(b, "K"), of(c, "K.1-ab")}, "join K.1-ab"},
-		"other timings":                         {a, 2, []answer{{address: "h:2", peer: b, expect: 2, timings: WAN.timings()}}, "nb (h:2) runs profile wan (1500 ms), this node runs local (200 ms): start all"},
-		"the same timings":                      {a, 2, []answer{{address: "h:2", peer: b, expect: 2, timings: Local.timings()}}, "make na nb"},
-		"five, and the third makes it not":      {c, 5, []answer{empty5(a), empty5(b), empty5(d), empty5(e)}, "waiting for na (h:1) to make the cluster"},
-		"five, and the smallest id makes it":    {a, 5, []answer{empty5(e), empty5(c), empty5(d), empty5(b)}, "make na nb nc nd ne"},
-		"four of five":                          {a, 5, []answer{empty5(b), empty5(c), empty5(d)}, "4 of the 5 expected"},
-		"five, one of them silent":              {a, 5, []answer{empty5(b), empty5(c), empty5(d), silent}, "every join address"},
-		"a name twice":                          {a, 3, []answer{empty(Peer{"z", "na", "h:4"})}, "refuse"},
+		"two clusters":                          {a, 3, []helloAnswer{of(b, "K"), of(c, "L")}, "belong to 2 different clusters"},
+		"a cluster before and after a recovery": {a, 3, []helloAnswer{of(b, "K"), of(c, "K.1-ab")}, "join K.1-ab"},
+		"other timings":                         {a, 2, []helloAnswer{{address: "h:2", peer: b, expect: 2, timings: WAN.sharedTimings()}}, "nb (h:2) runs profile wan (1500 ms), this node runs local (200 ms): start all"},
+		"the same timings":                      {a, 2, []helloAnswer{{address: "h:2", peer: b, expect: 2, timings: Local.sharedTimings()}}, "make na nb"},
+		"five, and the third makes it not":      {c, 5, []helloAnswer{empty5(a), empty5(b), empty5(d), empty5(e)}, "waiting for na (h:1) to make the cluster"},
+		"five, and the smallest id makes it":    {a, 5, []helloAnswer{empty5(e), empty5(c), empty5(d), empty5(b)}, "make na nb nc nd ne"},
+		"four of five":                          {a, 5, []helloAnswer{empty5(b), empty5(c), empty5(d)}, "4 of the 5 expected"},
+		"five, one of them silent":              {a, 5, []helloAnswer{empty5(b), empty5(c), empty5(d), silent}, "every join address"},
+		"a name twice":                          {a, 3, []helloAnswer{empty(Peer{"z", "na", "h:4"})}, "refuse"},
 	} {
-		d := decide(test.self, test.expect, Local.timings(), test.answers)
+		d := decideBootstrap(test.self, test.expect, Local.sharedTimings(), test.answers)
 		got := d.waits
 		switch {
 		case d.refuse != nil:
@@ -69,7 +71,7 @@ func TestDecide(t *testing.T) {
 }
 
 // An even number of nodes is made a cluster of, with a warning, once.
-func TestAnEvenNumberOfNodesIsWarnedOf(t *testing.T) {
+func TestEvenNumberOfNodesIsWarnedOf(t *testing.T) {
 	t.Parallel()
 	for expect, want := range map[int]int{1: 0, 2: 2} {
 		var log syncBuffer
@@ -105,18 +107,18 @@ func (b *syncBuffer) String() string {
 	return b.Buffer.String()
 }
 
-func TestAnEmptyNodeAgreesToOneClusterAtATime(t *testing.T) {
+func TestEmptyNodeAgreesToOneClusterAtATime(t *testing.T) {
 	n := &Node{}
-	must(t, n.claim("A"))
-	must(t, n.claim("A"))
-	if n.claim("B") == nil {
+	must(t, n.acceptClaim("A"))
+	must(t, n.acceptClaim("A"))
+	if n.acceptClaim("B") == nil {
 		t.Fatal("agreed to two")
 	}
-	n.claimedAt = n.claimedAt.Add(-claimLasts)
-	must(t, n.claim("B"))
+	n.claimedAt = n.claimedAt.Add(-claimTimeout)
+	must(t, n.acceptClaim("B"))
 }
 
-func TestAWipedNodeIsReplaced(t *testing.T) {
+func TestWipedNodeIsReplaced(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -136,7 +138,7 @@ func TestAWipedNodeIsReplaced(t *testing.T) {
 	})
 }
 
-func TestAWipedLeaderIsReplaced(t *testing.T) {
+func TestWipedLeaderIsReplaced(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -199,7 +201,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 	c.converge("a")
 }
 
-func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
+func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -214,7 +216,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	stranger.start()
 	own := c.nodes[0].node.ClusterID()
 	to := Peer{ID: c.nodes[0].node.ID(), Name: "n1", Address: c.nodes[0].addr}
-	err := stranger.node.stream.ask(t.Context(), to, forRaft, foreign)
+	err := stranger.node.stream.sendRequest(t.Context(), to, forRaft, foreign)
 	if !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), string(own)) || !strings.Contains(err.Error(), string(foreign)) {
 		t.Fatalf("the error does not name both clusters: %v", err)
 	}
@@ -228,7 +230,7 @@ func TestANodeOfAnotherClusterIsRefused(t *testing.T) {
 	})
 }
 
-func TestADataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
+func TestDataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	one := newTestCluster(t, 1, nil)
 	one.startAll()
@@ -252,7 +254,7 @@ func TestADataDirectoryOfAnotherClusterIsRefused(t *testing.T) {
 	}
 }
 
-func TestALoneNodeMayMove(t *testing.T) {
+func TestLoneNodeMayMove(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -281,7 +283,7 @@ func TestMoreNodesJoinAndVote(t *testing.T) {
 	c.converge("a")
 }
 
-func TestAMovedNodeIsFoundAgain(t *testing.T) {
+func TestMovedNodeIsFoundAgain(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -304,7 +306,7 @@ func TestAMovedNodeIsFoundAgain(t *testing.T) {
 }
 
 // A moved node asks no further once a node says that it is done.
-func TestAFollowerDoesNotConfirmAMove(t *testing.T) {
+func TestFollowerDoesNotConfirmAMove(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -314,7 +316,7 @@ func TestAFollowerDoesNotConfirmAMove(t *testing.T) {
 	moved := followers[1].node.self
 	moved.Address = c.add("spare").addr
 	c.nodes = c.nodes[:3]
-	if done, err := followers[0].node.admit(t.Context(), moved); done && err != nil {
+	if done, err := followers[0].node.admitPeer(t.Context(), moved); done && err != nil {
 		t.Errorf("the move is confirmed, but failed: %v", err)
 	}
 }
@@ -361,13 +363,13 @@ func TestRemoveKeepsALiveMajority(t *testing.T) {
 }
 
 // A node that was removed says so, and what brings it back, also after a start.
-func TestARemovedNodeSaysSo(t *testing.T) {
+func TestRemovedNodeSaysSo(t *testing.T) {
 	for what, down := range map[string]bool{"removed alive": false, "removed while it was down": true} {
 		t.Run(what, func(t *testing.T) { removedNodeSaysSo(t, down) })
 	}
 }
 
-func TestAVoterThatHasJustDiedDoesNotCount(t *testing.T) {
+func TestVoterThatHasJustDiedDoesNotCount(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

@@ -31,8 +31,8 @@ func newCatchUp(p Profile) *catchUp {
 	return &catchUp{silence: p.Heartbeat, wake: make(chan struct{}, 1)}
 }
 
-// hear records a heartbeat.
-func (c *catchUp) hear(term uint64) {
+// recordHeartbeat records a heartbeat.
+func (c *catchUp) recordHeartbeat(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if term < c.term {
@@ -50,17 +50,17 @@ func (c *catchUp) hear(term uint64) {
 	c.term, c.heard = term, now
 }
 
-// times returns how often the node has begun to follow a leader.
-func (c *catchUp) times() int {
+// followCount returns how often the node has begun to follow a leader.
+func (c *catchUp) followCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.came
 }
 
-// wanted returns the entry that must be applied, or why it is not known. After a long silence
+// targetIndex returns the entry that must be applied, or why it is not known. After a long silence
 // of the leader its last answer is outdated, even if an append arrives before the next
 // heartbeat.
-func (c *catchUp) wanted() (goal uint64, why string) {
+func (c *catchUp) targetIndex() (goal uint64, why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.goal == 0 {
@@ -72,9 +72,9 @@ func (c *catchUp) wanted() (goal uint64, why string) {
 	return c.goal, ""
 }
 
-// set stores the leader's answer. It returns false if the node has begun to follow a leader
+// setTarget stores the leader's answer. It returns false if the node has begun to follow a leader
 // again since it asked.
-func (c *catchUp) set(came int, last uint64) bool {
+func (c *catchUp) setTarget(came int, last uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.came != came {
@@ -93,13 +93,13 @@ func (n *Node) askCommitted(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		for !n.leading() {
-			came := n.catchUp.times()
-			if last := n.lastOfLeader(ctx); last > 0 && n.catchUp.set(came, last) {
+		for !n.isLeading() {
+			came := n.catchUp.followCount()
+			if last := n.lastOfLeader(ctx); last > 0 && n.catchUp.setTarget(came, last) {
 				break
 			}
 			select {
-			case <-time.After(askEvery):
+			case <-time.After(bootstrapPollInterval):
 			case <-ctx.Done():
 				return
 			}
@@ -111,7 +111,7 @@ func (n *Node) askCommitted(ctx context.Context) {
 // call: a View then shows every change that was acknowledged before. It returns ErrNotLeader if
 // no leader answers.
 func (n *Node) CatchUp(ctx context.Context) error {
-	if n.leading() {
+	if n.isLeading() {
 		return n.Verify(ctx)
 	}
 	last := n.lastOfLeader(ctx)
@@ -120,7 +120,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	}
 	look := time.NewTicker(10 * time.Millisecond)
 	defer look.Stop()
-	for !n.has(last) {
+	for !n.hasApplied(last) {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
@@ -137,7 +137,7 @@ func (n *Node) lastOfLeader(ctx context.Context) (index uint64) {
 	if !ok {
 		return 0
 	}
-	err := n.call(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
+	err := n.callMembership(ctx, leader.Address, func(ctx context.Context, c pb.MembershipClient) error {
 		s, err := c.Status(ctx, &pb.StatusRequest{})
 		if err == nil && s.State == "leader" {
 			index = s.LastIndex
@@ -152,16 +152,16 @@ func (n *Node) lastOfLeader(ctx context.Context) (index uint64) {
 
 // catchingUp returns why this follower is not ready yet, or "" if it is.
 func (n *Node) catchingUp(applied uint64) string {
-	goal, why := n.catchUp.wanted()
-	if why == "" && !n.has(goal) {
+	goal, why := n.catchUp.targetIndex()
+	if why == "" && !n.hasApplied(goal) {
 		why = fmt.Sprintf("catching up: this node must apply entries up to %d and has applied %d", goal, applied)
 	}
 	return why
 }
 
-// has reports whether the machine has applied everything up to an entry. Raft counts an entry
+// hasApplied reports whether the machine has applied everything up to an entry. Raft counts an entry
 // as applied once it is queued for the machine, so this looks at the machine as well.
-func (n *Node) has(index uint64) bool {
+func (n *Node) hasApplied(index uint64) bool {
 	if n.raft.Load().AppliedIndex() < index {
 		return false
 	}
@@ -182,7 +182,7 @@ func (n *Node) has(index uint64) bool {
 func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
 		if m, ok := call.Command.(*raft.AppendEntriesRequest); ok {
-			t.catchUp.hear(m.Term)
+			t.catchUp.recordHeartbeat(m.Term)
 		}
 		handle(call)
 	})

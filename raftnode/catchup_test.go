@@ -25,7 +25,7 @@ func (n *testNode) readyWith(commands int) {
 }
 
 // Over a slow link the entries come late, and the heartbeats do not.
-func TestANodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
+func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 	for name, away := range map[string]func(n *testNode) (back func()){
 		"restarted":   func(n *testNode) func() { n.kill(); return n.start },
 		"partitioned": func(n *testNode) func() { n.cluster.net.cut(n.addr); return func() { n.cluster.net.heal(n.addr) } },
@@ -58,36 +58,36 @@ func TestANodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 }
 
 // A process that was frozen still knows its leader when it goes on.
-func TestAFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
+func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCatchUp(Default)
 		answered := func(want bool) {
 			t.Helper()
-			if goal, why := c.wanted(); (goal > 0) != want || (why == "") != want {
+			if goal, why := c.targetIndex(); (goal > 0) != want || (why == "") != want {
 				t.Fatalf("it knows what is committed: entry %d (%s), want %v", goal, why, want)
 			}
-			if !c.set(c.times(), 7) {
+			if !c.setTarget(c.followCount(), 7) {
 				t.Fatal("it does not take the answer")
 			}
 		}
-		c.hear(1)
+		c.recordHeartbeat(1)
 		answered(false)
 		for range 100 { // followed without a pause
 			<-time.After(280 * time.Millisecond) // in the bubble's own time
-			c.hear(1)
+			c.recordHeartbeat(1)
 			answered(true)
 		}
 		<-time.After(Default.Heartbeat + time.Millisecond) // in the bubble's own time
 		answered(false)                                    // Raft may know its leader again, by an append
-		came := c.times()
-		c.hear(1)
-		if c.set(came, 7) {
+		came := c.followCount()
+		c.recordHeartbeat(1)
+		if c.setTarget(came, 7) {
 			t.Fatal("it takes an answer from before the pause")
 		}
 		answered(false)
-		c.hear(2) // another leader
+		c.recordHeartbeat(2) // another leader
 		answered(false)
-		c.hear(1) // the former one
+		c.recordHeartbeat(1) // the former one
 		answered(true)
 	})
 }

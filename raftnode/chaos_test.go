@@ -11,7 +11,7 @@ import (
 // Three nodes under random cuts, deaths, stalls and store errors, with commands
 // proposed all the while: in the end every acknowledged command is there, once,
 // in the same order everywhere.
-func TestNothingAcknowledgedIsLostOrRepeated(t *testing.T) {
+func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		seed := uint64(time.Now().UnixNano())
 		t.Logf("seed %d", seed)

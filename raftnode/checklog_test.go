@@ -45,7 +45,7 @@ func (n *testNode) change(do func(store logStore, first, last uint64) error) {
 	must(n.cluster.t, store.Close())
 }
 
-func TestANodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
+func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
 		late.change(func(store logStore, first, last uint64) error {
@@ -79,7 +79,7 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 }
 
 // The node was killed between the installing of a snapshot and the deleting of its log.
-func TestAKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
+func TestKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
 		late.change(func(store logStore, first, last uint64) error {
@@ -98,7 +98,7 @@ func TestAKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
 	})
 }
 
-func TestALogThatLacksEntriesIsRefused(t *testing.T) {
+func TestLogThatLacksEntriesIsRefused(t *testing.T) {
 	t.Parallel()
 	_, late := afterASnapshot(t, func(*Config) {})
 	snapshot := late.snapshots()[0].Index

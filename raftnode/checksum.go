@@ -21,8 +21,8 @@ const checksumSize = 4
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// checksum covers all replicated fields of an entry.
-func checksum(l *raft.Log, extensions []byte) uint32 {
+// entryChecksum covers all replicated fields of an entry.
+func entryChecksum(l *raft.Log, extensions []byte) uint32 {
 	var head [17]byte
 	binary.BigEndian.PutUint64(head[:], l.Index)
 	binary.BigEndian.PutUint64(head[8:], l.Term)
@@ -40,7 +40,7 @@ func (s checkedLog) StoreLogs(logs []*raft.Log) error {
 	for i, l := range logs {
 		copies[i], pointers[i] = *l, &copies[i]
 		n := len(l.Extensions)
-		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:n:n], checksum(l, l.Extensions))
+		copies[i].Extensions = binary.BigEndian.AppendUint32(l.Extensions[:n:n], entryChecksum(l, l.Extensions))
 	}
 	return s.logStore.StoreLogs(pointers)
 }
@@ -57,7 +57,7 @@ func (s checkedLog) GetLog(index uint64, l *raft.Log) error {
 	if l.Extensions = l.Extensions[:n]; n == 0 {
 		l.Extensions = nil
 	}
-	if l.Index != index || sum != checksum(l, l.Extensions) {
+	if l.Index != index || sum != entryChecksum(l, l.Extensions) {
 		return errChecksum
 	}
 	return nil

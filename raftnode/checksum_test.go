@@ -13,7 +13,7 @@ import (
 
 // A bit that a disk has turned in an entry's payload is found at the next start,
 // with either store.
-func TestATurnedBitIsFound(t *testing.T) {
+func TestChecksumDetectsFlippedBit(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{Bolt, WAL} {
 		t.Run(store, func(t *testing.T) {

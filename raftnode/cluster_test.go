@@ -300,7 +300,7 @@ func (c *testCluster) leader(except ...*testNode) *testNode {
 			if n.stop == nil || slices.Contains(except, n) {
 				continue
 			}
-			if n.node.Status().Leader.ID != found.node.ID() || !found.node.alive(n.node.ID()) {
+			if n.node.Status().Leader.ID != found.node.ID() || !found.node.isAlive(n.node.ID()) {
 				return fmt.Errorf("%s does not follow: %+v", n.name, n.node.Status())
 			}
 		}

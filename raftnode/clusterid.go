@@ -21,32 +21,32 @@ func (c ClusterID) Origin() string {
 	return origin
 }
 
-// recoveries returns how often the cluster has been recovered.
-func (c ClusterID) recoveries() int {
+// recoveryCount returns how often the cluster has been recovered.
+func (c ClusterID) recoveryCount() int {
 	_, mark, _ := strings.Cut(string(c), ".")
 	number, _, _ := strings.Cut(mark, "-")
 	n, _ := strconv.Atoi(number) // 0 without a mark
 	return n
 }
 
-func (c ClusterID) valid() bool {
-	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || c.recoveries() > 0)
+func (c ClusterID) isValid() bool {
+	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || c.recoveryCount() > 0)
 }
 
-// recovered returns the cluster's id after one more recovery.
-func (c ClusterID) recovered(kept LogEnd) ClusterID {
-	return ClusterID(fmt.Sprintf("%s.%d-%s-%d-%d", c.Origin(), c.recoveries()+1, uuid.NewString()[:8], kept.Term, kept.Index))
+// afterRecovery returns the cluster's id after one more recovery.
+func (c ClusterID) afterRecovery(kept LogEnd) ClusterID {
+	return ClusterID(fmt.Sprintf("%s.%d-%s-%d-%d", c.Origin(), c.recoveryCount()+1, uuid.NewString()[:8], kept.Term, kept.Index))
 }
 
 // RecoveredFrom reports whether one recovery has made c of old, and how much of the log it kept.
 func (c ClusterID) RecoveredFrom(old ClusterID) (kept LogEnd, ok bool) {
-	mark, ok := strings.CutPrefix(string(c), fmt.Sprintf("%s.%d-", old.Origin(), old.recoveries()+1))
+	mark, ok := strings.CutPrefix(string(c), fmt.Sprintf("%s.%d-", old.Origin(), old.recoveryCount()+1))
 	_, end, _ := strings.Cut(mark, "-")
 	_, err := fmt.Sscanf(end, "%d-%d", &kept.Term, &kept.Index)
 	return kept, ok && err == nil
 }
 
-// replaces reports whether c is the same cluster after a recovery that old has missed.
-func (c ClusterID) replaces(old ClusterID) bool {
-	return c.Origin() == old.Origin() && c.recoveries() > old.recoveries()
+// isRecoveryOf reports whether c is the same cluster after a recovery that old has missed.
+func (c ClusterID) isRecoveryOf(old ClusterID) bool {
+	return c.Origin() == old.Origin() && c.recoveryCount() > old.recoveryCount()
 }

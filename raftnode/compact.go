@@ -9,8 +9,8 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// checkEvery is how often a node checks whether its snapshot is due.
-const checkEvery = time.Second
+// snapshotCheckInterval is how often a node checks whether its snapshot is due.
+const snapshotCheckInterval = time.Second
 
 // keptBytes limits the size of the log that is kept behind a snapshot.
 const keptBytes = 256 << 20
@@ -21,17 +21,17 @@ const keptBytes = 256 << 20
 // Both are counted from the cluster's beginning, so they are the same on every node. Each node
 // adds its own offset, so that the nodes take turns, across restarts too.
 func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
-	look := time.NewTimer(checkEvery)
+	look := time.NewTimer(snapshotCheckInterval)
 	defer look.Stop()
-	last := n.position() // of the newest snapshot: it has just been restored
-	for ; ; look.Reset(checkEvery) {
+	last := n.appliedPosition() // of the newest snapshot: it has just been restored
+	for ; ; look.Reset(snapshotCheckInterval) {
 		select {
 		case <-look.C:
 		case <-ctx.Done():
 			return
 		}
-		now, phase := n.position(), n.phase(r)
-		if !due(last.entries, now.entries, n.config.SnapshotEntries, phase) && !due(last.bytes, now.bytes, n.config.SnapshotBytes, phase) {
+		now, phase := n.appliedPosition(), n.snapshotPhase(r)
+		if !isSnapshotDue(last.entries, now.entries, n.config.SnapshotEntries, phase) && !isSnapshotDue(last.bytes, now.bytes, n.config.SnapshotBytes, phase) {
 			continue
 		}
 		n.limitTrailing(r, last, now)
@@ -48,19 +48,21 @@ func (n *Node) snapshotWhenDue(ctx context.Context, r *raft.Raft) {
 // position is how far the log has been applied.
 type position struct{ entries, bytes uint64 }
 
-func (n *Node) position() position { return position{n.replica.applied.Load(), n.replica.bytes.Load()} }
+func (n *Node) appliedPosition() position {
+	return position{n.replica.applied.Load(), n.replica.bytes.Load()}
+}
 
-// due reports whether a multiple of every, shifted by phase (0 to 1), lies between last and
+// isSnapshotDue reports whether a multiple of every, shifted by phase (0 to 1), lies between last and
 // now.
-func due(last, now, every uint64, phase float64) bool {
+func isSnapshotDue(last, now, every uint64, phase float64) bool {
 	shift := every - uint64(phase*float64(every))
 	return (now+shift)/every > (last+shift)/every
 }
 
-// phase is this node's place among the members, from 0 to 1.
-func (n *Node) phase(r *raft.Raft) float64 {
+// snapshotPhase is this node's place among the members, from 0 to 1.
+func (n *Node) snapshotPhase(r *raft.Raft) float64 {
 	ids := []string{}
-	for _, s := range servers(r) {
+	for _, s := range configuredServers(r) {
 		ids = append(ids, string(s.ID))
 	}
 	slices.Sort(ids)
@@ -94,7 +96,7 @@ func (n *Node) SnapshotNow(ctx context.Context) error {
 	if r == nil {
 		return ErrClosed
 	}
-	err := n.await(ctx, time.Hour, r.Snapshot())
+	err := n.awaitFuture(ctx, time.Hour, r.Snapshot())
 	if errors.Is(err, raft.ErrNothingNewToSnapshot) {
 		return nil
 	}

@@ -20,11 +20,11 @@ type contact struct {
 	match uint64    // the member has the log up to here
 }
 
-// heard records an answer to a request that was sent in a term, at the time asked.
-func (c *contacts) heard(id NodeID, term uint64, asked time.Time, match uint64) {
+// recordAnswer records an answer to a request that was sent in a term, at the time asked.
+func (c *contacts) recordAnswer(id NodeID, term uint64, asked time.Time, match uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enter(term)
+	c.advanceTermLocked(term)
 	if term < c.term {
 		return // of an earlier term: the member's log may have changed since
 	}
@@ -39,28 +39,28 @@ func (c *contacts) heard(id NodeID, term uint64, asked time.Time, match uint64) 
 	}
 }
 
-// of returns the zero contact for a member that has not answered in this term.
-func (c *contacts) of(id NodeID) contact {
+// contactOf returns the zero contact for a member that has not answered in this term.
+func (c *contacts) contactOf(id NodeID) contact {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.peers[id]
 }
 
-// begin forgets the answers of earlier terms.
-func (c *contacts) begin(term uint64) {
+// beginTerm forgets the answers of earlier terms.
+func (c *contacts) beginTerm(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enter(term)
+	c.advanceTermLocked(term)
 }
 
-func (c *contacts) enter(term uint64) {
+func (c *contacts) advanceTermLocked(term uint64) {
 	if c.peers == nil || term > c.term {
 		c.term, c.peers = term, map[NodeID]contact{}
 	}
 }
 
-// await returns once enough returns true, or with the cause if ctx ends first.
-func (c *contacts) await(ctx context.Context, enough func() bool) error {
+// awaitAnswers returns once enough returns true, or with the cause if ctx ends first.
+func (c *contacts) awaitAnswers(ctx context.Context, enough func() bool) error {
 	for {
 		c.mu.Lock()
 		if c.more == nil {

@@ -81,7 +81,7 @@ func (d *dataDir) clusterID() (ClusterID, error) {
 // setClusterID first makes earlier releases refuse the directory if they would not understand
 // the id.
 func (d *dataDir) setClusterID(id ClusterID) error {
-	if id.recoveries() > 0 {
+	if id.recoveryCount() > 0 {
 		path := filepath.Join(d.path, formatFile)
 		if err := writeDurably(path, []byte(markedFormat)); err != nil {
 			return explainDisk("write", path, err)
@@ -112,7 +112,7 @@ func (d *dataDir) readID(name string) (string, error) {
 		return "", explainDisk("read", path, err)
 	}
 	id := strings.TrimSpace(string(b))
-	if !ClusterID(id).valid() {
+	if !ClusterID(id).isValid() {
 		return "", fmt.Errorf("read %s: %q is not an id: restore the file, or %s", path, id, ResetHint)
 	}
 	return id, nil

@@ -40,7 +40,7 @@ func TestDataDirRefusals(t *testing.T) {
 	}
 }
 
-func TestADataDirBelongsToOneProcess(t *testing.T) {
+func TestDataDirBelongsToOneProcess(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	d, err := openDataDir(dir)
@@ -64,7 +64,7 @@ func TestDiskErrorsNameTheWayOut(t *testing.T) {
 
 // A node that is started with another log store would begin a new log, and forget what
 // it has acknowledged.
-func TestTheLogStoreOfANodeStays(t *testing.T) {
+func TestLogStoreOfANodeStays(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		var other bool
 		c := newTestCluster(t, 1, func(c *Config) {

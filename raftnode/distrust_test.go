@@ -12,7 +12,7 @@ import (
 
 // A caller that does not trust this node's CA says so with an alert, and the node
 // keeps a line of it: somebody has a capability or a ca.pem of another cluster.
-func TestACallerThatDistrustsTheNodeIsAudited(t *testing.T) {
+func TestCallerThatDistrustsTheNodeIsAudited(t *testing.T) {
 	t.Parallel()
 	ca, other := newTestCA(t), newTestCA(t)
 	var mu sync.Mutex

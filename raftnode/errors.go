@@ -43,8 +43,8 @@ func (e *ConfigError) Unwrap() error { return e.Err }
 
 func configError(format string, args ...any) error { return &ConfigError{fmt.Errorf(format, args...)} }
 
-// outcome translates Raft's error of a proposal.
-func outcome(err error) error {
+// translateProposalError translates Raft's error of a proposal.
+func translateProposalError(err error) error {
 	switch {
 	case err == nil:
 		return nil

@@ -40,8 +40,8 @@ func (f *Faults) Fail(fail func() error) {
 	f.fail = fail
 }
 
-// before is called before each write.
-func (f *Faults) before() error {
+// beforeWrite is called before each write.
+func (f *Faults) beforeWrite() error {
 	if f == nil {
 		return nil
 	}
@@ -73,14 +73,14 @@ type faultyLog struct {
 func (s *faultyLog) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 func (s *faultyLog) StoreLogs(logs []*raft.Log) error {
-	if err := s.faults.before(); err != nil {
+	if err := s.faults.beforeWrite(); err != nil {
 		return err
 	}
 	return s.logStore.StoreLogs(logs)
 }
 
 func (s *faultyLog) DeleteRange(first, last uint64) error {
-	if err := s.faults.before(); err != nil {
+	if err := s.faults.beforeWrite(); err != nil {
 		return err
 	}
 	return s.logStore.DeleteRange(first, last)
@@ -99,14 +99,14 @@ type faultyStable struct {
 }
 
 func (s *faultyStable) Set(key, value []byte) error {
-	if err := s.faults.before(); err != nil {
+	if err := s.faults.beforeWrite(); err != nil {
 		return err
 	}
 	return s.stableStore.Set(key, value)
 }
 
 func (s *faultyStable) SetUint64(key []byte, value uint64) error {
-	if err := s.faults.before(); err != nil {
+	if err := s.faults.beforeWrite(); err != nil {
 		return err
 	}
 	return s.stableStore.SetUint64(key, value)

@@ -48,7 +48,7 @@ func (c *testCluster) keepProposing() (stop func() (acknowledged []string)) {
 	}
 }
 
-func TestALeaderWithAStalledDiskStepsDown(t *testing.T) {
+func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -105,7 +105,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 		asked, committed := counter(t, leader.node.metrics.unheard), len(leader.applied())
 		eventually(t, "the others' silence, for 5 s in all", func() error {
 			n, long := counter(t, leader.node.metrics.unheard)-asked, time.Since(stalled)
-			if leader.node.leading() && (n < 3 || long < 5*time.Second) {
+			if leader.node.isLeading() && (n < 3 || long < 5*time.Second) {
 				return fmt.Errorf("asked %v times in vain for %v", n, long)
 			}
 			return nil
@@ -124,7 +124,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 	})
 }
 
-func TestAFollowerWithStoreErrorsCatchesUp(t *testing.T) {
+func TestFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -153,7 +153,7 @@ func TestAFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 	})
 }
 
-func TestALeaderWhoseStoreFailsStepsDown(t *testing.T) {
+func TestLeaderWhoseStoreFailsStepsDown(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -166,7 +166,7 @@ func TestALeaderWhoseStoreFailsStepsDown(t *testing.T) {
 	c.converge(append(stop(), "after")...)
 }
 
-func TestALeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
+func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -201,7 +201,7 @@ func counter(t *testing.T, c prometheus.Collector) float64 {
 // testLeadership is the leadership of a node whose peers' disks work. It leads, or not.
 type testLeadership struct{ leads bool }
 
-func (o *testLeadership) leading() bool   { return o.leads }
+func (o *testLeadership) isLeading() bool { return o.leads }
 func (*testLeadership) askOthers()        {}
 func (*testLeadership) othersWrite() bool { return true }
 
@@ -210,7 +210,7 @@ func newGuard(t *testing.T, store string, leading leadership) (*guardedLog, *Fau
 	faults := &Faults{}
 	c := Config{DataDir: t.TempDir(), LogStore: store, Faults: faults, Logger: hclog.NewNullLogger()}
 	g := &guardedLog{
-		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, leadership: leading, health: &health{},
+		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, leadership: leading, health: &diskHealth{},
 		metrics: newMetrics(nil), log: c.Logger, closing: make(chan struct{}),
 	}
 	var err error
@@ -227,7 +227,7 @@ func entries(term uint64, first, last uint64) (logs []*raft.Log) {
 	return logs
 }
 
-func TestAnAbandonedAppendLeavesNothingBehind(t *testing.T) {
+func TestAbandonedAppendLeavesNothingBehind(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := Config{}
 		tune(&c)
@@ -252,7 +252,7 @@ func TestAnAbandonedAppendLeavesNothingBehind(t *testing.T) {
 	})
 }
 
-func TestAFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
+func TestFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := Config{}
 		tune(&c)

@@ -60,16 +60,16 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 		s, err = c.Status(ctx, &pb.StatusRequest{}, grpc.Peer(&remote))
 		return err
 	})
-	if err != nil || ClusterID(s.ClusterId) != n.cluster() {
+	if err != nil || ClusterID(s.ClusterId) != n.currentClusterID() {
 		return
 	}
 	stored, isMember := n.storedPeer(NodeID(s.NodeId))
 	switch {
 	case s.Address != address:
 		n.noteHint(NodeID(s.NodeId), s.Address)
-	case isMember && stored.ID != n.self.ID && certifiedName(&remote) == stored.Name && n.addresses.locate(stored).Address != address:
+	case isMember && stored.ID != n.self.ID && certifiedName(&remote) == stored.Name && n.addresses.withCurrentAddress(stored).Address != address:
 		n.log.Info("found a member at another address", "member", stored.Name, "address", address, "before", stored.Address)
-		n.addresses.record(stored, address)
+		n.addresses.recordMove(stored, address)
 	}
 	if _, led := n.Leader(); !led {
 		for _, m := range s.Members {
@@ -81,7 +81,7 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 // noteHint has an address checked, if it would be news that a member is there.
 func (n *Node) noteHint(id NodeID, address string) {
 	stored, isMember := n.storedPeer(id)
-	if isMember && id != n.self.ID && n.addresses.locate(stored).Address != address && checkHostPort(address) == nil {
+	if isMember && id != n.self.ID && n.addresses.withCurrentAddress(stored).Address != address && checkHostPort(address) == nil {
 		n.addresses.addHint(address)
 	}
 }
@@ -89,7 +89,7 @@ func (n *Node) noteHint(id NodeID, address string) {
 // storedPeers returns the members with the addresses in Raft's configuration.
 func (n *Node) storedPeers() (peers []Peer) {
 	if r := n.raft.Load(); r != nil {
-		for _, s := range servers(r) {
+		for _, s := range configuredServers(r) {
 			peers = append(peers, peerOf(s))
 		}
 	}
@@ -109,7 +109,7 @@ func (n *Node) storedPeer(id NodeID) (Peer, bool) {
 func (n *Node) saveAddresses(ctx context.Context) {
 	look := time.NewTicker(hintInterval)
 	defer look.Stop()
-	saved, said := StoredAddresses(n.config.DataDir), repeats{after: time.Hour}
+	saved, said := StoredAddresses(n.config.DataDir), repeatFilter{after: time.Hour}
 	for running := true; running; {
 		select {
 		case <-look.C:
@@ -119,7 +119,7 @@ func (n *Node) saveAddresses(ctx context.Context) {
 		var now []string
 		for _, p := range n.storedPeers() {
 			if p.ID != n.self.ID {
-				now = append(now, n.addresses.locate(p).Address)
+				now = append(now, n.addresses.withCurrentAddress(p).Address)
 			}
 		}
 		if len(now) == 0 || slices.Equal(now, saved) {
@@ -127,7 +127,7 @@ func (n *Node) saveAddresses(ctx context.Context) {
 		}
 		if err := n.dir.writeID(addressesFile, strings.Join(now, "\n")); err == nil {
 			saved = now
-		} else if said.news("") {
+		} else if said.shouldLog("") {
 			n.log.Warn("cannot save the members' addresses; trying again", "error", err)
 		}
 	}

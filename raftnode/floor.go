@@ -11,14 +11,14 @@ import (
 // floorKey names the floor in the stable store.
 var floorKey = []byte("weir-log-floor")
 
-// floor is an entry that the log on the disk is known to have reached. A store cannot tell a
+// minLastIndex is an entry that the log on the disk is known to have reached. A store cannot tell a
 // lost tail from a write that a crash cut short, nor a lost file from a new one. A node that
 // continued with such a log could help elect a leader that lacks acknowledged entries. So it
 // refuses a log that ends before the floor, unless the newest snapshot reaches it.
 //
 // The floor is raised with the first entry and when the node starts and stops, and lowered
 // before entries are removed: it costs a running node nothing. A nil floor does nothing.
-type floor struct {
+type minLastIndex struct {
 	stable *guardedStable
 
 	mu    sync.Mutex
@@ -55,8 +55,8 @@ func checkTerm(stable stableStore, path string) error {
 	return nil
 }
 
-// begin records the first entry of a log.
-func (f *floor) begin(last uint64) error {
+// recordFirstEntry records the first entry of a log.
+func (f *minLastIndex) recordFirstEntry(last uint64) error {
 	if f == nil {
 		return nil
 	}
@@ -65,11 +65,11 @@ func (f *floor) begin(last uint64) error {
 	if f.index > 0 {
 		return nil
 	}
-	return f.set(last)
+	return f.storeIndex(last)
 }
 
-// lower is called before the entries from first on are removed.
-func (f *floor) lower(first uint64) error {
+// lowerBefore is called before the entries from first on are removed.
+func (f *minLastIndex) lowerBefore(first uint64) error {
 	if f == nil {
 		return nil
 	}
@@ -78,10 +78,10 @@ func (f *floor) lower(first uint64) error {
 	if f.index < first {
 		return nil
 	}
-	return f.set(first - 1)
+	return f.storeIndex(first - 1)
 }
 
-func (f *floor) set(index uint64) error {
+func (f *minLastIndex) storeIndex(index uint64) error {
 	if err := f.stable.SetUint64(floorKey, index); err != nil {
 		return err
 	}
@@ -89,15 +89,15 @@ func (f *floor) set(index uint64) error {
 	return nil
 }
 
-// raise records how far the log is now. It tries only once: a lower floor detects less, but
+// raiseTo records how far the log is now. It tries only once: a lower floor detects less, but
 // does no harm.
-func (f *floor) raise(last uint64) {
+func (f *minLastIndex) raiseTo(last uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if last <= f.index {
 		return
 	}
-	if f.stable.attempt(func(s stableStore) error { return s.SetUint64(floorKey, last) }) == nil {
+	if f.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) }) == nil {
 		f.index = last
 	}
 }

@@ -8,15 +8,15 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// following ends contexts that depend on a leader once this node follows another one. A leader
+// leaderWatches ends contexts that depend on a leader once this node follows another one. A leader
 // that hangs or loses power closes no connection, and its readers would wait for a keepalive to
 // fail.
-type following struct {
+type leaderWatches struct {
 	mu    sync.Mutex
-	bound map[*bond]struct{}
+	bound map[*leaderWatch]struct{}
 }
 
-type bond struct {
+type leaderWatch struct {
 	leader NodeID
 	end    context.CancelCauseFunc
 }
@@ -25,37 +25,37 @@ type bond struct {
 // other than the given one. It goes on while there is no leader. The caller must call stop.
 func (n *Node) WhileLed(ctx context.Context, leader NodeID) (led context.Context, stop context.CancelFunc) {
 	led, end := context.WithCancelCause(ctx)
-	b := &bond{leader, end}
-	n.following.add(b)
+	b := &leaderWatch{leader, end}
+	n.following.addWatch(b)
 	n.checkBond(b)
 	return led, func() {
-		n.following.remove(b)
+		n.following.removeWatch(b)
 		end(nil)
 	}
 }
 
-func (n *Node) checkBond(b *bond) {
+func (n *Node) checkBond(b *leaderWatch) {
 	if now, ok := n.Leader(); ok && now.ID != b.leader {
 		b.end(fmt.Errorf("%w: node %s leads now", ErrNotLeader, now.Name))
 	}
 }
 
-func (f *following) add(b *bond) {
+func (f *leaderWatches) addWatch(b *leaderWatch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.bound == nil {
-		f.bound = make(map[*bond]struct{})
+		f.bound = make(map[*leaderWatch]struct{})
 	}
 	f.bound[b] = struct{}{}
 }
 
-func (f *following) remove(b *bond) {
+func (f *leaderWatches) removeWatch(b *leaderWatch) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	delete(f.bound, b)
 }
 
-func (f *following) each(do func(*bond)) {
+func (f *leaderWatches) forEachWatch(do func(*leaderWatch)) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for b := range f.bound {
@@ -79,7 +79,7 @@ func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
 		case <-ctx.Done():
 			return
 		case <-changes:
-			n.following.each(n.checkBond)
+			n.following.forEachWatch(n.checkBond)
 		}
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // A node that is rolled back to an earlier release says which one it needs, whatever its
 // stores look like by then, and leaves them as they are.
-func TestADataDirOfALaterReleaseIsRefused(t *testing.T) {
+func TestDataDirOfALaterReleaseIsRefused(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()

@@ -34,11 +34,11 @@ type gossip struct {
 	unresolved map[string]bool // names; only run uses it
 
 	mu   sync.Mutex
-	seen map[NodeID]gossiped
+	seen map[NodeID]gossipPeer
 }
 
-// gossiped is what gossip knows about one node.
-type gossiped struct {
+// gossipPeer is what gossip knows about one node.
+type gossipPeer struct {
 	Peer    Peer
 	Version string
 	gone    bool
@@ -47,12 +47,12 @@ type gossiped struct {
 const gossipPort = 7946
 
 func newGossip(self Peer, version string, log hclog.Logger, members func() []Peer) *gossip {
-	return &gossip{self: self, version: version, log: log, members: members, seen: map[NodeID]gossiped{}, unresolved: map[string]bool{}}
+	return &gossip{self: self, version: version, log: log, members: members, seen: map[NodeID]gossipPeer{}, unresolved: map[string]bool{}}
 }
 
 func (n *Node) startGossip() (*gossip, error) {
 	g := newGossip(n.self, n.config.Version, n.log.Named("gossip"), n.otherVoters)
-	c, err := g.configure(&n.config)
+	c, err := g.memberlistConfig(&n.config)
 	if err != nil {
 		return nil, fmt.Errorf("start gossip: %w", err)
 	}
@@ -63,7 +63,7 @@ func (n *Node) startGossip() (*gossip, error) {
 	return g, nil
 }
 
-func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
+func (g *gossip) memberlistConfig(config *Config) (*memberlist.Config, error) {
 	keys, err := openKeyring(config, g.log)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func (g *gossip) configure(config *Config) (*memberlist.Config, error) {
 	g.port, g.seeds = port, config.GossipJoin
 	if len(g.seeds) == 0 {
 		for _, a := range config.Join {
-			g.seeds = append(g.seeds, g.beside(a))
+			g.seeds = append(g.seeds, g.gossipAddressOf(a))
 		}
 	}
 	c := memberlist.DefaultLANConfig()
@@ -138,30 +138,30 @@ func isLocalAddress(ip string) bool {
 	return err == nil && socket.Close() == nil
 }
 
-// beside returns the gossip address of the node at an address.
-func (g *gossip) beside(address string) string {
+// gossipAddressOf returns the gossip address of the node at an address.
+func (g *gossip) gossipAddressOf(address string) string {
 	host, _, _ := net.SplitHostPort(address)
 	return net.JoinHostPort(host, strconv.Itoa(g.port))
 }
 
-// known returns the gossip addresses of the seeds and of the cluster's members.
-func (g *gossip) known() []string {
+// knownAddresses returns the gossip addresses of the seeds and of the cluster's members.
+func (g *gossip) knownAddresses() []string {
 	all := slices.Clone(g.seeds)
 	for _, m := range g.members() {
-		if a := g.beside(m.Address); !slices.Contains(all, a) {
+		if a := g.gossipAddressOf(m.Address); !slices.Contains(all, a) {
 			all = append(all, a)
 		}
 	}
 	return all
 }
 
-// missing returns the IP addresses of known nodes that this node does not see.
-func (g *gossip) missing(ctx context.Context) (addresses []string) {
+// missingAddresses returns the IP addresses of known nodes that this node does not see.
+func (g *gossip) missingAddresses(ctx context.Context) (addresses []string) {
 	seen := map[string]bool{}
 	for _, m := range g.list.Members() { // the dead are not among them
 		seen[m.Address()] = true
 	}
-	for _, a := range g.known() {
+	for _, a := range g.knownAddresses() {
 		host, port, _ := net.SplitHostPort(a)
 		ips, err := dial.LookUp(ctx, host)
 		if was := g.unresolved[host]; err != nil && !was && ctx.Err() == nil {
@@ -181,17 +181,17 @@ func (g *gossip) missing(ctx context.Context) (addresses []string) {
 // A node that sees no other looks for them every second, otherwise every ten seconds:
 // after a long partition each side believes the other dead and would not contact it again.
 const (
-	rejoinEvery = time.Second
-	healEvery   = 10 * rejoinEvery
+	rejoinInterval = time.Second
+	healEvery      = 10 * rejoinInterval
 )
 
 // run joins the nodes that this node does not see, until ctx ends.
 func (g *gossip) run(ctx context.Context) {
-	every := time.NewTicker(rejoinEvery)
+	every := time.NewTicker(rejoinInterval)
 	defer every.Stop()
 	for looked := (time.Time{}); ; {
 		if g.list.NumMembers() < 2 || time.Since(looked) >= healEvery {
-			g.join(ctx)
+			g.joinMissing(ctx)
 			looked = time.Now()
 		}
 		select {
@@ -202,8 +202,8 @@ func (g *gossip) run(ctx context.Context) {
 	}
 }
 
-func (g *gossip) join(ctx context.Context) {
-	for _, a := range g.missing(ctx) {
+func (g *gossip) joinMissing(ctx context.Context) {
+	for _, a := range g.missingAddresses(ctx) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -220,8 +220,8 @@ func (g *gossip) stop() {
 	}
 }
 
-// peers returns the others that are not gone.
-func (g *gossip) peers() []Peer {
+// livePeers returns the others that are not gone.
+func (g *gossip) livePeers() []Peer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var peers []Peer
@@ -234,8 +234,8 @@ func (g *gossip) peers() []Peer {
 	return peers
 }
 
-// health returns what gossip knows about a node's health, or "" if nothing.
-func (g *gossip) health(id NodeID) Health {
+// healthOf returns what gossip knows about a node's health, or "" if nothing.
+func (g *gossip) healthOf(id NodeID) Health {
 	for _, m := range g.list.Members() { // the dead are not among them
 		if NodeID(m.Name) == id { // memberlist does not tell whom it suspects
 			return Healthy
@@ -253,7 +253,7 @@ func (g *gossip) health(id NodeID) Health {
 
 // NodeMeta returns what other nodes learn about this one.
 func (g *gossip) NodeMeta(limit int) []byte {
-	meta, err := json.Marshal(gossiped{Peer: g.self, Version: g.version})
+	meta, err := json.Marshal(gossipPeer{Peer: g.self, Version: g.version})
 	if err != nil || len(meta) > limit {
 		return nil
 	}
@@ -261,16 +261,16 @@ func (g *gossip) NodeMeta(limit int) []byte {
 }
 
 // NotifyJoin is called when a node is seen.
-func (g *gossip) NotifyJoin(m *memberlist.Node) { g.note(m, false) }
+func (g *gossip) NotifyJoin(m *memberlist.Node) { g.recordPeer(m, false) }
 
 // NotifyUpdate is called when a node's metadata changes.
-func (g *gossip) NotifyUpdate(m *memberlist.Node) { g.note(m, false) }
+func (g *gossip) NotifyUpdate(m *memberlist.Node) { g.recordPeer(m, false) }
 
 // NotifyLeave is called when a node leaves or is believed dead.
-func (g *gossip) NotifyLeave(m *memberlist.Node) { g.note(m, true) }
+func (g *gossip) NotifyLeave(m *memberlist.Node) { g.recordPeer(m, true) }
 
-func (g *gossip) note(m *memberlist.Node, gone bool) {
-	var s gossiped
+func (g *gossip) recordPeer(m *memberlist.Node, gone bool) {
+	var s gossipPeer
 	if err := json.Unmarshal(m.Meta, &s); err != nil || s.Peer.ID != NodeID(m.Name) {
 		g.log.Debug("node without readable metadata", "node", m.Name, "error", err)
 		return

@@ -48,7 +48,7 @@ func TestGossipListensOnlyAtItsHostName(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "gossip.key")
 	must(t, WriteGossipKey(key))
 	config := &Config{Advertise: dialtest.NewName() + ":7000", DataDir: t.TempDir(), GossipKeyFile: key}
-	c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).configure(config)
+	c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).memberlistConfig(config)
 	must(t, err)
 	if c.BindAddr != "127.0.0.1" || c.AdvertiseAddr != "127.0.0.1" {
 		t.Errorf("it listens at %q and advertises %q", c.BindAddr, c.AdvertiseAddr)
@@ -66,7 +66,7 @@ func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
 	must(t, WriteGossipKey(key))
 	for listen, want := range map[string]string{"": "0.0.0.0", "127.0.0.1:7946": "127.0.0.1", name + ":7946": public} {
 		config := &Config{Advertise: name + ":7000", GossipListen: listen, DataDir: t.TempDir(), GossipKeyFile: key}
-		c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).configure(config)
+		c, err := newGossip(Peer{}, "", hclog.NewNullLogger(), nil).memberlistConfig(config)
 		must(t, err)
 		if c.BindAddr != want || c.AdvertiseAddr != public {
 			t.Errorf("with --gossip-listen %q it listens at %q and advertises %q", listen, c.BindAddr, c.AdvertiseAddr)
@@ -193,7 +193,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	t.Cleanup(func() { stop(); running.Wait() })
 	for i, a := range addresses {
 		g := newGossip(Peer{ID: NodeID(fmt.Sprint("node ", i)), Name: fmt.Sprint("n", i), Address: a}, "", testLogger("gossip"), func() []Peer { return nil })
-		c, err := g.configure(&Config{GossipKeyFile: key, GossipListen: a, GossipJoin: addresses, Advertise: a, Profile: patient})
+		c, err := g.memberlistConfig(&Config{GossipKeyFile: key, GossipListen: a, GossipJoin: addresses, Advertise: a, Profile: patient})
 		must(t, err)
 		c.ProbeInterval, c.ProbeTimeout, c.GossipToTheDeadTime = 100*time.Millisecond, 50*time.Millisecond, time.Second
 		udp, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger})

@@ -26,11 +26,11 @@ type guardedLog struct {
 	monotonic  bool // the store itself refuses gaps, and deletes whole files
 	deadline   time.Duration
 	leadership leadership
-	health     *health
+	health     *diskHealth
 	metrics    *metrics
 	log        hclog.Logger
 	closing    chan struct{}
-	floor      *floor // nil until the node's stores are known to be sound
+	floor      *minLastIndex // nil until the node's stores are known to be sound
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
@@ -45,7 +45,7 @@ type guardedLog struct {
 
 // leadership is what the guard needs to know about this node's role.
 type leadership interface {
-	leading() bool
+	isLeading() bool
 	// askOthers makes the other voters write to their disks, in the background.
 	askOthers()
 	// othersWrite reports whether one of them did so within the last second.
@@ -58,17 +58,17 @@ type leadership interface {
 func (g *guardedLog) IsMonotonic() bool { return true }
 
 func (g *guardedLog) FirstIndex() (index uint64, err error) {
-	err = g.read(func(s logStore) error { index, err = s.FirstIndex(); return err })
+	err = g.readWithRetries(func(s logStore) error { index, err = s.FirstIndex(); return err })
 	return index, err
 }
 
 func (g *guardedLog) LastIndex() (index uint64, err error) {
-	err = g.read(func(s logStore) error { index, err = s.LastIndex(); return err })
+	err = g.readWithRetries(func(s logStore) error { index, err = s.LastIndex(); return err })
 	return index, err
 }
 
 func (g *guardedLog) GetLog(index uint64, l *raft.Log) error {
-	err := g.read(func(s logStore) error { return s.GetLog(index, l) })
+	err := g.readWithRetries(func(s logStore) error { return s.GetLog(index, l) })
 	if errors.Is(err, errChecksum) {
 		return explainStore("read", "log store", fmt.Errorf("entry %d: %w", index, err))
 	}
@@ -80,10 +80,10 @@ func (g *guardedLog) StoreLog(l *raft.Log) error { return g.StoreLogs([]*raft.Lo
 func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 	w := newWrite("append", func(s logStore) error { return s.StoreLogs(logs) })
 	w.first = logs[0].Index
-	if err := g.write(w); err != nil {
+	if err := g.writeAndWait(w); err != nil {
 		return err
 	}
-	return g.floor.begin(logs[len(logs)-1].Index)
+	return g.floor.recordFirstEntry(logs[len(logs)-1].Index)
 }
 
 // deleteChunk is how many entries are deleted in one transaction, so that appends need not wait
@@ -104,7 +104,7 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 	prefix := first <= begin
 	first = max(first, begin)
 	if last >= end {
-		if err := g.floor.lower(first); err != nil {
+		if err := g.floor.lowerBefore(first); err != nil {
 			return err
 		}
 	}
@@ -129,13 +129,13 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 }
 
 func (g *guardedLog) deleteRange(first, last uint64) error {
-	return g.write(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
+	return g.writeAndWait(newWrite("delete", func(s logStore) error { return s.DeleteRange(first, last) }))
 }
 
-// write performs w and waits for it. A leader may give up waiting.
-func (g *guardedLog) write(w *write) error {
+// writeAndWait performs w and waits for it. A leader may give up waiting.
+func (g *guardedLog) writeAndWait(w *write) error {
 	begun := time.Now()
-	g.writer.Go(func() { g.perform(w) })
+	g.writer.Go(func() { g.retryWrite(w) })
 	pause := time.NewTimer(g.deadline / 2)
 	defer pause.Stop()
 	for {
@@ -146,14 +146,14 @@ func (g *guardedLog) write(w *write) error {
 		case <-pause.C:
 		}
 		if waited := time.Since(begun); waited >= g.deadline {
-			g.late(w, waited)
-			if w.first > 0 && g.leadership.leading() && g.leadership.othersWrite() && w.giveUp() {
+			g.reportSlowWrite(w, waited)
+			if w.first > 0 && g.leadership.isLeading() && g.leadership.othersWrite() && w.giveUp() {
 				g.metrics.givenUp.Inc()
 				g.gaveUp.Store(new(time.Now()))
 				return fmt.Errorf("append to the log: %w", errStalled)
 			}
 		}
-		if g.leadership.leading() {
+		if g.leadership.isLeading() {
 			g.leadership.askOthers()
 		}
 		pause.Reset(min(g.deadline/2, 200*time.Millisecond))
@@ -163,61 +163,61 @@ func (g *guardedLog) write(w *write) error {
 	}
 }
 
-func (g *guardedLog) late(w *write, waited time.Duration) {
-	if g.health.known("log store") {
+func (g *guardedLog) reportSlowWrite(w *write, waited time.Duration) {
+	if g.health.isFailing("log store") {
 		return // an error, such as a full disk, says more
 	}
-	if g.health.bad("log store", w.op+" has not finished") {
+	if g.health.markFailing("log store", w.op+" has not finished") {
 		g.metrics.stalls.Inc()
 		g.log.Warn("the log store does not respond; waiting for it", "op", w.op, "waited", waited.Round(time.Millisecond))
 	}
 }
 
-// perform executes w on a working store. It tries again until w succeeds or is given up, or the
+// retryWrite executes w on a working store. It tries again until w succeeds or is given up, or the
 // node stops.
-func (g *guardedLog) perform(w *write) {
+func (g *guardedLog) retryWrite(w *write) {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 	for !w.givenUp() {
-		err := g.attempt(w)
+		err := g.tryWrite(w)
 		if err == nil {
-			g.recovered()
+			g.markHealthy()
 			break
 		}
 		if w.first > 0 && (g.broken == 0 || w.first < g.broken) {
 			g.broken = w.first
 		}
-		if g.stopping() {
-			w.finish(ErrClosed)
+		if g.isStopping() {
+			w.storeOutcome(ErrClosed)
 			return
 		}
 		g.setFailed(w, err)
 	}
-	if !w.finish(nil) { // it was given up, and Raft treats it as failed
+	if !w.storeOutcome(nil) { // it was given up, and Raft treats it as failed
 		g.broken = w.first
-		if err := g.prepare(); err != nil {
+		if err := g.prepareStore(); err != nil {
 			g.setFailed(w, err)
 		}
 	}
 }
 
-func (g *guardedLog) attempt(w *write) error {
-	if err := g.prepare(); err != nil {
+func (g *guardedLog) tryWrite(w *write) error {
+	if err := g.prepareStore(); err != nil {
 		return err
 	}
 	return w.do(g.store)
 }
 
-// prepare makes sure that the store is open and holds what Raft believes it does.
-func (g *guardedLog) prepare() error {
-	if err := g.reopen(); err != nil {
+// prepareStore makes sure that the store is open and holds what Raft believes it does.
+func (g *guardedLog) prepareStore() error {
+	if err := g.reopenStore(); err != nil {
 		return err
 	}
-	return g.repair()
+	return g.removeFailedWrites()
 }
 
-// repair removes what failed writes may have left, because Raft relies on its absence.
-func (g *guardedLog) repair() error {
+// removeFailedWrites removes what failed writes may have left, because Raft relies on its absence.
+func (g *guardedLog) removeFailedWrites() error {
 	if g.broken == 0 {
 		return nil
 	}
@@ -232,8 +232,8 @@ func (g *guardedLog) repair() error {
 	return nil
 }
 
-// reopen makes the store usable after errors.
-func (g *guardedLog) reopen() error {
+// reopenStore makes the store usable after errors.
+func (g *guardedLog) reopenStore() error {
 	if g.failed < 2 && g.store != nil {
 		return nil
 	}
@@ -255,24 +255,24 @@ func (g *guardedLog) reopen() error {
 // setFailed records a failed attempt and waits before the next one.
 func (g *guardedLog) setFailed(w *write, err error) {
 	g.failed++
-	if g.health.bad("log store", err.Error()) {
+	if g.health.markFailing("log store", err.Error()) {
 		g.log.Warn("the log store failed; trying again", "op", w.op, "error", err)
 	}
 	select {
-	case <-time.After(backoff(g.failed)):
+	case <-time.After(retryDelay(g.failed)):
 	case <-w.abandoned:
 	case <-g.closing:
 	}
 }
 
-func (g *guardedLog) recovered() {
+func (g *guardedLog) markHealthy() {
 	g.failed = 0
-	if was, after := g.health.good("log store"); was {
+	if was, after := g.health.markHealthy("log store"); was {
 		g.log.Info("the log store works again", "after", after.Round(time.Millisecond))
 	}
 }
 
-func (g *guardedLog) stopping() bool {
+func (g *guardedLog) isStopping() bool {
 	select {
 	case <-g.closing:
 		return true
@@ -285,7 +285,7 @@ func (g *guardedLog) stopping() bool {
 // cannot read an entry that it must apply.
 const readTimeout = 10 * time.Second
 
-func (g *guardedLog) read(do func(logStore) error) error {
+func (g *guardedLog) readWithRetries(do func(logStore) error) error {
 	for begun, tries := time.Now(), 1; ; tries++ {
 		g.mu.RLock()
 		err := errors.New("the store is being opened again")
@@ -293,21 +293,21 @@ func (g *guardedLog) read(do func(logStore) error) error {
 			err = do(g.store)
 		}
 		g.mu.RUnlock()
-		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errChecksum) || g.stopping() {
+		if err == nil || errors.Is(err, raft.ErrLogNotFound) || errors.Is(err, errChecksum) || g.isStopping() {
 			return err
 		}
 		if time.Since(begun) > readTimeout {
 			return explainStore("read", "log store", err)
 		}
 		select {
-		case <-time.After(backoff(tries)):
+		case <-time.After(retryDelay(tries)):
 		case <-g.closing:
 		}
 	}
 }
 
-// settle waits until no write runs that was given up.
-func (g *guardedLog) settle() {
+// awaitAbandonedWrites waits until no write runs that was given up.
+func (g *guardedLog) awaitAbandonedWrites() {
 	g.writing.Lock()
 	defer g.writing.Unlock()
 }
@@ -326,7 +326,7 @@ func (g *guardedLog) noteFloor() func() {
 	if err != nil || g.broken > 0 {
 		return func() {}
 	}
-	return func() { g.floor.raise(last) }
+	return func() { g.floor.raiseTo(last) }
 }
 
 // close waits at most a moment for a write that hangs.
@@ -346,7 +346,7 @@ func (g *guardedLog) close() error {
 	return g.store.Close()
 }
 
-// backoff is the pause after the given number of failures in a row.
-func backoff(failures int) time.Duration {
+// retryDelay is the pause after the given number of failures in a row.
+func retryDelay(failures int) time.Duration {
 	return min(10*time.Millisecond<<min(failures, 10), time.Second)
 }

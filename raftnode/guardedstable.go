@@ -16,7 +16,7 @@ type guardedStable struct {
 	open     func() (stableStore, error)
 	settle   func() // waits until no write to the log store hangs
 	deadline time.Duration
-	health   *health
+	health   *diskHealth
 	metrics  *metrics
 	log      hclog.Logger
 	closing  chan struct{}
@@ -45,61 +45,61 @@ func (g *guardedStable) GetUint64(key []byte) (uint64, error) {
 }
 
 func (g *guardedStable) Set(key, value []byte) error {
-	return g.write(key, func(s stableStore) error { return s.Set(key, value) })
+	return g.retryWrite(key, func(s stableStore) error { return s.Set(key, value) })
 }
 
 func (g *guardedStable) SetUint64(key []byte, value uint64) error {
-	return g.write(key, func(s stableStore) error { return s.SetUint64(key, value) })
+	return g.retryWrite(key, func(s stableStore) error { return s.SetUint64(key, value) })
 }
 
-// write returns an error only when the node stops. While the log store hangs it waits as well,
+// retryWrite returns an error only when the node stops. While the log store hangs it waits as well,
 // so that the node does not win an election and then fail to lead.
-func (g *guardedStable) write(key []byte, do func(stableStore) error) error {
+func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error {
 	g.settle()
 	begun := time.Now()
-	late := time.AfterFunc(g.deadline, func() { g.health.bad("stable store", "a write has not finished") })
+	late := time.AfterFunc(g.deadline, func() { g.health.markFailing("stable store", "a write has not finished") })
 	defer late.Stop()
 	for failures := 1; ; failures++ {
-		err := g.attempt(do)
+		err := g.tryOnStore(do)
 		if err == nil {
 			late.Stop()
 			g.metrics.store.WithLabelValues("stable").Observe(time.Since(begun).Seconds())
-			if was, after := g.health.good("stable store"); was {
+			if was, after := g.health.markHealthy("stable store"); was {
 				g.log.Info("the stable store works again", "after", after.Round(time.Millisecond))
 			}
 			return nil
 		}
-		if g.health.bad("stable store", err.Error()) {
+		if g.health.markFailing("stable store", err.Error()) {
 			g.log.Warn("the stable store failed; trying again", "error", err)
 		}
 		select {
-		case <-time.After(backoff(failures)):
+		case <-time.After(retryDelay(failures)):
 		case <-g.closing:
-			return g.refusal(key)
+			return g.shutdownError(key)
 		}
 		if failures > 1 {
-			g.reopen()
+			g.reopenStore()
 		}
 	}
 }
 
-// refusal is the answer to a write while the node stops. Raft panics if it cannot store a term.
+// shutdownError is the answer to a write while the node stops. Raft panics if it cannot store a term.
 // Losing that term is harmless, since every vote and entry of it is refused from now on.
-func (g *guardedStable) refusal(key []byte) error {
+func (g *guardedStable) shutdownError(key []byte) error {
 	if slices.Equal(key, termKey) {
 		return nil
 	}
 	return ErrClosed
 }
 
-func (g *guardedStable) attempt(do func(stableStore) error) error {
+func (g *guardedStable) tryOnStore(do func(stableStore) error) error {
 	g.mu.RLock()
 	defer g.mu.RUnlock()
 	return do(g.store)
 }
 
-// reopen replaces the store. If that fails, the closed store stays and fails again.
-func (g *guardedStable) reopen() {
+// reopenStore replaces the store. If that fails, the closed store stays and fails again.
+func (g *guardedStable) reopenStore() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.log.Debug("closing the failed stable store", "error", g.store.Close())
@@ -112,8 +112,8 @@ func (g *guardedStable) reopen() {
 	g.metrics.reopened.Inc()
 }
 
-// probe writes to the disk once, to show that it works.
-func (g *guardedStable) probe(ctx context.Context) error {
+// probeDisk writes to the disk once, to show that it works.
+func (g *guardedStable) probeDisk(ctx context.Context) error {
 	select {
 	case <-g.probing:
 	default:
@@ -121,7 +121,7 @@ func (g *guardedStable) probe(ctx context.Context) error {
 	}
 	ended := make(chan error, 1)
 	go func() {
-		ended <- g.attempt(func(s stableStore) error { return s.Set(probeKey, []byte(time.Now().String())) })
+		ended <- g.tryOnStore(func(s stableStore) error { return s.Set(probeKey, []byte(time.Now().String())) })
 		g.probing <- struct{}{}
 	}()
 	select {

@@ -24,9 +24,9 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	}
 	defer done()
 	if to == "" {
-		err = n.offer(ctx, r)
+		err = n.offerLeadership(ctx, r)
 	} else {
-		m, unknown := n.find(to)
+		m, unknown := n.findMember(to)
 		switch {
 		case unknown != nil:
 			return unknown
@@ -43,15 +43,15 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	return nil
 }
 
-// offer transfers leadership to one of the heirs. If none takes it, it returns the first one's
+// offerLeadership transfers leadership to one of the heirs. If none takes it, it returns the first one's
 // error.
-func (n *Node) offer(ctx context.Context, r *raft.Raft) (first error) {
+func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) {
 	heard, cancel := context.WithTimeout(ctx, 2*n.config.Profile.Heartbeat) // a new leader has heard nobody yet
 	defer cancel()
-	if n.contacts.await(heard, func() bool { return len(n.heirs()) > 0 }) != nil {
+	if n.contacts.awaitAnswers(heard, func() bool { return len(n.transferCandidates()) > 0 }) != nil {
 		return errors.New("no other voter answers")
 	}
-	for _, m := range n.heirs() {
+	for _, m := range n.transferCandidates() {
 		err := n.handTo(ctx, r, m)
 		if err == nil || r.State() != raft.Leader { // the member tried before has won after all
 			return nil
@@ -63,9 +63,9 @@ func (n *Node) offer(ctx context.Context, r *raft.Raft) (first error) {
 	return first
 }
 
-// heirs returns the other voters that answer, the most up-to-date one first.
-func (n *Node) heirs() []Member {
-	heirs := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.alive(m.ID) })
+// transferCandidates returns the other voters that answer, the most up-to-date one first.
+func (n *Node) transferCandidates() []Member {
+	heirs := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.isAlive(m.ID) })
 	slices.SortStableFunc(heirs, func(a, b Member) int { return cmp.Compare(b.Match, a.Match) })
 	return heirs
 }
@@ -82,12 +82,12 @@ func (n *Node) handTo(ctx context.Context, r *raft.Raft, m Member) error {
 	timeout := n.config.Profile.Election
 	ready, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%s did not receive the whole log within %v", m.Peer, timeout))
 	defer cancel()
-	resume, err := n.proposer.pause(ready)
+	resume, err := n.proposer.pauseProposals(ready)
 	if err != nil {
 		return err
 	}
 	defer resume()
-	if err := n.contacts.await(ready, func() bool { return n.contacts.of(m.ID).match >= r.LastIndex() }); err != nil {
+	if err := n.contacts.awaitAnswers(ready, func() bool { return n.contacts.contactOf(m.ID).match >= r.LastIndex() }); err != nil {
 		return err
 	}
 	return n.tellToStand(ctx, r, m)
@@ -98,17 +98,17 @@ func (n *Node) handTo(ctx context.Context, r *raft.Raft, m Member) error {
 func (n *Node) fitToLead(ctx context.Context, m Member) error {
 	commit := n.raft.Load().CommitIndex()
 	switch {
-	case !n.alive(m.ID):
+	case !n.isAlive(m.ID):
 		return fmt.Errorf("%s does not answer", m.Peer)
 	case m.Match+caughtUp < commit:
 		return fmt.Errorf("%s is %d entries behind", m.Peer, commit-m.Match)
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, probeTime, fmt.Errorf("its disk did not respond within %v", probeTime))
+	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("its disk did not respond within %v", probeTimeout))
 	defer cancel()
-	again := time.NewTicker(probeTime / 10)
+	again := time.NewTicker(probeTimeout / 10)
 	defer again.Stop()
 	for {
-		err := n.stream.ask(ctx, m.Peer, forProbe, n.cluster())
+		err := n.stream.sendRequest(ctx, m.Peer, forProbe, n.currentClusterID())
 		if err == nil {
 			return nil
 		}
@@ -163,7 +163,7 @@ func (n *Node) handOverOnStop(r *raft.Raft) {
 
 // makeWay transfers leadership so that the next leader can remove or demote this node.
 func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
-	if err := n.mayRemove(servers(n.raft.Load()), self, force); err != nil {
+	if err := n.mayRemove(configuredServers(n.raft.Load()), self, force); err != nil {
 		return err
 	}
 	n.log.Info("transferring leadership so that the next leader can remove or demote this node")
@@ -181,12 +181,12 @@ func (n *Node) hearVoters(ctx context.Context) error {
 		return ErrNotLeader
 	}
 	undecided := func(p Peer) bool {
-		return n.contacts.of(p.ID).asked.Before(begun) && (n.alive(p.ID) || time.Since(t.since) < 2*n.config.Profile.Heartbeat)
+		return n.contacts.contactOf(p.ID).asked.Before(begun) && (n.isAlive(p.ID) || time.Since(t.since) < 2*n.config.Profile.Heartbeat)
 	}
 	heard, cancel := context.WithTimeout(ctx, 2*n.silentAfter())
 	defer cancel()
 	defer context.AfterFunc(t.ctx, cancel)() // nobody answers a former leader
-	_ = n.contacts.await(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
+	_ = n.contacts.awaitAnswers(heard, func() bool { return !slices.ContainsFunc(n.otherVoters(), undecided) })
 	if t.ctx.Err() != nil {
 		return ErrNotLeader
 	}

@@ -24,7 +24,7 @@ func (c *testCluster) leads(n *testNode) {
 
 // A follower's disk hangs with an entry. Whatever is tried with it then, the leader goes
 // on, in this term and when it is elected again.
-func TestAFailedTransferStopsNoCommits(t *testing.T) {
+func TestFailedTransferStopsNoCommits(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -38,7 +38,7 @@ func TestAFailedTransferStopsNoCommits(t *testing.T) {
 		prompt += first.commitsAfterFailedTransfers(hung)
 		c.net.cut(first.addr)
 		eventually(t, "the leader to notice that it is cut off", func() error {
-			if first.node.leading() {
+			if first.node.isLeading() {
 				return errors.New("it leads")
 			}
 			return nil
@@ -80,7 +80,7 @@ func (n *testNode) commitsAfterFailedTransfers(hung *testNode) (prompt int) {
 	return prompt
 }
 
-func TestOnlyWhoCanLeadIsOfferedTheLeadership(t *testing.T) {
+func TestTransferSkipsUnfitMembers(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -90,7 +90,7 @@ func TestOnlyWhoCanLeadIsOfferedTheLeadership(t *testing.T) {
 	hung.faults.Stall()
 	away.kill()
 	eventually(t, "the leader to miss "+away.name, func() error {
-		if leader.node.alive(away.node.ID()) {
+		if leader.node.isAlive(away.node.ID()) {
 			return errors.New("it is alive")
 		}
 		return nil

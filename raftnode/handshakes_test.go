@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-func TestACrowdOfWorkersKeepsNobodyElseOut(t *testing.T) {
+func TestHandshakeFloodDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	node := newTestCA(t).issue(t, "n1")
 	two := func() *rate.Limiter { return rate.NewLimiter(0, 2) }

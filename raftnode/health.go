@@ -9,19 +9,19 @@ import (
 	"time"
 )
 
-// health records what is wrong with a node's disks.
-type health struct {
+// diskHealth records what is wrong with a node's disks.
+type diskHealth struct {
 	mu       sync.Mutex
-	problems map[string]problem
+	problems map[string]diskProblem
 }
 
-type problem struct {
+type diskProblem struct {
 	what  string
 	since time.Time
 }
 
-// bad records that part does not work, and reports whether that is new.
-func (h *health) bad(part, what string) bool {
+// markFailing records that part does not work, and reports whether that is new.
+func (h *diskHealth) markFailing(part, what string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p, known := h.problems[part]
@@ -29,22 +29,22 @@ func (h *health) bad(part, what string) bool {
 		p.since = time.Now()
 	}
 	if h.problems == nil {
-		h.problems = map[string]problem{}
+		h.problems = map[string]diskProblem{}
 	}
-	h.problems[part] = problem{what, p.since}
+	h.problems[part] = diskProblem{what, p.since}
 	return !known
 }
 
-// known reports whether anything is wrong with part.
-func (h *health) known(part string) bool {
+// isFailing reports whether anything is wrong with part.
+func (h *diskHealth) isFailing(part string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	_, known := h.problems[part]
 	return known
 }
 
-// good records that part works, and returns whether it had failed, and for how long.
-func (h *health) good(part string) (recovered bool, after time.Duration) {
+// markHealthy records that part works, and returns whether it had failed, and for how long.
+func (h *diskHealth) markHealthy(part string) (recovered bool, after time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p, known := h.problems[part]
@@ -55,7 +55,7 @@ func (h *health) good(part string) (recovered bool, after time.Duration) {
 }
 
 // String is empty when nothing is wrong.
-func (h *health) String() string {
+func (h *diskHealth) String() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var all []string

@@ -55,8 +55,8 @@ func keyIndex(keys [][]byte, id string) int {
 	return slices.IndexFunc(keys, func(key []byte) bool { return gossipkey.ID(key) == id })
 }
 
-// change makes a change on disk, then in memory. Repeating a change does nothing.
-func (k *keyring) change(r *pb.ChangeGossipKeysRequest) error {
+// applyChange makes a change on disk, then in memory. Repeating a change does nothing.
+func (k *keyring) applyChange(r *pb.ChangeGossipKeysRequest) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	keys := k.ring.GetKeys()
@@ -70,13 +70,13 @@ func (k *keyring) change(r *pb.ChangeGossipKeysRequest) error {
 		case len(keys) > 1:
 			return fmt.Errorf("the node has two gossip keys already: first run 'weir gossip keys remove %s'", gossipkey.ID(keys[1]))
 		}
-		return k.save([][]byte{keys[0], c.Add}, k.ring.AddKey, c.Add)
+		return k.saveKeys([][]byte{keys[0], c.Add}, k.ring.AddKey, c.Add)
 	case *pb.ChangeGossipKeysRequest_Use:
 		switch keyIndex(keys, c.Use) {
 		case 0:
 			return nil
 		case 1:
-			return k.save([][]byte{keys[1], keys[0]}, k.ring.UseKey, keys[1])
+			return k.saveKeys([][]byte{keys[1], keys[0]}, k.ring.UseKey, keys[1])
 		}
 		return fmt.Errorf("the node has no gossip key %.20q: first run 'weir gossip keys add'", c.Use)
 	case *pb.ChangeGossipKeysRequest_Remove:
@@ -84,13 +84,13 @@ func (k *keyring) change(r *pb.ChangeGossipKeysRequest) error {
 		case 0:
 			return fmt.Errorf("the node uses gossip key %s: first run 'weir gossip keys use' with another", c.Remove)
 		case 1:
-			return k.save(keys[:1], k.ring.RemoveKey, keys[1])
+			return k.saveKeys(keys[:1], k.ring.RemoveKey, keys[1])
 		}
 	}
 	return nil
 }
 
-func (k *keyring) save(keys [][]byte, then func(key []byte) error, key []byte) error {
+func (k *keyring) saveKeys(keys [][]byte, then func(key []byte) error, key []byte) error {
 	text, err := json.Marshal(keys)
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (k *keyring) save(keys [][]byte, then func(key []byte) error, key []byte) e
 	return then(key)
 }
 
-func (k *keyring) ids() (ids []string) {
+func (k *keyring) keyIDs() (ids []string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, key := range k.ring.GetKeys() {
@@ -127,7 +127,7 @@ func (n *Node) GossipKeyState() (state GossipKeyState) {
 		state.InFile = gossipkey.ID(key)
 	}
 	if g := n.gossip.Load(); g != nil {
-		state.InUse = g.keys.ids()
+		state.InUse = g.keys.keyIDs()
 	} else {
 		_, err = openKeyring(&n.config, hclog.NewNullLogger())
 	}
@@ -141,8 +141,8 @@ func (n *Node) GossipKeyState() (state GossipKeyState) {
 func (s *MembershipServer) ListGossipKeys(context.Context, *pb.ListGossipKeysRequest) (*pb.GossipKeys, error) {
 	reply := &pb.GossipKeys{Node: s.node.self.Name}
 	if g := s.node.gossip.Load(); g != nil {
-		reply.Ids = g.keys.ids()
-		for _, p := range g.peers() {
+		reply.Ids = g.keys.keyIDs()
+		for _, p := range g.livePeers() {
 			reply.Sees = append(reply.Sees, p.Name)
 		}
 		slices.Sort(reply.Sees)
@@ -156,7 +156,7 @@ func (s *MembershipServer) ChangeGossipKeys(ctx context.Context, r *pb.ChangeGos
 	if g == nil {
 		return nil, s.toStatus(fmt.Errorf("%w: %s does not gossip: put gossip.key into its --tls-dir and restart it", ErrRefused, s.node.self))
 	}
-	if err := g.keys.change(r); err != nil {
+	if err := g.keys.applyChange(r); err != nil {
 		return nil, s.toStatus(fmt.Errorf("%w: %w", ErrRefused, err))
 	}
 	return s.ListGossipKeys(ctx, nil)

@@ -33,9 +33,9 @@ func newTerms(n *Node, lead func(context.Context) error) *terms {
 	return &terms{node: n, lead: lead, wake: make(chan struct{}, 1)}
 }
 
-// watch reads every notice at once, since Raft blocks until it does, and ends a term's context
+// watchLeadership reads every notice at once, since Raft blocks until it does, and ends a term's context
 // the moment leadership is lost.
-func (t *terms) watch(ctx context.Context, notices <-chan bool) {
+func (t *terms) watchLeadership(ctx context.Context, notices <-chan bool) {
 	var current *term
 	end := func() {
 		if current != nil {
@@ -50,7 +50,7 @@ func (t *terms) watch(ctx context.Context, notices <-chan bool) {
 		case won := <-notices:
 			end()
 			if won {
-				current = t.won(ctx)
+				current = t.beginTerm(ctx)
 			}
 		case <-ctx.Done():
 			return
@@ -58,10 +58,10 @@ func (t *terms) watch(ctx context.Context, notices <-chan bool) {
 	}
 }
 
-func (t *terms) won(ctx context.Context) *term {
+func (t *terms) beginTerm(ctx context.Context) *term {
 	won := &term{number: t.node.raft.Load().CurrentTerm(), since: time.Now()}
 	won.ctx, won.end = context.WithCancelCause(ctx)
-	t.node.contacts.begin(won.number)
+	t.node.contacts.beginTerm(won.number)
 	t.node.metrics.terms.Inc()
 	t.mu.Lock()
 	t.next = won
@@ -73,8 +73,8 @@ func (t *terms) won(ctx context.Context) *term {
 	return won
 }
 
-// serve runs one term after the other until ctx ends.
-func (t *terms) serve(ctx context.Context) {
+// serveTerms runs one term after the other until ctx ends.
+func (t *terms) serveTerms(ctx context.Context) {
 	for {
 		select {
 		case <-t.wake:
@@ -95,7 +95,7 @@ func (t *terms) serve(ctx context.Context) {
 func (t *terms) serveTerm(won *term) {
 	defer won.end(errLeadershipLost)
 	n := t.node
-	if !t.barrier(won) || !n.mayLead(won.ctx) {
+	if !t.awaitBarrier(won) || !n.mayLead(won.ctx) {
 		return
 	}
 	n.term.Store(won)
@@ -111,8 +111,8 @@ func (t *terms) serveTerm(won *term) {
 	}
 }
 
-// workAgain is how long a leader pauses if its work ended early and no other node took over.
-const workAgain = time.Second
+// workRestartDelay is how long a leader pauses if its work ended early and no other node took over.
+const workRestartDelay = time.Second
 
 // handOver returns when the term is over, or after a pause if no other node took over: a leader
 // must not stay idle.
@@ -124,15 +124,15 @@ func (t *terms) handOver(won *term) {
 	}
 	t.node.log.Warn("no other node took over; starting the leader's work again", "term", won.number, "error", err)
 	select {
-	case <-time.After(workAgain):
+	case <-time.After(workRestartDelay):
 	case <-won.ctx.Done():
 	}
 }
 
-// barrier waits until this node has applied everything that was committed before.
-func (t *terms) barrier(won *term) bool {
+// awaitBarrier waits until this node has applied everything that was committed before.
+func (t *terms) awaitBarrier(won *term) bool {
 	for won.ctx.Err() == nil {
-		err := t.node.await(won.ctx, t.node.config.ProposeTimeout, t.node.raft.Load().Barrier(time.Second))
+		err := t.node.awaitFuture(won.ctx, t.node.config.ProposeTimeout, t.node.raft.Load().Barrier(time.Second))
 		if err == nil {
 			return true
 		}

@@ -106,7 +106,7 @@ func (f *replica) Restore(source io.ReadCloser) error {
 	}
 	f.bytes.Store(header.bytes)
 	f.applied.Store(header.index)
-	f.newest.look()
+	f.newest.reloadInfo()
 	f.metrics.restore.Observe(time.Since(begun).Seconds())
 	f.log.Info("state restored from a snapshot", "index", header.index, "took", time.Since(begun).Round(time.Millisecond))
 	return nil

@@ -45,15 +45,15 @@ func (n *Node) Members() []Member {
 	_, leader := r.LeaderWithID()
 	leading, gossip := r.State() == raft.Leader, n.gossip.Load()
 	var members []Member
-	for _, s := range servers(r) {
-		m := Member{Peer: n.addresses.locate(peerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
+	for _, s := range configuredServers(r) {
+		m := Member{Peer: n.addresses.withCurrentAddress(peerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
 		if m.ID == n.self.ID {
 			m.Address = n.self.Address
 		}
 		if leading {
 			n.addContact(&m, r.CommitIndex())
 		} else if gossip != nil {
-			m.Health = gossip.health(m.ID)
+			m.Health = gossip.healthOf(m.ID)
 		}
 		members = append(members, m)
 	}
@@ -65,13 +65,13 @@ func (n *Node) addContact(m *Member, commit uint64) {
 		m.Contact, m.Match, m.Health = 0, commit, Healthy
 		return
 	}
-	c := n.contacts.of(m.ID)
+	c := n.contacts.contactOf(m.ID)
 	m.Match, m.Health = c.match, Silent
 	if !c.at.IsZero() {
 		m.Contact = time.Since(c.at)
 	}
 	switch {
-	case !n.alive(m.ID):
+	case !n.isAlive(m.ID):
 	case c.match+caughtUp < commit:
 		m.Health = CatchingUp
 	default:
@@ -79,18 +79,20 @@ func (n *Node) addContact(m *Member, commit uint64) {
 	}
 }
 
-// alive reports whether a member has answered this leader recently.
-func (n *Node) alive(id NodeID) bool {
-	return id == n.self.ID || time.Since(n.contacts.of(id).at) < n.silentAfter()
+// isAlive reports whether a member has answered this leader recently.
+func (n *Node) isAlive(id NodeID) bool {
+	return id == n.self.ID || time.Since(n.contacts.contactOf(id).at) < n.silentAfter()
 }
 
 func (n *Node) silentAfter() time.Duration { return max(time.Second, 2*n.config.Profile.Heartbeat) }
 
-func servers(r *raft.Raft) []raft.Server { return r.GetConfiguration().Configuration().Servers }
+func configuredServers(r *raft.Raft) []raft.Server {
+	return r.GetConfiguration().Configuration().Servers
+}
 
 func (n *Node) otherVoters() (peers []Peer) {
 	for _, s := range n.voterServers() {
-		peers = append(peers, n.addresses.locate(peerOf(s)))
+		peers = append(peers, n.addresses.withCurrentAddress(peerOf(s)))
 	}
 	return peers
 }
@@ -98,7 +100,7 @@ func (n *Node) otherVoters() (peers []Peer) {
 // voterServers returns the other voters as servers of Raft's configuration.
 func (n *Node) voterServers() (others []raft.Server) {
 	if r := n.raft.Load(); r != nil {
-		for _, s := range servers(r) { // Raft's own list: do not change it
+		for _, s := range configuredServers(r) { // Raft's own list: do not change it
 			if s.Suffrage == raft.Voter && s.ID != raft.ServerID(n.self.ID) {
 				others = append(others, s)
 			}
@@ -107,8 +109,8 @@ func (n *Node) voterServers() (others []raft.Server) {
 	return others
 }
 
-// find returns the member with that id or name.
-func (n *Node) find(idOrName string) (Member, error) {
+// findMember returns the member with that id or name.
+func (n *Node) findMember(idOrName string) (Member, error) {
 	for _, m := range n.Members() {
 		if string(m.ID) == idOrName || m.Name == idOrName {
 			return m, nil
@@ -117,9 +119,9 @@ func (n *Node) find(idOrName string) (Member, error) {
 	return Member{}, fmt.Errorf("%w: %q: 'weir raft list' shows the members", ErrNoMember, idOrName)
 }
 
-// change makes one membership change. what gets the current configuration, which only holdMembers
+// changeMembership makes one membership change. what gets the current configuration, which only holdMembers
 // keeps from changing: Raft does not tell the index that it would check.
-func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
+func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
@@ -129,11 +131,11 @@ func (n *Node) change(ctx context.Context, what func(r *raft.Raft, now []raft.Se
 	}
 	defer done()
 	r := n.raft.Load()
-	future, err := what(r, servers(r))
+	future, err := what(r, configuredServers(r))
 	if err != nil || future == nil {
 		return err
 	}
-	err = n.await(context.WithoutCancel(ctx), changeTimeout, future) // the change goes on even if the caller has gone
+	err = n.awaitFuture(context.WithoutCancel(ctx), changeTimeout, future) // the change goes on even if the caller has gone
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	}
@@ -157,8 +159,8 @@ type MemberChange struct {
 	Detail string
 }
 
-// changed reports a change, even if the caller that asked for it has gone.
-func (n *Node) changed(ctx context.Context, action string, p Peer, detail string) error {
+// reportChange reports a change, even if the caller that asked for it has gone.
+func (n *Node) reportChange(ctx context.Context, action string, p Peer, detail string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), changeTimeout)
 	defer cancel()
 	return n.config.MembersChanged(ctx, MemberChange{Action: action, Member: p, Detail: detail})
@@ -168,7 +170,7 @@ func (n *Node) changed(ctx context.Context, action string, p Peer, detail string
 // address.
 func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	action, detail := "add", "address="+p.Address
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			switch other := peerOf(s); {
 			case other.ID == p.ID:
@@ -182,7 +184,7 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	if err != nil {
 		return err
 	}
-	return n.changed(ctx, action, p, detail)
+	return n.reportChange(ctx, action, p, detail)
 }
 
 func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s", now.Address, old) }
@@ -190,7 +192,7 @@ func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s
 // Promote makes a member a voter. It refuses a member that has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	var promoted Peer
-	err := n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if s.ID != raft.ServerID(id) {
 				continue
@@ -198,10 +200,10 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 			if s.Suffrage == raft.Voter {
 				return nil, nil
 			}
-			if !n.alive(id) {
+			if !n.isAlive(id) {
 				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, peerOf(s))
 			}
-			if behind := int64(r.CommitIndex()) - int64(n.contacts.of(id).match); behind > caughtUp {
+			if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > caughtUp {
 				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, peerOf(s), behind)
 			}
 			promoted = peerOf(s)
@@ -212,7 +214,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	if err != nil || promoted.ID == "" {
 		return err
 	}
-	return n.changed(ctx, "promote", promoted, "now a voter")
+	return n.reportChange(ctx, "promote", promoted, "now a voter")
 }
 
 // Demote takes a member's vote. It refuses what Remove refuses, and a leader leaves its own
@@ -221,14 +223,14 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if err := n.hearVoters(ctx); err != nil {
 		return err
 	}
-	m, err := n.find(string(id))
+	m, err := n.findMember(string(id))
 	if err != nil || !m.Voter {
 		return err
 	}
 	if m.ID == n.self.ID {
 		return n.makeWay(ctx, m, force)
 	}
-	err = n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
@@ -237,7 +239,7 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if err != nil {
 		return err
 	}
-	return n.changed(ctx, "demote", m.Peer, "no longer a voter")
+	return n.reportChange(ctx, "demote", m.Peer, "no longer a voter")
 }
 
 // Remove removes a member. It refuses if the remaining voters would have no majority that
@@ -249,11 +251,11 @@ func (n *Node) Remove(ctx context.Context, idOrName string, force bool) error {
 	if force {
 		detail = "forced"
 	}
-	return n.remove(ctx, idOrName, force, detail)
+	return n.removeMember(ctx, idOrName, force, detail)
 }
 
-func (n *Node) remove(ctx context.Context, idOrName string, force bool, detail string) error {
-	m, err := n.find(idOrName)
+func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, detail string) error {
+	m, err := n.findMember(idOrName)
 	if err != nil {
 		return err
 	}
@@ -263,7 +265,7 @@ func (n *Node) remove(ctx context.Context, idOrName string, force bool, detail s
 	if m.ID == n.self.ID {
 		return n.makeWay(ctx, m, force)
 	}
-	err = n.change(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
+	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
 			return nil, err
 		}
@@ -273,7 +275,7 @@ func (n *Node) remove(ctx context.Context, idOrName string, force bool, detail s
 	if err != nil {
 		return err
 	}
-	return n.changed(ctx, "remove", m.Peer, detail)
+	return n.reportChange(ctx, "remove", m.Peer, detail)
 }
 
 func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
@@ -281,7 +283,7 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 	for _, s := range now {
 		if s.Suffrage == raft.Voter && s.ID != raft.ServerID(m.ID) {
 			voters++
-			if n.alive(NodeID(s.ID)) {
+			if n.isAlive(NodeID(s.ID)) {
 				live++
 			}
 		}
@@ -295,7 +297,7 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 	case live < majority:
 		return fmt.Errorf("%w: without %s, only %d of the %d remaining voters answer, and a majority needs %d: restart or add nodes first",
 			ErrRefused, m.Peer, live, voters, majority)
-	case !force && n.alive(m.ID) && live == majority && voters > 1:
+	case !force && n.isAlive(m.ID) && live == majority && voters > 1:
 		return fmt.Errorf("%w: %s works, and without it the cluster could not survive the loss of another node: add a node first, or use --force", ErrRefused, m.Peer)
 	}
 	return nil

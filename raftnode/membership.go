@@ -48,14 +48,14 @@ func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.H
 	return &pb.HelloReply{
 		NodeId: string(st.Self.ID), Name: st.Self.Name, Address: st.Self.Address, ClusterId: string(st.ClusterID),
 		LeaderAddress: st.Leader.Address, LeaderName: st.Leader.Name, NowMs: now.UnixMilli(),
-		BootstrapExpect: uint32(s.node.config.BootstrapExpect), Says: says(st),
-		Timings: s.node.profiles.own.proto(),
+		BootstrapExpect: uint32(s.node.config.BootstrapExpect), Says: statusLine(st),
+		Timings: s.node.profiles.own.toProto(),
 	}, nil
 }
 
-// says describes a node's state in one line. It leaves out what other nodes answered, because
+// statusLine describes a node's state in one line. It leaves out what other nodes answered, because
 // they are asked too.
-func says(s Status) string {
+func statusLine(s Status) string {
 	switch {
 	case s.ClusterID == "":
 		return "empty, waiting for a cluster"
@@ -89,12 +89,12 @@ func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.Joi
 			return reply, nil // not an error: the node asks four times a second
 		}
 	}
-	voter, err := s.node.admit(ctx, Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address})
+	voter, err := s.node.admitPeer(ctx, Peer{ID: NodeID(r.NodeId), Name: r.Name, Address: r.Address})
 	switch {
 	case errors.Is(err, ErrNoVote):
 		reply.NoVote = true
 	case errors.Is(err, ErrNotLeader) && st.Leader.ID == "":
-		reply.Why = "no leader: " + says(st)
+		reply.Why = "no leader: " + statusLine(st)
 	case errors.Is(err, ErrNotLeader):
 		reply.Why = fmt.Sprintf("ask the leader, %s", st.Leader)
 	case err != nil:
@@ -112,7 +112,7 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 	reply := &pb.NodeStatus{
 		NodeId: string(st.Self.ID), Name: st.Self.Name, Address: st.Self.Address, ClusterId: string(st.ClusterID),
 		State: st.State, Term: st.Term, LeaderName: st.Leader.Name, LeaderAddress: st.Leader.Address,
-		LastIndex: st.LastIndex, AppliedIndex: st.Applied, CommitIndex: st.Commit, LastContactMs: milliseconds(st.LastContact),
+		LastIndex: st.LastIndex, AppliedIndex: st.Applied, CommitIndex: st.Commit, LastContactMs: toMilliseconds(st.LastContact),
 		Ready: st.Ready, Why: st.Why, Disk: st.Disk, Warning: st.Warning, Version: s.node.config.Version, Revision: s.node.config.Revision,
 	}
 	if r := s.node.raft.Load(); r != nil {
@@ -122,7 +122,7 @@ func (s *MembershipServer) Status(context.Context, *pb.StatusRequest) (*pb.NodeS
 		reply.SnapshotIndex, reply.SnapshotMs = st.Snapshot.Index, st.Snapshot.At.UnixMilli()
 	}
 	for _, m := range st.Members {
-		reply.Members = append(reply.Members, m.proto())
+		reply.Members = append(reply.Members, m.toProto())
 	}
 	return reply, nil
 }
@@ -137,7 +137,7 @@ func (s *MembershipServer) ListMembers(ctx context.Context, r *pb.ListMembersReq
 	st := s.node.Status()
 	reply := &pb.ListMembersReply{ClusterId: string(st.ClusterID), Term: st.Term}
 	for _, m := range st.Members {
-		reply.Members = append(reply.Members, m.proto())
+		reply.Members = append(reply.Members, m.toProto())
 	}
 	return reply, nil
 }
@@ -155,7 +155,7 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	if err := checkHostPort(p.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	m, _ := s.node.find(r.NodeId) // it may be new
+	m, _ := s.node.findMember(r.NodeId) // it may be new
 	if m.Voter && !r.Voter {
 		return nil, s.toStatus(fmt.Errorf("%w: %s is a voter already; to make it a non-voter, run 'weir raft demote %s'", ErrRefused, m.Peer, m.Name))
 	}
@@ -165,26 +165,26 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 		}
 	}
 	if r.Voter {
-		if err := s.promote(ctx, p.ID); err != nil {
+		if err := s.promoteWhenCaughtUp(ctx, p.ID); err != nil {
 			return nil, s.toStatus(err)
 		}
 	}
-	m, err := s.node.find(r.NodeId)
+	m, err := s.node.findMember(r.NodeId)
 	if err != nil {
 		return nil, s.toStatus(err)
 	}
-	return &pb.AddMemberReply{Member: m.proto()}, nil
+	return &pb.AddMemberReply{Member: m.toProto()}, nil
 }
 
-// promote tries until the member has caught up or ctx ends.
-func (s *MembershipServer) promote(ctx context.Context, id NodeID) error {
+// promoteWhenCaughtUp tries until the member has caught up or ctx ends.
+func (s *MembershipServer) promoteWhenCaughtUp(ctx context.Context, id NodeID) error {
 	for {
 		err := s.node.Promote(ctx, id)
 		if !errors.Is(err, ErrRefused) {
 			return err
 		}
 		select {
-		case <-time.After(announceEvery):
+		case <-time.After(announceInterval):
 		case <-ctx.Done():
 			return fmt.Errorf("the member was added but does not vote yet; add it again to make it a voter: %w", err)
 		}
@@ -245,7 +245,7 @@ func certifiedName(p *peer.Peer) string {
 func (s *MembershipServer) sameCluster(ctx context.Context) error {
 	md, _ := metadata.FromIncomingContext(ctx)
 	for _, theirs := range md.Get(reason.MetaClusterID) {
-		switch own := s.node.cluster(); {
+		switch own := s.node.currentClusterID(); {
 		case own == "":
 			return withReason(status.Newf(codes.Unavailable, "%s does not belong to a cluster yet", s.node.self), reason.Empty, nil)
 		case theirs != string(own):

@@ -13,7 +13,7 @@ import (
 )
 
 func (s *MembershipServer) wrongCluster(theirs string) error {
-	own := s.node.cluster()
+	own := s.node.currentClusterID()
 	return withReason(status.Newf(codes.FailedPrecondition,
 		"%s belongs to cluster %s, the caller to cluster %s: correct the caller's --join addresses, or move its data directory away", s.node.self, own, theirs),
 		reason.WrongCluster, nil)
@@ -44,10 +44,10 @@ func withReason(s *status.Status, why string, more map[string]string) error {
 	return detailed.Err()
 }
 
-func (m Member) proto() *pb.Member {
+func (m Member) toProto() *pb.Member {
 	p := &pb.Member{
 		NodeId: string(m.ID), Name: m.Name, Address: m.Address, Suffrage: "nonvoter", Leader: m.Leader,
-		Health: string(m.Health), LastContactMs: milliseconds(m.Contact), MatchIndex: m.Match,
+		Health: string(m.Health), LastContactMs: toMilliseconds(m.Contact), MatchIndex: m.Match,
 	}
 	if m.Voter {
 		p.Suffrage = "voter"
@@ -55,7 +55,7 @@ func (m Member) proto() *pb.Member {
 	return p
 }
 
-func milliseconds(d time.Duration) int64 {
+func toMilliseconds(d time.Duration) int64 {
 	if d < 0 {
 		return -1
 	}

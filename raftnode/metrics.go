@@ -48,15 +48,15 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	}
 }
 
-// watch adds the gauges that are read from the node.
-func (m *metrics) watch(n *Node) {
+// registerGauges adds the gauges that are read from the node.
+func (m *metrics) registerGauges(n *Node) {
 	gauge := func(name, help string, value func(Status) float64) {
 		m.factory.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(n.Status()) })
 	}
 	gauge("weir_raft_term", "The current term.", func(s Status) float64 { return float64(s.Term) })
 	gauge("weir_raft_leader", "1 while this node is the leader.", func(s Status) float64 { return boolFloat(s.Leads) })
 	gauge("weir_raft_ready", "1 while this node is ready.", func(s Status) float64 { return boolFloat(s.Ready) })
-	gauge("weir_raft_other_profiles", "Members whose profile differs from this node's. The leader compares all members, other nodes only the leader.", func(s Status) float64 { return float64(len(n.profiles.odd(s))) })
+	gauge("weir_raft_other_profiles", "Members whose profile differs from this node's. The leader compares all members, other nodes only the leader.", func(s Status) float64 { return float64(len(n.profiles.mismatchedMembers(s))) })
 	gauge("weir_raft_commit_index", "Index of the last entry known to be committed.", func(s Status) float64 { return float64(s.Commit) })
 	gauge("weir_raft_applied_index", "Index of the last applied entry.", func(s Status) float64 { return float64(s.Applied) })
 	gauge("weir_raft_last_contact_seconds", "Time since the last contact with the leader; 0 on the leader, -1 if there was none.", func(s Status) float64 {

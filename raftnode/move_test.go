@@ -35,7 +35,7 @@ func (c *testCluster) awaitStoredAddresses() {
 	eventually(c.t, "the new addresses", func() error {
 		for _, n := range running {
 			for _, other := range running {
-				if stored := servers(n.node.raft.Load()); !strings.Contains(fmt.Sprint(stored), string(other.node.self.raftAddress())) {
+				if stored := configuredServers(n.node.raft.Load()); !strings.Contains(fmt.Sprint(stored), string(other.node.self.raftAddress())) {
 					return fmt.Errorf("%s has %v, without %s", n.name, stored, other.node.self)
 				}
 			}
@@ -103,7 +103,7 @@ func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
 	c.propose("after")
 	c.converge("before", "after")
 	c.awaitStoredAddresses()
-	if m, err := hub.node.find("n4"); err != nil || m.Voter {
+	if m, err := hub.node.findMember("n4"); err != nil || m.Voter {
 		t.Errorf("the move gave n4 a vote: %+v, %v", m, err)
 	}
 }
@@ -148,10 +148,10 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 		return nil
 	})
 	seeker.node.identifyNodeAt(t.Context(), moved.addr)
-	if found := seeker.node.addresses.locate(stored); found != stored {
+	if found := seeker.node.addresses.withCurrentAddress(stored); found != stored {
 		t.Fatalf("a node with another name counts as %s", found)
 	}
-	seeker.node.addresses.record(stored, moved.addr) // as if n2 had been there a moment ago
+	seeker.node.addresses.recordMove(stored, moved.addr) // as if n2 had been there a moment ago
 	if _, err := seeker.node.stream.Dial(stored.raftAddress(), patient.RPC); err == nil {
 		t.Error("Raft is connected to a node with another name")
 	}
@@ -160,12 +160,12 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 func TestFoundAddressYieldsToTheConfiguration(t *testing.T) {
 	var book addressBook
 	first, later := Peer{"id", "n1", "a:1"}, Peer{"id", "n1", "c:1"}
-	book.record(first, "b:1")
-	if got := book.locate(later); got != later {
+	book.recordMove(first, "b:1")
+	if got := book.withCurrentAddress(later); got != later {
 		t.Errorf("the configuration has %s, the book %s", later, got)
 	}
 	book.dropOutdated([]Peer{later})
-	if got := book.locate(first); got != first {
+	if got := book.withCurrentAddress(first); got != first {
 		t.Errorf("the member is back at %s, the book has %s", first, got)
 	}
 }

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	handshakeTime = 5 * time.Second
-	maxHandshakes = 1024 // at the same time
-	acceptTimeout = 5 * time.Second
+	handshakeTimeout = 5 * time.Second
+	maxHandshakes    = 1024 // at the same time
+	acceptTimeout    = 5 * time.Second
 )
 
 // Mux serves gRPC and Raft on one TLS port: the protocol that the client names in the handshake
@@ -32,7 +32,7 @@ type Mux struct {
 
 	grpc, raft muxListener
 	stop       sync.Once
-	certified  sync.Map // open connections whose callers have certificates: *closeNoter to *tls.Conn
+	certified  sync.Map // open connections whose callers have certificates: *untrackingConn to *tls.Conn
 }
 
 // NewMux takes over a TCP listener. The configuration must offer both protocols and verify a
@@ -76,16 +76,16 @@ func (m *Mux) Run(ctx context.Context) error {
 		case err != nil: // out of file descriptors, most likely
 			failures++
 			m.log.Warn("cannot accept a connection", "error", err)
-			time.Sleep(backoff(failures))
+			time.Sleep(retryDelay(failures))
 			continue
 		}
 		failures = 0
 		slots <- struct{}{}
 		handshakes.Go(func() {
-			conn, listener := m.handshake(ctx, conn)
+			conn, listener := m.handshakeAndRoute(ctx, conn)
 			<-slots
 			if listener != nil {
-				listener.hand(conn)
+				listener.deliverConn(conn)
 			}
 		})
 	}
@@ -99,11 +99,11 @@ func (m *Mux) close() {
 	})
 }
 
-// handshake returns the connection and the listener that gets it, or nil if it was refused.
-func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListener) {
-	noted := &closeNoter{raw, &m.certified}
+// handshakeAndRoute returns the connection and the listener that gets it, or nil if it was refused.
+func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *muxListener) {
+	noted := &untrackingConn{raw, &m.certified}
 	conn := tls.Server(noted, m.config)
-	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	err := conn.HandshakeContext(ctx)
 	protocol := conn.ConnectionState().NegotiatedProtocol
@@ -123,7 +123,7 @@ func (m *Mux) handshake(ctx context.Context, raw net.Conn) (net.Conn, *muxListen
 	case errors.Is(err, errNotANode):
 		m.log.Debug("raft connection refused", "remote", raw.RemoteAddr(), "error", err)
 		m.audit(raw.RemoteAddr().String(), err.Error())
-	case ok && distrust(problem.Problem):
+	case ok && isCertRejection(problem.Problem):
 		m.audit(raw.RemoteAddr().String(), distrusted)
 	case ok && aboutCertificates(problem.Problem):
 		m.audit(raw.RemoteAddr().String(), mtls.Explain(problem))
@@ -144,13 +144,13 @@ func (m *Mux) Recheck(check func(tls.ConnectionState) error) {
 	}
 }
 
-// closeNoter is a connection that leaves a set when it is closed.
-type closeNoter struct {
+// untrackingConn is a connection that leaves a set when it is closed.
+type untrackingConn struct {
 	net.Conn
 	open *sync.Map
 }
 
-func (c *closeNoter) Close() error {
+func (c *untrackingConn) Close() error {
 	c.open.Delete(c)
 	return c.Conn.Close()
 }
@@ -158,7 +158,7 @@ func (c *closeNoter) Close() error {
 // distrusted is the audit message about a caller that refuses this node's certificate.
 const distrusted = "the caller does not trust this node's certificate: it has expired, or the caller's capability or ca.pem is for another cluster or a replaced CA; the caller's own error says which"
 
-func distrust(p mtls.Problem) bool {
+func isCertRejection(p mtls.Problem) bool {
 	return p == mtls.RefusedCertificate || p == mtls.RefusedOtherCA
 }
 
@@ -210,8 +210,8 @@ type muxListener struct {
 	stop  sync.Once
 }
 
-// hand passes the connection to Accept, or closes it if nobody accepts it in time.
-func (l *muxListener) hand(conn net.Conn) {
+// deliverConn passes the connection to Accept, or closes it if nobody accepts it in time.
+func (l *muxListener) deliverConn(conn net.Conn) {
 	timeout := time.NewTimer(acceptTimeout)
 	defer timeout.Stop()
 	select {

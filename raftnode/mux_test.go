@@ -183,7 +183,7 @@ func TestMembershipService(t *testing.T) {
 	}
 }
 
-func TestAFailedTransferIsRefusedWithItsReason(t *testing.T) {
+func TestFailedTransferIsRefusedWithItsReason(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

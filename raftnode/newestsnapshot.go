@@ -21,8 +21,8 @@ type newestSnapshot struct {
 	info  atomic.Pointer[SnapshotInfo]
 }
 
-// look reads the store again. Call it whenever there is another snapshot.
-func (n *newestSnapshot) look() {
+// reloadInfo reads the store again. Call it whenever there is another snapshot.
+func (n *newestSnapshot) reloadInfo() {
 	list, err := n.store.List()
 	if err != nil || len(list) == 0 {
 		return // the next snapshot tries again

@@ -29,7 +29,7 @@ type Node struct {
 	log    hclog.Logger
 
 	dir       *dataDir
-	health    *health
+	health    *diskHealth
 	logs      *guardedLog
 	stable    *guardedStable
 	snapshots *raft.FileSnapshotStore
@@ -46,7 +46,7 @@ type Node struct {
 	stream    *stream
 	wire      *transport // Raft's messages, once it runs
 	transfers sync.WaitGroup
-	following following
+	following leaderWatches
 	profiles  *profiles
 	catchUp   *catchUp
 	term      atomic.Pointer[term] // nil: it does not lead
@@ -97,7 +97,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n.prober = &prober{node: n}
 	n.logs.leadership = n
 	if config.Registerer != nil {
-		n.metrics.watch(n)
+		n.metrics.registerGauges(n)
 	}
 	return n, nil
 }
@@ -107,7 +107,7 @@ func (n *Node) openStores() (err error) {
 	if n.dir, err = openDataDir(c.DataDir); err != nil {
 		return err
 	}
-	n.health = &health{}
+	n.health = &diskHealth{}
 	n.logs = &guardedLog{
 		open: c.openLog, monotonic: c.LogStore == WAL, deadline: c.StoreDeadline,
 		health: n.health, log: n.log.Named("store"), closing: n.stopping,
@@ -119,7 +119,7 @@ func (n *Node) openStores() (err error) {
 		return err
 	}
 	n.stable = &guardedStable{
-		open: c.openStable, settle: n.logs.settle, deadline: c.StoreDeadline,
+		open: c.openStable, settle: n.logs.awaitAbandonedWrites, deadline: c.StoreDeadline,
 		health: n.health, log: n.log.Named("store"), closing: n.stopping, probing: make(chan struct{}, 1),
 	}
 	n.stable.probing <- struct{}{}
@@ -146,13 +146,13 @@ func (n *Node) openStores() (err error) {
 	if n.fitness.why, err = n.dir.readUnfit(); err != nil {
 		return err
 	}
-	n.logs.floor = &floor{stable: n.stable, index: known}
-	n.logs.floor.raise(last)
-	return n.identify()
+	n.logs.floor = &minLastIndex{stable: n.stable, index: known}
+	n.logs.floor.raiseTo(last)
+	return n.resolveIDs()
 }
 
-// identify determines the ids of this node and its cluster.
-func (n *Node) identify() error {
+// resolveIDs determines the ids of this node and its cluster.
+func (n *Node) resolveIDs() error {
 	id, err := n.dir.nodeID(n.hasState)
 	if err != nil {
 		return err
@@ -210,9 +210,9 @@ func (n *Node) ID() NodeID { return n.self.ID }
 func (n *Node) Name() string { return n.self.Name }
 
 // ClusterID is empty until the node belongs to a cluster.
-func (n *Node) ClusterID() ClusterID { return n.cluster() }
+func (n *Node) ClusterID() ClusterID { return n.currentClusterID() }
 
-func (n *Node) cluster() ClusterID {
+func (n *Node) currentClusterID() ClusterID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.clusterID
@@ -220,13 +220,13 @@ func (n *Node) cluster() ClusterID {
 
 func (n *Node) raftRuns() bool { return n.raft.Load() != nil }
 
-func (n *Node) probe(ctx context.Context) error { return n.stable.probe(ctx) }
+func (n *Node) probeDisk(ctx context.Context) error { return n.stable.probeDisk(ctx) }
 
-func (n *Node) leading() bool {
+func (n *Node) isLeading() bool {
 	r := n.raft.Load()
 	return r != nil && r.State() == raft.Leader
 }
 
-func (n *Node) askOthers() { n.prober.ask() }
+func (n *Node) askOthers() { n.prober.startRound() }
 
-func (n *Node) othersWrite() bool { return n.prober.heard(time.Second) }
+func (n *Node) othersWrite() bool { return n.prober.hasConfirmation(time.Second) }

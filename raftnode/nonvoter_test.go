@@ -32,7 +32,7 @@ func unjoined(c *Config) {
 	}
 }
 
-func TestWhoIsAddedWithoutAVoteGetsNone(t *testing.T) {
+func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, unjoined)
 	c.startAll()
@@ -117,13 +117,13 @@ func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	leader := c.leader()
 	var begun time.Time
 	eventually(t, "a moment that no answer confirms", func() error { // a heartbeat may come in between
-		if begun = time.Now(); leader.node.confirmed(begun) {
+		if begun = time.Now(); leader.node.hasQuorumSince(begun) {
 			return errors.New("confirmed by answers to earlier questions")
 		}
 		return nil
 	})
 	must(t, leader.node.Verify(t.Context()))
-	if !leader.node.confirmed(begun) {
+	if !leader.node.hasQuorumSince(begun) {
 		t.Error("not confirmed by a read")
 	}
 }

@@ -7,16 +7,16 @@ import (
 	"time"
 )
 
-// compareEvery is how often a node looks for a recovery of its cluster that it has missed.
-const compareEvery = 5 * time.Second
+// recoveryCheckInterval is how often a node looks for a recovery of its cluster that it has missed.
+const recoveryCheckInterval = 5 * time.Second
 
 // compareClusters asks the other nodes which cluster they belong to. It reports an error, with
 // which this node has to stop, if a join address belongs to another cluster when the node starts,
 // or if the cluster was recovered without this node, at any time.
 func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
-	again := time.NewTicker(compareEvery)
+	again := time.NewTicker(recoveryCheckInterval)
 	defer again.Stop()
-	said := repeats{after: time.Hour}
+	said := repeatFilter{after: time.Hour}
 	for first := true; ; first = false {
 		err := n.compareOnce(ctx, first, &said)
 		if err != nil {
@@ -45,27 +45,27 @@ func (n *Node) mayLead(term context.Context) bool {
 	}
 }
 
-func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeats) error {
+func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilter) error {
 	addresses := n.joinAddresses()
-	answers := make([]answer, len(addresses))
+	answers := make([]helloAnswer, len(addresses))
 	var asking sync.WaitGroup
 	for i, address := range addresses {
-		asking.Go(func() { answers[i] = n.hello(ctx, address) })
+		asking.Go(func() { answers[i] = n.queryIdentity(ctx, address) })
 	}
 	asking.Wait()
-	own := n.cluster()
+	own := n.currentClusterID()
 	for _, a := range answers {
 		switch {
 		case a.cluster == "" || a.cluster == own:
-		case a.cluster.replaces(own) && n.raft.Load().LastIndex() == 0: // it has waited for this
+		case a.cluster.isRecoveryOf(own) && n.raft.Load().LastIndex() == 0: // it has waited for this
 			n.log.Info("the cluster was recovered; joining it", "cluster", a.cluster)
-			return n.adopt(a.cluster)
-		case a.cluster.replaces(own):
+			return n.adoptCluster(a.cluster)
+		case a.cluster.isRecoveryOf(own):
 			return configError("data directory %s: %w: the cluster lost its majority and was recovered, and this node's data is from before: "+
 				"if 'weir server recover --member' listed this node, run the same command here, otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
-		case own.replaces(a.cluster) && !said.news(a.peer.Name):
-		case own.replaces(a.cluster):
+		case own.isRecoveryOf(a.cluster) && !said.shouldLog(a.peer.Name):
+		case own.isRecoveryOf(a.cluster):
 			n.log.Warn("a node still runs with data from before this cluster was recovered: run 'weir server reset' there", "node", a.peer)
 		case starting && a.cluster.Origin() == own.Origin():
 			return configError("data directory %s: %w: the cluster was recovered both here and on %s: keep one of the two, and run 'weir server reset' on the other",

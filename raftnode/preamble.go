@@ -43,14 +43,14 @@ type preambleReply struct {
 // may write six bytes for one: the reply still fits its frame.
 const maxRefusal = 4 << 10
 
-func refusal(err error) string {
+func refusalText(err error) string {
 	text := err.Error()
 	return text[:min(len(text), maxRefusal)]
 }
 
-// severity is the level at which a refusal is logged. Probes are refused for as long as a disk
+// refusalLogLevel is the level at which a refusal is logged. Probes are refused for as long as a disk
 // stalls, which is logged separately.
-func (p preamble) severity() hclog.Level {
+func (p preamble) refusalLogLevel() hclog.Level {
 	if p.For == forProbe {
 		return hclog.Debug
 	}
@@ -81,8 +81,8 @@ func readFrame(r io.Reader, v any) error {
 	return json.Unmarshal(body, v)
 }
 
-// greet sends the preamble and returns the reply once the other side has agreed.
-func greet(conn io.ReadWriter, p preamble, to Peer) (reply preambleReply, err error) {
+// exchangePreamble sends the preamble and returns the reply once the other side has agreed.
+func exchangePreamble(conn io.ReadWriter, p preamble, to Peer) (reply preambleReply, err error) {
 	if err := writeFrame(conn, p); err != nil {
 		return reply, fmt.Errorf("greet %s: %w", to, err)
 	}

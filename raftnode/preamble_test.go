@@ -51,7 +51,7 @@ func FuzzReply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		p := preamble{For: forRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2"}
-		reply, err := greet(&talk{answer: bytes.NewReader(answer)}, p, Peer{ID: "n2"})
+		reply, err := exchangePreamble(&talk{answer: bytes.NewReader(answer)}, p, Peer{ID: "n2"})
 		if agreed := reply.ID == "n2" && reply.Refused == "" && (reply.Cluster == "" || reply.Cluster == "c1"); err == nil && !agreed {
 			t.Errorf("%+v was taken for a yes", reply)
 		}
@@ -67,9 +67,9 @@ type talk struct {
 func (c *talk) Read(p []byte) (int, error) { return c.answer.Read(p) }
 
 // A refusal quotes the caller, who may have said much: it still arrives as one frame.
-func TestALongRefusalArrives(t *testing.T) {
+func TestLongRefusalArrives(t *testing.T) {
 	var b bytes.Buffer
-	if err := writeFrame(&b, preambleReply{ID: "n2", Refused: refusal(errors.New(strings.Repeat("\x01", 60_000)))}); err != nil {
+	if err := writeFrame(&b, preambleReply{ID: "n2", Refused: refusalText(errors.New(strings.Repeat("\x01", 60_000)))}); err != nil {
 		t.Fatal(err)
 	}
 	var r preambleReply

@@ -18,30 +18,30 @@ type prober struct {
 	last    time.Time // when a voter last confirmed
 }
 
-// probeTime limits one round. A disk that takes longer does not count as working.
-const probeTime = 800 * time.Millisecond
+// probeTimeout limits one round. A disk that takes longer does not count as working.
+const probeTimeout = 800 * time.Millisecond
 
-// ask starts a round, unless one is under way.
-func (p *prober) ask() {
+// startRound starts a round, unless one is under way.
+func (p *prober) startRound() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.running {
 		return
 	}
 	p.running = true
-	p.rounds.Go(p.round)
+	p.rounds.Go(p.probeVoters)
 }
 
-func (p *prober) round() {
-	ctx, cancel := context.WithTimeout(context.Background(), probeTime)
+func (p *prober) probeVoters() {
+	ctx, cancel := context.WithTimeout(context.Background(), probeTimeout)
 	defer cancel()
 	begun := time.Now()
 	var voters sync.WaitGroup
 	for _, v := range p.node.otherVoters() {
 		voters.Go(func() {
 			asked := time.Now()
-			if p.node.stream.ask(ctx, v, forProbe, p.node.cluster()) == nil {
-				p.confirm(asked)
+			if p.node.stream.sendRequest(ctx, v, forProbe, p.node.currentClusterID()) == nil {
+				p.recordConfirmation(asked)
 			}
 		})
 	}
@@ -54,7 +54,7 @@ func (p *prober) round() {
 	}
 }
 
-func (p *prober) confirm(at time.Time) {
+func (p *prober) recordConfirmation(at time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if at.After(p.last) {
@@ -62,8 +62,8 @@ func (p *prober) confirm(at time.Time) {
 	}
 }
 
-// heard reports whether a voter has confirmed within the given time.
-func (p *prober) heard(within time.Duration) bool {
+// hasConfirmation reports whether a voter has confirmed within the given time.
+func (p *prober) hasConfirmation(within time.Duration) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.last) < within

@@ -20,13 +20,13 @@ type timings struct {
 	LeaseMS     int64  `json:"lease_ms"`
 }
 
-func (p Profile) timings() *timings {
+func (p Profile) sharedTimings() *timings {
 	return &timings{p.Name, p.Heartbeat.Milliseconds(), p.Election.Milliseconds(), p.Lease.Milliseconds()}
 }
 
-// proto gives half of the heartbeat timeout as the lease. It was that in release 0.1.0, whose
+// toProto gives half of the heartbeat timeout as the lease. It was that in release 0.1.0, whose
 // leaders refuse a new node with another lease.
-func (t *timings) proto() *pb.Timings {
+func (t *timings) toProto() *pb.Timings {
 	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.HeartbeatMS / 2}
 }
 
@@ -38,9 +38,9 @@ func timingsOf(t *pb.Timings) *timings {
 	return &timings{t.Profile, t.HeartbeatMs, t.ElectionMs, t.LeaseMs}
 }
 
-// differ reports whether two nodes have different profiles. An unknown one does not differ, nor
+// differsFrom reports whether two nodes have different profiles. An unknown one does not differ, nor
 // does the same profile of another release.
-func (t *timings) differ(other *timings) bool {
+func (t *timings) differsFrom(other *timings) bool {
 	return t != nil && other != nil && t.Profile != other.Profile
 }
 
@@ -62,31 +62,31 @@ type profiles struct {
 }
 
 func newProfiles(own Profile, log hclog.Logger) *profiles {
-	return &profiles{own: own.timings(), log: log, seen: map[NodeID]*timings{}}
+	return &profiles{own: own.sharedTimings(), log: log, seen: map[NodeID]*timings{}}
 }
 
-// note records the timings that another node sent, and logs a change.
-func (p *profiles) note(id NodeID, name string, says *timings) {
+// recordTimings records the timings that another node sent, and logs a change.
+func (p *profiles) recordTimings(id NodeID, name string, says *timings) {
 	p.mu.Lock()
 	before := p.seen[id]
 	p.seen[id] = says
 	p.mu.Unlock()
-	switch was, is := p.own.differ(before), p.own.differ(says); {
-	case is && (!was || before.differ(says)):
+	switch was, is := p.own.differsFrom(before), p.own.differsFrom(says); {
+	case is && (!was || before.differsFrom(says)):
 		p.log.Warn("another node runs a different profile: "+oneProfile, "node", name, "profile", says, "own", p.own)
 	case was && !is:
 		p.log.Info("another node runs the same profile again", "node", name, "profile", says)
 	}
 }
 
-// odd lists the members whose timings differ from this node's. The leader compares all members,
+// mismatchedMembers lists the members whose timings differ from this node's. The leader compares all members,
 // a follower only the leader: followers seldom connect to each other, and what they know of
 // each other gets old.
-func (p *profiles) odd(s Status) (found []string) {
+func (p *profiles) mismatchedMembers(s Status) (found []string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, m := range s.Members {
-		if says := p.seen[m.ID]; p.own.differ(says) && (m.Leader || s.Leader.ID == s.Self.ID) {
+		if says := p.seen[m.ID]; p.own.differsFrom(says) && (m.Leader || s.Leader.ID == s.Self.ID) {
 			found = append(found, fmt.Sprintf("node %s runs profile %s", m.Name, says))
 		}
 	}
@@ -94,9 +94,9 @@ func (p *profiles) odd(s Status) (found []string) {
 	return found
 }
 
-// warning names the members with different timings, or is empty.
-func (p *profiles) warning(s Status) string {
-	odd := p.odd(s)
+// mismatchWarning names the members with different timings, or is empty.
+func (p *profiles) mismatchWarning(s Status) string {
+	odd := p.mismatchedMembers(s)
 	if len(odd) == 0 {
 		return ""
 	}
@@ -107,7 +107,7 @@ func (p *profiles) warning(s Status) string {
 // different timings, so that an operator can change one node after the other.
 func (n *Node) mayJoin(id NodeID, name string, says *timings) error {
 	own := n.profiles.own
-	if !own.differ(says) || slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID == id }) {
+	if !own.differsFrom(says) || slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
 	}
 	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, oneProfile)

@@ -31,7 +31,7 @@ func (n *testNode) warns(want string) error {
 	return fmt.Errorf("%s warns %q, want %q", n.name, s.Warning, want)
 }
 
-func TestANodeWithAnotherProfileDoesNotJoin(t *testing.T) {
+func TestNodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 	t.Parallel()
 	profile := map[string]Profile{"n2": slower}
 	c := mixedCluster(t, 1, profile)
@@ -58,7 +58,7 @@ func TestANodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 	c.converge("a")
 }
 
-func TestAProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
+func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 	t.Parallel()
 	profile := map[string]Profile{}
 	c := mixedCluster(t, 3, profile)

@@ -59,8 +59,8 @@ func newProposer(timeout time.Duration, m *metrics) *proposer {
 	return &proposer{timeout: timeout, metrics: m, wake: make(chan struct{}, 1), slots: make(chan struct{}, depth)}
 }
 
-// pause returns when no entry is in flight. Proposals then wait until resume is called.
-func (p *proposer) pause(ctx context.Context) (resume func(), err error) {
+// pauseProposals returns when no entry is in flight. Proposals then wait until resume is called.
+func (p *proposer) pauseProposals(ctx context.Context) (resume func(), err error) {
 	held := 0
 	resume = func() {
 		for range held {
@@ -100,12 +100,12 @@ func (n *Node) Propose(ctx context.Context, command []byte) (any, error) {
 // Commands are applied in the order of these calls. The caller must not change the command
 // before done is called.
 func (n *Node) ProposeAsync(command []byte, done func(any, error)) {
-	if err := n.proposer.add(proposal{command, done}); err != nil {
+	if err := n.proposer.enqueueProposal(proposal{command, done}); err != nil {
 		done(nil, err)
 	}
 }
 
-func (p *proposer) add(c proposal) error {
+func (p *proposer) enqueueProposal(c proposal) error {
 	if len(c.command) > MaxCommand {
 		return ErrTooLarge
 	}
@@ -122,7 +122,7 @@ func (p *proposer) add(c proposal) error {
 		p.mu.Unlock()
 		return ErrBusy
 	}
-	p.push(c, size)
+	p.appendToBatch(c, size)
 	p.mu.Unlock()
 	select {
 	case p.wake <- struct{}{}:
@@ -131,7 +131,7 @@ func (p *proposer) add(c proposal) error {
 	return nil
 }
 
-func (p *proposer) push(c proposal, size int) {
+func (p *proposer) appendToBatch(c proposal, size int) {
 	last := len(p.waiting) - 1
 	if last < 0 || p.waiting[last].size+size > maxEntry {
 		p.waiting = append(p.waiting, batch{commands: p.spare})
@@ -145,8 +145,8 @@ func (p *proposer) push(c proposal, size int) {
 	p.bytes += size
 }
 
-// take returns the next entry's commands, and whether more are waiting.
-func (p *proposer) take() (b batch, more bool) {
+// takeBatch returns the next entry's commands, and whether more are waiting.
+func (p *proposer) takeBatch() (b batch, more bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.waiting) == 0 {
@@ -159,8 +159,8 @@ func (p *proposer) take() (b batch, more bool) {
 	return b, len(p.waiting) > 0
 }
 
-// recycle keeps a settled batch's memory for the next one.
-func (p *proposer) recycle(b batch) {
+// recycleBatch keeps a settled batch's memory for the next one.
+func (p *proposer) recycleBatch(b batch) {
 	clear(b.commands)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -181,11 +181,11 @@ func (p *proposer) run(ctx context.Context, r *raft.Raft) {
 	go func() {
 		defer close(settled)
 		for e := range inFlight {
-			p.settle(ctx, e)
+			p.answerEntry(ctx, e)
 			<-p.slots
 		}
 	}()
-	p.commit(ctx, r, inFlight)
+	p.commitBatches(ctx, r, inFlight)
 	close(inFlight)
 	<-settled
 
@@ -195,12 +195,12 @@ func (p *proposer) run(ctx context.Context, r *raft.Raft) {
 	p.waiting, p.count, p.bytes = nil, 0, 0
 	p.mu.Unlock()
 	for _, b := range waiting {
-		refuse(b, ErrClosed)
+		failBatch(b, ErrClosed)
 	}
 }
 
-// commit passes entries to Raft, as many at a time as there are slots.
-func (p *proposer) commit(ctx context.Context, r *raft.Raft, inFlight chan<- entryInFlight) {
+// commitBatches passes entries to Raft, as many at a time as there are slots.
+func (p *proposer) commitBatches(ctx context.Context, r *raft.Raft, inFlight chan<- entryInFlight) {
 	for more := false; ; {
 		if !more {
 			select {
@@ -215,7 +215,7 @@ func (p *proposer) commit(ctx context.Context, r *raft.Raft, inFlight chan<- ent
 			return
 		}
 		e := entryInFlight{begun: time.Now()}
-		if e.batch, more = p.take(); len(e.commands) > 0 && r.State() == raft.Leader {
+		if e.batch, more = p.takeBatch(); len(e.commands) > 0 && r.State() == raft.Leader {
 			p.metrics.batch.Observe(float64(len(e.commands)))
 			e.apply = r.ApplyLog(raft.Log{Data: encodeEntry(e.batch)}, p.timeout)
 		}
@@ -223,16 +223,16 @@ func (p *proposer) commit(ctx context.Context, r *raft.Raft, inFlight chan<- ent
 	}
 }
 
-// settle waits for an entry and answers its commands.
-func (p *proposer) settle(ctx context.Context, e entryInFlight) {
-	defer p.recycle(e.batch)
+// answerEntry waits for an entry and answers its commands.
+func (p *proposer) answerEntry(ctx context.Context, e entryInFlight) {
+	defer p.recycleBatch(e.batch)
 	if e.apply == nil {
-		refuse(e.batch, ErrNotLeader)
+		failBatch(e.batch, ErrNotLeader)
 		return
 	}
-	if err := p.wait(ctx, e); err != nil {
+	if err := p.awaitEntry(ctx, e); err != nil {
 		p.metrics.failed.Add(float64(len(e.commands)))
-		refuse(e.batch, outcome(err))
+		failBatch(e.batch, translateProposalError(err))
 		return
 	}
 	p.metrics.commits.Add(float64(len(e.commands)))
@@ -245,9 +245,9 @@ func (p *proposer) settle(ctx context.Context, e entryInFlight) {
 	clear(results) // Raft's log cache keeps the entry, and the entry its response
 }
 
-// wait returns when the entry is decided or the timeout has passed: Raft has no deadline for an
+// awaitEntry returns when the entry is decided or the timeout has passed: Raft has no deadline for an
 // entry that it has accepted.
-func (p *proposer) wait(ctx context.Context, e entryInFlight) error {
+func (p *proposer) awaitEntry(ctx context.Context, e entryInFlight) error {
 	decided := make(chan error, 1)
 	go func() { decided <- e.apply.Error() }()
 	deadline := time.NewTimer(p.timeout)
@@ -262,7 +262,7 @@ func (p *proposer) wait(ctx context.Context, e entryInFlight) error {
 	}
 }
 
-func refuse(b batch, err error) {
+func failBatch(b batch, err error) {
 	for i := range b.commands {
 		b.commands[i].done(nil, err)
 	}

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// repeats finds log messages that were logged a short time ago: a node that tries
+// repeatFilter finds log messages that were logged a short time ago: a node that tries
 // something several times a second does not log each failure.
-type repeats struct {
+type repeatFilter struct {
 	after time.Duration // log the same message again
 
 	mu     sync.Mutex
@@ -21,8 +21,8 @@ type repeats struct {
 // maxRepeats is how many messages are remembered.
 const maxRepeats = 256
 
-// news reports whether to log a message.
-func (r *repeats) news(message string) bool {
+// shouldLog reports whether to log a message.
+func (r *repeatFilter) shouldLog(message string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := time.Now()
@@ -50,29 +50,29 @@ func withoutNumbers(report string) string {
 // member that is down.
 type raftLogger struct {
 	hclog.Logger
-	repeats repeats
+	repeats repeatFilter
 }
 
 func newRaftLogger(l hclog.Logger) hclog.Logger {
-	return &raftLogger{Logger: l, repeats: repeats{after: 10 * time.Second}}
+	return &raftLogger{Logger: l, repeats: repeatFilter{after: 10 * time.Second}}
 }
 
 // Error implements hclog.Logger.
 func (l *raftLogger) Error(msg string, args ...any) {
-	if l.repeats.news(subject(msg, args)) {
+	if l.repeats.shouldLog(messageKey(msg, args)) {
 		l.Logger.Error(msg, args...)
 	}
 }
 
 // Warn implements hclog.Logger.
 func (l *raftLogger) Warn(msg string, args ...any) {
-	if l.repeats.news(subject(msg, args)) {
+	if l.repeats.shouldLog(messageKey(msg, args)) {
 		l.Logger.Warn(msg, args...)
 	}
 }
 
-// subject is a message with its first value, which names the member that it is about.
-func subject(msg string, args []any) string {
+// messageKey is a message with its first value, which names the member that it is about.
+func messageKey(msg string, args []any) string {
 	if len(args) < 2 {
 		return msg
 	}

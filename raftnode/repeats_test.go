@@ -22,7 +22,7 @@ func (c *lineCount) Write(p []byte) (int, error) {
 }
 
 // A resolver's error names the port from which it has asked.
-func TestANameThatDoesNotResolveIsLoggedOnce(t *testing.T) {
+func TestNameThatDoesNotResolveIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	var asked atomic.Int64
 	var log lineCount

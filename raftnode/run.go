@@ -64,15 +64,15 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 	if err != nil {
 		return fmt.Errorf("start node %s: %w", n.self, err)
 	}
-	n.log.Info("node is running", "node", n.self, "id", n.self.ID, "cluster", n.cluster(), "store", n.config.LogStore)
+	n.log.Info("node is running", "node", n.self, "id", n.self.ID, "cluster", n.currentClusterID(), "store", n.config.LogStore)
 
 	foreign := make(chan error, 1)
 	for _, part := range []func(){
-		func() { terms.watch(work, notify) },
-		func() { terms.serve(work) },
+		func() { terms.watchLeadership(work, notify) },
+		func() { terms.serveTerms(work) },
 		func() { n.proposer.run(work, r) },
 		func() { n.verifier.run(work, r) },
-		func() { n.announce(work) },
+		func() { n.announceUntilVoter(work) },
 		func() { n.findMembers(work) },
 		func() { n.saveAddresses(work) },
 		func() { n.noticeRemoval(work) },
@@ -153,8 +153,8 @@ func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	return c
 }
 
-// await waits for a future, which has no deadline of its own.
-func (n *Node) await(ctx context.Context, timeout time.Duration, f raft.Future) error {
+// awaitFuture waits for a future, which has no deadline of its own.
+func (n *Node) awaitFuture(ctx context.Context, timeout time.Duration, f raft.Future) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("no answer from Raft within %v", timeout))
 	defer cancel()
 	ended := make(chan error, 1)
@@ -171,7 +171,7 @@ func (n *Node) stopRaft(r *raft.Raft) error {
 	n.beginStop()
 	stopped := r.Shutdown()
 	n.stream.end() // ends calls that still wait for an answer
-	err := n.await(context.Background(), stopTimeout, stopped)
+	err := n.awaitFuture(context.Background(), stopTimeout, stopped)
 	if err != nil {
 		err = fmt.Errorf("stop raft: %w", err)
 	}

@@ -11,9 +11,9 @@ import (
 // 16 MiB. Over a slow link they would arrive too late every time.
 const maxAppend = 1 << 20
 
-// shorten removes the entries after maxAppend. Raft looks in the request for what was sent, and
+// truncateAppend removes the entries after maxAppend. Raft looks in the request for what was sent, and
 // continues from there.
-func shorten(r *raft.AppendEntriesRequest) {
+func truncateAppend(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range r.Entries {
 		if size += len(l.Data); size >= maxAppend {

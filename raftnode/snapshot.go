@@ -72,18 +72,18 @@ func (p *persister) Persist(sink raft.SnapshotSink) error {
 		to: sink, file: filepath.Join(p.options.dir, sink.ID()+".tmp", "state.bin"),
 		pace: pacer{rate: p.options.rate, begun: begun, stop: p.options.stop},
 	}
-	if err := p.write(w); err != nil {
+	if err := p.writeSnapshot(w); err != nil {
 		return fmt.Errorf("write snapshot at index %d: %w", p.index, err)
 	}
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("finish snapshot at index %d: %w", p.index, err)
 	}
-	p.newest.look()
+	p.newest.reloadInfo()
 	p.metrics.snapshot.Observe(time.Since(begun).Seconds())
 	return nil
 }
 
-func (p *persister) write(w io.Writer) error {
+func (p *persister) writeSnapshot(w io.Writer) error {
 	if _, err := w.Write(snapshotHeader{p.index, p.bytes}.encode()); err != nil {
 		return err
 	}
@@ -93,7 +93,7 @@ func (p *persister) write(w io.Writer) error {
 		return err
 	}
 	slow := &pacer{rate: encodeRate, begun: time.Now(), stop: p.options.stop}
-	if _, err := p.snapshot.WriteTo(slowly{z, slow}); err != nil {
+	if _, err := p.snapshot.WriteTo(pausingWriter{z, slow}); err != nil {
 		return errors.Join(err, z.Close())
 	}
 	return z.Close()
@@ -109,19 +109,19 @@ const breath = 256 << 10
 // Slowly returns a writer that pauses like that of a snapshot, for other work on a whole state.
 // It fails once stop is closed.
 func Slowly(to io.Writer, stop <-chan struct{}) io.Writer {
-	return slowly{to, &pacer{rate: encodeRate, begun: time.Now(), stop: stop}}
+	return pausingWriter{to, &pacer{rate: encodeRate, begun: time.Now(), stop: stop}}
 }
 
-// slowly is a writer that pauses.
-type slowly struct {
+// pausingWriter is a writer that pauses.
+type pausingWriter struct {
 	to    io.Writer
 	pacer *pacer
 }
 
-func (s slowly) Write(p []byte) (int, error) {
+func (s pausingWriter) Write(p []byte) (int, error) {
 	n, err := s.to.Write(p)
 	if err == nil {
-		err = s.pacer.spend(int64(n), breath)
+		err = s.pacer.throttleBytes(int64(n), breath)
 	}
 	return n, err
 }
@@ -135,8 +135,8 @@ type pacer struct {
 	owed  int64 // since the last wait
 }
 
-// spend counts n bytes, and waits after each portion.
-func (p *pacer) spend(n, portion int64) error {
+// throttleBytes counts n bytes, and waits after each portion.
+func (p *pacer) throttleBytes(n, portion int64) error {
 	p.done += n
 	if p.owed += n; p.owed < portion {
 		return nil
@@ -173,7 +173,7 @@ func (w *pacedWriter) Write(p []byte) (int, error) {
 	if err := syncFile(w.file); err != nil {
 		return n, err
 	}
-	return n, w.pace.spend(portion, 0)
+	return n, w.pace.throttleBytes(portion, 0)
 }
 
 // syncFile flushes a file that someone else is writing.

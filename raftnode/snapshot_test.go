@@ -40,7 +40,7 @@ func TestSnapshotAndRestart(t *testing.T) {
 	})
 }
 
-func TestANodeThatCannotReadItsSnapshotSaysWhy(t *testing.T) {
+func TestNodeThatCannotReadItsSnapshotSaysWhy(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()
@@ -78,7 +78,7 @@ func TestDamagedSnapshotsAreReported(t *testing.T) {
 	}
 }
 
-func TestAFollowerFarBehindGetsASnapshot(t *testing.T) {
+func TestFollowerFarBehindGetsASnapshot(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 1; c.walSegment = 64 << 10 })
 		c.startAll()
@@ -136,7 +136,7 @@ func TestDueTakesTurns(t *testing.T) {
 		var at []uint64
 		last := uint64(0)
 		for now := uint64(0); now <= 2700; now++ {
-			if due(last, now, every, phase) {
+			if isSnapshotDue(last, now, every, phase) {
 				at = append(at, now)
 				last = now
 			}
@@ -150,7 +150,7 @@ func TestDueTakesTurns(t *testing.T) {
 func TestSnapshotFormat(t *testing.T) {
 	var file bytes.Buffer
 	commands := tallySnapshot{"a", strings.Repeat("b", 1<<20)}
-	must(t, (&persister{snapshot: commands, index: 7, bytes: 9}).write(&file))
+	must(t, (&persister{snapshot: commands, index: 7, bytes: 9}).writeSnapshot(&file))
 	if file.Len() > 10<<10 {
 		t.Errorf("%d bytes: not compressed", file.Len())
 	}
@@ -189,7 +189,7 @@ func TestPacedWriter(t *testing.T) {
 	}
 }
 
-func TestABrokenNewestSnapshotIsReported(t *testing.T) {
+func TestBrokenNewestSnapshotIsReported(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1, func(c *Config) { c.TrailingLogs = 1 })
 	c.startAll()

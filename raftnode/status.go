@@ -37,7 +37,7 @@ type Status struct {
 
 // Status describes the node. It never blocks.
 func (n *Node) Status() Status {
-	s := Status{Self: n.self, ClusterID: n.cluster(), LastContact: -1}
+	s := Status{Self: n.self, ClusterID: n.currentClusterID(), LastContact: -1}
 	r := n.raft.Load()
 	if r == nil {
 		n.mu.Lock()
@@ -67,7 +67,7 @@ func (n *Node) Status() Status {
 		s.State = "joining"
 	}
 	s.Disk, s.Snapshot = n.health.String(), n.replica.newest.get()
-	s.Why, s.Warning = n.unready(s, member), n.profiles.warning(s)
+	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
 	s.Ready = s.Why == ""
 	return s
 }
@@ -80,7 +80,7 @@ const maxLag = 1000
 const notMember = "this node is not a member of the cluster: it was removed, or has not heard yet that it was added; " +
 	"to bring back a removed node, run 'weir server reset' and start it with --join"
 
-func (n *Node) unready(s Status, member bool) string {
+func (n *Node) notReadyReason(s Status, member bool) string {
 	if s.Disk != "" {
 		return s.Disk
 	}

@@ -38,15 +38,15 @@ type stream struct {
 
 // host answers what the stream itself does not know.
 type host interface {
-	cluster() ClusterID
+	currentClusterID() ClusterID
 	raftRuns() bool
-	claim(ClusterID) error
-	invite(ClusterID) error
-	probe(context.Context) error
+	acceptClaim(ClusterID) error
+	recordInvitation(ClusterID) error
+	probeDisk(context.Context) error
 }
 
-// preambleTime limits how long either side of a new connection may take to say who it is.
-const preambleTime = 5 * time.Second
+// preambleTimeout limits how long either side of a new connection may take to say who it is.
+const preambleTimeout = 5 * time.Second
 
 // run accepts connections until the stream is closed.
 func (s *stream) run() {
@@ -59,29 +59,29 @@ func (s *stream) run() {
 			return
 		}
 		greetings.Go(func() {
-			tracked := s.track(conn)
-			if !s.receive(tracked) {
+			tracked := s.trackConn(conn)
+			if !s.serveConn(tracked) {
 				tracked.Close()
 			}
 		})
 	}
 }
 
-// receive answers one connection and reports whether Raft has taken it over.
-func (s *stream) receive(conn *trackedConn) bool {
-	_ = conn.SetDeadline(time.Now().Add(preambleTime)) // a dead connection fails to read
+// serveConn answers one connection and reports whether Raft has taken it over.
+func (s *stream) serveConn(conn *trackedConn) bool {
+	_ = conn.SetDeadline(time.Now().Add(preambleTimeout)) // a dead connection fails to read
 	var p preamble
 	if err := readFrame(conn, &p); err != nil {
 		s.log.Debug("raft connection without a preamble", "remote", conn.RemoteAddr(), "error", err)
 		return false
 	}
-	err := s.admit(p, conn)
-	reply := preambleReply{Cluster: s.node.cluster(), ID: s.self.ID, Timings: s.profiles.own}
+	err := s.admitConn(p, conn)
+	reply := preambleReply{Cluster: s.node.currentClusterID(), ID: s.self.ID, Timings: s.profiles.own}
 	if err != nil {
-		reply.Refused = refusal(err)
-		s.log.Log(p.severity(), "raft connection refused", "remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
+		reply.Refused = refusalText(err)
+		s.log.Log(p.refusalLogLevel(), "raft connection refused", "remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
 	} else {
-		s.profiles.note(p.ID, p.Name, p.Timings)
+		s.profiles.recordTimings(p.ID, p.Name, p.Timings)
 	}
 	if writeFrame(conn, reply) != nil || err != nil || p.For != forRaft {
 		return false
@@ -95,26 +95,26 @@ func (s *stream) receive(conn *trackedConn) bool {
 	}
 }
 
-func (s *stream) admit(p preamble, conn *trackedConn) error {
+func (s *stream) admitConn(p preamble, conn *trackedConn) error {
 	if err := s.checkName(p, conn); err != nil {
-		s.refused("name", conn, err)
+		s.recordRefusal("name", conn, err)
 		return err
 	}
-	own := s.node.cluster()
+	own := s.node.currentClusterID()
 	switch {
 	case p.To != s.self.ID:
 		s.metrics.refused.WithLabelValues("identity").Inc()
 		return fmt.Errorf("this is node %s, not %s", s.self.ID, p.To)
 	case p.For == forClaim:
-		return s.node.claim(p.Cluster)
+		return s.node.acceptClaim(p.Cluster)
 	case own == "":
-		return s.node.invite(p.Cluster)
+		return s.node.recordInvitation(p.Cluster)
 	case p.Cluster != own:
 		err := fmt.Errorf("%w: this node belongs to cluster %s, the caller to %s", ErrWrongCluster, own, p.Cluster)
-		s.refused("cluster", conn, err)
+		s.recordRefusal("cluster", conn, err)
 		return err
 	case p.For == forProbe:
-		return s.node.probe(s.life)
+		return s.node.probeDisk(s.life)
 	case p.For != forRaft:
 		return fmt.Errorf("unknown purpose %q: upgrade this node", p.For)
 	case !s.node.raftRuns():
@@ -123,7 +123,7 @@ func (s *stream) admit(p preamble, conn *trackedConn) error {
 	return nil
 }
 
-func (s *stream) refused(why string, conn net.Conn, err error) {
+func (s *stream) recordRefusal(why string, conn net.Conn, err error) {
 	s.metrics.refused.WithLabelValues(why).Inc()
 	s.audit(conn.RemoteAddr().String(), "raft connection refused: "+err.Error())
 }
@@ -135,7 +135,7 @@ type trackedConn struct {
 	untrack func() bool
 }
 
-func (s *stream) track(conn net.Conn) *trackedConn {
+func (s *stream) trackConn(conn net.Conn) *trackedConn {
 	return &trackedConn{Conn: conn, untrack: context.AfterFunc(s.life, func() { conn.Close() })}
 }
 
@@ -156,8 +156,8 @@ func (s *stream) checkName(p preamble, conn *trackedConn) error {
 	return nil
 }
 
-// open dials a peer and returns once the peer has agreed to the purpose.
-func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster ClusterID) (net.Conn, error) {
+// dialPeer dials a peer and returns once the peer has agreed to the purpose.
+func (s *stream) dialPeer(ctx context.Context, to Peer, want purpose, cluster ClusterID) (net.Conn, error) {
 	raw, err := s.dial(ctx, "tcp", to.Address)
 	if err != nil {
 		return nil, err
@@ -176,9 +176,9 @@ func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster Cluste
 	}
 	if err == nil {
 		var reply preambleReply
-		reply, err = greet(conn, preamble{For: want, Cluster: cluster, ID: s.self.ID, Name: s.self.Name, To: to.ID, Timings: s.profiles.own}, to)
+		reply, err = exchangePreamble(conn, preamble{For: want, Cluster: cluster, ID: s.self.ID, Name: s.self.Name, To: to.ID, Timings: s.profiles.own}, to)
 		if err == nil {
-			s.profiles.note(to.ID, to.Name, reply.Timings)
+			s.profiles.recordTimings(to.ID, to.Name, reply.Timings)
 		}
 	}
 	if !stop() && err == nil {
@@ -191,9 +191,9 @@ func (s *stream) open(ctx context.Context, to Peer, want purpose, cluster Cluste
 	return conn, nil
 }
 
-// ask is for purposes that are done once the peer has agreed.
-func (s *stream) ask(ctx context.Context, to Peer, want purpose, cluster ClusterID) error {
-	conn, err := s.open(ctx, to, want, cluster)
+// sendRequest is for purposes that are done once the peer has agreed.
+func (s *stream) sendRequest(ctx context.Context, to Peer, want purpose, cluster ClusterID) error {
+	conn, err := s.dialPeer(ctx, to, want, cluster)
 	if err != nil {
 		return err
 	}
@@ -210,11 +210,11 @@ func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 	}
 	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.timeout))
 	defer cancel()
-	conn, err := s.open(ctx, s.addresses.locate(to), forRaft, s.node.cluster())
+	conn, err := s.dialPeer(ctx, s.addresses.withCurrentAddress(to), forRaft, s.node.currentClusterID())
 	if err != nil {
 		return nil, err
 	}
-	return s.track(&callConn{Conn: conn}), nil
+	return s.trackConn(&callConn{Conn: conn}), nil
 }
 
 func (s *stream) Accept() (net.Conn, error) {

@@ -50,7 +50,7 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 	s.close = sync.OnceValue(s.node.Close)
 	err := s.node.openStores()
 	if err == nil {
-		err = s.read(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
+		err = s.loadState(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
 	}
 	if err != nil {
 		return nil, errors.Join(err, s.node.closeStores())
@@ -61,7 +61,7 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 // Close releases the data directory.
 func (s *Survivor) Close() error { return s.close() }
 
-func (s *Survivor) read(state *replica) (err error) {
+func (s *Survivor) loadState(state *replica) (err error) {
 	n := s.node
 	if !n.hasState {
 		return configError("%s has no data of a cluster yet: there is nothing to recover; start the node, and it joins the others", n.config.DataDir)
@@ -74,11 +74,11 @@ func (s *Survivor) read(state *replica) (err error) {
 			panic(p)
 		}
 	}()
-	members, err := s.restore(state)
+	members, err := s.restoreSnapshot(state)
 	if err != nil {
 		return err
 	}
-	if err := s.replay(state, &members); err != nil {
+	if err := s.replayLog(state, &members); err != nil {
 		return err
 	}
 	s.Cluster, s.Self = n.clusterID, n.self
@@ -92,8 +92,8 @@ func (s *Survivor) read(state *replica) (err error) {
 	return nil
 }
 
-// restore reads the newest snapshot that can be read, as Raft does at a start.
-func (s *Survivor) restore(state *replica) (members raft.Configuration, err error) {
+// restoreSnapshot reads the newest snapshot that can be read, as Raft does at a start.
+func (s *Survivor) restoreSnapshot(state *replica) (members raft.Configuration, err error) {
 	metas, err := s.node.snapshots.List()
 	if err != nil {
 		return members, fmt.Errorf("list snapshots: %w", err)
@@ -113,8 +113,8 @@ func (s *Survivor) restore(state *replica) (members raft.Configuration, err erro
 	return members, damaged
 }
 
-// replay applies the log after the snapshot.
-func (s *Survivor) replay(state *replica, members *raft.Configuration) error {
+// replayLog applies the log after the snapshot.
+func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error {
 	log, path := s.node.logs.store, s.node.config.logPath()
 	last, err := log.LastIndex()
 	if err != nil {
@@ -148,7 +148,7 @@ func (s *Survivor) replay(state *replica, members *raft.Configuration) error {
 func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
 	// The id comes first: with the old one, this node could lead beside the old members.
-	next := s.Cluster.recovered(LogEnd{s.LastTerm, s.Last})
+	next := s.Cluster.afterRecovery(LogEnd{s.LastTerm, s.Last})
 	if err := n.dir.setClusterID(next); err != nil {
 		return "", err
 	}

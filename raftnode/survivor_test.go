@@ -32,7 +32,7 @@ func TestRecoverALostMajority(t *testing.T) {
 		after, err := s.Recover(nil, []byte("recovered"))
 		must(t, errors.Join(err, s.Close()))
 		kept, ok := after.RecoveredFrom(before)
-		if !ok || kept != (LogEnd{s.LastTerm, s.Last}) || !after.replaces(before) || after.Origin() != string(before) {
+		if !ok || kept != (LogEnd{s.LastTerm, s.Last}) || !after.isRecoveryOf(before) || after.Origin() != string(before) {
 			t.Errorf("cluster %s has become %s", before, after)
 		}
 
@@ -63,7 +63,7 @@ func TestRecoverALostMajority(t *testing.T) {
 }
 
 // An empty node that waits for its cluster's leader joins the recovered cluster by itself.
-func TestAWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
+func TestWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()

@@ -16,7 +16,7 @@ func testTerms(lead func(context.Context) error) *terms {
 	return newTerms(&Node{log: testLogger("t"), metrics: newMetrics(nil), contacts: &contacts{}}, lead)
 }
 
-func TestATermWaitsForTheOneBefore(t *testing.T) {
+func TestTermWaitsForTheOneBefore(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -41,8 +41,8 @@ func TestATermWaitsForTheOneBefore(t *testing.T) {
 	ctx, stop := context.WithCancel(t.Context())
 	notices := make(chan bool)
 	var parts sync.WaitGroup
-	parts.Go(func() { next.watch(ctx, notices) })
-	parts.Go(func() { next.serve(ctx) })
+	parts.Go(func() { next.watchLeadership(ctx, notices) })
+	parts.Go(func() { next.serveTerms(ctx) })
 	notices <- true
 	eventually(t, "the first term's work", func() error {
 		if running.Load() != 1 {
@@ -75,7 +75,7 @@ func TestATermWaitsForTheOneBefore(t *testing.T) {
 	}
 }
 
-func TestALeaderWhoseWorkEndsHandsOver(t *testing.T) {
+func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -93,7 +93,7 @@ func TestALeaderWhoseWorkEndsHandsOver(t *testing.T) {
 
 // A leader whose work has ended, and from whom nobody can take over, works on; and
 // it tries to hand over again when that has ended too.
-func TestALeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
+func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

@@ -17,7 +17,7 @@ type transport struct {
 
 // AppendEntries implements raft.Transport.
 func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	shorten(req)
+	truncateAppend(req)
 	asked := time.Now()
 	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
 	if err == nil && resp.Term <= req.Term {
@@ -25,7 +25,7 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 		if resp.Success {
 			match = req.PrevLogEntry + uint64(len(req.Entries))
 		}
-		t.contacts.heard(NodeID(id), req.Term, asked, match)
+		t.contacts.recordAnswer(NodeID(id), req.Term, asked, match)
 	}
 	return err
 }

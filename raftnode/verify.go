@@ -58,7 +58,7 @@ func (v *verifier) run(ctx context.Context, r *raft.Raft) {
 				more = false
 			}
 		}
-		err := v.round(ctx, r)
+		err := v.verifyRound(ctx, r)
 		for _, a := range waiting {
 			a <- err
 		}
@@ -69,19 +69,19 @@ func (v *verifier) run(ctx context.Context, r *raft.Raft) {
 // lease long ago.
 const verifyTimeout = 5 * time.Second
 
-// round makes Raft ask the others, then checks itself who has answered: Raft also counts
+// verifyRound makes Raft ask the others, then checks itself who has answered: Raft also counts
 // non-voters, answers to earlier requests, and answers of later terms.
-func (v *verifier) round(ctx context.Context, r *raft.Raft) error {
+func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
 	before, begun := v.node.term.Load(), time.Now()
 	if before == nil {
 		return ErrNotLeader
 	}
-	if err := v.node.await(ctx, verifyTimeout, r.VerifyLeader()); err != nil {
+	if err := v.node.awaitFuture(ctx, verifyTimeout, r.VerifyLeader()); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err)
 	}
 	late, cancel := context.WithTimeout(before.ctx, verifyTimeout)
 	defer cancel()
-	if err := v.node.contacts.await(late, func() bool { return v.node.confirmed(begun) }); err != nil {
+	if err := v.node.contacts.awaitAnswers(late, func() bool { return v.node.hasQuorumSince(begun) }); err != nil {
 		return fmt.Errorf("%w: no majority of the voters confirmed it: %w", ErrNotLeader, err)
 	}
 	if v.node.term.Load() != before || r.CurrentTerm() != before.number {
@@ -90,13 +90,13 @@ func (v *verifier) round(ctx context.Context, r *raft.Raft) error {
 	return nil
 }
 
-// confirmed reports whether a majority of the voters, including this node, has answered a
+// hasQuorumSince reports whether a majority of the voters, including this node, has answered a
 // request that was sent after since.
-func (n *Node) confirmed(since time.Time) bool {
+func (n *Node) hasQuorumSince(since time.Time) bool {
 	voters := n.voterServers()
 	missing := (len(voters) + 1) / 2
 	for _, s := range voters {
-		if n.contacts.of(NodeID(s.ID)).asked.After(since) {
+		if n.contacts.contactOf(NodeID(s.ID)).asked.After(since) {
 			missing--
 		}
 	}

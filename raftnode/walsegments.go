@@ -116,7 +116,7 @@ func beginSegment(dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, file.Close()) }()
-	whole, err := indexed(file, int64(index), *last, t)
+	whole, err := hasCompleteIndex(file, int64(index), *last, t)
 	if err != nil {
 		return err
 	}
@@ -136,9 +136,9 @@ func beginSegment(dir string) (err error) {
 	return meta.CommitState(state)
 }
 
-// indexed reports whether the file's index has the offset of every entry: four bytes each,
+// hasCompleteIndex reports whether the file's index has the offset of every entry: four bytes each,
 // beginning with entries that a compaction has removed since.
-func indexed(file io.ReaderAt, index int64, info types.SegmentInfo, t tail) (bool, error) {
+func hasCompleteIndex(file io.ReaderAt, index int64, info types.SegmentInfo, t tail) (bool, error) {
 	if t.LastIndex() < info.MinIndex {
 		return false, nil
 	}

@@ -73,7 +73,7 @@ func (w *testWAL) sealed() (file string, size int64) {
 }
 
 // A node may stop at the very moment at which a segment is full, compacted or not.
-func TestAWALGoesOnBehindASealedSegment(t *testing.T) {
+func TestWALContinuesAfterSealedSegment(t *testing.T) {
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
 		w, met := &testWAL{t: t, dir: t.TempDir(), first: 1}, 0
@@ -96,7 +96,7 @@ func TestAWALGoesOnBehindASealedSegment(t *testing.T) {
 
 // The write that fills a segment may be cut off anywhere, by a crash or a full disk. It
 // was not acknowledged then; all before it was. What is left of it may look like entries.
-func TestAWALGoesOnInATornSegment(t *testing.T) {
+func TestWALContinuesInTornSegment(t *testing.T) {
 	t.Parallel()
 	whole := &testWAL{t: t, dir: t.TempDir(), first: 1}
 	file, size := "", int64(0)

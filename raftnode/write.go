@@ -19,8 +19,8 @@ func newWrite(op string, do func(logStore) error) *write {
 	return &write{op: op, do: do, done: make(chan struct{}), abandoned: make(chan struct{})}
 }
 
-// finish stores the outcome. It returns false if the caller has given up.
-func (w *write) finish(err error) bool {
+// storeOutcome stores the outcome. It returns false if the caller has given up.
+func (w *write) storeOutcome(err error) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.ended {

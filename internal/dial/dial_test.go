@@ -70,7 +70,7 @@ func TestLastGoodAddressesAreKept(t *testing.T) {
 func TestNewAddressesReplaceOldOnes(t *testing.T) {
 	server, host := dialtest.UseNameServer(t), dialtest.NewName()
 	Dialer{}.AwaitNames(t.Context(), host+":1")
-	server.Set(dialtest.Answer{IPs: []string{"127.0.0.2"}, Delay: 2 * freshWait})
+	server.Set(dialtest.Answer{IPs: []string{"127.0.0.2"}, Delay: 2 * freshLookupTimeout})
 	for begun := time.Now(); ; {
 		ips, err := LookUp(t.Context(), host)
 		if slices.Equal(ips, []string{"127.0.0.2"}) {
@@ -82,7 +82,7 @@ func TestNewAddressesReplaceOldOnes(t *testing.T) {
 	}
 }
 
-func TestEveryAddressOfANameIsTried(t *testing.T) {
+func TestDialTriesEveryAddress(t *testing.T) {
 	dialtest.UseNameServer(t)
 	conn, err := Dialer{}.dialAny(t.Context(), []string{"127.0.0.2", "127.0.0.1", "127.0.0.1"}, listen(t))
 	if err != nil {

@@ -16,10 +16,10 @@ import (
 const (
 	// lookupTimeout ends a look-up, which outlives the call that began it.
 	lookupTimeout = time.Minute
-	// freshWait is how long a look-up may take before the last good addresses are used.
-	freshWait = 50 * time.Millisecond
-	// firstWait is how long AwaitNames waits. A resolver gives a silent server 5 s.
-	firstWait = 12 * time.Second
+	// freshLookupTimeout is how long a look-up may take before the last good addresses are used.
+	freshLookupTimeout = 50 * time.Millisecond
+	// firstLookupTimeout is how long AwaitNames waits. A resolver gives a silent server 5 s.
+	firstLookupTimeout = 12 * time.Second
 	// serverDelay is how long a name server may take before the next is asked as well.
 	serverDelay = 400 * time.Millisecond
 	// maxServers is how many name servers resolv.conf can have.
@@ -28,8 +28,8 @@ const (
 	maxNames = 1024
 )
 
-// name is what the process knows about a host name.
-type name struct {
+// hostState is what the process knows about a host name.
+type hostState struct {
 	ips           []string // of the last look-up that succeeded
 	err           error    // of the last look-up
 	first, latest *lookup
@@ -43,7 +43,7 @@ type lookup struct {
 
 var (
 	mu      sync.Mutex // guards these variables and the fields of names
-	names   = map[string]*name{}
+	names   = map[string]*hostState{}
 	running = map[*lookup]bool{}
 	owners  int
 )
@@ -70,7 +70,7 @@ func dropOwner() []*lookup {
 	if owners--; owners > 0 {
 		return nil
 	}
-	maps.DeleteFunc(names, func(_ string, n *name) bool { return n.ips == nil }) // the next owner waits for a first answer again
+	maps.DeleteFunc(names, func(_ string, n *hostState) bool { return n.ips == nil }) // the next owner waits for a first answer again
 	return slices.Collect(maps.Keys(running))
 }
 
@@ -90,7 +90,7 @@ func LookUp(ctx context.Context, host string) ([]string, error) {
 	latest := n.latest
 	var stale <-chan time.Time
 	if n.ips != nil {
-		stale = time.After(freshWait - time.Since(latest.begun))
+		stale = time.After(freshLookupTimeout - time.Since(latest.begun))
 	}
 	mu.Unlock()
 	select {
@@ -137,7 +137,7 @@ func (d Dialer) AwaitNames(ctx context.Context, addresses ...string) {
 		}
 		select {
 		case <-pending.done:
-		case <-time.After(freshWait): // another name may be quicker
+		case <-time.After(freshLookupTimeout): // another name may be quicker
 		case <-ctx.Done():
 			return
 		}
@@ -160,7 +160,7 @@ func pendingLookup(addresses []string) (pending *lookup) {
 		if n.ips != nil {
 			return nil
 		}
-		if n.first.isRunning() && time.Since(n.first.begun) < firstWait {
+		if n.first.isRunning() && time.Since(n.first.begun) < firstLookupTimeout {
 			pending = n.first
 		}
 	}
@@ -177,7 +177,7 @@ func (l *lookup) isRunning() bool {
 }
 
 // startLookup looks a name up, unless that is under way. The caller holds mu.
-func startLookup(host string) *name {
+func startLookup(host string) *hostState {
 	n := names[host]
 	if n != nil && n.latest.isRunning() {
 		return n
@@ -189,7 +189,7 @@ func startLookup(host string) *name {
 		if len(names) >= maxNames {
 			clear(names) // no cluster has that many
 		}
-		n = &name{first: l}
+		n = &hostState{first: l}
 		names[host] = n
 	}
 	n.latest = l

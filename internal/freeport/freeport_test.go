@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestNobodyElseGetsThePortOfAServerThatIsDown(t *testing.T) {
+func TestPortStaysReservedWhileServerIsDown(t *testing.T) {
 	address, err := Find("127.0.0.1")
 	if err != nil {
 		t.Fatal(err)

@@ -32,7 +32,7 @@ func CheckCounters(t testing.TB, registry *prometheus.Registry, dir string) {
 			}
 		}
 	}
-	registered := table(registry)
+	registered := metricsTable(registry)
 	files, _ := filepath.Glob(filepath.Join(dir, "dashboards", "*.json")) // the pattern is valid
 	for _, file := range append(files, filepath.Join(dir, "alerts.yml")) {
 		text, err := os.ReadFile(file)

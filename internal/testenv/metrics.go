@@ -30,15 +30,15 @@ func CheckMetrics(t testing.TB, registry *prometheus.Registry, file string) {
 	if !found {
 		t.Fatalf("%s has no table that begins with %q", file, head)
 	}
-	want := append(text, table(registry)...)
+	want := append(text, metricsTable(registry)...)
 	if *update {
 		if err := os.WriteFile(file, want, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
-	for i, line := range lines(want) {
-		if have := lines(doc); i >= len(have) || have[i] != line {
+	for i, line := range splitLines(want) {
+		if have := splitLines(doc); i >= len(have) || have[i] != line {
 			t.Fatalf("%s:%d does not list the metrics that there are: it should say\n%s\nrun this test with -update-metrics", file, i+1, line)
 		}
 	}
@@ -47,11 +47,11 @@ func CheckMetrics(t testing.TB, registry *prometheus.Registry, file string) {
 	}
 }
 
-func lines(b []byte) []string { return strings.Split(string(b), "\n") }
+func splitLines(b []byte) []string { return strings.Split(string(b), "\n") }
 
 var description = regexp.MustCompile(`fqName: ("(?:[^"\\]|\\.)*"), help: ("(?:[^"\\]|\\.)*").*variableLabels: \{(.*)\}\}$`)
 
-func table(registry *prometheus.Registry) string {
+func metricsTable(registry *prometheus.Registry) string {
 	descs := make(chan *prometheus.Desc)
 	go func() {
 		registry.Describe(descs)
@@ -63,7 +63,7 @@ func table(registry *prometheus.Registry) string {
 		if m == nil {
 			panic("testenv: cannot parse the description of a metric: " + d.String())
 		}
-		name, help := unquote(m[1]), unquote(m[2])
+		name, help := mustUnquote(m[1]), mustUnquote(m[2])
 		if !strings.HasPrefix(name, "weir_") {
 			continue // the runtime's own
 		}
@@ -73,7 +73,7 @@ func table(registry *prometheus.Registry) string {
 	return head + strings.Join(slices.Compact(rows), "")
 }
 
-func unquote(s string) string {
+func mustUnquote(s string) string {
 	text, err := strconv.Unquote(s)
 	if err != nil {
 		panic(err)

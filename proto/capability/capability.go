@@ -54,7 +54,7 @@ type Capability struct {
 // New makes a capability. Addresses are host:port, [IPv6]:port included.
 func New(token Token, addrs []string, pins []mtls.Pin) (Capability, error) {
 	c := Capability{addrs: slices.Clone(addrs), pins: slices.Clone(pins), token: token, more: new(string), ends: true}
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		return Capability{}, fmt.Errorf("make capability: %w", err)
 	}
 	return c, nil
@@ -63,7 +63,7 @@ func New(token Token, addrs []string, pins []mtls.Pin) (Capability, error) {
 // At returns a copy with other addresses and pins.
 func (c Capability) At(addrs []string, pins []mtls.Pin) (Capability, error) {
 	c.addrs, c.pins = slices.Clone(addrs), slices.Clone(pins)
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		return Capability{}, fmt.Errorf("change capability: %w", err)
 	}
 	return c, nil
@@ -91,17 +91,17 @@ func (c Capability) WithValues(key string, values ...string) (Capability, error)
 	if c.IsZero() || key == paramCA || key == paramEnd || key == "" {
 		return Capability{}, fmt.Errorf("set parameter %q of capability: this parameter cannot be set", key)
 	}
-	params := c.params()
+	params := c.extraParams()
 	params[key] = slices.Clone(values)
 	c.setParams(params)
-	if err := c.check(); err != nil {
+	if err := c.validate(); err != nil {
 		return Capability{}, fmt.Errorf("set parameter %q of capability: %w", key, err)
 	}
 	return c, nil
 }
 
-// params returns a copy of all parameters except ca and end.
-func (c Capability) params() url.Values {
+// extraParams returns a copy of all parameters except ca and end.
+func (c Capability) extraParams() url.Values {
 	if c.IsZero() {
 		return url.Values{}
 	}
@@ -116,7 +116,7 @@ func (c *Capability) setParams(params url.Values) {
 	c.more = new(params.Encode())
 }
 
-func (c Capability) check() error {
+func (c Capability) validate() error {
 	switch {
 	case c.token.IsZero():
 		return errors.New("no token")
@@ -149,17 +149,17 @@ func (c Capability) Pins() []mtls.Pin { return slices.Clone(c.pins) }
 func (c Capability) Token() Token { return c.token }
 
 // Param returns the first value of a parameter, or "".
-func (c Capability) Param(key string) string { return c.params().Get(key) }
+func (c Capability) Param(key string) string { return c.extraParams().Get(key) }
 
 // Values returns all values of a parameter, in their order.
-func (c Capability) Values(key string) []string { return c.params()[key] }
+func (c Capability) Values(key string) []string { return c.extraParams()[key] }
 
 // Reveal returns the whole line with its secrets. Parse reads it.
 func (c Capability) Reveal() string {
 	if c.IsZero() {
 		return ""
 	}
-	return c.line(c.token.Reveal(), c.params(), c.ends)
+	return c.formatLine(c.token.Reveal(), c.extraParams(), c.ends)
 }
 
 // String returns the line without its secrets. It hides the token and every parameter that may be a
@@ -168,16 +168,16 @@ func (c Capability) String() string {
 	if c.IsZero() {
 		return ""
 	}
-	params := c.params()
+	params := c.extraParams()
 	for key := range params {
 		if !slices.Contains(shown, key) {
 			params[key] = []string{"HIDDEN"}
 		}
 	}
-	return c.line(hidden, params, false)
+	return c.formatLine(hidden, params, false)
 }
 
-func (c Capability) line(token string, params url.Values, ends bool) string {
+func (c Capability) formatLine(token string, params url.Values, ends bool) string {
 	var query []string
 	for _, pin := range c.pins {
 		query = append(query, paramCA+"="+pin.String())

@@ -135,7 +135,7 @@ type holder struct {
 	tab   map[string]Token
 }
 
-func TestNothingPrintsASecret(t *testing.T) {
+func TestFormattingHidesSecrets(t *testing.T) {
 	c, err := example(t).With("age", "AGE-SECRET")
 	if err != nil {
 		t.Fatal(err)
@@ -331,7 +331,7 @@ func TestKeysAndFingerprints(t *testing.T) {
 
 // Wherever a copy broke off, it is refused; a line of the first release, which has no end
 // mark, at least where a part of it is incomplete.
-func TestALostEndIsTold(t *testing.T) {
+func TestLostEndIsTold(t *testing.T) {
 	key := "AGE-SECRET-KEY-1" + strings.Repeat("Q", 58)
 	c, err := example(t).WithValues(ParamKey, key)
 	if err == nil {

@@ -25,7 +25,7 @@ func Load(path string) (Capability, error) {
 	if err != nil {
 		return Capability{}, fmt.Errorf("load capability: %w", err)
 	}
-	c, err := Parse(trim(textfile.String(data)))
+	c, err := Parse(trimLine(textfile.String(data)))
 	if err != nil {
 		return Capability{}, fmt.Errorf("load %s: %w", path, err)
 	}
@@ -35,7 +35,7 @@ func Load(path string) (Capability, error) {
 // From reads a capability from text, which is either the capability itself or the name of a file
 // with or without an @ before it. Errors never quote a capability.
 func From(text string) (Capability, error) {
-	text = trim(text)
+	text = trimLine(text)
 	if strings.HasPrefix(text, scheme) {
 		return Parse(text)
 	}
@@ -45,8 +45,8 @@ func From(text string) (Capability, error) {
 	return Load(strings.TrimPrefix(text, "@"))
 }
 
-// trim removes white space and a byte order mark around a line.
-func trim(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
+// trimLine removes white space and a byte order mark around a line.
+func trimLine(text string) string { return strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) }
 
 // FromEnv reads a capability from an environment variable and removes the variable, so that later
 // processes do not inherit it. It returns false if the variable is unset or empty.

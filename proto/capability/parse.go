@@ -18,14 +18,14 @@ const scheme = "weir://"
 // Parse reads a capability, which must not have white space around it. It keeps unknown parameters.
 // Errors do not quote the text.
 func Parse(text string) (Capability, error) {
-	c, err := parse(text)
+	c, err := parseLine(text)
 	if err != nil {
 		return Capability{}, fmt.Errorf("parse capability: %w", err)
 	}
 	return c, nil
 }
 
-func parse(text string) (Capability, error) {
+func parseLine(text string) (Capability, error) {
 	if err := checkText(text); err != nil {
 		return Capability{}, err
 	}
@@ -64,7 +64,7 @@ func parse(text string) (Capability, error) {
 	delete(params, paramCA)
 	delete(params, paramEnd)
 	c.setParams(params)
-	return c, c.check()
+	return c, c.validate()
 }
 
 var errLostEnd = errors.New("its end is missing: copy the whole line again")

@@ -48,11 +48,11 @@ type Builds struct {
 	metrics *buildMetrics
 
 	mu    sync.Mutex
-	pipes map[pipe]*semaphore.Weighted
+	pipes map[limitKey]*semaphore.Weighted
 }
 
-// pipe identifies jobs that share a limit.
-type pipe struct {
+// limitKey identifies jobs that share a limit.
+type limitKey struct {
 	pool   string
 	urgent bool
 }
@@ -66,7 +66,7 @@ func NewBuilds(c *Client, o BuildsOptions) *Builds {
 	if retryFor <= 0 {
 		retryFor = math.MaxInt64
 	}
-	return &Builds{client: c.RetryFor(retryFor), inPipe: o.InPipe, metrics: newBuildMetrics(o.Registerer), pipes: map[pipe]*semaphore.Weighted{}}
+	return &Builds{client: c.RetryFor(retryFor), inPipe: o.InPipe, metrics: newBuildMetrics(o.Registerer), pipes: map[limitKey]*semaphore.Weighted{}}
 }
 
 // Run submits a build, follows it to its end and returns the finished job. It first waits until
@@ -79,16 +79,16 @@ func NewBuilds(c *Client, o BuildsOptions) *Builds {
 // the job of an earlier Run of the same build. If it cannot find out within an hour whether a
 // submit created a job, it fails with reason.TooOld, because a retry could create a second job.
 func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*pb.Job, error) {
-	p := pipe{req.Pool, req.Spec.GetUrgent()}
-	room := b.pipe(p)
-	waiting := b.metrics.waiting.WithLabelValues(p.labels()...)
+	p := limitKey{req.Pool, req.Spec.GetUrgent()}
+	room := b.semaphoreFor(p)
+	waiting := b.metrics.waiting.WithLabelValues(p.metricLabels()...)
 	waiting.Inc()
 	err := room.Acquire(ctx, 1)
 	waiting.Dec()
 	if err != nil {
 		return nil, fmt.Errorf("wait for room among the %d jobs in pool %s: %w", b.inPipe, req.Pool, context.Cause(ctx))
 	}
-	inPipe, running, began := b.metrics.inPipe.WithLabelValues(p.labels()...), b.metrics.running.WithLabelValues(p.labels()...), time.Now()
+	inPipe, running, began := b.metrics.inPipe.WithLabelValues(p.metricLabels()...), b.metrics.running.WithLabelValues(p.metricLabels()...), time.Now()
 	inPipe.Inc()
 	leave := sync.OnceFunc(func() {
 		room.Release(1)
@@ -97,25 +97,25 @@ func (b *Builds) Run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*
 	})
 	defer running.Dec()
 	defer leave()
-	job, err := b.run(ctx, req, passenger{to, leave})
-	b.metrics.ended(job, err, time.Since(began))
+	job, err := b.submitAndFollow(ctx, req, buildFollower{to, leave})
+	b.metrics.recordOutcome(job, err, time.Since(began))
 	return job, err
 }
 
-// passenger follows a build, and makes room for the next one as soon as a worker has it.
-type passenger struct {
+// buildFollower follows a build, and makes room for the next one as soon as a worker has it.
+type buildFollower struct {
 	Follower
 	leave func()
 }
 
-func (p passenger) Event(e *pb.JobEvent) error {
+func (p buildFollower) Event(e *pb.JobEvent) error {
 	if len(e.Job.GetAttempts()) > 0 {
 		p.leave()
 	}
 	return p.Follower.Event(e)
 }
 
-func (b *Builds) pipe(p pipe) *semaphore.Weighted {
+func (b *Builds) semaphoreFor(p limitKey) *semaphore.Weighted {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.pipes[p] == nil {
@@ -124,38 +124,38 @@ func (b *Builds) pipe(p pipe) *semaphore.Weighted {
 	return b.pipes[p]
 }
 
-func (b *Builds) run(ctx context.Context, req *pb.SubmitRequest, to Follower) (*pb.Job, error) {
+func (b *Builds) submitAndFollow(ctx context.Context, req *pb.SubmitRequest, to Follower) (*pb.Job, error) {
 	if req.Key == nil {
 		req = proto.CloneOf(req)
 	}
-	reply, err := b.submit(ctx, req)
+	reply, err := b.submitWithKey(ctx, req)
 	if err != nil {
 		if ctx.Err() == nil {
 			return nil, err
 		}
 		// The job may exist: the same key finds it, or creates it so that it can be cancelled.
-		return nil, b.cancelled(ctx, func(ctx context.Context) (uint64, error) {
+		return nil, b.cancelAbandonedJob(ctx, func(ctx context.Context) (uint64, error) {
 			reply, err := b.client.Submit(ctx, req)
 			return reply.GetJob(), err
 		})
 	}
 	job, err := b.client.Follow(ctx, &pb.WatchRequest{Id: reply.Job}, to)
 	if err != nil && ctx.Err() != nil {
-		return nil, b.cancelled(ctx, func(context.Context) (uint64, error) { return reply.Job, nil })
+		return nil, b.cancelAbandonedJob(ctx, func(context.Context) (uint64, error) { return reply.Job, nil })
 	}
 	return job, err
 }
 
-// submit submits a request. It adds a request key if there is none. The cluster refuses keys older
+// submitWithKey submits a request. It adds a request key if there is none. The cluster refuses keys older
 // than an hour. If there was no leader for so long that no submit can have created a job, submit
 // continues with a new key.
-func (b *Builds) submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+func (b *Builds) submitWithKey(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	if req.Key != nil {
 		return b.client.Submit(ctx, req) // an earlier Run may have created its job
 	}
 	for {
 		req.Key = NewRequestKey(time.Now())
-		var before tries
+		var before retryHistory
 		reply, err := b.client.Jobs().Submit(ctx, req, &before)
 		if Reason(err) != reason.TooOld || !before.failed || before.doubtful {
 			return reply, err
@@ -163,8 +163,8 @@ func (b *Builds) submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 	}
 }
 
-// cancelled cancels a job and returns why the caller gave up.
-func (b *Builds) cancelled(ctx context.Context, find func(context.Context) (uint64, error)) error {
+// cancelAbandonedJob cancels a job and returns why the caller gave up.
+func (b *Builds) cancelAbandonedJob(ctx context.Context, find func(context.Context) (uint64, error)) error {
 	canceling, stop := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer stop()
 	id, err := find(canceling)
@@ -177,7 +177,7 @@ func (b *Builds) cancelled(ctx context.Context, find func(context.Context) (uint
 	return context.Cause(ctx)
 }
 
-func (p pipe) labels() []string {
+func (p limitKey) metricLabels() []string {
 	if p.urgent {
 		return []string{p.pool, "true"}
 	}
@@ -209,8 +209,8 @@ func newBuildMetrics(reg prometheus.Registerer) *buildMetrics {
 	return m
 }
 
-// ended counts a build by its outcome, or as an error if its end is not known.
-func (m *buildMetrics) ended(job *pb.Job, err error, took time.Duration) {
+// recordOutcome counts a build by its outcome, or as an error if its end is not known.
+func (m *buildMetrics) recordOutcome(job *pb.Job, err error, took time.Duration) {
 	outcome := "error"
 	if err == nil {
 		outcome = strings.ToLower(strings.TrimPrefix(job.GetOutcome().GetKind().String(), "OUTCOME_"))

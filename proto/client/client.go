@@ -64,7 +64,7 @@ func New(c capability.Capability, o Options) (*Client, error) {
 		return nil, errors.New("new client: no capability")
 	}
 	md := metadata.Pairs(reason.MetaAuthorization, "Bearer "+c.Token().Reveal())
-	cl, err := open(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
+	cl, err := newClient(c.Addrs(), mtls.DialingPinned(c.Pins()), md, o)
 	if err != nil {
 		return nil, err
 	}
@@ -78,10 +78,10 @@ func New(c capability.Capability, o Options) (*Client, error) {
 // NewWithCredentials returns a client that authenticates with a certificate instead of a
 // capability. It uses only these addresses.
 func NewWithCredentials(addrs []string, creds credentials.TransportCredentials, o Options) (*Client, error) {
-	return open(addrs, creds, metadata.MD{}, o)
+	return newClient(addrs, creds, metadata.MD{}, o)
 }
 
-func open(addrs []string, creds credentials.TransportCredentials, md metadata.MD, o Options) (*Client, error) {
+func newClient(addrs []string, creds credentials.TransportCredentials, md metadata.MD, o Options) (*Client, error) {
 	if o.ClusterID != "" {
 		md.Set(reason.MetaClusterID, o.ClusterID)
 	}
@@ -112,12 +112,12 @@ func (c *Client) Backups() pb.BackupServiceClient { return pb.NewBackupServiceCl
 
 var _ grpc.ClientConnInterface = (*Client)(nil)
 
-// answerFor is how long a node may take to answer a call that can also be sent to another node. It
+// initialAnswerTimeout is how long a node may take to answer a call that can also be sent to another node. It
 // doubles after each node that did not answer. gRPC itself takes 15 s to notice a node that hangs.
-const answerFor = 2 * time.Second
+const initialAnswerTimeout = 2 * time.Second
 
-// verdictFor is longer than any node takes to report the outcome of a call.
-const verdictFor = 5 * time.Second
+// outcomeTimeout is longer than any node takes to report the outcome of a call.
+const outcomeTimeout = 5 * time.Second
 
 var errLate = errors.New("the node has not answered in time")
 
@@ -130,7 +130,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 	}
 	t := c.newTry(ctx)
 	defer t.stop()
-	defer c.worry(t)()
+	defer c.warnIfSlow(t)()
 	repeat := mayRepeat(method, args)
 	before, timeout := triesOf(opts)
 	for {
@@ -139,16 +139,16 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 		// A node that knows the deadline may report that it has passed before this client notices
 		// it.
 		over := late && (t.ctx.Err() != nil || !repeat && Reason(err) == "")
-		if err == nil || !over && !retryable(repeat, err) {
+		if err == nil || !over && !isRetryable(repeat, err) {
 			return err
 		}
 		if over && t.last != nil && repeat {
 			err = t.last // it says more than that the time is over
 		}
-		if over || !t.again(err) {
-			return before.explain(c.explain(ctx, err))
+		if over || !t.pauseForRetry(err) {
+			return before.annotateError(c.explainUnavailable(ctx, err))
 		}
-		before.note(err)
+		before.recordFailure(err)
 		if late {
 			timeout *= 2
 		}
@@ -158,7 +158,7 @@ func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opt
 // invokeOnce sends a call to one node. If the call can also be sent to another node, it gives up on
 // a node that does not answer within timeout.
 func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any, opts []grpc.CallOption, repeat bool, timeout time.Duration) error {
-	n, err := c.pool.ready(ctx)
+	n, err := c.pool.readyNode(ctx)
 	if err != nil {
 		return err
 	}
@@ -168,13 +168,13 @@ func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any,
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()
 	}
 	var header metadata.MD
-	err = n.conn.Invoke(c.pool.outgoing(ctx), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
-	c.notices.stale(header)
+	err = n.conn.Invoke(c.pool.outgoingContext(ctx), method, args, reply, append([]grpc.CallOption{grpc.Header(&header)}, opts...)...)
+	c.notices.reportStaleState(header)
 	if err != nil && context.Cause(ctx) == errLate {
 		err = status.Errorf(codes.DeadlineExceeded, "the node at %s has not answered within %v", n.addr, timeout)
 	}
-	if err != nil && elsewhere(err) {
-		c.pool.leave(n)
+	if err != nil && canTryOtherNode(err) {
+		c.pool.deprioritizeNode(n)
 	}
 	return err
 }
@@ -186,12 +186,12 @@ func (c *Client) NewStream(ctx context.Context, desc *grpc.StreamDesc, method st
 	defer t.stop()
 	for {
 		s, err := c.openOnce(ctx, t.ctx, desc, method, opts)
-		if err == nil || !retryable(repeatable[method], err) {
+		if err == nil || !isRetryable(repeatable[method], err) {
 			return s, err
 		}
-		c.notices.outage.doubt(doubtFor)
-		if !t.again(err) {
-			return nil, c.explain(ctx, err)
+		c.notices.outage.suspectNoLeader(leaderChangeTimeout)
+		if !t.pauseForRetry(err) {
+			return nil, c.explainUnavailable(ctx, err)
 		}
 	}
 }

@@ -83,7 +83,7 @@ func TestRefusalIsNotRetried(t *testing.T) {
 }
 
 // A busy leader has done nothing: every call may come again, and to the same node.
-func TestABusyLeaderIsAskedAgain(t *testing.T) {
+func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 	var calls [2]atomic.Int64
 	busy := func(i int) func() error {
 		return func() error {
@@ -108,7 +108,7 @@ func TestABusyLeaderIsAskedAgain(t *testing.T) {
 }
 
 // When it stays busy for as long as the client retries, that is the answer. The option's old name works too.
-func TestALeaderThatStaysBusy(t *testing.T) {
+func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		return nil, refusal(codes.Unavailable, reason.Busy)
@@ -131,7 +131,7 @@ func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 
 // A node gives up at the call's deadline, a moment before the client does: that is no
 // answer.
-func TestATimeoutOnTheNodeIsNoAnswer(t *testing.T) {
+func TestNodeTimeoutDoesNotCountAsAnswer(t *testing.T) {
 	a := &fakeNode{create: func() error { return status.Error(codes.DeadlineExceeded, "context deadline exceeded") }, status: candidate}
 	_, err := newCluster(t, a).client(t, Options{}).Admin().CreatePool(t.Context(), &pb.CreatePoolRequest{})
 	if _, down := errors.AsType[*UnavailableError](err); !down || !strings.Contains(err.Error(), "node n1 is candidate") {
@@ -139,7 +139,7 @@ func TestATimeoutOnTheNodeIsNoAnswer(t *testing.T) {
 	}
 }
 
-func TestNoQuorumSaysWhoSaidWhat(t *testing.T) {
+func TestNoQuorumErrorListsNodeReports(t *testing.T) {
 	t.Parallel()
 	follower := &fakeNode{
 		submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader },
@@ -270,7 +270,7 @@ func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 }
 
 // A cluster may have several pools of as many workers as a pool can have.
-func TestAListOfAllWorkersArrives(t *testing.T) {
+func TestListOfAllWorkersArrives(t *testing.T) {
 	n := &fakeNode{}
 	for i := range 50_000 {
 		n.workers = append(n.workers, &pb.Worker{Name: fmt.Sprintf("builder-%d.example.org", i), Labels: []*pb.Label{

@@ -39,8 +39,8 @@ func (l *lastError) get() error {
 	return l.err
 }
 
-// dial makes the TCP connection.
-func (l *lastError) dial(ctx context.Context, d dial.Dialer, addr string) (net.Conn, error) {
+// dialAndRecord makes the TCP connection.
+func (l *lastError) dialAndRecord(ctx context.Context, d dial.Dialer, addr string) (net.Conn, error) {
 	conn, err := d.Dial(ctx, addr)
 	if err != nil {
 		cause := err
@@ -52,22 +52,22 @@ func (l *lastError) dial(ctx context.Context, d dial.Dialer, addr string) (net.C
 	return conn, err
 }
 
-// remember wraps the TLS handshake.
-func remember(inner credentials.TransportCredentials, l *lastError) credentials.TransportCredentials {
-	return remembering{inner, l}
+// recordHandshakeErrors wraps the TLS handshake.
+func recordHandshakeErrors(inner credentials.TransportCredentials, l *lastError) credentials.TransportCredentials {
+	return recordingCredentials{inner, l}
 }
 
-type remembering struct {
+type recordingCredentials struct {
 	credentials.TransportCredentials
 	last *lastError
 }
 
-func (r remembering) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (r recordingCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, authority, raw)
 	r.last.set(err)
 	return conn, info, err
 }
 
-func (r remembering) Clone() credentials.TransportCredentials {
-	return remembering{r.TransportCredentials.Clone(), r.last}
+func (r recordingCredentials) Clone() credentials.TransportCredentials {
+	return recordingCredentials{r.TransportCredentials.Clone(), r.last}
 }

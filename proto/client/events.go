@@ -17,7 +17,7 @@ import (
 func (c *Client) Events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error) error {
 	forgetful := 0 // nodes that did not have the next events
 	for {
-		err := c.events(ctx, req, each, &forgetful)
+		err := c.streamEvents(ctx, req, each, &forgetful)
 		if err == nil {
 			return nil
 		}
@@ -27,8 +27,8 @@ func (c *Client) Events(ctx context.Context, req *pb.WatchEventsRequest, each fu
 	}
 }
 
-func (c *Client) events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error, forgetful *int) error {
-	return c.reopening(ctx, pb.JobService_WatchEvents_FullMethodName, false, func(ctx context.Context, alive func()) error {
+func (c *Client) streamEvents(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error, forgetful *int) error {
+	return c.streamWithRetries(ctx, pb.JobService_WatchEvents_FullMethodName, false, func(ctx context.Context, alive func()) error {
 		ctx, leave := context.WithCancel(ctx)
 		defer leave()
 		s, err := c.Jobs().WatchEvents(ctx, proto.CloneOf(req))

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// explainFor limits the time for asking the nodes after a call has given up.
-const explainFor = 1200 * time.Millisecond
+// explainTimeout limits the time for asking the nodes after a call has given up.
+const explainTimeout = 1200 * time.Millisecond
 
 // UnavailableError means that the cluster could not answer a call in time. It lists which nodes
 // were asked, what each reported, and what to do.
@@ -41,7 +41,7 @@ func (e *UnavailableError) Unwrap() error { return e.Cause }
 
 // Error has one line for each node, and ends with the next step.
 func (e *UnavailableError) Error() string {
-	return "the cluster did not answer: " + e.headline() + e.describe()
+	return "the cluster did not answer: " + e.headline() + e.describeNodes()
 }
 
 // headline returns the cause. It leaves out what describe says about each node.
@@ -84,12 +84,12 @@ func (e *UnavailableError) knowsMore() bool {
 	})
 }
 
-func (e *UnavailableError) describe() string {
+func (e *UnavailableError) describeNodes() string {
 	var b strings.Builder
 	for _, n := range e.Nodes {
-		fmt.Fprintf(&b, "\n  %s: %s", n.Address, n.says())
+		fmt.Fprintf(&b, "\n  %s: %s", n.Address, n.statusLine())
 	}
-	fmt.Fprintf(&b, "\n%s", e.remedy())
+	fmt.Fprintf(&b, "\n%s", e.suggestRemedy())
 	return b.String()
 }
 
@@ -104,29 +104,29 @@ func (e *UnavailableError) Reached() int {
 	return n
 }
 
-func (e *UnavailableError) remedy() string {
+func (e *UnavailableError) suggestRemedy() string {
 	empty, answered := 0, 0
 	for _, r := range e.Nodes {
-		if r.empty() {
+		if r.isEmptyNode() {
 			empty++
 		} else if r.Status != nil || Reason(r.Err) == reason.NoLeader {
 			answered++
 		}
 	}
-	v := e.votes()
+	v := e.countVoters()
 	switch {
 	case empty > 0 && empty == len(e.Nodes):
 		return "No node belongs to a cluster yet; each says above what it waits for."
-	case answered+empty == 0 && e.refused():
+	case answered+empty == 0 && e.isAccessDenied():
 		return "A node refused the capability: see its message above."
-	case answered+empty == 0 && e.distrusted():
+	case answered+empty == 0 && e.allFailedTLS():
 		return "The nodes answer, but no connection can be trusted: see above."
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
-	case v.up > v.all/2 && e.ailing() != "":
-		return "A majority is up, but some nodes have failing disks (see above): " + e.ailing() + ". Make room on these disks, or repair them: the cluster then continues by itself. Reads with --stale work meanwhile."
-	case e.leader() != "":
-		return "Node " + e.leader() + " leads and has not answered in time: try again, and look at its log if it stays so."
+	case v.up > v.all/2 && e.nodesWithFailingDisks() != "":
+		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() + ". Make room on these disks, or repair them: the cluster then continues by itself. Reads with --stale work meanwhile."
+	case e.leaderName() != "":
+		return "Node " + e.leaderName() + " leads and has not answered in time: try again, and look at its log if it stays so."
 	case v.up > v.all/2:
 		return "A majority is up but there is no leader yet: wait a few seconds, then look at the nodes' logs if it stays so."
 	}
@@ -144,8 +144,8 @@ func (e *UnavailableError) remedy() string {
 	return text
 }
 
-// ailing returns the names of nodes whose disks fail.
-func (e *UnavailableError) ailing() string {
+// nodesWithFailingDisks returns the names of nodes whose disks fail.
+func (e *UnavailableError) nodesWithFailingDisks() string {
 	var names []string
 	for _, r := range e.Nodes {
 		if r.Status.GetDisk() != "" {
@@ -155,34 +155,34 @@ func (e *UnavailableError) ailing() string {
 	return strings.Join(names, ", ")
 }
 
-// leader returns the name of the leader, or "" if there is none. A node that has heard from the
+// leaderName returns the name of the leader, or "" if there is none. A node that has heard from the
 // leader just now may name it, because this client may not know all nodes.
-func (e *UnavailableError) leader() string {
+func (e *UnavailableError) leaderName() string {
 	name := ""
 	for _, r := range e.Nodes {
 		switch s := r.Status; {
 		case s.GetState() == "leader":
 			return s.Name
-		case s != nil && led(s):
+		case s != nil && hasRecentLeader(s):
 			name = s.LeaderName
 		}
 	}
 	return name
 }
 
-// votes are the voters of the cluster. They come from the node with the longest log or, if no node
+// voterCount are the voters of the cluster. They come from the node with the longest log or, if no node
 // knows the members, from the addresses.
-type votes struct {
+type voterCount struct {
 	all, up int
 	missing []string
 }
 
-func (e *UnavailableError) votes() votes {
+func (e *UnavailableError) countVoters() voterCount {
 	var newest *pb.NodeStatus
 	up := map[string]bool{}
 	for _, r := range e.Nodes {
 		s := r.Status
-		if s == nil || r.empty() {
+		if s == nil || r.isEmptyNode() {
 			continue
 		}
 		up[s.NodeId] = true
@@ -191,9 +191,9 @@ func (e *UnavailableError) votes() votes {
 		}
 	}
 	if newest == nil {
-		return votes{all: len(e.Nodes), up: len(up)}
+		return voterCount{all: len(e.Nodes), up: len(up)}
 	}
-	var v votes
+	var v voterCount
 	for _, m := range newest.Members {
 		if m.Suffrage != "voter" {
 			continue
@@ -208,21 +208,21 @@ func (e *UnavailableError) votes() votes {
 	return v
 }
 
-// empty reports whether the node waits for a cluster, or to be let into one. Such a node cannot
+// isEmptyNode reports whether the node waits for a cluster, or to be let into one. Such a node cannot
 // check capabilities, and says so.
-func (n NodeReport) empty() bool {
+func (n NodeReport) isEmptyNode() bool {
 	if s := n.Status; s != nil {
 		return s.State == "joining" || s.State == "waiting"
 	}
 	return Reason(n.Err) == reason.Empty
 }
 
-// distrusted reports whether every connection has failed at TLS.
-func (e *UnavailableError) distrusted() bool {
+// allFailedTLS reports whether every connection has failed at TLS.
+func (e *UnavailableError) allFailedTLS() bool {
 	return len(e.Nodes) > 0 && !slices.ContainsFunc(e.Nodes, func(n NodeReport) bool { return mtls.Explain(n.Err) == "" })
 }
 
-func (e *UnavailableError) refused() bool {
+func (e *UnavailableError) isAccessDenied() bool {
 	for _, n := range e.Nodes {
 		switch status.Code(n.Err) {
 		case codes.Unauthenticated, codes.PermissionDenied:
@@ -232,7 +232,7 @@ func (e *UnavailableError) refused() bool {
 	return false
 }
 
-func (n NodeReport) says() string {
+func (n NodeReport) statusLine() string {
 	if n.Status == nil {
 		return Brief(n.Err)
 	}
@@ -250,38 +250,38 @@ func (n NodeReport) says() string {
 	return line
 }
 
-// explain asks all addresses for their status at the same time.
-func (c *Client) explain(ctx context.Context, cause error) error {
+// explainUnavailable asks all addresses for their status at the same time.
+func (c *Client) explainUnavailable(ctx context.Context, cause error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if Reason(cause) == reason.Busy { // it has a leader, whose answer says what is wrong
 		return cause
 	}
-	ctx, cancel := context.WithTimeout(ctx, explainFor)
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	return &UnavailableError{Cause: cause, Nodes: c.pool.survey(ctx)}
+	return &UnavailableError{Cause: cause, Nodes: c.pool.surveyNodes(ctx)}
 }
 
 // goesOn reports whether calls retry for so long that the user should hear why.
 func (c *Client) goesOn() bool {
-	return c.retryFor > DefaultRetryFor+explainFor && c.notices.tell != nil
+	return c.retryFor > DefaultRetryFor+explainTimeout && c.notices.tell != nil
 }
 
-// worry tells the user once what each node reports, when a call has taken longer than
+// warnIfSlow tells the user once what each node reports, when a call has taken longer than
 // DefaultRetryFor. The caller must call stop.
-func (c *Client) worry(t *try) (stop func()) {
+func (c *Client) warnIfSlow(t *retryState) (stop func()) {
 	if !c.goesOn() {
 		return func() {}
 	}
 	told := make(chan struct{})
 	timer := time.AfterFunc(DefaultRetryFor, func() {
 		defer close(told)
-		ctx, cancel := context.WithTimeout(t.ctx, explainFor)
+		ctx, cancel := context.WithTimeout(t.ctx, explainTimeout)
 		defer cancel()
-		nodes := (&UnavailableError{Nodes: c.pool.survey(ctx)}).describe()
+		nodes := (&UnavailableError{Nodes: c.pool.surveyNodes(ctx)}).describeNodes()
 		if t.ctx.Err() == nil && !t.busy.Load() {
-			c.notices.note(fmt.Sprintf("no answer for %v; trying on. The nodes say:%s", DefaultRetryFor, nodes))
+			c.notices.reportRetry(fmt.Sprintf("no answer for %v; trying on. The nodes say:%s", DefaultRetryFor, nodes))
 		}
 	})
 	return func() {
@@ -296,39 +296,39 @@ func (c *Client) worry(t *try) (stop func()) {
 // none, it adds the reports of the other members that answer.
 func (c *Client) Survey(ctx context.Context) []NodeReport {
 	c.pool.awaitNames(ctx)
-	ctx, cancel := context.WithTimeout(ctx, 2*explainFor)
+	ctx, cancel := context.WithTimeout(ctx, 2*explainTimeout)
 	defer cancel()
-	return c.pool.survey(ctx)
+	return c.pool.surveyNodes(ctx)
 }
 
-func (p *pool) survey(ctx context.Context) []NodeReport {
-	reports := p.reports(ctx, p.nodes)
+func (p *pool) surveyNodes(ctx context.Context) []NodeReport {
+	reports := p.collectReports(ctx, p.nodes)
 	if p.members != nil {
-		return p.members.survey(ctx, reports)
+		return p.members.extendSurvey(ctx, reports)
 	}
 	return reports
 }
 
-func (p *pool) reports(ctx context.Context, nodes []*node) []NodeReport {
+func (p *pool) collectReports(ctx context.Context, nodes []*node) []NodeReport {
 	reports := make([]NodeReport, len(nodes))
 	var wg sync.WaitGroup
 	for i, n := range nodes {
 		wg.Go(func() {
-			reports[i] = n.report(ctx, p)
+			reports[i] = n.fetchReport(ctx, p)
 		})
 	}
 	wg.Wait()
 	return reports
 }
 
-func (n *node) report(ctx context.Context, p *pool) NodeReport {
+func (n *node) fetchReport(ctx context.Context, p *pool) NodeReport {
 	r := NodeReport{Address: n.addr}
-	if r.Err = n.connect(ctx); r.Err != nil {
+	if r.Err = n.awaitConnection(ctx); r.Err != nil {
 		return r
 	}
-	r.Status, r.Err = pb.NewMembershipClient(n.conn).Status(p.outgoing(ctx), &pb.StatusRequest{})
+	r.Status, r.Err = pb.NewMembershipClient(n.conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
 	if errors.Is(r.Err, context.DeadlineExceeded) || status.Code(r.Err) == codes.DeadlineExceeded {
-		r.Err = fmt.Errorf("connected, but it does not answer within %v", explainFor)
+		r.Err = fmt.Errorf("connected, but it does not answer within %v", explainTimeout)
 	}
 	return r
 }

@@ -38,7 +38,7 @@ func TestUnavailableTellsOnce(t *testing.T) {
 
 // A node without a leader has changed nothing. Another one that was asked before it may
 // have.
-func TestAnEarlierTryMayHaveChangedSomething(t *testing.T) {
+func TestEarlierTryMayHaveChangedSomething(t *testing.T) {
 	errs := []error{refusal(codes.Unavailable, reason.UnknownOutcome), refusalThatSays("no leader, nothing was changed: node n1 answers")}
 	a := &fakeNode{status: candidate, submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		err := errs[0]
@@ -51,7 +51,7 @@ func TestAnEarlierTryMayHaveChangedSomething(t *testing.T) {
 	}
 }
 
-func TestAFollowedJobIsAChange(t *testing.T) {
+func TestFollowedJobIsAChange(t *testing.T) {
 	a := &fakeNode{status: candidate, watch: func(*pb.WatchRequest, pb.JobService_WatchServer) error {
 		return refusalThatSays("no leader, nothing was changed: node n1 answers")
 	}}

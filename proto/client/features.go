@@ -18,8 +18,8 @@ const (
 	// oldestLevel is the feature level of the first release.
 	oldestLevel = 6
 	// The leader raises the feature level a moment after the last member has started.
-	levelWait         = 3 * time.Second
-	levelPollInterval = 100 * time.Millisecond
+	featureLevelTimeout = 3 * time.Second
+	levelPollInterval   = 100 * time.Millisecond
 )
 
 // Unsupported returns those of the features that the cluster does not understand, because one of
@@ -32,7 +32,7 @@ func (c *Client) Unsupported(ctx context.Context, wanted jobkind.Features) (jobk
 // checkFeatures refuses a job with an option that the cluster does not understand. A node of an
 // older release would accept the job and ignore the option.
 func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
-	lacking, err := c.awaitFeatures(ctx, jobkind.Required(spec), levelWait)
+	lacking, err := c.awaitFeatures(ctx, jobkind.Required(spec), featureLevelTimeout)
 	if err != nil || lacking == 0 {
 		return err
 	}
@@ -67,12 +67,12 @@ func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wai
 			return 0, nil
 		case lacking.Above(node.FeatureLevel) != 0:
 			return lacking, nil
-		case !led(node):
-			if n, err := c.pool.ready(t.ctx); err == nil {
-				c.pool.leave(n) // another node may have a leader
+		case !hasRecentLeader(node):
+			if n, err := c.pool.readyNode(t.ctx); err == nil {
+				c.pool.deprioritizeNode(n) // another node may have a leader
 			}
-			if err := status.Errorf(codes.Unavailable, "node %s knows no leader", node.Name); !t.again(err) {
-				return 0, c.explain(ctx, err)
+			if err := status.Errorf(codes.Unavailable, "node %s knows no leader", node.Name); !t.pauseForRetry(err) {
+				return 0, c.explainUnavailable(ctx, err)
 			}
 			continue
 		case deadline.IsZero():

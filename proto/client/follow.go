@@ -15,9 +15,9 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// sealTimeout is how long Follow waits for the rest of the log after an attempt has ended, while
+// logCompletionTimeout is how long Follow waits for the rest of the log after an attempt has ended, while
 // the cluster works. The cluster usually reports sooner what happened to it.
-const sealTimeout = 15 * time.Second
+const logCompletionTimeout = 15 * time.Second
 
 // errSilent means that the rest of a log does not come.
 var errSilent = errors.New("the rest of the log does not come")
@@ -35,15 +35,15 @@ type Follower interface {
 // is lost, the follower gets as much of its log as the cluster has. It waits through an outage for
 // as long as the client retries, also after the job has ended.
 func (c *Client) Follow(ctx context.Context, req *pb.WatchRequest, to Follower) (*pb.Job, error) {
-	return c.follow(ctx, req, to, grace)
+	return c.followJob(ctx, req, to, logGracePeriod)
 }
 
-func (c *Client) follow(ctx context.Context, req *pb.WatchRequest, to Follower, grace func(*pb.Attempt) time.Duration) (*pb.Job, error) {
-	f := &follow{client: c, id: req.Id, to: to, grace: grace, events: make(chan *pb.JobEvent, 1), data: make(chan *pb.LogData)}
+func (c *Client) followJob(ctx context.Context, req *pb.WatchRequest, to Follower, grace func(*pb.Attempt) time.Duration) (*pb.Job, error) {
+	f := &followState{client: c, id: req.Id, to: to, grace: grace, events: make(chan *pb.JobEvent, 1), data: make(chan *pb.LogData)}
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		defer close(f.events)
-		return c.Watch(ctx, req, func(e *pb.JobEvent) error { f.see(e); return nil })
+		return c.Watch(ctx, req, func(e *pb.JobEvent) error { f.storeLatestEvent(e); return nil })
 	})
 	group.Go(func() error { return f.run(ctx) })
 	if err := group.Wait(); err != nil {
@@ -52,7 +52,7 @@ func (c *Client) follow(ctx context.Context, req *pb.WatchRequest, to Follower, 
 	return f.job, nil
 }
 
-type follow struct {
+type followState struct {
 	client *Client
 	id     uint64
 	to     Follower
@@ -64,9 +64,9 @@ type follow struct {
 	attempt uint32 // the attempt whose log is being read, or was read last
 }
 
-// see keeps the newest event. It never waits, because the watch must notice a new leader even if
+// storeLatestEvent keeps the newest event. It never waits, because the watch must notice a new leader even if
 // the follower is slow. Otherwise the cluster would think that the client has left.
-func (f *follow) see(e *pb.JobEvent) {
+func (f *followState) storeLatestEvent(e *pb.JobEvent) {
 	select {
 	case <-f.events:
 	default:
@@ -75,7 +75,7 @@ func (f *follow) see(e *pb.JobEvent) {
 }
 
 // run calls the follower with events and log data in turn, one attempt's log at a time.
-func (f *follow) run(ctx context.Context) error {
+func (f *followState) run(ctx context.Context) error {
 	reader := newReader(f)
 	defer func() { reader.stop() }()
 	for {
@@ -97,16 +97,16 @@ func (f *follow) run(ctx context.Context) error {
 		case d := <-f.data:
 			news := d.Note == "" // a note about a pause does not end the silence
 			if news {
-				reader.silence.hold()
+				reader.silence.pauseTimer()
 			}
 			if err := f.to.Log(d); err != nil {
 				return err
 			}
 			if news {
-				reader.silence.restart()
+				reader.silence.restartTimer()
 			}
 		case err := <-reader.done:
-			if why := f.unread(err, reader); why != "" {
+			if why := f.explainMissingLog(err, reader); why != "" {
 				err = f.to.Log(&pb.LogData{Attempt: f.attempt, IncompleteWhy: why})
 			}
 			if err != nil {
@@ -115,18 +115,18 @@ func (f *follow) run(ctx context.Context) error {
 			reader.stop()
 			reader = newReader(f)
 		}
-		reader.advance(ctx)
-		if f.events == nil && reader.idle() {
+		reader.advanceAttempt(ctx)
+		if f.events == nil && reader.isIdle() {
 			return nil
 		}
 	}
 }
 
-// unread tells the follower why the rest of a log is missing. Following continues, because the
+// explainMissingLog tells the follower why the rest of a log is missing. Following continues, because the
 // job's outcome matters more.
-func (f *follow) unread(err error, r *reader) string {
+func (f *followState) explainMissingLog(err error, r *logReader) string {
 	_, down := errors.AsType[*UnavailableError](err)
-	switch quiet := r.silence.length(); {
+	switch quiet := r.silence.totalDuration(); {
 	case errors.Is(err, errSilent), down && r.grace > 0 && quiet >= r.grace:
 		return fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", quiet.Round(time.Second), f.id)
 	case err != nil && (Reason(err) == reason.Expired || status.Code(err) == codes.NotFound):
@@ -135,9 +135,9 @@ func (f *follow) unread(err error, r *reader) string {
 	return ""
 }
 
-// reader reads one attempt's log in its own goroutine.
-type reader struct {
-	f        *follow
+// logReader reads one attempt's log in its own goroutine.
+type logReader struct {
+	f        *followState
 	done     chan error // nil if it reads nothing
 	cancel   context.CancelCauseFunc
 	ctx      context.Context // ends with cancel
@@ -146,44 +146,44 @@ type reader struct {
 	limiting sync.WaitGroup // limitSilence
 }
 
-func newReader(f *follow) *reader { return &reader{f: f, cancel: func(error) {}} }
+func newReader(f *followState) *logReader { return &logReader{f: f, cancel: func(error) {}} }
 
-func (r *reader) idle() bool { return r.done == nil }
+func (r *logReader) isIdle() bool { return r.done == nil }
 
-// advance starts reading the next attempt, or limits the silence of an attempt that has ended.
-func (r *reader) advance(ctx context.Context) {
+// advanceAttempt starts reading the next attempt, or limits the silence of an attempt that has ended.
+func (r *logReader) advanceAttempt(ctx context.Context) {
 	if r.f.job == nil {
 		return
 	}
-	if r.idle() {
-		if next := r.f.next(); next != nil {
-			r.start(ctx, next.Number)
+	if r.isIdle() {
+		if next := r.f.nextUnreadAttempt(); next != nil {
+			r.startAttempt(ctx, next.Number)
 		}
 		return
 	}
 	if a := attemptOf(r.f.job, r.f.attempt); a.GetOutcome() != nil && r.grace == 0 {
 		r.grace = r.f.grace(a)
-		r.silence.restart()
+		r.silence.restartTimer()
 		r.limiting.Go(r.limitSilence)
 	}
 }
 
 // limitSilence stops the reading when a working cluster has sent nothing for the grace. An outage
 // prolongs that by as long as the client retries.
-func (r *reader) limitSilence() {
-	for wait := r.grace; ; wait = max(r.grace-r.silence.length(), lookEvery) {
+func (r *logReader) limitSilence() {
+	for wait := r.grace; ; wait = max(r.grace-r.silence.totalDuration(), outageCheckInterval) {
 		select {
 		case <-r.ctx.Done():
 			return
 		case <-time.After(wait):
 		}
-		if r.silence.length() < r.grace {
+		if r.silence.totalDuration() < r.grace {
 			continue
 		}
 		if !r.clusterAnswers() {
 			r.silence.noteOutage()
 		}
-		if r.silence.served() >= r.grace || r.silence.length()-r.grace >= r.f.client.retryFor {
+		if r.silence.servedDuration() >= r.grace || r.silence.totalDuration()-r.grace >= r.f.client.retryFor {
 			r.cancel(errSilent)
 			return
 		}
@@ -191,23 +191,23 @@ func (r *reader) limitSilence() {
 }
 
 // clusterAnswers reports whether there is a leader. A stream stays open for a while without one.
-func (r *reader) clusterAnswers() bool {
-	ctx, cancel := context.WithTimeout(r.ctx, answerFor)
+func (r *logReader) clusterAnswers() bool {
+	ctx, cancel := context.WithTimeout(r.ctx, initialAnswerTimeout)
 	defer cancel()
 	_, err := r.f.client.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: r.f.id})
 	_, down := errors.AsType[*UnavailableError](err)
 	return ctx.Err() == nil && !down
 }
 
-func (r *reader) start(ctx context.Context, attempt uint32) {
+func (r *logReader) startAttempt(ctx context.Context, attempt uint32) {
 	r.f.attempt = attempt
 	ctx, r.cancel = context.WithCancelCause(ctx)
 	r.ctx = ctx
 	done := make(chan error, 1)
 	r.done = done
 	go func() { // ends when it is cancelled; stop waits for it
-		err := r.f.client.tail(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, silence: &r.silence},
-			func(d *pb.LogData) error { return send(ctx, r.f.data, d) })
+		err := r.f.client.tailLog(ctx, &pb.ReadLogRequest{Job: r.f.id, Attempt: attempt, Follow: true}, cursor{attempt: attempt, silence: &r.silence},
+			func(d *pb.LogData) error { return sendOrCancel(ctx, r.f.data, d) })
 		switch {
 		case err != nil && errors.Is(context.Cause(ctx), errSilent):
 			err = errSilent
@@ -219,7 +219,7 @@ func (r *reader) start(ctx context.Context, attempt uint32) {
 	}()
 }
 
-func (r *reader) stop() {
+func (r *logReader) stop() {
 	r.cancel(nil)
 	r.limiting.Wait()
 	if r.done != nil {
@@ -228,8 +228,8 @@ func (r *reader) stop() {
 	}
 }
 
-// next returns the first attempt whose log has not been read.
-func (f *follow) next() *pb.Attempt {
+// nextUnreadAttempt returns the first attempt whose log has not been read.
+func (f *followState) nextUnreadAttempt() *pb.Attempt {
 	for _, a := range f.job.Attempts {
 		if a.Number > f.attempt {
 			return a
@@ -247,16 +247,16 @@ func attemptOf(j *pb.Job, number uint32) *pb.Attempt {
 	return nil
 }
 
-// grace returns how long to wait for the rest of an ended attempt's log.
-func grace(a *pb.Attempt) time.Duration {
+// logGracePeriod returns how long to wait for the rest of an ended attempt's log.
+func logGracePeriod(a *pb.Attempt) time.Duration {
 	switch a.Outcome.Kind {
 	case pb.OutcomeKind_OUTCOME_WORKER_LOST, pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_EVICTED:
 		return 2 * time.Second
 	}
-	return sealTimeout
+	return logCompletionTimeout
 }
 
-func send[T any](ctx context.Context, to chan<- T, v T) error {
+func sendOrCancel[T any](ctx context.Context, to chan<- T, v T) error {
 	select {
 	case to <- v:
 		return nil

@@ -165,7 +165,7 @@ func TestFollowGivesASlowTakerTheWholeLog(t *testing.T) {
 		return nil
 	}}
 	got := &slowStory{pause: grace + grace/2}
-	_, err := newCluster(t, node).client(t, Options{}).follow(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
+	_, err := newCluster(t, node).client(t, Options{}).followJob(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
 	if err != nil || got.log.String() != "xxx" || got.why != "" {
 		t.Errorf("got %q, %q, %v", got.log.String(), got.why, err)
 	}
@@ -182,7 +182,7 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 		return s.Context().Err()
 	}}
 	got := &slowStory{}
-	job, err := newCluster(t, node).client(t, Options{}).follow(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return 2 * time.Second })
+	job, err := newCluster(t, node).client(t, Options{}).followJob(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return 2 * time.Second })
 	if err != nil || job.GetState() != settled || got.log.String() != "begin" || got.why == "" {
 		t.Errorf("got %q, %q, %v, %v", got.log.String(), got.why, job, err)
 	}
@@ -208,7 +208,7 @@ func TestFollowWaitsOutAnOutage(t *testing.T) {
 			return s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Data: []byte(", end"), Complete: true})
 		}}
 		got := &slowStory{}
-		job, err := newCluster(t, node).client(t, Options{RetryFor: c.retryFor}).follow(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
+		job, err := newCluster(t, node).client(t, Options{RetryFor: c.retryFor}).followJob(t.Context(), &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return grace })
 		if err != nil || job.GetState() != settled || got.log.String() != c.want || (got.why == "") != (c.outage < c.retryFor) {
 			t.Errorf("%+v: got %q, %q, %v", c, got.log.String(), got.why, err)
 		}
@@ -234,7 +234,7 @@ func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	got := &slowStory{}
-	job, err := newCluster(t, node).client(t, Options{}).follow(ctx, &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return time.Second })
+	job, err := newCluster(t, node).client(t, Options{}).followJob(ctx, &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return time.Second })
 	if err != nil || job.GetState() != settled || !strings.Contains(got.why, "nothing more came") {
 		t.Errorf("got %q, %v, %v", got.why, job, err)
 	}
@@ -266,7 +266,7 @@ func (s *stuck) Event(e *pb.JobEvent) error {
 
 // A follower whose output is stalled still comes to the next leader, which would else
 // think that it has left.
-func TestAStuckFollowerKeepsItsWatch(t *testing.T) {
+func TestStuckFollowerKeepsItsWatch(t *testing.T) {
 	came := make(chan struct{})
 	var streams atomic.Int64
 	node := &fakeNode{watch: func(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {

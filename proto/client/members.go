@@ -12,10 +12,10 @@ import (
 )
 
 const (
-	// askEvery is how often a client asks for the members while it stays with one node.
-	askEvery = 30 * time.Second
-	// lastAnswerIn is how long Close waits for members that the caller wants to remember.
-	lastAnswerIn = 100 * time.Millisecond
+	// memberRefreshInterval is how often a client asks for the members while it stays with one node.
+	memberRefreshInterval = 30 * time.Second
+	// closeRefreshTimeout is how long Close waits for members that the caller wants to remember.
+	closeRefreshTimeout = 100 * time.Millisecond
 )
 
 // members are the nodes that the capability does not name. A client learns of them beside its
@@ -41,63 +41,63 @@ type members struct {
 }
 
 func newMembers(p *pool, n *notices, o Options) *members {
-	m := &members{pool: p, every: askEvery, remember: o.Remember, notices: n, dialed: map[string]*node{}}
+	m := &members{pool: p, every: memberRefreshInterval, remember: o.Remember, notices: n, dialed: map[string]*node{}}
 	m.ctx, m.stop = context.WithCancel(context.Background())
-	m.addrs = m.unnamed(o.Remembered)
+	m.addrs = m.unlistedAddresses(o.Remembered)
 	return m
 }
 
-// unnamed returns the addresses that are not in the capability, sorted.
-func (m *members) unnamed(addrs []string) []string {
+// unlistedAddresses returns the addresses that are not in the capability, sorted.
+func (m *members) unlistedAddresses(addrs []string) []string {
 	addrs = slices.DeleteFunc(slices.Sorted(slices.Values(addrs)), func(addr string) bool {
 		return slices.ContainsFunc(m.pool.nodes, func(n *node) bool { return n.addr == addr })
 	})
 	return addrs[:min(len(addrs), capability.MaxAddresses)]
 }
 
-// ready returns a connected node, one of the capability if possible. An error names only those.
-func (m *members) ready(ctx context.Context) (*node, error) {
+// readyNode returns a connected node, one of the capability if possible. An error names only those.
+func (m *members) readyNode(ctx context.Context) (*node, error) {
 	m.mu.Lock()
 	known, inUse := len(m.addrs) > 0, m.inUse
 	m.mu.Unlock()
-	if inUse && connected(m.pool.nodes) == nil { // do not wait for dead addresses in every call
-		if n := connected(m.nodes()); n != nil {
-			return m.use(n, true), nil
+	if inUse && firstConnected(m.pool.nodes) == nil { // do not wait for dead addresses in every call
+		if n := firstConnected(m.memberNodes()); n != nil {
+			return m.selectNode(n, true), nil
 		}
 	}
-	n, err := m.pool.named(ctx, known)
+	n, err := m.pool.readyListedNode(ctx, known)
 	if err == nil {
-		return m.use(n, false), nil
+		return m.selectNode(n, false), nil
 	}
-	if n = connectAny(ctx, m.nodes()); n == nil {
+	if n = connectAny(ctx, m.memberNodes()); n == nil {
 		return nil, err
 	}
-	m.notices.note("no address in the capability answers; using another node of the cluster (`weir cap refresh` updates a capability)")
-	return m.use(n, true), nil
+	m.notices.reportRetry("no address in the capability answers; using another node of the cluster (`weir cap refresh` updates a capability)")
+	return m.selectNode(n, true), nil
 }
 
-// use notes which node gets a call, and asks it for the members if it is another one than before.
-func (m *members) use(n *node, unnamed bool) *node {
+// selectNode notes which node gets a call, and asks it for the members if it is another one than before.
+func (m *members) selectNode(n *node, unnamed bool) *node {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.inUse = unnamed
 	if n != m.asked && !m.busy && !m.closed {
 		m.asked, m.busy = n, true
-		m.asking.Go(func() { m.ask(n) })
+		m.asking.Go(func() { m.fetchMembers(n) })
 	}
 	return n
 }
 
-// ask learns the members from a node's own state, which costs the leader nothing.
-func (m *members) ask(n *node) {
-	ctx, cancel := context.WithTimeout(m.ctx, answerIn)
+// fetchMembers learns the members from a node's own state, which costs the leader nothing.
+func (m *members) fetchMembers(n *node) {
+	ctx, cancel := context.WithTimeout(m.ctx, statusTimeout)
 	defer cancel()
-	list, err := pb.NewMembershipClient(n.conn).ListMembers(m.pool.outgoing(ctx), &pb.ListMembersRequest{Stale: true})
-	m.learn(list.GetMembers())
+	list, err := pb.NewMembershipClient(n.conn).ListMembers(m.pool.outgoingContext(ctx), &pb.ListMembersRequest{Stale: true})
+	m.replaceMembers(list.GetMembers())
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.busy = false
-	m.askLater(err == nil || retryable(true, err))
+	m.askLater(err == nil || isRetryable(true, err))
 }
 
 // askLater sets the timer for the next question. Unless idleToo, the question also waits for a
@@ -116,7 +116,7 @@ func (m *members) askLater(idleToo bool) {
 		m.closeFormer()
 		if idleToo && !m.closed {
 			m.askLater(true) // in case no node is reached
-			m.asking.Go(func() { _, _ = m.ready(m.ctx) })
+			m.asking.Go(func() { _, _ = m.readyNode(m.ctx) })
 		}
 	})
 }
@@ -124,25 +124,25 @@ func (m *members) askLater(idleToo bool) {
 // closeFormer stops dialing addresses that members no longer have. The caller holds mu.
 func (m *members) closeFormer() {
 	for addr, n := range m.dialed {
-		if !slices.Contains(m.addrs, addr) && !n.up() {
+		if !slices.Contains(m.addrs, addr) && !n.isConnected() {
 			_ = n.conn.Close() // it has no calls
 			delete(m.dialed, addr)
 		}
 	}
 }
 
-// learn replaces the members, unless the node knows none.
-func (m *members) learn(list []*pb.Member) {
+// replaceMembers replaces the members, unless the node knows none.
+func (m *members) replaceMembers(list []*pb.Member) {
 	var addrs []string
 	for _, member := range list {
 		addrs = append(addrs, member.Address)
 	}
-	addrs = m.unnamed(addrs)
+	addrs = m.unlistedAddresses(addrs)
 	m.pool.dialer.LearnNames(addrs...)
 	m.learning.Lock()
 	defer m.learning.Unlock()
 	m.mu.Lock()
-	changed := len(list) > 0 && !slices.Equal(addrs, m.unnamed(m.addrs))
+	changed := len(list) > 0 && !slices.Equal(addrs, m.unlistedAddresses(m.addrs))
 	if changed {
 		m.addrs = slices.Clone(addrs)
 	}
@@ -152,8 +152,8 @@ func (m *members) learn(list []*pb.Member) {
 	}
 }
 
-// nodes returns a node for each valid address.
-func (m *members) nodes() (nodes []*node) {
+// memberNodes returns a node for each valid address.
+func (m *members) memberNodes() (nodes []*node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.closed {
@@ -172,8 +172,8 @@ func (m *members) nodes() (nodes []*node) {
 	return nodes
 }
 
-// leave makes a node the last choice.
-func (m *members) leave(n *node) {
+// deprioritizeNode makes a node the last choice.
+func (m *members) deprioritizeNode(n *node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if i := slices.Index(m.addrs, n.addr); i >= 0 {
@@ -181,11 +181,11 @@ func (m *members) leave(n *node) {
 	}
 }
 
-// survey learns from the reports of the capability's nodes. If none of these was reached, it adds
+// extendSurvey learns from the reports of the capability's nodes. If none of these was reached, it adds
 // the members that answer.
-func (m *members) survey(ctx context.Context, reports []NodeReport) []NodeReport {
-	if !slices.ContainsFunc(m.pool.nodes, (*node).up) {
-		more := m.pool.reports(ctx, m.nodes())
+func (m *members) extendSurvey(ctx context.Context, reports []NodeReport) []NodeReport {
+	if !slices.ContainsFunc(m.pool.nodes, (*node).isConnected) {
+		more := m.pool.collectReports(ctx, m.memberNodes())
 		reports = append(reports, slices.DeleteFunc(more, func(r NodeReport) bool { return r.Status == nil })...)
 	}
 	var newest *pb.NodeStatus
@@ -194,7 +194,7 @@ func (m *members) survey(ctx context.Context, reports []NodeReport) []NodeReport
 			newest = r.Status
 		}
 	}
-	m.learn(newest.GetMembers())
+	m.replaceMembers(newest.GetMembers())
 	return reports
 }
 
@@ -209,7 +209,7 @@ func (m *members) close() (err error) {
 		m.stop()
 	}
 	defer m.stop()
-	defer time.AfterFunc(lastAnswerIn, m.stop).Stop()
+	defer time.AfterFunc(closeRefreshTimeout, m.stop).Stop()
 	m.asking.Wait()
 	for _, n := range dialed {
 		err = errors.Join(err, n.conn.Close())
@@ -217,10 +217,10 @@ func (m *members) close() (err error) {
 	return err
 }
 
-// connected returns the first node that is connected, or nil. It lets the others start connecting.
-func connected(nodes []*node) (first *node) {
+// firstConnected returns the first node that is connected, or nil. It lets the others start connecting.
+func firstConnected(nodes []*node) (first *node) {
 	for _, n := range nodes {
-		if !n.up() {
+		if !n.isConnected() {
 			n.conn.Connect()
 		} else if first == nil {
 			first = n
@@ -236,11 +236,11 @@ func connectAny(ctx context.Context, nodes []*node) *node {
 	var wg sync.WaitGroup
 	for _, n := range nodes {
 		wg.Go(func() {
-			if n.connect(ctx) == nil {
+			if n.awaitConnection(ctx) == nil {
 				found()
 			}
 		})
 	}
 	wg.Wait()
-	return connected(nodes)
+	return firstConnected(nodes)
 }

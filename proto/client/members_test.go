@@ -43,7 +43,7 @@ func answeredBy(t *testing.T, cl *Client) uint64 {
 	return reply.Job
 }
 
-func TestAnIdleClientLearnsOfANewMember(t *testing.T) {
+func TestIdleClientLearnsOfANewMember(t *testing.T) {
 	t.Parallel()
 	old, added := numbered(1), numbered(2)
 	c := newCluster(t, added)

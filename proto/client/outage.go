@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// doubtFor is how long a change of leader may take before the client asks the nodes.
-	doubtFor  = 2 * time.Second
-	lookEvery = 500 * time.Millisecond // how often to check for a doubt
-	lookAgain = 2 * time.Second        // how often to ask the nodes while there is one
+	// leaderChangeTimeout is how long a change of leader may take before the client asks the nodes.
+	leaderChangeTimeout  = 2 * time.Second
+	outageCheckInterval  = 500 * time.Millisecond // how often to check for a doubt
+	outageSurveyInterval = 2 * time.Second        // how often to ask the nodes while there is one
 )
 
 // outage is a time without a leader, as seen by all streams of a client.
@@ -24,8 +24,8 @@ type outage struct {
 	told     bool      // the user knows of the outage
 }
 
-// watch changes the number of lookouts.
-func (o *outage) watch(lookouts int) {
+// addWatchers changes the number of lookouts.
+func (o *outage) addWatchers(lookouts int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.lookouts += lookouts; o.lookouts == 0 {
@@ -33,8 +33,8 @@ func (o *outage) watch(lookouts int) {
 	}
 }
 
-// doubt notes that there may be no leader. The client asks the nodes after wait.
-func (o *outage) doubt(wait time.Duration) {
+// suspectNoLeader notes that there may be no leader. The client asks the nodes after wait.
+func (o *outage) suspectNoLeader(wait time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
@@ -47,8 +47,8 @@ func (o *outage) doubt(wait time.Duration) {
 	}
 }
 
-// lasts returns for how long there may have been no leader.
-func (o *outage) lasts() time.Duration {
+// suspectedDuration returns for how long there may have been no leader.
+func (o *outage) suspectedDuration() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.since.IsZero() {
@@ -57,19 +57,19 @@ func (o *outage) lasts() time.Duration {
 	return time.Since(o.since)
 }
 
-// due reports, to one caller at a time, that it is time to ask the nodes.
-func (o *outage) due() (since time.Time, ok bool) {
+// claimSurvey reports, to one caller at a time, that it is time to ask the nodes.
+func (o *outage) claimSurvey() (since time.Time, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.since.IsZero() || time.Now().Before(o.look) {
 		return time.Time{}, false
 	}
-	o.look = time.Now().Add(lookAgain)
+	o.look = time.Now().Add(outageSurveyInterval)
 	return o.since, true
 }
 
-// begin reports whether the user must be told about the outage.
-func (o *outage) begin() bool {
+// markReported reports whether the user must be told about the outage.
+func (o *outage) markReported() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	first := !o.told && !o.since.IsZero()
@@ -77,8 +77,8 @@ func (o *outage) begin() bool {
 	return first
 }
 
-// end reports whether the user was told about the outage.
-func (o *outage) end() (told bool) {
+// markEnded reports whether the user was told about the outage.
+func (o *outage) markEnded() (told bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	told = o.told
@@ -92,18 +92,18 @@ func (o *outage) isTold() bool {
 	return o.told
 }
 
-// lookout tells the user once in each outage what every node reports, and later that the outage is
+// watchOutage tells the user once in each outage what every node reports, and later that the outage is
 // over. It runs beside a stream that is reopened after errors. The caller must call stop.
-func (c *Client) lookout(ctx context.Context) (stop func()) {
+func (c *Client) watchOutage(ctx context.Context) (stop func()) {
 	if !c.goesOn() {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	ended := make(chan struct{})
-	c.notices.outage.watch(+1)
+	c.notices.outage.addWatchers(+1)
 	go func() {
 		defer close(ended)
-		ticker := time.NewTicker(lookEvery)
+		ticker := time.NewTicker(outageCheckInterval)
 		defer ticker.Stop()
 		for {
 			select {
@@ -111,40 +111,40 @@ func (c *Client) lookout(ctx context.Context) (stop func()) {
 				return
 			case <-ticker.C:
 			}
-			if since, ok := c.notices.outage.due(); ok {
-				c.look(ctx, since)
+			if since, ok := c.notices.outage.claimSurvey(); ok {
+				c.checkForLeader(ctx, since)
 			}
 		}
 	}()
 	return func() {
 		cancel()
 		<-ended
-		c.notices.outage.watch(-1)
+		c.notices.outage.addWatchers(-1)
 	}
 }
 
-// look asks the nodes whether there is a leader.
-func (c *Client) look(ctx context.Context, since time.Time) {
-	asking, cancel := context.WithTimeout(ctx, explainFor)
+// checkForLeader asks the nodes whether there is a leader.
+func (c *Client) checkForLeader(ctx context.Context, since time.Time) {
+	asking, cancel := context.WithTimeout(ctx, explainTimeout)
 	defer cancel()
-	e := &UnavailableError{Nodes: c.pool.survey(asking)}
-	v := e.votes()
+	e := &UnavailableError{Nodes: c.pool.surveyNodes(asking)}
+	v := e.countVoters()
 	switch {
 	case ctx.Err() != nil:
-	case e.leader() != "":
-		c.recovered()
+	case e.leaderName() != "":
+		c.noteRecovery()
 	case 2*v.up > v.all && time.Since(since) < DefaultRetryFor: // they are electing one
 	default:
-		c.notices.say("the cluster does not answer; waiting for it. The nodes say:"+e.describe(), c.notices.outage.begin)
+		c.notices.notifyIf("the cluster does not answer; waiting for it. The nodes say:"+e.describeNodes(), c.notices.outage.markReported)
 	}
 }
 
-// recovered notes that there is a leader again.
-func (c *Client) recovered() {
-	c.notices.say("the cluster answers again", c.notices.outage.end)
+// noteRecovery notes that there is a leader again.
+func (c *Client) noteRecovery() {
+	c.notices.notifyIf("the cluster answers again", c.notices.outage.markEnded)
 }
 
-// led reports whether a node has heard from its leader recently.
-func led(s *pb.NodeStatus) bool {
-	return s.State == "leader" || s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < doubtFor.Milliseconds()
+// hasRecentLeader reports whether a node has heard from its leader recently.
+func hasRecentLeader(s *pb.NodeStatus) bool {
+	return s.State == "leader" || s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderChangeTimeout.Milliseconds()
 }

@@ -82,7 +82,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 
 // A node without a leader tells again and again that a log pauses. That is told once,
 // and does not keep the client waiting for longer than it retries.
-func TestAPauseIsNoProgress(t *testing.T) {
+func TestPauseDoesNotCountAsProgress(t *testing.T) {
 	t.Parallel()
 	const retryFor = 6 * time.Second
 	node := &fakeNode{status: candidate, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -105,7 +105,7 @@ func TestAPauseIsNoProgress(t *testing.T) {
 
 // A client that knows some nodes only hears from these that there is a leader: a stream
 // that had to be opened again is no outage.
-func TestALeaderOutOfSightIsALeader(t *testing.T) {
+func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 	t.Parallel()
 	asked, lives := make(chan struct{}, 100), 0
 	node := &fakeNode{
@@ -168,12 +168,12 @@ func TestNoticesComeOneByOne(t *testing.T) {
 		inside.Add(-1)
 	}}
 	c := &Client{notices: n}
-	n.outage.watch(+1)
-	n.outage.doubt(0)
-	n.outage.begin()
+	n.outage.addWatchers(+1)
+	n.outage.suspectNoLeader(0)
+	n.outage.markReported()
 	var first sync.WaitGroup
-	first.Go(c.recovered)
+	first.Go(c.noteRecovery)
 	<-begun
-	n.note("a node went away")
+	n.reportRetry("a node went away")
 	first.Wait()
 }

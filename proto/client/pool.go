@@ -74,8 +74,10 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 func (p *pool) newNode(addr string) (*node, error) {
 	n := &node{addr: addr, err: new(lastError)}
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(remember(p.creds, n.err)),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return n.err.dial(ctx, p.dialer, addr) }),
+		grpc.WithTransportCredentials(recordHandshakeErrors(p.creds, n.err)),
+		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+			return n.err.dialAndRecord(ctx, p.dialer, addr)
+		}),
 		grpc.WithUserAgent(p.agent),
 		grpc.WithInitialWindowSize(StreamWindow), grpc.WithInitialConnWindowSize(ConnWindow),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
@@ -108,7 +110,7 @@ func (p *pool) close() error {
 	return all
 }
 
-func (p *pool) outgoing(ctx context.Context) context.Context {
+func (p *pool) outgoingContext(ctx context.Context) context.Context {
 	md := p.header.Copy()
 	if old, ok := metadata.FromOutgoingContext(ctx); ok {
 		md = metadata.Join(old, md)
@@ -116,13 +118,13 @@ func (p *pool) outgoing(ctx context.Context) context.Context {
 	return metadata.NewOutgoingContext(ctx, md)
 }
 
-// leave makes the next call start with another node.
-func (p *pool) leave(n *node) {
+// deprioritizeNode makes the next call start with another node.
+func (p *pool) deprioritizeNode(n *node) {
 	if p.balanced && slices.Contains(p.nodes, n) {
 		n.conn.Redial()
 	}
 	if p.members != nil {
-		p.members.leave(n)
+		p.members.deprioritizeNode(n)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -131,17 +133,17 @@ func (p *pool) leave(n *node) {
 	}
 }
 
-// ready returns a connected node.
-func (p *pool) ready(ctx context.Context) (*node, error) {
+// readyNode returns a connected node.
+func (p *pool) readyNode(ctx context.Context) (*node, error) {
 	if p.members != nil {
-		return p.members.ready(ctx)
+		return p.members.readyNode(ctx)
 	}
-	return p.named(ctx, false)
+	return p.readyListedNode(ctx, false)
 }
 
-// named returns a connected node of the capability: the current one, or the first other node that
+// readyListedNode returns a connected node of the capability: the current one, or the first other node that
 // connects. In a hurry it dials the others at the same time, which leaves time for other members.
-func (p *pool) named(ctx context.Context, hurry bool) (*node, error) {
+func (p *pool) readyListedNode(ctx context.Context, hurry bool) (*node, error) {
 	if hurry {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 2*dialTimeout)
@@ -154,10 +156,10 @@ func (p *pool) named(ctx context.Context, hurry bool) (*node, error) {
 	for i := range p.nodes {
 		at := (start + i) % len(p.nodes)
 		n := p.nodes[at]
-		if err := n.connect(ctx); err != nil {
+		if err := n.awaitConnection(ctx); err != nil {
 			failed.causes = append(failed.causes, fmt.Errorf("%s: %w", n.addr, err))
 			if hurry {
-				connected(p.nodes)
+				firstConnected(p.nodes)
 			}
 			continue
 		}
@@ -169,10 +171,10 @@ func (p *pool) named(ctx context.Context, hurry bool) (*node, error) {
 	return nil, &failed
 }
 
-func (n *node) up() bool { return n.conn.GetState() == connectivity.Ready }
+func (n *node) isConnected() bool { return n.conn.GetState() == connectivity.Ready }
 
-// connect waits until the connection is up, for up to dialTimeout.
-func (n *node) connect(ctx context.Context) error {
+// awaitConnection waits until the connection is up, for up to dialTimeout.
+func (n *node) awaitConnection(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	n.conn.Connect()

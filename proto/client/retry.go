@@ -17,14 +17,14 @@ import (
 )
 
 const (
-	firstPause = 10 * time.Millisecond
-	longPause  = time.Second
+	initialBackoff = 10 * time.Millisecond
+	maxBackoff     = time.Second
 
-	noticeEvery = 10 * time.Second
+	noticeInterval = 10 * time.Second
 )
 
-// try is one call with its retries.
-type try struct {
+// retryState is one call with its retries.
+type retryState struct {
 	ctx     context.Context
 	stop    context.CancelFunc
 	pause   time.Duration
@@ -44,14 +44,14 @@ type notices struct {
 	told map[string]time.Time
 }
 
-func (n *notices) note(why string) {
+func (n *notices) reportRetry(why string) {
 	if n.tell == nil || n.outage.isTold() {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	now := time.Now()
-	if last, ok := n.told[why]; ok && now.Sub(last) < noticeEvery {
+	if last, ok := n.told[why]; ok && now.Sub(last) < noticeInterval {
 		return
 	}
 	if n.told == nil {
@@ -61,8 +61,8 @@ func (n *notices) note(why string) {
 	n.tell(why)
 }
 
-// say tells the user a line if still returns true. Lines come one at a time, in order.
-func (n *notices) say(line string, still func() bool) {
+// notifyIf tells the user a line if still returns true. Lines come one at a time, in order.
+func (n *notices) notifyIf(line string, still func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if still() {
@@ -70,28 +70,28 @@ func (n *notices) say(line string, still func() bool) {
 	}
 }
 
-func (c *Client) newTry(ctx context.Context) *try {
+func (c *Client) newTry(ctx context.Context) *retryState {
 	c.pool.awaitNames(ctx)
 	return c.tryFor(ctx, c.retryFor)
 }
 
-func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *try {
-	t := &try{pause: firstPause, notices: c.notices}
+func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *retryState {
+	t := &retryState{pause: initialBackoff, notices: c.notices}
 	t.ctx, t.stop = context.WithTimeout(ctx, retryFor)
 	return t
 }
 
-// again pauses, and reports whether to try once more.
-func (t *try) again(err error) bool {
+// pauseForRetry pauses, and reports whether to try once more.
+func (t *retryState) pauseForRetry(err error) bool {
 	if t.ctx.Err() != nil {
 		return false
 	}
 	t.last = err
 	t.busy.Store(Reason(err) == reason.Busy)
-	t.notices.note(passing(err))
+	t.notices.reportRetry(retryNotice(err))
 	timer := time.NewTimer(t.pause/2 + rand.N(t.pause))
 	defer timer.Stop()
-	t.pause = min(2*t.pause, longPause)
+	t.pause = min(2*t.pause, maxBackoff)
 	select {
 	case <-t.ctx.Done():
 		return false
@@ -154,18 +154,18 @@ func mayRepeat(method string, args any) bool {
 	return repeatable[method]
 }
 
-// retryable reports whether a failed call can be sent again, to any node. With repeat it can, even
+// isRetryable reports whether a failed call can be sent again, to any node. With repeat it can, even
 // if the first try has changed something.
-func retryable(repeat bool, err error) bool {
-	if harmless(err) {
+func isRetryable(repeat bool, err error) bool {
+	if changedNothing(err) {
 		return true
 	}
 	code := status.Code(err)
 	return repeat && (code == codes.Unavailable || code == codes.DeadlineExceeded)
 }
 
-// harmless reports whether a failed call has certainly changed nothing.
-func harmless(err error) bool {
+// changedNothing reports whether a failed call has certainly changed nothing.
+func changedNothing(err error) bool {
 	var unreached *unreachedError
 	if errors.As(err, &unreached) {
 		return true
@@ -177,39 +177,39 @@ func harmless(err error) bool {
 	return false
 }
 
-// tries is a call option that records whether earlier tries failed. It gives each node enough time
+// retryHistory is a call option that records whether earlier tries failed. It gives each node enough time
 // to report that there is no leader.
-type tries struct {
+type retryHistory struct {
 	grpc.EmptyCallOption
 	failed   bool // there were failed tries
 	doubtful bool // one of them may have changed something
 }
 
-func triesOf(opts []grpc.CallOption) (t *tries, timeout time.Duration) {
+func triesOf(opts []grpc.CallOption) (t *retryHistory, timeout time.Duration) {
 	for _, o := range opts {
-		if t, ok := o.(*tries); ok {
-			return t, verdictFor
+		if t, ok := o.(*retryHistory); ok {
+			return t, outcomeTimeout
 		}
 	}
-	return &tries{}, answerFor
+	return &retryHistory{}, initialAnswerTimeout
 }
 
-func (t *tries) note(err error) {
-	t.failed, t.doubtful = true, t.doubtful || !harmless(err)
+func (t *retryHistory) recordFailure(err error) {
+	t.failed, t.doubtful = true, t.doubtful || !changedNothing(err)
 }
 
-// explain adds to an error that earlier tries may have changed something, which the last node
+// annotateError adds to an error that earlier tries may have changed something, which the last node
 // cannot know.
-func (t *tries) explain(err error) error {
+func (t *retryHistory) annotateError(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		down.doubtful = t.doubtful
 	}
 	return err
 }
 
-// elsewhere reports whether another node may be able to answer. If the leader is busy, no other
+// canTryOtherNode reports whether another node may be able to answer. If the leader is busy, no other
 // node can.
-func elsewhere(err error) bool {
+func canTryOtherNode(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable:
 		return Reason(err) != reason.Busy
@@ -219,7 +219,7 @@ func elsewhere(err error) bool {
 	return false
 }
 
-func passing(err error) string {
+func retryNotice(err error) string {
 	var unreached *unreachedError
 	if errors.As(err, &unreached) {
 		return "no node answers; trying again"

@@ -13,14 +13,14 @@ type silence struct {
 	opened time.Time // since when a stream has been open without an outage; zero: none is
 }
 
-// hold stops counting while the follower processes data.
-func (s *silence) hold() {
+// pauseTimer stops counting while the follower processes data.
+func (s *silence) pauseTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.since = time.Time{}
 }
 
-func (s *silence) restart() {
+func (s *silence) restartTimer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.since = time.Now()
@@ -47,20 +47,20 @@ func (s *silence) noteOutage() {
 	}
 }
 
-func (s *silence) length() time.Duration {
+func (s *silence) totalDuration() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return elapsed(s.since)
+	return elapsedSince(s.since)
 }
 
-// served returns how much of the silence has passed on one stream of a working cluster.
-func (s *silence) served() time.Duration {
+// servedDuration returns how much of the silence has passed on one stream of a working cluster.
+func (s *silence) servedDuration() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return min(elapsed(s.since), elapsed(s.opened))
+	return min(elapsedSince(s.since), elapsedSince(s.opened))
 }
 
-func elapsed(since time.Time) time.Duration {
+func elapsedSince(since time.Time) time.Duration {
 	if since.IsZero() {
 		return 0
 	}

@@ -13,14 +13,14 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// If nothing comes on a stream for silentAfter, the client asks the node for its status, and waits
-// answerIn for it. gRPC's own keepalive takes three times as long, which is too long for a log if
+// If nothing comes on a stream for silenceTimeout, the client asks the node for its status, and waits
+// statusTimeout for it. gRPC's own keepalive takes three times as long, which is too long for a log if
 // the node's machine has lost power. If the answer is late or the node knows no leader, there may
 // be an outage.
 const (
-	silentAfter = 2 * time.Second
-	answerIn    = 2 * time.Second
-	lateAfter   = time.Second
+	silenceTimeout = 2 * time.Second
+	statusTimeout  = 2 * time.Second
+	lateThreshold  = time.Second
 )
 
 // stream is a stream that leaves its node when the node can no longer serve it.
@@ -37,20 +37,20 @@ type stream struct {
 }
 
 func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, method string, opts []grpc.CallOption) (grpc.ClientStream, error) {
-	n, err := c.pool.ready(tryCtx)
+	n, err := c.pool.readyNode(tryCtx)
 	if err != nil {
 		return nil, err
 	}
 	ctx, end := context.WithCancel(ctx)
-	raw, err := n.conn.NewStream(c.pool.outgoing(ctx), desc, method, opts...)
+	raw, err := n.conn.NewStream(c.pool.outgoingContext(ctx), desc, method, opts...)
 	if err != nil {
 		end()
-		c.pool.leave(n)
+		c.pool.deprioritizeNode(n)
 		return nil, err
 	}
 	s := &stream{ClientStream: raw, ctx: ctx, client: c, node: n, method: method, end: end}
 	s.heard.Store(int64(time.Since(c.begun)))
-	go s.watch(ctx) // ends with the stream, like gRPC's own goroutines
+	go s.monitorNode(ctx) // ends with the stream, like gRPC's own goroutines
 	return s, nil
 }
 
@@ -71,7 +71,7 @@ func (s *stream) RecvMsg(m any) error {
 		if !s.begun {
 			s.begun = true
 			header, _ := s.Header() // it came before the message
-			s.client.notices.stale(header)
+			s.client.notices.reportStaleState(header)
 		}
 		s.heard.Store(int64(time.Since(s.client.begun)))
 		return nil
@@ -80,16 +80,16 @@ func (s *stream) RecvMsg(m any) error {
 	if why := s.gone.Load(); why != nil {
 		err = status.Errorf(codes.Unavailable, "node at %s %s", s.node.addr, why)
 	}
-	if elsewhere(err) || s.method == pb.JobService_WatchEvents_FullMethodName && Reason(err) == reason.Expired {
-		s.client.pool.leave(s.node)
+	if canTryOtherNode(err) || s.method == pb.JobService_WatchEvents_FullMethodName && Reason(err) == reason.Expired {
+		s.client.pool.deprioritizeNode(s.node)
 	}
 	return err
 }
 
-// watch ends the stream if its node is silent and does not answer, or says twice that it has lost
+// monitorNode ends the stream if its node is silent and does not answer, or says twice that it has lost
 // its leader. Such a node may be cut off from the others.
-func (s *stream) watch(ctx context.Context) {
-	timer := time.NewTimer(silentAfter)
+func (s *stream) monitorNode(ctx context.Context) {
+	timer := time.NewTimer(silenceTimeout)
 	defer timer.Stop()
 	for lost := 0; ; {
 		select {
@@ -98,31 +98,31 @@ func (s *stream) watch(ctx context.Context) {
 		case <-timer.C:
 		}
 		silent := time.Since(s.client.begun) - time.Duration(s.heard.Load())
-		if silent < silentAfter {
+		if silent < silenceTimeout {
 			lost = 0
-			timer.Reset(silentAfter - silent)
+			timer.Reset(silenceTimeout - silent)
 			continue
 		}
-		status, answers := s.ask(ctx)
-		if status == nil || led(status) {
+		status, answers := s.queryStatus(ctx)
+		if status == nil || hasRecentLeader(status) {
 			lost = 0
 		} else {
 			lost++
-			s.client.notices.outage.doubt(0)
+			s.client.notices.outage.suspectNoLeader(0)
 		}
 		switch {
 		case ctx.Err() != nil:
 			return
 		case !answers:
-			s.leave("does not answer any more")
+			s.abandonNode("does not answer any more")
 		case lost == 2 && needLeader[s.method]:
-			s.leave("has lost its leader")
+			s.abandonNode("has lost its leader")
 		}
-		timer.Reset(silentAfter)
+		timer.Reset(silenceTimeout)
 	}
 }
 
-func (s *stream) leave(why string) {
+func (s *stream) abandonNode(why string) {
 	s.gone.Store(why)
 	s.end()
 }
@@ -133,17 +133,17 @@ var needLeader = map[string]bool{
 	pb.JobService_ReadLog_FullMethodName: true,
 }
 
-// ask asks the stream's node for its status. A refusal counts as an answer.
-func (s *stream) ask(ctx context.Context) (status *pb.NodeStatus, answers bool) {
-	late := time.AfterFunc(lateAfter, func() { s.client.notices.outage.doubt(0) })
+// queryStatus asks the stream's node for its status. A refusal counts as an answer.
+func (s *stream) queryStatus(ctx context.Context) (status *pb.NodeStatus, answers bool) {
+	late := time.AfterFunc(lateThreshold, func() { s.client.notices.outage.suspectNoLeader(0) })
 	defer late.Stop()
-	return s.node.answers(ctx, s.client.pool)
+	return s.node.queryStatus(ctx, s.client.pool)
 }
 
-func (n *node) answers(ctx context.Context, p *pool) (*pb.NodeStatus, bool) {
-	ctx, cancel := context.WithTimeout(ctx, answerIn)
+func (n *node) queryStatus(ctx context.Context, p *pool) (*pb.NodeStatus, bool) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	reply, err := pb.NewMembershipClient(n.conn).Status(p.outgoing(ctx), &pb.StatusRequest{})
+	reply, err := pb.NewMembershipClient(n.conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
 	if err != nil {
 		reply = nil
 	}

@@ -80,7 +80,7 @@ func TestRetryForCountsFromTheFailure(t *testing.T) {
 			case 1:
 				return noLeader
 			case 2:
-				<-time.After(served + 100*time.Millisecond)
+				<-time.After(servedThreshold + 100*time.Millisecond)
 				return noLeader
 			}
 			return s.Send(&pb.LogData{Attempt: 1, Data: []byte("at last"), Complete: true})

@@ -17,15 +17,15 @@ import (
 // otherwise at the current end of the log. The last call has Complete or IncompleteWhy set. The
 // data is valid only during the call.
 func (c *Client) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error {
-	return c.tail(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, firstRoom)}, each)
+	return c.tailLog(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, firstRoom)}, each)
 }
 
 // firstRoom is enough for the output that a build usually writes at once.
 const firstRoom = 16 << 10
 
-func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, each func(*pb.LogData) error) error {
+func (c *Client) tailLog(ctx context.Context, req *pb.ReadLogRequest, at cursor, each func(*pb.LogData) error) error {
 	for !at.done {
-		err := c.reopening(ctx, pb.JobService_ReadLog_FullMethodName, !req.Follow, func(ctx context.Context, alive func()) error {
+		err := c.streamWithRetries(ctx, pb.JobService_ReadLog_FullMethodName, !req.Follow, func(ctx context.Context, alive func()) error {
 			s, err := c.Jobs().ReadLog(ctx, &pb.ReadLogRequest{
 				Job: req.Job, Attempt: at.attempt, Offset: at.offset, Follow: req.Follow, Local: req.Local, Stale: req.Stale, Packed: true,
 			})
@@ -34,7 +34,7 @@ func (c *Client) tail(ctx context.Context, req *pb.ReadLogRequest, at cursor, ea
 			}
 			at.silence.noteStream(true)
 			defer at.silence.noteStream(false)
-			return at.drain(s.Recv, alive, &c.notices.outage, each)
+			return at.drainStream(s.Recv, alive, &c.notices.outage, each)
 		})
 		if errors.Is(err, errReplaced) {
 			return each(&pb.LogData{Attempt: at.attempt, Offset: at.offset, IncompleteWhy: errReplaced.Error()})
@@ -67,7 +67,7 @@ type cursor struct {
 	silence *silence // may be nil
 }
 
-func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage, each func(*pb.LogData) error) error {
+func (c *cursor) drainStream(recv func() (*pb.LogData, error), alive func(), o *outage, each func(*pb.LogData) error) error {
 	for {
 		d, err := recv()
 		if errors.Is(err, io.EOF) {
@@ -80,7 +80,7 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 			return &callerError{errReplaced}
 		}
 		if d.Note != "" { // the node only reports a pause
-			o.doubt(doubtFor)
+			o.suspectNoLeader(leaderChangeTimeout)
 			if d.Note == c.note || o.isTold() {
 				continue
 			}
@@ -98,7 +98,7 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 				c.room = d.Data
 			}
 		}
-		if err := c.accept(d); err != nil {
+		if err := c.advancePast(d); err != nil {
 			return err
 		}
 		if err := each(d); err != nil {
@@ -107,8 +107,8 @@ func (c *cursor) drain(recv func() (*pb.LogData, error), alive func(), o *outage
 	}
 }
 
-// accept moves the cursor, and removes from d what was read before.
-func (c *cursor) accept(d *pb.LogData) error {
+// advancePast moves the cursor, and removes from d what was read before.
+func (c *cursor) advancePast(d *pb.LogData) error {
 	if c.attempt == 0 {
 		c.attempt = d.Attempt
 	}

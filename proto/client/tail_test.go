@@ -11,7 +11,7 @@ import (
 
 // A worker that lost power may seal a shorter log than it has sent. The job runs again, so its
 // follower must not fail. An offset that the caller chose is still a mistake.
-func TestALogThatShrinksEnds(t *testing.T) {
+func TestLogThatShrinksEnds(t *testing.T) {
 	a := &fakeNode{readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		if r.Offset == 0 {
 			if err := s.Send(&pb.LogData{Attempt: 1, Data: []byte("lost")}); err != nil {

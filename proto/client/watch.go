@@ -19,7 +19,7 @@ import (
 func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.JobEvent) error) error {
 	settled := false
 	for !settled {
-		err := c.reopening(ctx, pb.JobService_Watch_FullMethodName, true, func(ctx context.Context, alive func()) error {
+		err := c.streamWithRetries(ctx, pb.JobService_Watch_FullMethodName, true, func(ctx context.Context, alive func()) error {
 			ctx, leave := context.WithCancel(ctx)
 			defer leave()
 			s, err := c.Jobs().Watch(ctx, req)
@@ -35,7 +35,7 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 					return err
 				}
 				alive()
-				c.recovered() // only the leader sends this
+				c.noteRecovery() // only the leader sends this
 				settled = e.Job.GetState() == pb.JobState_JOB_STATE_SETTLED
 				if err := each(e); err != nil {
 					return &callerError{err}
@@ -58,20 +58,20 @@ type callerError struct{ err error }
 func (e *callerError) Error() string { return e.err.Error() }
 func (e *callerError) Unwrap() error { return e.err }
 
-// served is how long a stream must be open to count as working even if nothing came: there may be
+// servedThreshold is how long a stream must be open to count as working even if nothing came: there may be
 // nothing to send. A node that cannot serve the stream says so earlier.
-const served = 7 * time.Second
+const servedThreshold = 7 * time.Second
 
-// reopening opens a stream again and again until it ends without an error, fails for good, or makes
+// streamWithRetries opens a stream again and again until it ends without an error, fails for good, or makes
 // no progress for as long as the client retries. On a prompt stream, data comes at once if the node
 // can serve it.
-func (c *Client) reopening(ctx context.Context, method string, prompt bool, life func(ctx context.Context, alive func()) error) error {
+func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bool, life func(ctx context.Context, alive func()) error) error {
 	t := c.newTry(ctx)
 	defer func() { t.stop() }()
-	defer c.lookout(ctx)()
+	defer c.watchOutage(ctx)()
 	for {
 		began := time.Now()
-		progress, err := t.live(ctx, prompt, life)
+		progress, err := t.runStream(ctx, prompt, life)
 		var own *callerError
 		var down *UnavailableError
 		switch {
@@ -81,22 +81,22 @@ func (c *Client) reopening(ctx context.Context, method string, prompt bool, life
 			return own.err
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.As(err, &down), !retryable(repeatable[method], err):
+		case errors.As(err, &down), !isRetryable(repeatable[method], err):
 			return err
 		}
-		c.notices.outage.doubt(doubtFor)
-		if progress || !prompt && time.Since(began) > served {
+		c.notices.outage.suspectNoLeader(leaderChangeTimeout)
+		if progress || !prompt && time.Since(began) > servedThreshold {
 			t.stop()
-			t = c.tryFor(ctx, c.retryFor-c.notices.outage.lasts())
+			t = c.tryFor(ctx, c.retryFor-c.notices.outage.suspectedDuration())
 		}
-		if !t.again(err) {
-			return c.explain(ctx, err)
+		if !t.pauseForRetry(err) {
+			return c.explainUnavailable(ctx, err)
 		}
 	}
 }
 
-// live runs one stream until it ends.
-func (t *try) live(ctx context.Context, prompt bool, life func(ctx context.Context, alive func()) error) (progress bool, err error) {
+// runStream runs one stream until it ends.
+func (t *retryState) runStream(ctx context.Context, prompt bool, life func(ctx context.Context, alive func()) error) (progress bool, err error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	begun := func() bool { return true }

@@ -13,7 +13,7 @@ import (
 func TestWatchGivesUp(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{}
-	cl := newCluster(t, a).client(t, Options{RetryFor: served + time.Second})
+	cl := newCluster(t, a).client(t, Options{RetryFor: servedThreshold + time.Second})
 	a.server.Stop()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

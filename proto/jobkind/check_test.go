@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestWhatAWorkerMayAnnounce(t *testing.T) {
+func TestFeaturesAWorkerMayAnnounce(t *testing.T) {
 	for what, c := range map[string]struct {
 		kinds []string
 		says  string

@@ -46,7 +46,7 @@ func eachMessage(visit func(spec *pb.JobSpec, m protoreflect.Message)) {
 }
 
 // A field without a feature would reach nodes and workers that ignore it.
-func TestEveryNewFieldRequiresAFeature(t *testing.T) {
+func TestFeaturesCoverEveryNewField(t *testing.T) {
 	samples := map[protoreflect.Kind]protoreflect.Value{
 		protoreflect.BoolKind: protoreflect.ValueOfBool(true), protoreflect.StringKind: protoreflect.ValueOfString("x"),
 		protoreflect.Int64Kind: protoreflect.ValueOfInt64(1), protoreflect.Uint32Kind: protoreflect.ValueOfUint32(1),

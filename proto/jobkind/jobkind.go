@@ -79,15 +79,17 @@ func customKind(field []byte) string {
 	if n < 0 {
 		return ""
 	}
-	return string(last(job, customKindNumber))
+	return string(lastFieldValue(job, customKindNumber))
 }
 
 // SealedTo returns the id of the key that a marshalled job's secrets are encrypted to, or "".
-func SealedTo(spec []byte) string { return string(last(last(spec, sealedNumber), sealedKeyNumber)) }
+func SealedTo(spec []byte) string {
+	return string(lastFieldValue(lastFieldValue(spec, sealedNumber), sealedKeyNumber))
+}
 
-// last returns the last value of a field in a marshalled message, or nil if the message is not
+// lastFieldValue returns the last value of a field in a marshalled message, or nil if the message is not
 // valid.
-func last(message []byte, field protowire.Number) (found []byte) {
+func lastFieldValue(message []byte, field protowire.Number) (found []byte) {
 	for len(message) > 0 {
 		number, wire, n := protowire.ConsumeTag(message)
 		if n < 0 {

@@ -10,7 +10,7 @@ import (
 )
 
 // Every kind has the same name in a message and in its bytes, whatever else is in it.
-func TestAKindHasOneName(t *testing.T) {
+func TestKindHasOneName(t *testing.T) {
 	fields := kinds.Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
@@ -33,7 +33,7 @@ func TestAKindHasOneName(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotKnownHasNoName(t *testing.T) {
+func TestUnknownKindHasNoName(t *testing.T) {
 	if got := Of(new(pb.JobSpec)); got != "" {
 		t.Errorf("a job without a kind is called %q", got)
 	}

@@ -57,7 +57,7 @@ func NewAuthority(name string, valid time.Duration) (*Authority, error) {
 		IsCA:                  true,
 		MaxPathLenZero:        true,
 	}
-	cert, err := sign(template, template, key.Public(), key)
+	cert, err := signCertificate(template, template, key.Public(), key)
 	if err != nil {
 		return nil, fmt.Errorf("create CA %q: %w", name, err)
 	}
@@ -66,7 +66,7 @@ func NewAuthority(name string, valid time.Duration) (*Authority, error) {
 
 // Issue makes a key and a certificate for it.
 func (a *Authority) Issue(r Request) (*Pair, error) {
-	template, err := r.template(a.Cert.NotAfter)
+	template, err := r.certTemplate(a.Cert.NotAfter)
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate for %q: %w", r.Name, err)
 	}
@@ -74,15 +74,15 @@ func (a *Authority) Issue(r Request) (*Pair, error) {
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate for %q: %w", r.Name, err)
 	}
-	cert, err := sign(template, a.Cert, key.Public(), a.key)
+	cert, err := signCertificate(template, a.Cert, key.Public(), a.key)
 	if err != nil {
 		return nil, fmt.Errorf("issue certificate for %q: %w", r.Name, err)
 	}
 	return newPair(cert, a.Cert, key)
 }
 
-func (r Request) template(end time.Time) (*x509.Certificate, error) {
-	if err := r.check(); err != nil {
+func (r Request) certTemplate(end time.Time) (*x509.Certificate, error) {
+	if err := r.validate(); err != nil {
 		return nil, err
 	}
 	t := &x509.Certificate{
@@ -118,7 +118,7 @@ func (r Request) template(end time.Time) (*x509.Certificate, error) {
 
 var validHost = regexp.MustCompile(`^(?i)[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]{0,61}[a-z0-9_])?)*$`)
 
-func (r Request) check() error {
+func (r Request) validate() error {
 	switch {
 	case r.Role != RoleNode && r.Role != RoleClient:
 		return fmt.Errorf("unknown role %q: use %q or %q", r.Role, RoleNode, RoleClient)
@@ -137,8 +137,8 @@ func (r Request) check() error {
 	return nil
 }
 
-// sign adds a serial number and signs the certificate.
-func sign(template, parent *x509.Certificate, public crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {
+// signCertificate adds a serial number and signs the certificate.
+func signCertificate(template, parent *x509.Certificate, public crypto.PublicKey, key crypto.Signer) (*x509.Certificate, error) {
 	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
 	if err != nil {
 		return nil, err

@@ -35,7 +35,7 @@ func (n *Node) ServerConfig() *tls.Config {
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{ProtoGRPC, ProtoRaft},
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
-			m := n.material()
+			m := n.currentMaterial()
 			return &tls.Config{
 				MinVersion:             tls.VersionTLS13,
 				NextProtos:             []string{ProtoGRPC, ProtoRaft},
@@ -43,7 +43,7 @@ func (n *Node) ServerConfig() *tls.Config {
 				ClientAuth:             tls.VerifyClientCertIfGiven,
 				ClientCAs:              m.pool,
 				SessionTicketsDisabled: true,
-				VerifyConnection:       m.trusts,
+				VerifyConnection:       m.checkPeer,
 			}, nil
 		},
 	}
@@ -54,17 +54,17 @@ func (n *Node) ServerConfig() *tls.Config {
 // new one for each dial, so that a changed CA file counts. The host is config.ServerName, which
 // tls.Dialer and gRPC set.
 func (n *Node) ClientConfig(protocol string) *tls.Config {
-	m := n.material()
+	m := n.currentMaterial()
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		NextProtos: []string{protocol},
 		RootCAs:    m.pool,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			m := n.material()
+			m := n.currentMaterial()
 			return &m.cert, nil
 		},
 		VerifyConnection: func(state tls.ConnectionState) error {
-			return cmp.Or(m.trusts(state), demandNode(state.PeerCertificates[0]))
+			return cmp.Or(m.checkPeer(state), demandNode(state.PeerCertificates[0]))
 		},
 	}
 }
@@ -90,15 +90,15 @@ func PinnedConfig(pins []Pin, addr, protocol string) *tls.Config {
 
 func verifyPinned(chain []*x509.Certificate, pins []Pin, host string) error {
 	if len(chain) == 0 {
-		return refuse(PinMismatch, nil, nil)
+		return newCertError(PinMismatch, nil, nil)
 	}
 	leaf := chain[0]
 	if host == "" { // x509 would accept any host
-		return refuse(WrongName, leaf, nil)
+		return newCertError(WrongName, leaf, nil)
 	}
-	ca, ok := pinned(chain[1:], pins)
+	ca, ok := findPinnedAuthority(chain[1:], pins)
 	if !ok {
-		return refuse(PinMismatch, leaf, nil)
+		return newCertError(PinMismatch, leaf, nil)
 	}
 	roots, between := x509.NewCertPool(), x509.NewCertPool()
 	roots.AddCert(ca)
@@ -117,7 +117,7 @@ func verifyPinned(chain []*x509.Certificate, pins []Pin, host string) error {
 
 func demandNode(cert *x509.Certificate) error {
 	if !IsNode(cert) {
-		return refuse(NotANode, cert, nil)
+		return newCertError(NotANode, cert, nil)
 	}
 	return nil
 }

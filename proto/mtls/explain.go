@@ -142,40 +142,40 @@ func fromX509(err error, leaf *x509.Certificate) *Error {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
 		switch {
 		case invalid.Reason == x509.Expired && time.Now().Before(invalid.Cert.NotBefore):
-			return refuse(NotYetValid, invalid.Cert, err)
+			return newCertError(NotYetValid, invalid.Cert, err)
 		case invalid.Reason == x509.Expired && invalid.Cert.IsCA:
-			return refuse(ExpiredCA, invalid.Cert, err)
+			return newCertError(ExpiredCA, invalid.Cert, err)
 		case invalid.Reason == x509.Expired:
-			return refuse(Expired, invalid.Cert, err)
+			return newCertError(Expired, invalid.Cert, err)
 		case invalid.Reason == x509.IncompatibleUsage:
-			return refuse(NotANode, leaf, err)
+			return newCertError(NotANode, leaf, err)
 		}
 	}
 	if _, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		return refuse(OtherCA, leaf, err)
+		return newCertError(OtherCA, leaf, err)
 	}
 	if _, ok := errors.AsType[x509.HostnameError](err); ok {
-		return refuse(WrongName, leaf, err)
+		return newCertError(WrongName, leaf, err)
 	}
-	return refuse(BadCertificate, leaf, err)
+	return newCertError(BadCertificate, leaf, err)
 }
 
-// refuse returns the error for a problem with a certificate, which may be nil.
-func refuse(p Problem, cert *x509.Certificate, err error) *Error {
+// newCertError returns the error for a problem with a certificate, which may be nil.
+func newCertError(p Problem, cert *x509.Certificate, err error) *Error {
 	e := &Error{Problem: p, Err: err}
 	if cert == nil {
 		return e
 	}
-	e.Peer = describe(cert)
+	e.Peer = describeCert(cert)
 	switch p {
 	case Expired, ExpiredCA:
 		e.Detail = "on " + cert.NotAfter.UTC().Format(time.RFC3339)
 	case NotYetValid:
 		e.Detail = "before " + cert.NotBefore.UTC().Format(time.RFC3339)
 	case WrongName:
-		e.Detail = printable(hostDetail(cert, err))
+		e.Detail = sanitizeForLog(hostDetail(cert, err))
 	case BadCertificate:
-		e.Detail = printable(err.Error())
+		e.Detail = sanitizeForLog(err.Error())
 	}
 	return e
 }
@@ -192,8 +192,8 @@ func hostDetail(cert *x509.Certificate, err error) string {
 	return detail
 }
 
-// printable makes a stranger's text fit for a line of a log.
-func printable(text string) string {
+// sanitizeForLog makes a stranger's text fit for a line of a log.
+func sanitizeForLog(text string) string {
 	const most = 200
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

@@ -89,7 +89,7 @@ func TestPinnedClientRefuses(t *testing.T) {
 func TestPinnedClientRefusesForgedCA(t *testing.T) {
 	ca, impostor := newCA(t), newCA(t)
 	forged := *ca.Cert
-	forgedCert, err := sign(&forged, impostor.Cert, ca.key.Public(), impostor.key)
+	forgedCert, err := signCertificate(&forged, impostor.Cert, ca.key.Public(), impostor.key)
 	if err != nil {
 		t.Fatal(err)
 	}

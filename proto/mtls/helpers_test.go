@@ -29,7 +29,7 @@ func expiredCA(t *testing.T) *Authority {
 	ca := newCA(t)
 	again := *ca.Cert
 	again.NotBefore, again.NotAfter = time.Now().Add(-48*time.Hour), time.Now().Add(-time.Hour)
-	cert, err := sign(&again, &again, ca.key.Public(), ca.key)
+	cert, err := signCertificate(&again, &again, ca.key.Public(), ca.key)
 	if err != nil {
 		t.Fatal(err)
 	}

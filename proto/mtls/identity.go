@@ -53,11 +53,11 @@ func NodeName(cert *x509.Certificate) string {
 	if !IsNode(cert) {
 		return ""
 	}
-	return name(cert)
+	return certName(cert)
 }
 
-// name returns the only name in the certificate, or "".
-func name(cert *x509.Certificate) string {
+// certName returns the only name in the certificate, or "".
+func certName(cert *x509.Certificate) string {
 	found := ""
 	for _, u := range cert.URIs {
 		value, ok := identityValue(u, nameHost)
@@ -86,13 +86,13 @@ func identityURI(kind, value string) *url.URL {
 	return &url.URL{Scheme: uriScheme, Host: kind, Path: "/" + value}
 }
 
-// describe describes a certificate for an error message.
-func describe(cert *x509.Certificate) string {
-	if n := name(cert); n != "" {
+// describeCert describes a certificate for an error message.
+func describeCert(cert *x509.Certificate) string {
+	if n := certName(cert); n != "" {
 		return n
 	}
 	if cert.Subject.CommonName != "" {
-		return printable(cert.Subject.CommonName)
+		return sanitizeForLog(cert.Subject.CommonName)
 	}
 	return fmt.Sprintf("serial %x", cert.SerialNumber)
 }

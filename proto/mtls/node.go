@@ -16,8 +16,8 @@ import (
 	"github.com/weirbuild/weir/internal/smallfile"
 )
 
-// recheck is the shortest time between two checks whether the files have changed.
-const recheck = time.Second
+// recheckInterval is the shortest time between two checks whether the files have changed.
+const recheckInterval = time.Second
 
 // Files names the PEM files of a node.
 type Files struct {
@@ -63,7 +63,7 @@ type Check func(cert, inUse *x509.Certificate) error
 // LoadCheckedNode is like LoadNode, but also refuses what check refuses, now and whenever the files
 // change.
 func LoadCheckedNode(files Files, log hclog.Logger, check Check) (*Node, error) {
-	n := &Node{files: files, check: check, log: log, checked: time.Now(), stamps: files.stat()}
+	n := &Node{files: files, check: check, log: log, checked: time.Now(), stamps: files.statAll()}
 	var err error
 	if n.current, err = n.loadChecked(n.checked, nil); err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
@@ -73,12 +73,12 @@ func LoadCheckedNode(files Files, log hclog.Logger, check Check) (*Node, error) 
 
 // loadChecked reads the files and makes all checks, for a start as for a reload.
 func (n *Node) loadChecked(now time.Time, inUse *x509.Certificate) (*material, error) {
-	m, err := n.files.load(now)
+	m, err := n.files.loadMaterial(now)
 	switch {
 	case err != nil:
 		return nil, err
 	case m.revoked[serialOf(m.cert.Leaf)]:
-		return nil, fmt.Errorf("check %s: %w", n.files.Cert, refuse(Revoked, m.cert.Leaf, nil))
+		return nil, fmt.Errorf("check %s: %w", n.files.Cert, newCertError(Revoked, m.cert.Leaf, nil))
 	case n.check != nil:
 		return m, n.check(m.cert.Leaf, inUse)
 	}
@@ -87,31 +87,31 @@ func (n *Node) loadChecked(now time.Time, inUse *x509.Certificate) (*material, e
 
 // Certificate returns the certificate in use.
 func (n *Node) Certificate() *x509.Certificate {
-	return n.material().cert.Leaf
+	return n.currentMaterial().cert.Leaf
 }
 
 // Pins returns the pins of the trusted authorities. New capabilities contain them.
 func (n *Node) Pins() []Pin {
 	var pins []Pin
-	for _, ca := range n.material().cas {
+	for _, ca := range n.currentMaterial().cas {
 		pins = append(pins, Fingerprint(ca))
 	}
 	return pins
 }
 
-func (n *Node) material() *material {
-	return n.refresh(time.Now())
+func (n *Node) currentMaterial() *material {
+	return n.reloadIfChanged(time.Now())
 }
 
-// refresh returns the content of the files. It reads them again if they have changed.
-func (n *Node) refresh(now time.Time) *material {
+// reloadIfChanged returns the content of the files. It reads them again if they have changed.
+func (n *Node) reloadIfChanged(now time.Time) *material {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if now.Sub(n.checked) < recheck {
+	if now.Sub(n.checked) < recheckInterval {
 		return n.current
 	}
 	n.checked = now
-	stamps := n.files.stat()
+	stamps := n.files.statAll()
 	if slices.EqualFunc(stamps[:], n.stamps[:], sameFile) {
 		n.refused = ""
 		return n.current
@@ -143,7 +143,7 @@ func (m *material) withRevocations(caFile string) *material {
 	return &more
 }
 
-func (f Files) load(now time.Time) (*material, error) {
+func (f Files) loadMaterial(now time.Time) (*material, error) {
 	cas, err := readCerts(f.CA)
 	if err != nil {
 		return nil, err
@@ -159,12 +159,12 @@ func (f Files) load(now time.Time) (*material, error) {
 	if m.revoked, err = readRevoked(f.CA); err != nil {
 		return nil, err
 	}
-	chain, err := m.verify(now)
+	chain, err := m.verifyChain(now)
 	if err != nil {
 		return nil, fmt.Errorf("check %s: %w", f.Cert, err)
 	}
 	if !IsNode(cert.Leaf) || NodeName(cert.Leaf) == "" {
-		return nil, fmt.Errorf("check %s: %w", f.Cert, refuse(NotANode, cert.Leaf, nil))
+		return nil, fmt.Errorf("check %s: %w", f.Cert, newCertError(NotANode, cert.Leaf, nil))
 	}
 	m.cert.Certificate = nil
 	for _, c := range chain { // clients that know only the CA's pin need the CA's certificate in the chain
@@ -189,7 +189,7 @@ func (f Files) loadPair() (tls.Certificate, error) {
 	return pair, nil
 }
 
-func (m *material) verify(now time.Time) ([]*x509.Certificate, error) {
+func (m *material) verifyChain(now time.Time) ([]*x509.Certificate, error) {
 	between := x509.NewCertPool()
 	for _, der := range m.cert.Certificate[1:] {
 		c, err := x509.ParseCertificate(der)
@@ -207,8 +207,8 @@ func (m *material) verify(now time.Time) ([]*x509.Certificate, error) {
 	return chains[0], nil
 }
 
-// stat returns size and time of the files, with nil for a missing one.
-func (f Files) stat() (stamps [3]fs.FileInfo) {
+// statAll returns size and time of the files, with nil for a missing one.
+func (f Files) statAll() (stamps [3]fs.FileInfo) {
 	for i, path := range []string{f.Cert, f.Key, f.CA} {
 		if info, err := os.Stat(path); err == nil {
 			stamps[i] = info

@@ -50,10 +50,10 @@ func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	good, now := node.material(), time.Now()
+	good, now := node.currentMaterial(), time.Now()
 	later := func() *material {
-		now = now.Add(2 * recheck)
-		return node.refresh(now)
+		now = now.Add(2 * recheckInterval)
+		return node.reloadIfChanged(now)
 	}
 	replacement := issue(t, ca, nodeRequest())
 	for what, change := range map[string]func() error{
@@ -106,7 +106,7 @@ func TestRenewedKeyIsUsedOnceItsModeIsRight(t *testing.T) {
 		if err := os.Chmod(files.Key, mode); err != nil {
 			t.Fatal(err)
 		}
-		now := node.refresh(time.Now().Add(time.Duration(step+1) * 2 * recheck)).cert.Leaf
+		now := node.reloadIfChanged(time.Now().Add(time.Duration(step+1) * 2 * recheckInterval)).cert.Leaf
 		if renewed := !now.Equal(old); renewed != (mode == 0o600) {
 			t.Errorf("with a key of mode %v the renewed certificate is in use: %v", mode, renewed)
 		}
@@ -125,7 +125,7 @@ func TestReloadFailureIsLoggedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i := range 10 {
-		node.refresh(time.Now().Add(time.Duration(i+1) * 2 * recheck))
+		node.reloadIfChanged(time.Now().Add(time.Duration(i+1) * 2 * recheckInterval))
 	}
 	if n := strings.Count(log.String(), "\n"); n != 1 {
 		t.Errorf("logged %d lines for one change:\n%s", n, log.String())
@@ -145,7 +145,7 @@ func TestAuthorityIsReplacedWithoutRestart(t *testing.T) {
 		t.Fatal("a node of another CA was accepted")
 	}
 	save(t, strings.TrimSuffix(files.CA, "/ca.pem"), issue(t, first, nodeRequest()), first, second)
-	node.refresh(time.Now().Add(2 * recheck))
+	node.reloadIfChanged(time.Now().Add(2 * recheckInterval))
 	if pins := node.Pins(); !slices.Equal(pins, []Pin{Fingerprint(first.Cert), Fingerprint(second.Cert)}) {
 		t.Errorf("pins %v", pins)
 	}

@@ -39,10 +39,10 @@ func (p Pin) String() string {
 	return pinPrefix + hex.EncodeToString(p[:])
 }
 
-// pinned returns the authority in a chain whose key has one of the pins. It checks that the
+// findPinnedAuthority returns the authority in a chain whose key has one of the pins. It checks that the
 // certificate is signed by that key, which x509 does not do for a root: a server could otherwise
 // put the pinned key into a certificate of its own.
-func pinned(chain []*x509.Certificate, pins []Pin) (*x509.Certificate, bool) {
+func findPinnedAuthority(chain []*x509.Certificate, pins []Pin) (*x509.Certificate, bool) {
 	for _, cert := range chain {
 		if cert.IsCA && slices.Contains(pins, Fingerprint(cert)) && cert.CheckSignatureFrom(cert) == nil {
 			return cert, true

@@ -16,7 +16,7 @@ type State struct {
 
 // State describes what is in use. It first reads the files again if they have changed.
 func (n *Node) State() State {
-	n.material()
+	n.currentMaterial()
 	n.mu.Lock()
 	m, refused := n.current, n.refused
 	n.mu.Unlock()

@@ -29,7 +29,7 @@ func TestReloadRefusesARevokedCertificateButTakesTheList(t *testing.T) {
 		if err := pair.Save(files.Cert, files.Key); err != nil {
 			t.Fatal(err)
 		}
-		node.refresh(time.Now().Add(time.Duration(i+1) * time.Minute))
+		node.reloadIfChanged(time.Now().Add(time.Duration(i+1) * time.Minute))
 		s := node.State()
 		if !node.Certificate().Equal(inUse) || s.Revoked != 1 || strings.Contains(s.Refused, "was revoked") != (pair == bad) {
 			t.Errorf("step %d: %+v", i, s)

@@ -29,22 +29,22 @@ func serialOf(c *x509.Certificate) serial {
 
 // Trusts returns an error if the other side's certificate has been revoked since the handshake,
 // or its authority has left the CA file.
-func (n *Node) Trusts(state tls.ConnectionState) error { return n.material().trusts(state) }
+func (n *Node) Trusts(state tls.ConnectionState) error { return n.currentMaterial().checkPeer(state) }
 
-func (m *material) trusts(state tls.ConnectionState) error {
+func (m *material) checkPeer(state tls.ConnectionState) error {
 	if len(state.VerifiedChains) == 0 {
 		return nil // it has no certificate
 	}
 	leaf := state.PeerCertificates[0]
 	if m.revoked[serialOf(leaf)] {
-		return refuse(Revoked, leaf, nil)
+		return newCertError(Revoked, leaf, nil)
 	}
 	for _, chain := range state.VerifiedChains {
 		if slices.ContainsFunc(m.cas, chain[len(chain)-1].Equal) {
 			return nil
 		}
 	}
-	return refuse(OtherCA, leaf, nil)
+	return newCertError(OtherCA, leaf, nil)
 }
 
 func readRevoked(caFile string) (map[serial]bool, error) {
@@ -77,7 +77,7 @@ func readLists(caFile string) (lists []*x509.RevocationList, err error) {
 }
 
 // changeTrust reads a CA file, lets change edit its content, and writes it to a file.
-func changeTrust(from, to string, change func(*trust) error) error {
+func changeTrust(from, to string, change func(*trustBundle) error) error {
 	text, err := encodeTrust(from, change)
 	if err != nil {
 		return err
@@ -87,11 +87,11 @@ func changeTrust(from, to string, change func(*trust) error) error {
 
 // ReadTrust returns what CopyTrust would write.
 func ReadTrust(caFile string) ([]byte, error) {
-	return encodeTrust(caFile, func(*trust) error { return nil })
+	return encodeTrust(caFile, func(*trustBundle) error { return nil })
 }
 
-func encodeTrust(from string, change func(*trust) error) (text []byte, err error) {
-	var t trust
+func encodeTrust(from string, change func(*trustBundle) error) (text []byte, err error) {
+	var t trustBundle
 	if t.cas, err = readCerts(from); err != nil {
 		return nil, err
 	}
@@ -110,15 +110,15 @@ func encodeTrust(from string, change func(*trust) error) (text []byte, err error
 	return text, nil
 }
 
-// trust is the content of a CA file.
-type trust struct {
+// trustBundle is the content of a CA file.
+type trustBundle struct {
 	cas   []*x509.Certificate
 	lists []*x509.RevocationList
 }
 
 // CopyTrust copies the authorities and revocation lists in a CA file, and nothing else.
 func CopyTrust(from, to string) error {
-	return changeTrust(from, to, func(*trust) error { return nil })
+	return changeTrust(from, to, func(*trustBundle) error { return nil })
 }
 
 // Revoke adds the certificate in certFile to this authority's revocation list in caFile, and
@@ -132,11 +132,11 @@ func (a *Authority) Revoke(caFile, certFile string) (*x509.Certificate, error) {
 	if cert.IsCA || cert.CheckSignatureFrom(a.Cert) != nil {
 		return nil, fmt.Errorf("revoke %s: %w", certFile, ErrNotIssued)
 	}
-	return cert, changeTrust(caFile, caFile, func(t *trust) error {
+	return cert, changeTrust(caFile, caFile, func(t *trustBundle) error {
 		entries := []x509.RevocationListEntry{{SerialNumber: cert.SerialNumber, RevocationTime: now}}
 		for _, l := range t.lists {
 			for _, e := range l.RevokedCertificateEntries {
-				if a.signed(l) && e.SerialNumber.Cmp(cert.SerialNumber) != 0 {
+				if a.isIssuerOf(l) && e.SerialNumber.Cmp(cert.SerialNumber) != 0 {
 					entries = append(entries, e)
 				}
 			}
@@ -147,7 +147,7 @@ func (a *Authority) Revoke(caFile, certFile string) (*x509.Certificate, error) {
 		if err != nil {
 			return fmt.Errorf("revoke %s: %w", certFile, err)
 		}
-		t.lists = append(slices.DeleteFunc(t.lists, a.signed), &x509.RevocationList{Raw: der})
+		t.lists = append(slices.DeleteFunc(t.lists, a.isIssuerOf), &x509.RevocationList{Raw: der})
 		return nil
 	})
 }
@@ -155,7 +155,7 @@ func (a *Authority) Revoke(caFile, certFile string) (*x509.Certificate, error) {
 // ErrNotIssued means that an authority cannot revoke a certificate.
 var ErrNotIssued = errors.New("it is not a certificate that this CA issued: name a node's node.pem")
 
-func (a *Authority) signed(l *x509.RevocationList) bool {
+func (a *Authority) isIssuerOf(l *x509.RevocationList) bool {
 	return bytes.Equal(l.AuthorityKeyId, a.Cert.SubjectKeyId)
 }
 
@@ -166,7 +166,7 @@ func (a *Authority) Succeed(caFile, keyFile string) error {
 	if err != nil {
 		return fmt.Errorf("encode CA key: %w", err)
 	}
-	err = changeTrust(caFile, caFile, func(t *trust) error {
+	err = changeTrust(caFile, caFile, func(t *trustBundle) error {
 		t.cas = slices.Insert(t.cas, 0, a.Cert)
 		return nil
 	})
@@ -192,9 +192,9 @@ func (a *Authority) RetireOthers(caFile string, nodeFiles []string) error {
 			return fmt.Errorf("%s is still signed by the old CA: renew it with 'weir tls cert create' and copy it to its node, or delete it if that node is gone", file)
 		}
 	}
-	return changeTrust(caFile, caFile, func(t *trust) error {
+	return changeTrust(caFile, caFile, func(t *trustBundle) error {
 		t.cas = []*x509.Certificate{a.Cert}
-		t.lists = slices.DeleteFunc(t.lists, func(l *x509.RevocationList) bool { return !a.signed(l) })
+		t.lists = slices.DeleteFunc(t.lists, func(l *x509.RevocationList) bool { return !a.isIssuerOf(l) })
 		return nil
 	})
 }

@@ -73,7 +73,7 @@ func (k Key) MarshalText() ([]byte, error) {
 	return nil, errors.New("encode a pool's key: secrets are not encoded; use Reveal where one is meant to leave the process")
 }
 
-func (k Key) identity() age.Identity { return k.own }
+func (k Key) ageIdentity() age.Identity { return k.own }
 
 // keyIDBytes is how much of a SHA-256 an id has: enough that nobody can find another recipient
 // with the same id.

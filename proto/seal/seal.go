@@ -94,16 +94,16 @@ func Seal(recipient, pool string, spec *pb.JobSpec, secrets map[string][]byte) e
 	for i, hash := range spec.GetGit().GetCommits() {
 		spec.Git.Commits[i] = strings.ToLower(hash) // as the cluster stores them; it cannot change them later
 	}
-	if set.JobSha256, err = digest(pool, spec); err != nil {
+	if set.JobSha256, err = specDigest(pool, spec); err != nil {
 		return fmt.Errorf("encrypt secrets: %w", err)
 	}
-	if sealed.Box, err = encrypt(to, set); err != nil {
+	if sealed.Box, err = encryptSecrets(to, set); err != nil {
 		return fmt.Errorf("encrypt secrets: %w", err)
 	}
 	return nil
 }
 
-func encrypt(to age.Recipient, set *pb.SecretSet) ([]byte, error) {
+func encryptSecrets(to age.Recipient, set *pb.SecretSet) ([]byte, error) {
 	plain, err := proto.Marshal(set)
 	if err != nil {
 		return nil, err
@@ -129,11 +129,11 @@ func Open(keys []Key, pool string, spec *pb.JobSpec, box []byte) (map[string][]b
 	if at < 0 {
 		return nil, ErrNoKey
 	}
-	set, err := decrypt(keys[at], box)
+	set, err := decryptSecrets(keys[at], box)
 	if err != nil {
 		return nil, err
 	}
-	want, err := digest(pool, spec)
+	want, err := specDigest(pool, spec)
 	if err != nil {
 		return nil, err
 	}
@@ -147,8 +147,8 @@ func Open(keys []Key, pool string, spec *pb.JobSpec, box []byte) (map[string][]b
 	return secrets, Check(secrets)
 }
 
-func decrypt(k Key, box []byte) (*pb.SecretSet, error) {
-	r, err := age.Decrypt(bytes.NewReader(box), k.identity())
+func decryptSecrets(k Key, box []byte) (*pb.SecretSet, error) {
+	r, err := age.Decrypt(bytes.NewReader(box), k.ageIdentity())
 	if err != nil {
 		return nil, fmt.Errorf("%w: they are damaged, or name the wrong key", ErrNoKey)
 	}
@@ -163,8 +163,8 @@ func decrypt(k Key, box []byte) (*pb.SecretSet, error) {
 	return set, nil
 }
 
-// digest returns a hash of the pool and of everything in the job except the box.
-func digest(pool string, spec *pb.JobSpec) ([]byte, error) {
+// specDigest returns a hash of the pool and of everything in the job except the box.
+func specDigest(pool string, spec *pb.JobSpec) ([]byte, error) {
 	bare, err := proto.MarshalOptions{Deterministic: true}.Marshal(WithoutBox(spec))
 	if err != nil {
 		return nil, err

@@ -59,7 +59,7 @@ func StartNameServer(t testing.TB, address string) *NameServer {
 			if err != nil {
 				return
 			}
-			serving.Go(func() { s.reply(ctx, packet[:n], from) })
+			serving.Go(func() { s.answerQuery(ctx, packet[:n], from) })
 		}
 	})
 	t.Cleanup(func() {
@@ -92,7 +92,7 @@ func (s *NameServer) WasAsked(name string) bool {
 	return ok
 }
 
-func (s *NameServer) reply(ctx context.Context, packet []byte, to net.Addr) {
+func (s *NameServer) answerQuery(ctx context.Context, packet []byte, to net.Addr) {
 	a := s.answer.Load()
 	const header = 12
 	if a.Silent || len(packet) <= header {
@@ -140,7 +140,7 @@ func StartProxy(t testing.TB, authorization string) *Proxy {
 			w.WriteHeader(http.StatusProxyAuthRequired)
 			return
 		}
-		p.tunnel(ctx, w, r.URL.Port())
+		p.serveTunnel(ctx, w, r.URL.Port())
 	}))
 	t.Cleanup(func() {
 		cancel()
@@ -151,7 +151,7 @@ func StartProxy(t testing.TB, authorization string) *Proxy {
 	return p
 }
 
-func (p *Proxy) tunnel(ctx context.Context, w http.ResponseWriter, port string) {
+func (p *Proxy) serveTunnel(ctx context.Context, w http.ResponseWriter, port string) {
 	far, err := net.Dial("tcp", net.JoinHostPort("127.0.0.1", port))
 	if err != nil {
 		w.WriteHeader(http.StatusBadGateway)
