@@ -16,8 +16,8 @@ type addressBook struct {
 	hints []string // where a member is said to be; not checked yet
 }
 
-// relocation says where a member has proved to be. It holds only while the configuration has the
-// member as stored: what a leader writes later is newer.
+// relocation is a member's verified new address. It is valid only while the configuration still lists
+// the member as stored, because any later change by a leader is newer.
 type relocation struct {
 	stored  Peer
 	address string

@@ -130,7 +130,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// lastOfLeader returns the last entry of the leader's log, or 0 if there is no answer. It does
+// lastOfLeader returns the last index of the leader's log, or 0 if the leader does not answer. It does
 // not use the leader's commit index, which may lag behind after an election.
 func (n *Node) lastOfLeader(ctx context.Context) (index uint64) {
 	leader, ok := n.Leader()

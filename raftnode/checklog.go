@@ -8,7 +8,7 @@ import (
 )
 
 // checkLog reads the whole log. It refuses a log that has damaged entries, has a gap after the
-// newest snapshot, or ends before floor. It deletes entries that an installed snapshot has
+// newest snapshot, or ends before the minimum last index. It deletes entries that an installed snapshot has
 // replaced, and returns where the log and the newest snapshot end.
 func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, floor uint64) (last, snapshot uint64, err error) {
 	defer faultsAsPanics()()

@@ -33,7 +33,7 @@ type Machine interface {
 }
 
 // Snapshot is the state at one moment. It is written in the background while
-// commands go on being applied.
+// commands continue to be applied.
 type Snapshot interface {
 	WriteTo(w io.Writer) (int64, error)
 	// Release is called once, after the last WriteTo.
@@ -78,7 +78,7 @@ const (
 // MaxCommand is the largest command that can be proposed, in bytes.
 const MaxCommand = 1 << 20
 
-// Config says who a node is and how it runs. Zero values mean the default.
+// Config holds a node's identity and settings. Zero values mean the default.
 type Config struct {
 	DataDir   string // made if missing; belongs to one node
 	Name      string // the name in the node's certificate
@@ -136,7 +136,7 @@ type Config struct {
 	Registerer prometheus.Registerer
 }
 
-// SnapshotEntries is how many entries make a snapshot due unless Config says so.
+// SnapshotEntries is the default number of entries between snapshots.
 const SnapshotEntries = 100_000
 
 // DialFunc opens a connection, as net.Dialer's DialContext does.

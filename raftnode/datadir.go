@@ -90,7 +90,7 @@ func (d *dataDir) setClusterID(id ClusterID) error {
 	return d.writeID(clusterIDFile, string(id))
 }
 
-// setByHand records that an operator has added this node: it does not ask for a vote by itself.
+// setByHand records that an operator added this node, so it does not ask to become a voter.
 func (d *dataDir) setByHand() error {
 	path := filepath.Join(d.path, byHandFile)
 	if err := writeDurably(path, []byte("This node was added with 'weir raft add'. That also decides whether it votes.\n")); err != nil {

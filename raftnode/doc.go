@@ -7,6 +7,6 @@
 // costs the cluster data.
 //
 // The package does not know what commands mean and does not decide who may call
-// it. It never repeats a command by itself: it reports an unknown outcome as
+// it. It never retries a command automatically: it reports an unknown outcome as
 // such.
 package raftnode

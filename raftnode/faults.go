@@ -57,7 +57,7 @@ func (f *Faults) beforeWrite() error {
 	return nil
 }
 
-// logStore is what the node needs of its log store.
+// logStore is the part of a log store that the node uses.
 type logStore interface {
 	raft.LogStore
 	raft.MonotonicLogStore
@@ -86,7 +86,7 @@ func (s *faultyLog) DeleteRange(first, last uint64) error {
 	return s.logStore.DeleteRange(first, last)
 }
 
-// stableStore is what the node needs of its stable store.
+// stableStore is the part of a stable store that the node uses.
 type stableStore interface {
 	raft.StableStore
 	Close() error

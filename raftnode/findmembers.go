@@ -50,9 +50,9 @@ func (n *Node) findMembers(ctx context.Context) {
 	}
 }
 
-// identifyNodeAt asks who is at an address. It believes a node of this cluster that advertises
-// the address, and has a member's id and a certificate for that member's name. Without a leader,
-// what the node says about other members is a hint.
+// identifyNodeAt queries the identity of the node at an address. It trusts a node of this cluster that
+// advertises the address, and has a member's id and a certificate for that member's name. Without a
+// leader, the addresses that the node reports for other members are used as hints.
 func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 	var s *pb.NodeStatus
 	var remote peer.Peer

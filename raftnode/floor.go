@@ -8,10 +8,10 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// floorKey names the floor in the stable store.
+// floorKey is the key of minLastIndex in the stable store.
 var floorKey = []byte("weir-log-floor")
 
-// minLastIndex is an entry that the log on the disk is known to have reached. A store cannot tell a
+// minLastIndex (the floor) is an index that the log on disk is known to have reached. A store cannot tell a
 // lost tail from a write that a crash cut short, nor a lost file from a new one. A node that
 // continued with such a log could help elect a leader that lacks acknowledged entries. So it
 // refuses a log that ends before the floor, unless the newest snapshot reaches it.

@@ -22,7 +22,7 @@ type leaderWatch struct {
 }
 
 // WhileLed returns a context that ends with ErrNotLeader when this node learns of a leader
-// other than the given one. It goes on while there is no leader. The caller must call stop.
+// other than the given one. It stays live while there is no leader. The caller must call stop.
 func (n *Node) WhileLed(ctx context.Context, leader NodeID) (led context.Context, stop context.CancelFunc) {
 	led, end := context.WithCancelCause(ctx)
 	b := &leaderWatch{leader, end}

@@ -19,7 +19,7 @@ const (
 	markedFormat  = "2 v0.2.0\n" // the cluster's id has the mark of a recovery
 )
 
-// checkFormat refuses a directory of a later release, before its content is taken for damage.
+// checkFormat refuses a directory of a later release, before its content is mistaken for damage.
 // It adds the file to a directory that has none, if the disk accepts it.
 func (d *dataDir) checkFormat() error {
 	path := filepath.Join(d.path, formatFile)

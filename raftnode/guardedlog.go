@@ -43,7 +43,7 @@ type guardedLog struct {
 	store logStore     // nil: to be opened again
 }
 
-// leadership is what the guard needs to know about this node's role.
+// leadership gives the guard access to this node's role.
 type leadership interface {
 	isLeading() bool
 	// askOthers makes the other voters write to their disks, in the background.

@@ -43,8 +43,8 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	return nil
 }
 
-// offerLeadership transfers leadership to one of the heirs. If none takes it, it returns the first one's
-// error.
+// offerLeadership transfers leadership to one of the transfer candidates. If none accepts, it returns
+// the first candidate's error.
 func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) {
 	heard, cancel := context.WithTimeout(ctx, 2*n.config.Profile.Heartbeat) // a new leader has heard nobody yet
 	defer cancel()
@@ -174,7 +174,7 @@ func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
 }
 
 // hearVoters returns once every voter has answered a new request or counts as silent. A voter that
-// has just died still counts as alive, and a new leader has heard nobody yet.
+// has just died still counts as alive, and a new leader has not heard from any voter yet.
 func (n *Node) hearVoters(ctx context.Context) error {
 	t, begun := n.term.Load(), time.Now()
 	if t == nil {

@@ -21,7 +21,8 @@ func NewAdmission() *rate.Limiter {
 var errTooManyHandshakes = errors.New("too many callers connect at once")
 
 // paceHandshakes refuses handshakes beyond a limit, before they cost anything; see mtls.Busy. Workers
-// have a limit of their own, so that a crowd of them keeps nobody else out. Raft has none that others could use up.
+// have their own limit, so that a flood of them cannot lock others out. Raft has no limit that others
+// could use up.
 func paceHandshakes(config *tls.Config, limit func() *rate.Limiter) *tls.Config {
 	workers, others := limit(), limit()
 	paced := config.Clone()

@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// MembershipServer serves a node's Membership service. The server's interceptor decides who may
-// call what; only that Hello and Join come from the node that they name is checked here.
+// MembershipServer serves a node's Membership service. The server's interceptor authorizes calls;
+// this type only checks that Hello and Join come from the node that they name.
 type MembershipServer struct {
 	pb.UnimplementedMembershipServer
 	node *Node

@@ -22,8 +22,8 @@ const (
 
 // Mux serves gRPC and Raft on one TLS port: the protocol that the client names in the handshake
 // (ALPN) decides. A silent or hostile connection delays no other. A raft/1 connection needs a
-// certificate with the node role, and a client that names neither protocol is refused. Who may
-// call what over gRPC is decided elsewhere.
+// certificate with the node role, and a client that names neither protocol is refused. gRPC calls
+// are authorized elsewhere.
 type Mux struct {
 	tcp    net.Listener
 	config *tls.Config

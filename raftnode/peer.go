@@ -12,7 +12,7 @@ import (
 // directory gets a new one.
 type NodeID string
 
-// Peer says who a node is and how to reach it.
+// Peer is a node's identity and address.
 type Peer struct {
 	ID      NodeID
 	Name    string
@@ -20,7 +20,7 @@ type Peer struct {
 }
 
 // raftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. It tells
-// every node the name, and whoever dials the id: a node that lost its disk cannot be taken for
+// every node the name, and the dialer the id, so that a node that lost its disk cannot be mistaken for
 // the old one.
 func (p Peer) raftAddress() raft.ServerAddress {
 	return raft.ServerAddress(p.Name + "@" + p.Address + "/" + string(p.ID))

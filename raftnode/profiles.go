@@ -48,7 +48,7 @@ func (t *timings) String() string {
 	return fmt.Sprintf("%s (%d ms)", t.Profile, t.HeartbeatMS)
 }
 
-// oneProfile says how to mend a difference.
+// oneProfile is the advice given when profiles differ.
 const oneProfile = "start all nodes with the same --profile"
 
 // profiles records the timings of the other nodes. Each node sends them whenever a connection

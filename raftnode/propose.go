@@ -159,7 +159,7 @@ func (p *proposer) takeBatch() (b batch, more bool) {
 	return b, len(p.waiting) > 0
 }
 
-// recycleBatch keeps a settled batch's memory for the next one.
+// recycleBatch keeps an answered batch's memory for the next batch.
 func (p *proposer) recycleBatch(b batch) {
 	clear(b.commands)
 	p.mu.Lock()

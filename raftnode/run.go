@@ -127,7 +127,7 @@ func (n *Node) recoverUnreadable(err *error) {
 func (n *Node) newTransport() *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: 4, Timeout: n.config.Profile.RPC,
-		// Pipelining stops replication for good after an error of a follower's
+		// Pipelining stops replication permanently after an error in a follower's
 		// store, while its heartbeats look healthy.
 		MaxRPCsInFlight:         1,
 		MsgpackUseNewTimeFormat: true,

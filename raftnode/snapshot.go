@@ -87,7 +87,7 @@ func (p *persister) writeSnapshot(w io.Writer) error {
 	if _, err := w.Write(snapshotHeader{p.index, p.bytes}.encode()); err != nil {
 		return err
 	}
-	// One goroutine: the commits that go on meanwhile need the other cores.
+	// Use one goroutine: concurrent commits need the other cores.
 	z, err := zstd.NewWriter(w, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1))
 	if err != nil {
 		return err

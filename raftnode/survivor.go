@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Survivor is the data of a stopped node whose cluster has lost its majority for good.
+// Survivor is the data of a stopped node whose cluster has permanently lost its majority.
 type Survivor struct {
 	Self    Peer // the address is the one that the members know
 	Cluster ClusterID
@@ -147,7 +147,7 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 // Follow. If Recover is interrupted, it can be repeated.
 func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
-	// The id comes first: with the old one, this node could lead beside the old members.
+	// The id comes first: with the old one, this node could lead at the same time as an old member.
 	next := s.Cluster.afterRecovery(LogEnd{s.LastTerm, s.Last})
 	if err := n.dir.setClusterID(next); err != nil {
 		return "", err

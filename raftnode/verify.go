@@ -69,7 +69,7 @@ func (v *verifier) run(ctx context.Context, r *raft.Raft) {
 // lease long ago.
 const verifyTimeout = 5 * time.Second
 
-// verifyRound makes Raft ask the others, then checks itself who has answered: Raft also counts
+// verifyRound has Raft contact the other members, then counts the answers itself, because Raft also counts
 // non-voters, answers to earlier requests, and answers of later terms.
 func (v *verifier) verifyRound(ctx context.Context, r *raft.Raft) error {
 	before, begun := v.node.term.Load(), time.Now()

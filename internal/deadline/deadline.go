@@ -3,8 +3,8 @@ package deadline
 
 import "context"
 
-// Await returns the result of call, or the cause of ctx if that ends first. The call then goes on in the
-// background, so use Await only for one that cannot be cancelled.
+// Await returns the result of call, or the cause of ctx if that ends first. The call then continues in the
+// background, so use Await only for calls that cannot be cancelled.
 func Await[T any](ctx context.Context, call func() (T, error)) (T, error) {
 	var value, none T
 	done := make(chan error, 1)

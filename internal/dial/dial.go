@@ -1,6 +1,6 @@
 // Package dial opens the TCP connections to a cluster's nodes. A failing name server delays them
-// little or not at all: a name is looked up beside the dial, outside its deadline, and the process
-// keeps the last addresses that the name had. TLS shows whether an old address still has a node.
+// little or not at all: names are resolved concurrently with the dial, outside its deadline, and the process
+// caches each name's last addresses. TLS shows whether an old address still has a node.
 // The package never reads HTTPS_PROXY.
 package dial
 
@@ -21,7 +21,7 @@ type Dialer struct {
 	Socket net.Dialer // has the options of the socket
 }
 
-// Dial connects to a host:port. If ctx ends during the look-up of the host, the look-up goes on
+// Dial connects to a host:port. If ctx ends while the host is being resolved, the lookup continues
 // for the next call.
 func (d Dialer) Dial(ctx context.Context, address string) (net.Conn, error) {
 	if d.Proxy != nil {

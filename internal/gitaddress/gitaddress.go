@@ -30,7 +30,7 @@ type Address struct {
 	Host      string // without brackets
 	Port      string // may be empty
 	Path      string
-	// Extended says that workers up to 0.2.0 refuse this form: HOST:PATH, git+ssh://, ssh+git://,
+	// Extended reports whether workers up to 0.2.0 refuse this form: HOST:PATH, git+ssh://, ssh+git://,
 	// or a URL without a path.
 	Extended bool
 }

@@ -23,7 +23,7 @@ type Layout struct {
 	Mode fs.FileMode
 	// Holds reports whether an entry looks like one that weir makes there.
 	Holds func(path string) bool
-	// Shared reports whether weir has used the directory before, and can go on without harm to
+	// Shared reports whether weir has used the directory before, and can keep using it without harming
 	// the other files in it. It may be nil.
 	Shared func(dir string) bool
 }

@@ -19,7 +19,7 @@ var update = flag.Bool("update-metrics", false, "rewrite the table of metrics in
 const head = "| metric | labels | is |\n|---|---|---|\n"
 
 // CheckMetrics compares the table at the end of a document with every metric of ours that
-// the registry has, also those that have no value yet.
+// the registry has, including metrics that have no value yet.
 func CheckMetrics(t testing.TB, registry *prometheus.Registry, file string) {
 	t.Helper()
 	doc, err := os.ReadFile(file)

@@ -18,8 +18,8 @@ const (
 	closeRefreshTimeout = 100 * time.Millisecond
 )
 
-// members are the nodes that the capability does not name. A client learns of them beside its
-// calls, and connects to them only when it reaches no address of the capability.
+// members are the nodes that the capability does not list. A client discovers them in the background,
+// and connects to them only when none of the capability's addresses is reachable.
 type members struct {
 	pool     *pool
 	every    time.Duration
@@ -76,7 +76,7 @@ func (m *members) readyNode(ctx context.Context) (*node, error) {
 	return m.selectNode(n, true), nil
 }
 
-// selectNode notes which node gets a call, and asks it for the members if it is another one than before.
+// selectNode records which node gets a call, and fetches the members from it if the node has changed.
 func (m *members) selectNode(n *node, unnamed bool) *node {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -24,7 +24,7 @@ type outage struct {
 	told     bool      // the user knows of the outage
 }
 
-// addWatchers changes the number of lookouts.
+// addWatchers adjusts the number of running watchOutage calls.
 func (o *outage) addWatchers(lookouts int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -47,7 +47,7 @@ func (o *outage) suspectNoLeader(wait time.Duration) {
 	}
 }
 
-// suspectedDuration returns for how long there may have been no leader.
+// suspectedDuration returns how long the cluster may have been without a leader.
 func (o *outage) suspectedDuration() time.Duration {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -93,7 +93,7 @@ func (o *outage) isTold() bool {
 }
 
 // watchOutage tells the user once in each outage what every node reports, and later that the outage is
-// over. It runs beside a stream that is reopened after errors. The caller must call stop.
+// over. It runs alongside a stream that is reopened after errors. The caller must call stop.
 func (c *Client) watchOutage(ctx context.Context) (stop func()) {
 	if !c.goesOn() {
 		return func() {}

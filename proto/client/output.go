@@ -11,7 +11,7 @@ import (
 
 var errWhole = errors.New("the output is complete")
 
-// Output returns the output of a settled job. The outcome itself has only outputs of up to
+// Output returns the output of a finished job. The outcome itself only holds outputs of up to
 // 4 KiB; longer ones, of up to 1 MiB, are read from the job's log.
 func (c *Client) Output(ctx context.Context, j *pb.Job) (string, error) {
 	short := j.GetOutcome().GetOutput()

@@ -33,8 +33,8 @@ type retryState struct {
 	notices *notices
 }
 
-// notices tells the user about retries, once in a while for each cause. In an outage it tells once
-// what every node reports, and then nothing more.
+// notices tells the user about retries, rate-limited for each cause. During an outage it shows
+// every node's report once, and then stays quiet.
 type notices struct {
 	tell   func(string) // may be nil
 	behind func(string) // may be nil

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// silence measures for how long nothing has come of a log, and for how much of that time the
+// silence measures how long no log data has arrived, and for how much of that time the
 // cluster could have sent it.
 type silence struct {
 	mu     sync.Mutex

@@ -54,7 +54,7 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 	return s, nil
 }
 
-// SendMsg implements grpc.ClientStream. A job that it refuses is not sent, and the stream goes on.
+// SendMsg implements grpc.ClientStream. A job that it refuses is not sent, and the stream stays open.
 func (s *stream) SendMsg(m any) error {
 	if req, ok := m.(*pb.SubmitRequest); ok {
 		if err := s.client.checkFeatures(s.ctx, req.GetSpec()); err != nil {

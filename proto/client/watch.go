@@ -62,9 +62,9 @@ func (e *callerError) Unwrap() error { return e.err }
 // nothing to send. A node that cannot serve the stream says so earlier.
 const servedThreshold = 7 * time.Second
 
-// streamWithRetries opens a stream again and again until it ends without an error, fails for good, or makes
-// no progress for as long as the client retries. On a prompt stream, data comes at once if the node
-// can serve it.
+// streamWithRetries reopens a stream until it ends without an error, fails permanently, or makes no
+// progress for the client's retry period. prompt means that data arrives immediately if the node
+// can serve the stream.
 func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bool, life func(ctx context.Context, alive func()) error) error {
 	t := c.newTry(ctx)
 	defer func() { t.stop() }()

@@ -31,7 +31,7 @@ const (
 	BuildKit
 	AnyBuildArgName
 
-	// AllFeatures are those that this program knows.
+	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
 )
 
@@ -99,7 +99,7 @@ func RequiredByBytes(spec []byte) Features {
 	return Required(&s)
 }
 
-// Supported returns the features of a worker. It leaves out those that this program does not know.
+// Supported returns a worker's features, omitting any that this program does not know.
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
 		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()

@@ -1,6 +1,6 @@
 // Package jobkind names kinds of jobs, such as "command" and "obuilder". A worker announces the
 // kinds that it runs, and the cluster grants it no others. A kind has the name of the field of
-// pb.JobSpec that contains the job's description. Custom jobs have the kind "custom:NAME".
+// pb.JobSpec that contains the job's spec. Custom jobs have the kind "custom:NAME".
 package jobkind
 
 import (

@@ -192,7 +192,7 @@ func hostDetail(cert *x509.Certificate, err error) string {
 	return detail
 }
 
-// sanitizeForLog makes a stranger's text fit for a line of a log.
+// sanitizeForLog makes untrusted text safe to include in a log line.
 func sanitizeForLog(text string) string {
 	const most = 200
 	text = strings.Map(func(r rune) rune {

@@ -36,7 +36,7 @@ func CreateSecret(path string, data []byte) error {
 	return writeFile(path, data, secretMode, os.Link)
 }
 
-// writeFile writes a temporary file beside path, syncs it, and then gives it its name.
+// writeFile writes a temporary file next to path, syncs it, and then moves it into place.
 func writeFile(path string, data []byte, mode fs.FileMode, place func(from, to string) error) (err error) {
 	dir := filepath.Dir(path)
 	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".*") // CreateTemp makes files 0600
