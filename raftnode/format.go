@@ -10,7 +10,7 @@ import (
 )
 
 // formatFile holds the format version of the data directory and,
-// from version 2 on, the first release that reads it: "2 v0.8.0". A directory without
+// from version 2 on, the first release that reads it: "2 v0.2.0". A directory without
 // the file has version 1.
 const (
 	formatFile    = "format"
