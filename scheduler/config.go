@@ -101,7 +101,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
 	fs.StringVar(&c.Profile, "profile", c.Profile, "`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
-	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "`store` for the Raft log: bolt or wal; cannot be changed later")
+	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "`store` for the Raft log: bolt or wal; to change it, reset the node")
 	fs.Var(&c.LogBudget, "log-budget", "disk `space` for build logs; beyond it, the oldest complete logs are removed")
 	fs.Uint64Var(&c.SnapshotEntries, "snapshot-entries", c.SnapshotEntries, "write a snapshot after this `number` of Raft log entries; must be the same on all nodes")
 	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
