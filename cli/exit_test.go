@@ -10,9 +10,9 @@ import (
 	"testing"
 )
 
-// The README has every exit code that the help lists, in the same words.
-func TestReadmeHasTheExitCodes(t *testing.T) {
-	section := readmeSection(t, "A CI step")
+// The manual has every exit code that the help lists, in the same words.
+func TestManualHasTheExitCodes(t *testing.T) {
+	section := pageSection(t, "../docs/ci.md", "Exit codes")
 	codes := 0
 	for line := range strings.Lines(exitHelp) {
 		code, meaning, ok := strings.Cut(strings.TrimSpace(line), "  ")
@@ -21,11 +21,11 @@ func TestReadmeHasTheExitCodes(t *testing.T) {
 		}
 		codes++
 		if row := fmt.Sprintf("| %s | %s |\n", code, meaning); !strings.Contains(section, row) {
-			t.Errorf("the README lacks %q", row)
+			t.Errorf("docs/ci.md lacks %q", row)
 		}
 	}
 	if rows := strings.Count(section, "\n| ") - 1; rows != codes || codes != 10 {
-		t.Errorf("the README has %d exit codes, the help %d; want 10", rows, codes)
+		t.Errorf("docs/ci.md has %d exit codes, the help %d; want 10", rows, codes)
 	}
 }
 

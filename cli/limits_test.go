@@ -97,11 +97,11 @@ func document(t *testing.T, path string) string {
 	return string(text)
 }
 
-func readmeSection(t *testing.T, title string) string {
+func pageSection(t *testing.T, path, title string) string {
 	t.Helper()
-	_, section, ok := strings.Cut(document(t, "../README.md"), "\n## "+title+"\n")
+	_, section, ok := strings.Cut(document(t, path), "\n## "+title+"\n")
 	if !ok {
-		t.Fatalf("the README has no section %q", title)
+		t.Fatalf("%s has no section %q", path, title)
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	return section

@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// measurements are the manual's pages whose commands take minutes.
-var measurements = []string{"sizing.md", "latency.md"}
+// overviews are the pages that describe commands, with no steps to follow.
+var overviews = []string{"daily.md"}
 
 // runbook runs the commands of the manual as an operator types them.
 type runbook struct {
@@ -29,7 +29,7 @@ func newRunbook(w *world) *runbook {
 	pages, err := filepath.Glob("../../../docs/operate/*.md")
 	w.must(err)
 	for _, page := range pages {
-		if slices.Contains(measurements, filepath.Base(page)) {
+		if slices.Contains(overviews, filepath.Base(page)) {
 			continue
 		}
 		text, err := os.ReadFile(page)

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// accessRows are the RPCs behind each row of the README's table.
+// accessRows are the RPCs behind each row of the manual's table.
 var accessRows = map[string][]string{
 	"submit, cancel": {
 		pb.JobService_Submit_FullMethodName, pb.JobService_SubmitStream_FullMethodName, pb.JobService_Cancel_FullMethodName,
@@ -53,18 +53,18 @@ var accessRows = map[string][]string{
 	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
 
-// The README's table of who may do what says what the nodes enforce: a cell is
+// The manual's table of who may do what says what the nodes enforce: a cell is
 // empty where, and only where, every RPC of its row is refused to its column, and
 // every RPC that any capability may call is in a row.
-func TestReadmeHasWhoMayDoWhat(t *testing.T) {
+func TestManualHasWhoMayDoWhat(t *testing.T) {
 	columns := []auth.Kind{auth.Admin, auth.Operator, auth.Worker, auth.Submit, auth.Read, auth.Backup}
 	told := map[string]auth.Kind{}
 	rows := 0
-	readme, err := os.ReadFile("../../../README.md")
+	page, err := os.ReadFile("../../../docs/security.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, section, _ := strings.Cut(string(readme), "\n## Who may do what\n")
+	_, section, _ := strings.Cut(string(page), "\n## Who may do what\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	for line := range strings.Lines(section) {
 		cells := strings.Split(strings.TrimSpace(line), "|")
@@ -101,7 +101,7 @@ func TestReadmeHasWhoMayDoWhat(t *testing.T) {
 	}
 	for method, may := range auth.Table() {
 		if may &^= auth.Node; may != told[method] {
-			t.Errorf("%s is for %v; the README says %v", method, may, told[method])
+			t.Errorf("%s is for %v; the manual says %v", method, may, told[method])
 		}
 	}
 	if !slices.Equal(columns, auth.Kinds()[:len(columns)]) {
