@@ -21,6 +21,7 @@ var layers = map[string][]string{
 	"workerd":   {"proto", "workerd"},
 	"cli":       {"proto", "fsm", "raftnode", "scheduler", "workerd", "cli"},
 	"examples":  {"proto", "examples"},
+	"docs":      {},
 }
 
 func TestImportsPointDown(t *testing.T) {
