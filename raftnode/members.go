@@ -27,6 +27,11 @@ const (
 	Healthy    Health = "ok"
 	CatchingUp Health = "catching up"
 	Silent     Health = "silent"
+
+	// Suspect meant that gossip suspected the member of being dead.
+	//
+	// Deprecated: No member is reported as Suspect any more.
+	Suspect Health = "suspect"
 )
 
 // changeTimeout bounds one change of the configuration.
