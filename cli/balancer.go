@@ -9,10 +9,10 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// balancerFlag has the addresses of --balancer.
+// balancerFlag holds the addresses given with --balancer.
 type balancerFlag []string
 
-// addTo adds the flag to a command, which then checks it before it makes a capability.
+// addTo adds the flag to a command and validates its value before the command runs.
 func (b *balancerFlag) addTo(c *cobra.Command) {
 	c.Flags().StringSliceVar((*[]string)(b), "balancer", nil, "name the load balancer at this `host:port` in the capability, instead of the nodes; every node's certificate needs its host; may be repeated")
 	run := c.RunE

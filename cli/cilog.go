@@ -141,7 +141,7 @@ func (c *ciLog) finishJob(err error) {
 	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, c.lastLines()...), "\n"))
 }
 
-// lastLines are the last lines of the build's log, which usually show the cause.
+// lastLines returns the last lines of the build's log, which usually show the cause of a failure.
 func (c *ciLog) lastLines() (lines []string) {
 	const most, width = 10, 200
 	for line := range bytes.Lines(c.logTail) {

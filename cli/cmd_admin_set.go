@@ -52,7 +52,7 @@ func clusterSettings(ctx context.Context, cl *client.Client, change *pb.ChangeSe
 // jobPageTimeout is how long a command waits to learn the address of a job's page.
 const jobPageTimeout = time.Second
 
-// jobPageURL is the address of a job's page, or "" if the cluster knows none or does not answer.
+// jobPageURL returns the URL of a job's page, or "" if the cluster has no web URL or does not answer.
 func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
 	ctx, cancel := context.WithTimeout(ctx, jobPageTimeout)
 	defer cancel()

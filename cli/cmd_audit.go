@@ -92,7 +92,7 @@ func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Clie
 	}
 }
 
-// switches spells switches as weir pool set does.
+// switches rewrites on/off values to the spelling that weir pool set uses.
 var switches = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
 
 func changeLine(c *pb.Change) string {

@@ -60,7 +60,7 @@ func newBench(e *env) *cobra.Command {
 // figuresSchema describes the figures of weir bench.
 func figuresSchema() (*jsonschema.Schema, error) { return jsonschema.For[[]bench.Figure](nil) }
 
-// runUntilSignal is a RunE whose context ends with SIGINT or SIGTERM.
+// runUntilSignal returns a RunE whose context is cancelled by SIGINT or SIGTERM.
 func runUntilSignal(f func(context.Context) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, _ []string) error {
 		ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)

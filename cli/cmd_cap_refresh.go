@@ -72,7 +72,7 @@ func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) er
 	return nil
 }
 
-// renewCapability returns the capability with today's addresses and CAs.
+// renewCapability returns the capability with the cluster's current addresses and CAs.
 func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capability.Capability) (capability.Capability, error) {
 	c, err := o.balancer.applyTo(c)
 	if err != nil {
@@ -176,8 +176,8 @@ func pinsOf(list *pb.ListMembersReply, c capability.Capability) (pins []mtls.Pin
 	return pins, nil
 }
 
-// rewriteCapability writes into the file itself, so that it keeps its owner, mode and mounts. A
-// copy beside it has the secret until that has succeeded.
+// rewriteCapability overwrites the file in place, so that it keeps its owner, mode and mounts. A temporary
+// copy next to it preserves the secret until the write has succeeded.
 func rewriteCapability(file string, c capability.Capability) error {
 	f, err := os.OpenFile(file, os.O_WRONLY, 0)
 	if err != nil {

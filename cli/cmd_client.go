@@ -180,7 +180,7 @@ func newClientCacheGroup(e *env) *cobra.Command {
 	}
 }
 
-// formatJobLimit is a limit in words, or none if there is no limit.
+// formatJobLimit formats a limit as a number of jobs. It returns none if there is no limit.
 func formatJobLimit(n int64, none string) string {
 	if n == 0 {
 		return none
@@ -210,7 +210,7 @@ func newClientList(e *env) *cobra.Command {
 	return c
 }
 
-// showClients lists clients, and below each client the pools where it has other limits.
+// showClients lists clients, each followed by its per-pool overrides.
 func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")

@@ -24,9 +24,9 @@ import (
 )
 
 const (
-	debugTimeout      = 20 * time.Second // to answer, for every node and question
-	maxDebugFileBytes = 8 << 20          // bytes of one file
-	maxDebugChanges   = 200              // of the audit
+	debugTimeout      = 20 * time.Second // for all requests to all nodes together
+	maxDebugFileBytes = 8 << 20
+	maxDebugChanges   = 200 // audit entries
 )
 
 func newDebug(e *env) *cobra.Command {
@@ -79,7 +79,7 @@ func writeDebugArchive(ctx context.Context, e *env, file string) error {
 	return nil
 }
 
-// debugArchive is a support request in the making. It is safe for use by several goroutines.
+// debugArchive collects the files for a support request. It is safe for concurrent use.
 type debugArchive struct {
 	name string
 	now  time.Time
@@ -104,7 +104,7 @@ func (a *debugArchive) appendFile(file string, data []byte) {
 	b.Write(data[:min(len(data), maxDebugFileBytes-b.Len())])
 }
 
-// recordMissing notes what could not be had.
+// recordMissing records an item that could not be collected, and why.
 func (a *debugArchive) recordMissing(what string, err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -156,7 +156,7 @@ func (a *debugArchive) collectNode(ctx context.Context, e *env, n *pb.StatusOfNo
 	})
 }
 
-// sanitizeFileName is a name from elsewhere without anything that leads out of its directory.
+// sanitizeFileName keeps an untrusted name from escaping its directory.
 func sanitizeFileName(name string) string {
 	name = strings.Map(func(r rune) rune {
 		if r == '/' || r == '\\' {
@@ -167,7 +167,7 @@ func sanitizeFileName(name string) string {
 	return strings.TrimLeft(name, ".")
 }
 
-// collectCluster adds what the nodes have in common.
+// collectCluster adds the replicated state: pools, workers, clients and recent changes.
 func (a *debugArchive) collectCluster(ctx context.Context, cl *client.Client, stale bool) {
 	admin := cl.Admin()
 	for _, q := range []struct {
@@ -190,7 +190,7 @@ func (a *debugArchive) collectCluster(ctx context.Context, cl *client.Client, st
 	}
 }
 
-// addMessage adds an answer as JSON, and as text if there is a form for it.
+// addMessage adds a reply as JSON, and also as text unless text is nil.
 func (a *debugArchive) addMessage(name string, m proto.Message, text func(*ui.Table)) {
 	var b bytes.Buffer
 	if err := (ui.Document{W: &b}).Print(m, nil); err != nil {

@@ -2,8 +2,8 @@ package cli
 
 import "regexp"
 
-// secretForms find what weir's own secrets look like, and passwords in addresses. The nodes write
-// none into what they tell; users may have put one into a reason or a name.
+// secretForms match weir's own secrets and passwords in URLs. Nodes never write secrets into their
+// diagnostics, but a user may have put one into a reason or a name.
 var secretForms = []struct {
 	form *regexp.Regexp
 	with string

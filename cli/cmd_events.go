@@ -70,7 +70,7 @@ func (o *eventsOptions) run(ctx context.Context, e *env) error {
 	if err != nil {
 		return err
 	}
-	e.stale = len(e.nodeAddresses) > 0 // any node answers by itself; the user chose this one, and should know if it lags
+	e.stale = len(e.nodeAddresses) > 0 // any node can answer; the user chose this one and should know if it lags
 	return e.withNotifyingClient(func(cl *client.Client) error {
 		end := uint64(0)
 		if !o.follow {

@@ -17,7 +17,7 @@ import (
 // but do not use.
 const spareGossipFile = "spare-gossip.key"
 
-// gossipFiles keeps the gossip keys in the CA's directory the same as those of the nodes.
+// gossipFiles keeps the gossip keys in the CA's directory in sync with the nodes' keys.
 type gossipFiles struct {
 	*env
 	dir string

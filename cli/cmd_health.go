@@ -82,11 +82,11 @@ var healthServers = []struct {
 	{"web", "listen", true},
 }
 
-// containerTargets returns where the main process of a container serves its health, by its arguments:
-// nowhere if it serves none. If they do not tell, it returns the default addresses of all commands.
+// containerTargets derives the health endpoint of a container's main process from its arguments. It returns
+// nil if the process serves none, and the default addresses of all commands if the arguments are inconclusive.
 func containerTargets(root *cobra.Command, argv []string) (targets []healthTarget) {
 	running := root
-	// An init program may stand before weir.
+	// An init program may precede weir in the arguments.
 	if at := slices.IndexFunc(argv, func(arg string) bool { return path.Base(arg) == "weir" }); at >= 0 {
 		running, argv, _ = root.Find(argv[at+1:]) // it is root if there is no such command
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// showSpec shows a job's description.
+// showSpec prints a job's spec.
 func showSpec(t *ui.Table, s *pb.JobSpec) {
 	if s == nil {
 		return

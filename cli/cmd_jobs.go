@@ -81,7 +81,7 @@ func (o *jobsOptions) buildRequest(e *env) (*pb.ListJobsRequest, error) {
 	return req, nil
 }
 
-// failureOutcomes are the ends of a job that are neither success nor cancellation.
+// failureOutcomes are the outcomes of a job other than success and cancellation.
 var failureOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
@@ -148,7 +148,7 @@ func formatRunTime(t *ui.Table, j *pb.Job) string {
 	return t.Between(a.GetStartedMs(), a.GetEndedMs())
 }
 
-// parseJobID reads a job id as people and other commands write it.
+// parseJobID parses a job id, with or without a leading #.
 func parseJobID(text string) (uint64, error) {
 	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
 	if err != nil || id == 0 {

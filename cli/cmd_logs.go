@@ -70,7 +70,7 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 			return &codedError{exitInterrupted, &quietError{ctx.Err()}}
 		case err != nil:
 			return err
-		case req.Attempt > attempt: // it ended without settling the job
+		case req.Attempt > attempt: // the attempt ended without finishing the job
 			req.Offset = 0
 		case why != "" && attempt == 0:
 			return &codedError{exitIncomplete, errors.New(why)}
@@ -85,7 +85,7 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	}
 }
 
-// printLog prints the log of one attempt and returns which, and why it is not complete.
+// printLog prints the log of one attempt. It returns the attempt's number and, for an incomplete log, the reason.
 func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRequest) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
@@ -98,9 +98,9 @@ func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRe
 	return attempt, why, err
 }
 
-// nextAttempt waits until a job has an attempt after the given one; 0: it has settled.
+// nextAttempt waits until a job has an attempt after the given one. It returns 0 if the job finishes instead.
 func (e *env) nextAttempt(ctx context.Context, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
-	// Any node knows of a job that it has seen settled, also without a leader.
+	// A finished job never changes, so a stale read is enough and works without a leader.
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: true})
 	settled := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && lastAttempt(j).GetNumber() <= last
 	if settled || client.Reason(err) == reason.Expired {

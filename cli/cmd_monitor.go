@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// logLevels are those of nodes, from the most to the fewest lines.
+// logLevels are the nodes' log levels, most verbose first.
 var logLevels = []string{"trace", "debug", "info", "warn", "error"}
 
 // monitorOptions holds the flags of weir monitor.
@@ -87,7 +87,7 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	return chosen, nil
 }
 
-// nodeLogEvent is what came from one node. It is empty once the recent lines have come.
+// nodeLogEvent is a message from one node's reader. The zero value marks the end of the recent lines.
 type nodeLogEvent struct {
 	line *pb.NodeLogLine
 	note string // for the user
@@ -138,10 +138,10 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.Stat
 	}
 }
 
-// monitorRetryInterval is how long to wait before a node is asked again.
+// monitorRetryInterval is the delay before reconnecting to a node.
 const monitorRetryInterval = time.Second
 
-// tailNode sends what a node logs until ctx ends, or its recent lines if nobody follows.
+// tailNode sends a node's recent log lines and, with --follow, new ones until ctx ends.
 func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNode, to chan<- nodeLogEvent) {
 	note := func(format string, args ...any) {
 		to <- nodeLogEvent{note: "node " + nodeName(n) + ": " + fmt.Sprintf(format, args...)}
@@ -219,8 +219,8 @@ func (o *monitorOptions) readNodeLog(ctx context.Context, e *env, address string
 	})
 }
 
-// nodeLogLine is a line as it is printed. What others have written into it cannot look like
-// another line.
+// nodeLogLine formats a line for printing. It indents continuation lines, so that untrusted text
+// cannot pass for a separate log line.
 func nodeLogLine(l *pb.NodeLogLine) string {
 	parts := strings.Split(l.Text, "\n")
 	for i := range parts {

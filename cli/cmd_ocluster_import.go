@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// takeoverOptions say where OCluster's scheduler keeps what it has.
+// takeoverOptions holds the flags of weir ocluster check and weir ocluster import.
 type takeoverOptions struct {
 	database string
 	key      string
@@ -75,7 +75,7 @@ func newOClusterImport(e *env) *cobra.Command {
 	return c
 }
 
-// readSetup reads the database, says what is there, and fails if something does not fit.
+// readSetup reads and summarizes the scheduler's database. It fails if anything cannot be imported.
 func (o *takeoverOptions) readSetup(e *env) (*takeover.Setup, error) {
 	s, err := takeover.Read(o.database, o.pools)
 	if err != nil {

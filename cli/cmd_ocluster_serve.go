@@ -122,7 +122,7 @@ func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
 	return c, nil
 }
 
-// loadIdentity reads the key and the imported ids. Those work only with the scheduler's key.
+// loadIdentity reads the key and the imported ids, which work only with the scheduler's key.
 func (o *oclusterOptions) loadIdentity(c *gateway.Config) (err error) {
 	if o.ids == "" {
 		c.Key, err = identity.Load(o.key)

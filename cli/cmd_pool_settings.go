@@ -14,10 +14,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// setting is how people see one of fsm.Settings.
+// setting adds command-line naming and formatting to an entry of fsm.Settings.
 type setting struct{ *fsm.Setting }
 
-// poolSettings lists them all.
+// poolSettings returns all settings of a pool.
 func poolSettings() (list []setting) {
 	for i := range fsm.Settings {
 		list = append(list, setting{&fsm.Settings[i]})
@@ -25,7 +25,7 @@ func poolSettings() (list []setting) {
 	return list
 }
 
-// cutUnit is the field's name without its unit, and the unit.
+// cutUnit splits the field's name into its base name and its unit suffix.
 func (s setting) cutUnit() (name, unit string) {
 	for _, unit := range []string{"_ms", "_bytes"} {
 		if name, ok := strings.CutSuffix(string(s.Field), unit); ok {
@@ -41,10 +41,10 @@ func (s setting) flagName() string {
 	return strings.ReplaceAll(name, "_", "-")
 }
 
-// defaultsToUnlimited says that 0 means what the default does: no limit.
+// defaultsToUnlimited reports whether the default is no limit, in which case 0 means the same.
 func (s setting) defaultsToUnlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
 
-// formatValue writes a value as the flag reads it.
+// formatValue formats a value in the flag's syntax.
 func (s setting) formatValue(n int64) string {
 	switch _, unit := s.cutUnit(); {
 	case s.IsSwitch():
@@ -64,7 +64,7 @@ func (s setting) formatValue(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// defaultText is the default as help and documents name it.
+// defaultText returns the default as shown in the help and the manual.
 func (s setting) defaultText() string {
 	switch {
 	case s.DefaultIs != "":
@@ -129,7 +129,7 @@ func (f settingFlag) Set(text string) (err error) {
 	return nil
 }
 
-// addPoolFlags adds a flag for each setting; what is not given keeps its default.
+// addPoolFlags adds a flag for each setting. Settings that are not given keep their defaults.
 func addPoolFlags(fs *pflag.FlagSet, p *pb.PoolConfig) {
 	for _, s := range poolSettings() {
 		colon := ""
@@ -175,8 +175,7 @@ func poolFlagNames() (names []string) {
 	return names
 }
 
-// poolFields translates names of those flags to the protocol's, which say the
-// unit as well.
+// poolFields translates flag names to the protocol's field names, which include the unit.
 func poolFields(flags []string) (fields []string, err error) {
 	all, names := poolSettings(), poolFlagNames()
 	for _, flag := range flags {
@@ -189,7 +188,7 @@ func poolFields(flags []string) (fields []string, err error) {
 	return fields, nil
 }
 
-// settingsText lists the values that hold in a pool: those that it has set, and the others.
+// settingsText lists a pool's effective values: the explicitly set ones and the defaults.
 func settingsText(p *pb.Pool) (set, defaults string) {
 	for _, s := range poolSettings() {
 		value := s.formatValue(s.Of(p.Effective))

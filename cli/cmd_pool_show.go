@@ -121,7 +121,7 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 // it costs, and its cache hint.
 func describeQueueTurn(t *ui.Table, q *pb.JobView) string {
 	text := "costs " + ui.Short(time.Duration(q.CostMs)*time.Millisecond)
-	if q.NotBeforeMs == 0 { // else another moment counts, which the reason says
+	if q.NotBeforeMs == 0 { // otherwise the back-off decides, and the reason shows its time
 		text = "due " + t.Due(q.FairStartMs) + ", " + text
 	}
 	if q.CacheHint != "" {
@@ -176,7 +176,7 @@ func formatShareLead(ms int64) string {
 	return ui.Short(time.Duration(ms) * time.Millisecond)
 }
 
-// printReply prints an answer, unless there is an error instead.
+// printReply prints a reply, or returns err if the call failed.
 func printReply(out ui.Printer, m proto.Message, err error, text func(*ui.Table)) error {
 	if err != nil {
 		return err

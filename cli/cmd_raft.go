@@ -75,7 +75,7 @@ func listMembers(t *ui.Table, list *pb.ListMembersReply) {
 			vote = "no"
 		}
 		health := m.Health
-		if !led && health == "ok" { // gossip takes a while to give a node up
+		if !led && health == "ok" { // gossip takes a while to declare a node dead
 			health = ""
 		}
 		row := []any{m.Name, m.Address, role, orDash(health), heard, t.Clip(m.NodeId, 13), vote}

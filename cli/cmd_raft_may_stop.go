@@ -149,7 +149,7 @@ func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*
 	return list, err
 }
 
-// stopFactsOf returns what the nodes' statuses tell without the leader's help.
+// stopFactsOf derives the facts for a stop check from the nodes' statuses, without asking the leader.
 func stopFactsOf(all *pb.StatusOfNodes, votesOnly bool) stopcheck.StopFacts {
 	facts := stopcheck.StopFacts{Members: membersOf(all.Nodes), Statuses: map[string]*pb.NodeStatus{}, VotesOnly: votesOnly}
 	for _, n := range all.Nodes {

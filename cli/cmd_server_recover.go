@@ -139,7 +139,7 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 	})
 }
 
-// recoverAdvice says what to do after a look at a survivor.
+// recoverAdvice returns the next step to take after inspecting a survivor.
 func recoverAdvice(s *pb.Survivor, members []string, better error) string {
 	if better != nil {
 		return "A recovery is not the best way now: " + better.Error() + "."

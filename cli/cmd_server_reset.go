@@ -82,7 +82,7 @@ func newServerReset(e *env) *cobra.Command {
 	return c
 }
 
-// describeOwnState says what is in a state that no other node is known to have.
+// describeOwnState summarizes this node's state, which no other node is known to have.
 func describeOwnState(jobs int, last raftnode.LogEnd, err error) string {
 	if err != nil {
 		return fmt.Sprintf("this node's jobs cannot be counted (%v)", err)

@@ -86,7 +86,7 @@ func writeFileAtomically(file string, write func(io.Writer) error) (size int64, 
 	if err != nil {
 		return 0, usageError("write %s: %w", file, err)
 	}
-	defer func() { _ = os.Remove(f.Name()) }() // unless it has got its name
+	defer func() { _ = os.Remove(f.Name()) }() // no effect after the rename
 	if err = write(f); err == nil {
 		err = f.Sync()
 	}

@@ -141,7 +141,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 	return func() { _ = server.Close(); <-ended }, nil
 }
 
-// agentCluster is the cluster for the agent.
+// agentCluster implements backups.Cluster with a client.
 type agentCluster struct{ cl *client.Client }
 
 func (b agentCluster) ID(ctx context.Context) (string, error) {

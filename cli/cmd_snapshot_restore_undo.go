@@ -55,7 +55,7 @@ func (o *restoreOptions) undoDirectory() string {
 	}
 	if cache, err := os.UserCacheDir(); err == nil {
 		dir := filepath.Join(cache, "weir")
-		_ = os.MkdirAll(dir, 0o700) // the next call tells
+		_ = os.MkdirAll(dir, 0o700) // CreateTemp detects a failure
 		if probe, err := os.CreateTemp(dir, ".weir-*"); err == nil {
 			_, _ = probe.Close(), os.Remove(probe.Name())
 			return dir
@@ -64,7 +64,7 @@ func (o *restoreOptions) undoDirectory() string {
 	return os.TempDir()
 }
 
-// undoCommand returns the command that restores a file in the way of this restore.
+// undoCommand returns the command that restores file with the same connection flags as this restore.
 func (o *restoreOptions) undoCommand(e *env, file string) string {
 	args := []string{"weir", "snapshot", "restore", file}
 	if o.yes {
@@ -93,7 +93,7 @@ func (o *restoreOptions) undoCommand(e *env, file string) string {
 	return strings.Join(args, " ")
 }
 
-// describeLoss says what a state has and a snapshot lacks.
+// describeLoss describes the jobs and logs that restoring the snapshot would lose.
 func describeLoss(now, snapshot *fsm.State) string {
 	lost := backup.Compare(now, snapshot)
 	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).", lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))

@@ -11,11 +11,11 @@ import (
 	"github.com/weirbuild/weir/scheduler/backup"
 )
 
-// fileTimeLayout is a time in a file's name.
+// fileTimeLayout formats timestamps in file names.
 const fileTimeLayout = "20060102T150405.000Z"
 
-// protectFile refuses to replace a file by a snapshot if something would be lost. With force, it
-// gives the file another name instead.
+// protectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
+// renames the file instead.
 func (e *env) protectFile(file string, next *pb.SnapshotFile, force bool) error {
 	info, err := os.Stat(file)
 	switch {

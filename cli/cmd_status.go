@@ -81,7 +81,7 @@ func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusO
 	return combineReports(reports, members), nil
 }
 
-// combineReports has a row for each report, and for each member that no report is about.
+// combineReports returns a row for each report, and one for each member without a report.
 func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.StatusOfNodes {
 	all := &pb.StatusOfNodes{}
 	for _, r := range reports {

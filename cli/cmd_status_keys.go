@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// keyAspects are what all nodes should have in common.
+// keyAspects are the parts of the key configuration on which all nodes should agree.
 var keyAspects = []struct {
 	identify func(*pb.NodeKeys) string // equal on nodes that agree
 	describe func(*pb.NodeKeys) string
@@ -30,8 +30,8 @@ var keyAspects = []struct {
 	},
 }
 
-// keyRemarks say how a node differs from most others in whom it trusts. Nodes that do not report
-// their keys are left out.
+// keyRemarks describes how a node's CAs, revocations and gossip keys differ from those of most nodes.
+// Nodes that do not report their keys are left out.
 func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
 	own := n.Status.GetKeys()
 	if own == nil {
@@ -52,7 +52,7 @@ func keyRemarks(n *pb.StatusOfNode, nodes []*pb.StatusOfNode) (all []string) {
 	return all
 }
 
-// findLargestGroup returns the most nodes that agree; of equal groups, the one that is complete first.
+// findLargestGroup returns the largest group of nodes that agree. In a tie, the first to reach that size wins.
 func findLargestGroup(nodes []*pb.StatusOfNode, identify func(*pb.NodeKeys) string) (most []*pb.StatusOfNode) {
 	groups := map[string][]*pb.StatusOfNode{}
 	for _, n := range nodes {
@@ -90,7 +90,7 @@ func describeRevoked(k *pb.NodeKeys) string {
 	return ui.Count(int(k.RevokedCertificates), "certificate", "certificates") + " in list " + shortFingerprint(k.RevokedFingerprint)
 }
 
-// describeGossipKeys names the key that encrypts first.
+// describeGossipKeys lists the key ids, starting with the one used for encryption.
 func describeGossipKeys(k *pb.NodeKeys) string {
 	switch ids := k.GossipKeyIds; len(ids) {
 	case 0:

@@ -12,11 +12,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// listWorkersTimeout is how long the status of nodes waits for the list of workers.
+// listWorkersTimeout is how long weir status waits for the list of workers.
 const listWorkersTimeout = 3 * time.Second
 
-// visibleWorkers are the workers that the caller may see: none where it may see none, or
-// where nobody tells in time.
+// visibleWorkers returns the workers that the caller may see, or nil if the request is denied or times out.
 func visibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Worker {
 	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
 	defer cancel()
@@ -27,13 +26,13 @@ func visibleWorkers(ctx context.Context, cl *client.Client, ready bool) []*pb.Wo
 	return list.Workers
 }
 
-// versionGroup is one version, and who runs it.
+// versionGroup is a version with the nodes and workers that run it.
 type versionGroup struct {
 	version, commit, day string
 	nodes, workers       []string
 }
 
-// listVersions has a row for each version that runs, the one of most nodes first.
+// listVersions prints a row for each version in use, starting with the one that most nodes run.
 func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	var versions []*versionGroup
 	of := func(version string, r *pb.Revision) *versionGroup {

@@ -210,7 +210,7 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 	return nil
 }
 
-// switchValues are what people write after a flag that takes no value, as for docker's --pull.
+// switchValues are values that users mistakenly put after a boolean flag, as in docker's --pull always.
 var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
 
 func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {

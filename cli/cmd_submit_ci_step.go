@@ -24,7 +24,7 @@ func stepKey(step string, req *pb.SubmitRequest) (string, error) {
 	return fmt.Sprintf("step-%x", sum[:16]), nil
 }
 
-// submitStep returns the job of a CI step: that of an earlier try if it goes on or has succeeded,
+// submitStep returns the job of a CI step: an earlier try's job if it is unfinished or has succeeded,
 // otherwise a new one. It leaves the last key that it used in req.
 func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	first := req.Key.Id
@@ -44,8 +44,8 @@ func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitR
 	}
 }
 
-// needsReplacing reports whether a job has ended and is not known to have succeeded. If the job is
-// being cancelled, it waits for the end, so that two builds of a step never run at the same time.
+// needsReplacing reports whether a job has finished and is not known to have succeeded. If the job is being
+// cancelled, it waits for it to finish, so that two builds of a step never run at the same time.
 func (e *env) needsReplacing(ctx context.Context, cl *client.Client, id uint64) (bool, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err == nil && j.CancelRequested && j.State != pb.JobState_JOB_STATE_SETTLED {

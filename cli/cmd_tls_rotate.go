@@ -16,7 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// oldKeyFile has the key of the old CA during a rotation, which can still revoke its certificates.
+// oldKeyFile holds the old CA's key during a rotation, so that its certificates can still be revoked.
 const oldKeyFile = "old-ca-key.pem"
 
 const rotationSteps = `  1. Copy %[1]s to every node.
@@ -169,7 +169,7 @@ func revokeNode(dir, file string) (name string, count int, err error) {
 	for _, f := range kept {
 		if cert, err := revokeFile(dir, filepath.Join(dir, issuedDir, name, f.Name())); err == nil {
 			revoked[string(cert.Raw)] = true
-		} else if !errors.Is(err, mtls.ErrNotIssued) { // but by a retired CA
+		} else if !errors.Is(err, mtls.ErrNotIssued) { // ErrNotIssued: a retired CA issued it
 			return "", 0, err
 		}
 	}

@@ -151,7 +151,7 @@ func readCertificates(file string) (certs []*x509.Certificate) {
 	return certs
 }
 
-// caHistory tells what came from a CA's directory, also under CAs that have been retired.
+// caHistory identifies the certificates that a CA's directory has issued, including under retired CAs.
 type caHistory struct{ cas, issued []*x509.Certificate }
 
 func readHistory(caDir string) caHistory {
@@ -167,7 +167,7 @@ func (h caHistory) hasIssued(cert *x509.Certificate) bool {
 		slices.ContainsFunc(h.cas, func(ca *x509.Certificate) bool { return cert.CheckSignatureFrom(ca) == nil })
 }
 
-// wroteCAFile reports whether a CA file has no text of somebody else, and only this directory's CAs.
+// wroteCAFile reports whether a CA file contains only this directory's CAs and no other text.
 func (h caHistory) wroteCAFile(file string) bool {
 	text, _ := smallfile.Read(file)
 	var blocks []byte
@@ -211,8 +211,8 @@ func (e *env) syncGossipKeys(caDir string, nodes []nodeDir) error {
 	return err
 }
 
-// syncFile brings one copy up to date, or says that it is not. It writes into the file itself, which
-// keeps its owner and mode: a node may be reading it.
+// syncFile updates one copy, or warns that it is out of date. It overwrites the file in place to
+// keep its owner and mode, because a node may be reading it.
 func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
 	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil

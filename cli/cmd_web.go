@@ -111,7 +111,7 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 	return s.Serve(ctx, l, o.cert, o.key)
 }
 
-// openBrowser tries: the link was printed as well.
+// openBrowser ignores failures, because the link has also been printed.
 func openBrowser(link string) {
 	program := map[string][]string{"darwin": {"open"}, "windows": {"rundll32", "url.dll,FileProtocolHandler"}}[runtime.GOOS]
 	if program == nil {

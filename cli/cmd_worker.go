@@ -129,7 +129,7 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	return w.Restart(), err
 }
 
-// onSignal calls act at each such signal until ctx ends.
+// onSignal calls act each time the signal arrives, until ctx ends.
 func onSignal(ctx context.Context, s os.Signal, act func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, s)

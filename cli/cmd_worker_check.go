@@ -94,7 +94,7 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 	return nil
 }
 
-// printMissingLimits says if the machine cannot enforce the resource limits of jobs.
+// printMissingLimits prints a note if the machine cannot enforce the resource limits of jobs.
 func printMissingLimits(w io.Writer, parts []machine.Part) {
 	var missing []string
 	for _, p := range parts {

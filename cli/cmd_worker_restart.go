@@ -10,7 +10,7 @@ import (
 	"syscall"
 )
 
-// program is what it takes to start this process again.
+// program holds everything needed to restart this process.
 type program struct {
 	path      string
 	args, env []string

@@ -54,7 +54,7 @@ func usageError(format string, args ...any) error {
 	return &codedError{exitUsage, fmt.Errorf(format, args...)}
 }
 
-// outcomeError is the error with which a command ends for a job's outcome.
+// outcomeError maps a job's outcome to the command's error and exit code.
 func outcomeError(o *pb.Outcome) error {
 	code := exitBuildFailed
 	switch o.GetKind() {

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/internal/duration"
 )
 
-// checkedValue is in front of every flag's own value. It translates the ways in which people write
-// values to the one that the flag knows, and warns when a value replaces a different one.
+// checkedValue wraps every flag's value. It normalizes common spellings to the one that the flag
+// parses, and warns when a value replaces a different one.
 type checkedValue struct {
 	pflag.Value
 	name         string
@@ -29,7 +29,7 @@ type checkedValue struct {
 // checkedByCluster annotates a memory limit that the cluster refuses, with its own exit code.
 const checkedByCluster = "checked-by-cluster"
 
-// checkValues puts a checkedValue in front of the flags that have none.
+// checkValues wraps each flag's value in a checkedValue, unless it is already wrapped.
 func checkValues(fs *pflag.FlagSet, warnings io.Writer) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		if _, done := f.Value.(*checkedValue); !done {
@@ -39,7 +39,7 @@ func checkValues(fs *pflag.FlagSet, warnings io.Writer) {
 	})
 }
 
-// checkAllValues does so for a command and those below it.
+// checkAllValues calls checkValues for a command and all its subcommands.
 func checkAllValues(c *cobra.Command, warnings io.Writer) {
 	checkValues(c.Flags(), warnings)
 	checkValues(c.PersistentFlags(), warnings)
@@ -48,8 +48,8 @@ func checkAllValues(c *cobra.Command, warnings io.Writer) {
 	}
 }
 
-// uncheckValues gives flags their own values back. The help needs them to tell which defaults
-// are worth showing.
+// uncheckValues unwraps the flags' values. The help needs the original types to decide which
+// defaults to show.
 func uncheckValues(fs *pflag.FlagSet) {
 	fs.VisitAll(func(f *pflag.Flag) {
 		f.Value = unwrapValue(f.Value)
@@ -112,7 +112,7 @@ func isRepeatable(v pflag.Value) bool {
 	return isSlice || strings.HasSuffix(v.Type(), "Array") || strings.HasPrefix(v.Type(), "stringTo")
 }
 
-// normalizeValue returns a value as flags of its type read it.
+// normalizeValue rewrites a value in the syntax that flags of the given type parse.
 func normalizeValue(flagType, text string) (string, error) {
 	switch flagType {
 	case "bool":

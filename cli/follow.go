@@ -15,7 +15,7 @@ import (
 // cancelReason is kept in the job's history.
 const cancelReason = "interrupted by the submitter"
 
-// followJob shows a job until it ends. The first signal cancels the job, the second one stops
+// followJob shows a job until it finishes. The first signal cancels the job; the second stops
 // waiting for it.
 func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) error {
 	ctx, leave := context.WithCancelCause(ctx)
@@ -60,7 +60,7 @@ func describeUnfollowedJob(id uint64, disconnect bool) string {
 	return fmt.Sprintf("keeps running; `weir logs -f %d` follows it again", id)
 }
 
-// cancelOnSignal returns whether the cluster accepted the request to cancel.
+// cancelOnSignal cancels the job at the first signal and reports whether the cluster accepted the request.
 func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, interrupts *interrupts, ended <-chan struct{}, leave context.CancelCauseFunc) (cancelled bool) {
 	if !interrupts.awaitNext(ended) {
 		return false
@@ -83,8 +83,8 @@ func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, 
 	return cancelled
 }
 
-// progressPrinter prints a job's life: the log to standard output, the rest to
-// standard error, each line once.
+// progressPrinter prints a job's log to standard output and its status changes, each once, to
+// standard error.
 type progressPrinter struct {
 	env      *env
 	reported map[string]bool // lines printed since its last attempt
@@ -100,7 +100,7 @@ func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 	case pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF:
 		line = fmt.Sprintf("job %d is waiting", j.Id)
 		if ev.Why != "" { // a new leader does not know yet
-			why, _, _ := strings.Cut(ev.Why, "; attempt ") // reportEndedAttempts reports how that one ended
+			why, _, _ := strings.Cut(ev.Why, "; attempt ") // reportEndedAttempts prints that part
 			line += ": " + why
 		}
 	case pb.JobState_JOB_STATE_RUNNING:
@@ -122,7 +122,7 @@ func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 	return nil
 }
 
-// reportEndedAttempts reports each attempt that ended without settling the job, once.
+// reportEndedAttempts reports each attempt that ended without finishing the job, once.
 func (p *progressPrinter) reportEndedAttempts(j *pb.Job) {
 	for _, a := range j.Attempts {
 		if a.Outcome == nil || a.Number <= p.attempt {

@@ -74,7 +74,7 @@ func newFlagSet() *pflag.FlagSet {
 	return fs
 }
 
-// helpWidth is the terminal's width, as far as text reads well, and 80 for a pipe.
+// helpWidth returns the terminal's width, clamped to a readable range, or 80 for a pipe.
 func (e *env) helpWidth() int {
 	if width := terminalWidth(e.stdout); width > 0 {
 		return min(max(width, 60), 120)

@@ -1,6 +1,7 @@
-// Package cli is the weir command line, with one file for each command. Every command
-// answers in bounded time, every error says what to try next, and the output for programs
-// (-o json, exit codes) stays as documented. Logic belongs to the layers below.
+// Package cli is the weir command line. Files named cmd_NOUN_VERB.go implement the commands; the
+// other files are shared by them. Every command answers in bounded time, every error says what to
+// try next, and the output for programs (-o json, exit codes) stays as documented. Logic belongs to
+// the layers below.
 package cli
 
 import (
@@ -23,7 +24,7 @@ import (
 // capabilityEnv names the variable that holds the capability when --connect is not given.
 const capabilityEnv = "WEIR_CAPABILITY"
 
-// env is a command's surroundings; tests replace them.
+// env holds a command's streams, clock and common flags. Tests replace the streams and the clock.
 type env struct {
 	stdin            io.Reader
 	stdout           io.Writer
@@ -173,7 +174,7 @@ func (e *env) withClient(f func(*client.Client) error) error {
 	return e.withClientOptions(client.Options{}, f)
 }
 
-// withNotifyingClient is like with, for commands that wait through an outage and tell the user about it.
+// withNotifyingClient is like withClient, for commands that wait through an outage and report it.
 func (e *env) withNotifyingClient(f func(*client.Client) error) error {
 	return e.withClientOptions(client.Options{Notice: e.printNotice}, f)
 }
@@ -189,7 +190,7 @@ func (e *env) withClientOptions(o client.Options, f func(*client.Client) error) 
 	return f(c)
 }
 
-// textPrinter prints for people. Only a terminal gets shortened columns.
+// textPrinter returns the printer for human-readable output. Columns are shortened only on a terminal.
 func (e *env) textPrinter() ui.Text {
 	out, ok := e.stdout.(*os.File)
 	return ui.Text{W: e.stdout, Now: e.now(), Whole: !ok || !term.IsTerminal(out.Fd())}

@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 )
 
-// maxMemberFiles is how many files of members the user's cache keeps.
+// maxMemberFiles limits the number of member lists in the user's cache.
 const maxMemberFiles = 64
 
 // withMemberCache makes a client keep the addresses of nodes that its capability lacks in the user's
@@ -44,7 +44,7 @@ func readMembers(file string) []string {
 	return strings.Fields(string(text))
 }
 
-// writeMembers replaces the file at once. It does not sync it: no command should wait for that.
+// writeMembers replaces the file atomically. It skips fsync, so that no command has to wait for it.
 func writeMembers(file string, addresses []string) error {
 	if len(addresses) == 0 {
 		return os.Remove(file)

@@ -39,12 +39,12 @@ var nodeColumns = []struct {
 	{"CERT ENDS", func(n nodeCells) string {
 		return dashUnless(n.CertificateExpiresMs > 0, time.UnixMilli(n.CertificateExpiresMs).UTC().Format(time.DateOnly))
 	}},
-	{"CLOCK", func(n nodeCells) string { // releases that tell no disk space do not tell it either
+	{"CLOCK", func(n nodeCells) string { // releases that do not report disk space do not report skew either
 		return dashUnless(n.DiskBytes > 0, fmt.Sprintf("%+.1fs", math.Round(float64(-n.ClockSkewMs)/100)/10+0)) // +0: no -0.0
 	}},
 }
 
-// nodeCells is a node that answers, as its row needs it.
+// nodeCells formats the table cells of a node that answered.
 type nodeCells struct {
 	*pb.NodeStatus
 	t         *ui.Table
@@ -62,7 +62,7 @@ func (n nodeCells) lastContactCell() string {
 	return dashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
-// dashUnless returns a dash for what a node does not know.
+// dashUnless returns text if the value is known, and a dash otherwise.
 func dashUnless(known bool, text string) string {
 	if known {
 		return text
@@ -120,7 +120,7 @@ func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	}
 }
 
-// adviseWithoutQuorum says what to do while no leader answers. It names only what works then.
+// adviseWithoutQuorum returns advice for a cluster without a leader. It suggests only commands that work then.
 func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	facts := stopFactsOf(all, false)
 	voters, missing := 0, []string(nil)
@@ -189,8 +189,8 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 	return all
 }
 
-// splitWideTable splits a table whose rows are too long into tables below each other. Each begins with
-// the first column.
+// splitWideTable splits a table that is wider than width into several tables. Each repeats the
+// first column.
 func splitWideTable(rows [][]string, width int) (tables [][][]any) {
 	const gap = 2
 	widest := func(column int) (most int) {

@@ -73,7 +73,7 @@ func (e *env) askConfirmation(yes bool, question string) error {
 	return nil
 }
 
-// offlineError gives mistakes in the configuration their exit code.
+// offlineError gives configuration errors the exit code for invalid usage.
 func offlineError(err error) error {
 	if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
 		return &codedError{exitUsage, err}

@@ -18,7 +18,7 @@ func (e *env) addNodeFlag(c *cobra.Command) {
 	c.Flags().StringSliceVar(&e.nodeAddresses, "node", nil, "ask the node at this `host:port` instead of those in the capability")
 }
 
-// applyStale applies --stale and --node to what a client is made from.
+// applyStale applies --stale and --node to a client's capability and options.
 func (e *env) applyStale(c *capability.Capability, o *client.Options) (err error) {
 	if e.stale {
 		var once sync.Once

@@ -93,7 +93,7 @@ func versionFromBuildInfo(info *debug.BuildInfo, tagged string) (version, commit
 
 func shortCommit(commit string) string { return commit[:min(len(commit), 7)] }
 
-// buildRevision is what this program tells the cluster of its source.
+// buildRevision returns the source revision that this program reports to the cluster.
 func buildRevision() *pb.Revision {
 	r := &pb.Revision{Commit: Commit}
 	if at, err := time.Parse(time.RFC3339, Date); err == nil {
@@ -102,7 +102,7 @@ func buildRevision() *pb.Revision {
 	return r
 }
 
-// formatVersion says which release a program is, and of what it was made.
+// formatVersion formats a version with its commit and date.
 func formatVersion(version string, r *pb.Revision) string {
 	return fmt.Sprintf("%s (commit %s, date %s)", orUnknown(version), orUnknown(ui.Clean(r.GetCommit()[:min(len(r.GetCommit()), 12)])), orUnknown(commitDay(r)))
 }

@@ -18,11 +18,11 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Store is a place for snapshots.
+// Store holds snapshot files.
 type Store interface {
 	// List returns the names of the files there.
 	List(ctx context.Context) ([]string, error)
-	// Put stores a file of a size. It returns ErrExists if there is one with that name.
+	// Put stores a file of the given size. It returns ErrExists if the name is taken.
 	Put(ctx context.Context, name string, file io.ReadSeeker, size int64) error
 	Remove(ctx context.Context, name string) error
 	// Location describes where a file is.
@@ -68,7 +68,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		if first && status.Code(err) == codes.PermissionDenied {
 			return err
 		}
-		if !errors.Is(err, errStalled) { // which is noted when it happens
+		if !errors.Is(err, errStalled) { // a stall is recorded as soon as it happens
 			a.recordResult(err)
 		}
 		switch {
@@ -100,7 +100,7 @@ func (a *Agent) recordResult(err error) {
 	}
 }
 
-// LastError says why the latest snapshot was not stored, or "".
+// LastError returns the reason why the latest snapshot was not stored, or "".
 func (a *Agent) LastError() string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -152,7 +152,7 @@ func (a *Agent) ensureSnapshot(ctx context.Context, slot time.Time) error {
 	return a.pruneSnapshots(ctx, snapshots, files, name)
 }
 
-// announceStored tells the log, the metrics and the cluster that the snapshot that was sent has arrived.
+// announceStored reports a successful upload to the log, the metrics and the cluster.
 func (a *Agent) announceStored(ctx context.Context, slot time.Time) {
 	b := a.sent
 	a.active, a.sent = true, nil
@@ -201,8 +201,8 @@ func (a *Agent) storeSnapshot(ctx context.Context, name string) error {
 	})
 }
 
-// pruneSnapshots removes the oldest snapshots of the cluster, but for those to be kept. Names after the one
-// just stored come from a wrong clock, this agent's or another's: they stay, and do not count.
+// pruneSnapshots removes the cluster's oldest snapshots, keeping a.Keep. Names that sort after the one just
+// stored come from a wrong clock, this agent's or another's: they are neither removed nor counted.
 func (a *Agent) pruneSnapshots(ctx context.Context, s series, files []string, stored string) error {
 	files = slices.DeleteFunc(files, func(name string) bool { return !s.includesFile(name) || name == stored })
 	slices.Sort(files) // by time
@@ -220,7 +220,7 @@ func (a *Agent) pruneSnapshots(ctx context.Context, s series, files []string, st
 	return nil
 }
 
-// series is the beginning of the names of a cluster's snapshots.
+// series is the name prefix shared by all snapshots of a cluster.
 type series string
 
 const (
@@ -228,7 +228,7 @@ const (
 	suffix         = ".snap"
 )
 
-// seriesOf names the cluster by the beginning of its id, which is random.
+// seriesOf derives the prefix from the start of the cluster's id, which is random.
 func seriesOf(cluster string) series { return series("weir-" + cluster[:min(8, len(cluster))] + "-") }
 
 func (s series) fileName(slot time.Time) string {

@@ -8,14 +8,14 @@ import (
 	"time"
 )
 
-// stallTimeout is how long a call may take, or a transfer may stand still.
+// stallTimeout is how long a call may take, or a transfer may make no progress.
 const stallTimeout = time.Minute
 
 var errStalled = errors.New("no answer")
 
 // callWithDeadline runs a call and cancels it after timeout. A transfer calls extend whenever bytes
-// move, which starts the time again. report learns of a stall at once, even if the call cannot be
-// cancelled, like one to a file system that hangs.
+// move, which restarts the timer. report is called as soon as the call stalls, even if the call
+// cannot be cancelled, as with a hung file system.
 func callWithDeadline(ctx context.Context, timeout time.Duration, report func(error), call func(ctx context.Context, extend func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

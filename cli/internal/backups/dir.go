@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
-// Dir is a directory as a Store.
+// Dir is a Store backed by a directory.
 type Dir string
 
 // OpenDir makes the directory if necessary.

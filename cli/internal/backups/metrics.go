@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics are those of an agent.
+// Metrics holds an agent's Prometheus metrics.
 type Metrics struct {
 	last     prometheus.Gauge
 	working  prometheus.Gauge

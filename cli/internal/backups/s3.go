@@ -20,7 +20,7 @@ import (
 // S3Scheme begins the name of a place in a bucket.
 const S3Scheme = "s3://"
 
-// S3 is a prefix in a bucket as a Store. It serves one call at a time.
+// S3 is a Store backed by a prefix in a bucket. It is not safe for concurrent use.
 type S3 struct {
 	client         *minio.Client
 	options        minio.Options
@@ -29,7 +29,7 @@ type S3 struct {
 	unconditional  bool   // the server has no conditional writes
 }
 
-// S3Options says how to reach a bucket. What is empty comes from the settings of AWS's own tools.
+// S3Options configures access to a bucket. Empty fields default to the settings of AWS's own tools.
 type S3Options struct {
 	Endpoint   string
 	Addressing string // auto, path or virtual
@@ -73,7 +73,7 @@ func OpenS3(place string, o S3Options) (*S3, error) {
 	return s, nil
 }
 
-// followRegion reports whether err named another region as the bucket's, which s then uses.
+// followRegion switches to the bucket's region if err names a different one, and reports whether it did.
 func (s *S3) followRegion(err error) bool {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
 	if answer.Region == "" || answer.Region == s.options.Region {
@@ -154,7 +154,7 @@ func (s *S3) putIfAbsent(ctx context.Context, name string, file io.Reader, size 
 	return ErrExists
 }
 
-// Download copies an object to w. It gives up if the transfer stands still.
+// Download copies an object to w. It gives up if the transfer stalls.
 func (s *S3) Download(ctx context.Context, name string, w io.Writer) error {
 	return callWithDeadline(ctx, stallTimeout, func(error) {}, func(ctx context.Context, extend func()) error {
 		body, _, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, minio.GetObjectOptions{})
