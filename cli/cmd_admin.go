@@ -2,13 +2,11 @@ package cli
 
 import (
 	"fmt"
-	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -52,21 +50,6 @@ func newAdminInit(e *env) *cobra.Command {
 	_ = c.MarkFlagRequired("tls-dir")
 	_ = c.MarkFlagRequired("node")
 	return c
-}
-
-// clientAsNode connects with a node's certificate instead of a capability.
-func (e *env) clientAsNode(tlsDir string, nodes []string, retryFor time.Duration) (*client.Client, error) {
-	node, err := mtls.LoadNode(mtls.Files{
-		Cert: filepath.Join(tlsDir, nodeFile), Key: filepath.Join(tlsDir, nodeKeyFile), CA: filepath.Join(tlsDir, caFile),
-	}, nil)
-	if err != nil {
-		return nil, usageError("load the node certificate: %w", err)
-	}
-	o, err := e.completeOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice})
-	if err != nil {
-		return nil, err
-	}
-	return client.NewWithCredentials(nodes, node.Dialing(), o)
 }
 
 func runAdminInit(c *cobra.Command, e *env, o adminInitOptions) error {

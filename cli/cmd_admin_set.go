@@ -2,9 +2,7 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,18 +45,4 @@ func clusterSettings(ctx context.Context, cl *client.Client, change *pb.ChangeSe
 		return cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
 	}
 	return cl.Admin().ChangeSettings(ctx, change)
-}
-
-// jobPageTimeout is how long a command waits to learn the address of a job's page.
-const jobPageTimeout = time.Second
-
-// jobPageURL returns the URL of a job's page, or "" if the cluster has no web URL or does not answer.
-func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
-	ctx, cancel := context.WithTimeout(ctx, jobPageTimeout)
-	defer cancel()
-	r, err := cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
-	if err != nil || r.WebUrl == "" {
-		return ""
-	}
-	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
 }

@@ -128,13 +128,6 @@ func capState(k *pb.Capability) string {
 	return "valid"
 }
 
-func orDash(s string) string {
-	if s == "" {
-		return "-"
-	}
-	return s
-}
-
 func newCapRevoke(e *env) *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a capability; its connections end within a second",

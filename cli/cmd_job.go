@@ -3,7 +3,6 @@ package cli
 import (
 	"errors"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -173,23 +172,4 @@ func logState(a *pb.Attempt) string {
 		return "expired"
 	}
 	return ui.Size(a.Log.Bytes)
-}
-
-func formatDateTime(ms int64) string  { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
-func formatTimeOfDay(ms int64) string { return time.UnixMilli(ms).Format("15:04:05") }
-
-func attemptDuration(a *pb.Attempt) time.Duration {
-	return time.Duration(max(a.EndedMs-a.StartedMs, 0)) * time.Millisecond
-}
-
-// outputLines returns a job's output for people. A Docker job has a line for each pushed image.
-func outputLines(j *pb.Job) (lines []string) {
-	if j.GetSpec().GetDocker() != nil {
-		for image := range strings.Lines(j.GetOutcome().GetOutput()) {
-			lines = append(lines, ui.Clean(strings.TrimSuffix(image, "\n")))
-		}
-	} else if out := formatOutput(j); out != "" {
-		lines = append(lines, out)
-	}
-	return lines
 }

@@ -2,9 +2,6 @@ package cli
 
 import (
 	"context"
-	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -129,13 +126,6 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 	}
 }
 
-func lastAttempt(j *pb.Job) *pb.Attempt {
-	if len(j.Attempts) == 0 {
-		return nil
-	}
-	return j.Attempts[len(j.Attempts)-1]
-}
-
 func lastWorker(j *pb.Job) string {
 	if a := lastAttempt(j); a != nil {
 		return a.Worker
@@ -146,52 +136,4 @@ func lastWorker(j *pb.Job) string {
 func formatRunTime(t *ui.Table, j *pb.Job) string {
 	a := lastAttempt(j)
 	return t.Between(a.GetStartedMs(), a.GetEndedMs())
-}
-
-// parseJobID parses a job id, with or without a leading #.
-func parseJobID(text string) (uint64, error) {
-	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
-	if err != nil || id == 0 {
-		return 0, usageError("%q is not a job id: want a number, as in `weir jobs`", text)
-	}
-	return id, nil
-}
-
-func (e *env) completePools(c *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
-		list, err := cl.Admin().ListPools(c.Context(), &pb.ListPoolsRequest{Stale: true})
-		var names []string
-		for _, p := range list.GetPools() {
-			names = append(names, p.Name)
-		}
-		return names, err
-	})
-}
-
-func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
-	return e.completeFromCluster(c, func(cl *client.Client) ([]string, error) {
-		list, err := cl.Jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Limit: 30, Stale: true})
-		var ids []string
-		for _, j := range list.GetJobs() {
-			ids = append(ids, fmt.Sprintf("%d\t%s, %s, %s", j.Id, j.Pool, j.Client, ui.State(j)))
-		}
-		return ids, err
-	})
-}
-
-// completeFromCluster asks the cluster with a short timeout, because a shell waits for the answer.
-func (e *env) completeFromCluster(_ *cobra.Command, list func(*client.Client) ([]string, error)) ([]string, cobra.ShellCompDirective) {
-	var words []string
-	err := e.withClient(func(cl *client.Client) error {
-		var err error
-		words, err = list(cl.RetryFor(client.DefaultRetryFor / 4))
-		return err
-	})
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveError
-	}
-	return words, cobra.ShellCompDirectiveNoFileComp
 }

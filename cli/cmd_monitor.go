@@ -193,15 +193,6 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNod
 	}
 }
 
-// describeCallError says in one line why a call to one node failed.
-func describeCallError(err error) string {
-	var down *client.UnavailableError
-	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
-		err = down.Nodes[0].Err
-	}
-	return ui.Clean(client.Brief(err))
-}
-
 // readNodeLog reads the log of the node at an address.
 func (o *monitorOptions) readNodeLog(ctx context.Context, e *env, address string, each func(*pb.NodeLog)) error {
 	return e.withClientAt([]string{address}, func(cl *client.Client) error {

@@ -142,17 +142,6 @@ func newPoolList(e *env) *cobra.Command {
 	return c
 }
 
-func addQuietFlag(c *cobra.Command, quiet *bool) {
-	c.Flags().BoolVarP(quiet, "quiet", "q", false, "print only names, one a line")
-}
-
-// printNames prints names for scripts to loop over.
-func printNames[T interface{ GetName() string }](t *ui.Table, list []T) {
-	for _, item := range list {
-		t.Line("%s", item.GetName())
-	}
-}
-
 func onOffWord(s pb.Switch) string { return (*onOff)(&s).String() }
 
 func newPoolSet(e *env) *cobra.Command {

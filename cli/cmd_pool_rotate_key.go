@@ -10,7 +10,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -59,48 +58,6 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 		return k, none, usageError("read the key of an earlier attempt, %s: %w", pending, err)
 	}
 	return k, forget, nil
-}
-
-// withKeys puts a pool's keys into a worker's capability.
-func withKeys(keys ...seal.Key) finisher {
-	return func(c capability.Capability) (capability.Capability, error) {
-		texts := make([]string, len(keys))
-		for i, k := range keys {
-			texts[i] = k.Reveal()
-		}
-		return c.WithValues(capability.ParamKey, texts...)
-	}
-}
-
-// keysIn reads the keys out of a worker's capability.
-func keysIn(c capability.Capability) (keys []seal.Key, err error) {
-	for _, text := range c.Values(capability.ParamKey) {
-		k, err := seal.ParseKey(text)
-		if err != nil {
-			return nil, err
-		}
-		keys = append(keys, k)
-	}
-	return keys, nil
-}
-
-// loadWorkerCapability reads a worker capability for a pool, or for any pool if pool is "".
-func loadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
-	c, err := capability.Load(file)
-	if err != nil {
-		return c, nil, usageError("%s: %w", flag, err)
-	}
-	if kind := c.Param(capability.ParamKind); kind != "worker" {
-		return c, nil, usageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
-	}
-	if of := c.Param(capability.ParamPool); pool != "" && of != pool {
-		return c, nil, usageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
-	}
-	keys, err := keysIn(c)
-	if err != nil {
-		return c, nil, usageError("%s %s: %w", flag, file, err)
-	}
-	return c, keys, nil
 }
 
 func newPoolRotateKey(e *env) *cobra.Command {

@@ -2,12 +2,10 @@ package cli
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -61,19 +59,6 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	set, defaults := settingsText(p)
 	showWrapped(t, "settings", set)
 	showWrapped(t, "defaults", defaults)
-}
-
-func showPause(t *ui.Table, p *pb.Pause) {
-	if p == nil {
-		return
-	}
-	text := "for " + t.Ago(p.SinceMs)
-	if p.Reason != "" {
-		text += ": " + p.Reason
-	}
-	for i, line := range ui.Wrap(text, 64) {
-		t.Row([]string{"paused", ""}[min(i, 1)], line)
-	}
 }
 
 // showPoolView shows a whole pool within 80 columns. name returns a job's name.
@@ -148,8 +133,6 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 	}
 }
 
-func formatJobID(id uint64) string { return strconv.FormatUint(id, 10) }
-
 // jobNames lists jobs and says how many more there are.
 func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
 	var words []string
@@ -162,24 +145,9 @@ func jobNames(jobs []*pb.JobView, all int, name func(uint64) string) string {
 	return strings.Join(words, " ")
 }
 
-func formatRate(r float64) string {
-	if r == 0 {
-		return "removed"
-	}
-	return strconv.FormatFloat(r, 'g', 6, 64)
-}
-
 func formatShareLead(ms int64) string {
 	if ms == 0 {
 		return "-"
 	}
 	return ui.Short(time.Duration(ms) * time.Millisecond)
-}
-
-// printReply prints a reply, or returns err if the call failed.
-func printReply(out ui.Printer, m proto.Message, err error, text func(*ui.Table)) error {
-	if err != nil {
-		return err
-	}
-	return out.Print(m, text)
 }

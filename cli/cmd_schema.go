@@ -6,17 +6,9 @@ import (
 
 	"github.com/google/jsonschema-go/jsonschema"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 )
-
-// jsonOutput lists the messages that a command prints as JSON. Without messages, the command has
-// its own format.
-type jsonOutput struct {
-	command  *cobra.Command
-	messages []proto.Message
-}
 
 const schemaHelp = `Print the JSON Schema for the -o json=v2 output of a command, or of all commands.
 

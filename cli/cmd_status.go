@@ -1,22 +1,13 @@
 package cli
 
 import (
-	"cmp"
-	"context"
 	"errors"
-	"fmt"
-	"io"
 	"math"
-	"os"
 	"slices"
-	"strings"
-	"time"
 
-	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -58,137 +49,4 @@ func newStatus(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	e.addOutputFlag(c, &pb.StatusOfNodes{})
 	return c
-}
-
-// statusOfNodes asks the nodes in the capability, then the other members.
-func (e *env) statusOfNodes(ctx context.Context, cl *client.Client) (*pb.StatusOfNodes, error) {
-	reports := cl.Survey(ctx)
-	members := knownMembers(reports)
-	var others []string
-	for _, m := range members {
-		asked := slices.ContainsFunc(reports, func(r client.NodeReport) bool { return isReportAbout(r, m) || r.Address == m.Address })
-		if !asked && !slices.Contains(others, m.Address) {
-			others = append(others, m.Address)
-		}
-	}
-	if len(others) > 0 {
-		more, err := e.surveyAt(ctx, others)
-		if err != nil {
-			return nil, err
-		}
-		reports = append(reports, more...)
-	}
-	return combineReports(reports, members), nil
-}
-
-// combineReports returns a row for each report, and one for each member without a report.
-func combineReports(reports []client.NodeReport, members []*pb.Member) *pb.StatusOfNodes {
-	all := &pb.StatusOfNodes{}
-	for _, r := range reports {
-		n := &pb.StatusOfNode{Address: r.Address, Status: r.Status, Name: r.Status.GetName()}
-		if r.Err != nil {
-			n.Error = client.Brief(r.Err)
-			if i := slices.IndexFunc(members, func(m *pb.Member) bool { return isReportAbout(r, m) }); i >= 0 {
-				n.Name = members[i].Name
-				n.Error += "; " + describeSilentMember(members[i])
-			}
-		}
-		all.Nodes = append(all.Nodes, n)
-	}
-	for _, m := range members {
-		if slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Name == m.Name }) {
-			continue
-		}
-		all.Nodes = append(all.Nodes, &pb.StatusOfNode{Address: m.Address, Name: m.Name, Error: "another node has its address; " + describeSilentMember(m)})
-	}
-	return all
-}
-
-func (e *env) surveyAt(ctx context.Context, addresses []string) (reports []client.NodeReport, err error) {
-	err = e.withClientAt(addresses, func(cl *client.Client) error {
-		reports = cl.Survey(ctx)
-		return nil
-	})
-	return reports, err
-}
-
-// withClientAt runs f with a client that knows only the nodes at these addresses.
-func (e *env) withClientAt(addresses []string, f func(*client.Client) error) error {
-	c, err := e.loadCapability()
-	if err != nil {
-		return err
-	}
-	if c, err = capability.New(c.Token(), addresses, c.Pins()); err != nil {
-		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
-	}
-	o, err := e.completeOptions(client.Options{FixedAddresses: true})
-	if err != nil {
-		return err
-	}
-	cl, err := client.New(c, o)
-	if err != nil {
-		return fmt.Errorf("ask the nodes at %s: %w", strings.Join(addresses, ", "), err)
-	}
-	defer cl.Close()
-	return f(cl)
-}
-
-// knownMembers lists the members as the leader knows them, or else the most up-to-date node.
-func knownMembers(reports []client.NodeReport) []*pb.Member {
-	best := slices.MaxFunc(append(reports, client.NodeReport{}), func(a, b client.NodeReport) int {
-		return cmp.Or(cmp.Compare(a.Status.GetTerm(), b.Status.GetTerm()), cmp.Compare(leaderRank(a), leaderRank(b)),
-			cmp.Compare(a.Status.GetCommitIndex(), b.Status.GetCommitIndex()))
-	})
-	return best.Status.GetMembers()
-}
-
-// membersOf is knownMembers for the result of statusOfNodes.
-func membersOf(nodes []*pb.StatusOfNode) []*pb.Member {
-	var reports []client.NodeReport
-	for _, n := range nodes {
-		reports = append(reports, client.NodeReport{Status: n.Status})
-	}
-	return knownMembers(reports)
-}
-
-func leaderRank(r client.NodeReport) int {
-	if r.Status.GetState() == "leader" {
-		return 1
-	}
-	return 0
-}
-
-func isReportAbout(r client.NodeReport, m *pb.Member) bool {
-	if r.Status != nil {
-		return r.Status.NodeId == m.NodeId
-	}
-	return r.Address == m.Address
-}
-
-// describeSilentMember describes a member that does not answer, as the other nodes know it.
-func describeSilentMember(m *pb.Member) string {
-	text := "node " + m.Name
-	if m.Suffrage != "voter" {
-		text += " (no vote)"
-	}
-	switch {
-	case m.LastContactMs > 0:
-		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
-	case m.Health == "silent": // any other health is from before it stopped answering
-		text += ", silent for the other nodes too"
-	}
-	return text
-}
-
-// terminalWidth is 0 if the output is not a terminal.
-func terminalWidth(w io.Writer) int {
-	out, ok := w.(*os.File)
-	if !ok || !term.IsTerminal(out.Fd()) {
-		return 0
-	}
-	width, _, err := term.GetSize(out.Fd())
-	if err != nil || width <= 0 {
-		return 80
-	}
-	return width
 }

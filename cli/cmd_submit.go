@@ -23,9 +23,6 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// defaultRetryFor is how long a command waits for a cluster that does not answer.
-const defaultRetryFor = 5 * time.Minute
-
 type submitOptions struct {
 	pool        string
 	hint        string
@@ -303,8 +300,6 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 	return cancelSubmitted(cl, reply)
 }
 
-var errInterrupted = errors.New("interrupted")
-
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
 	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
 	return nil, &codedError{exitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err)}
@@ -316,19 +311,6 @@ func (e *env) printSubmitted(r *pb.SubmitReply) error {
 		return err
 	}
 	return out.Print(r, func(t *ui.Table) { t.Line("%d", r.Job) })
-}
-
-// reportSuccess reports a change on standard error if it succeeded.
-func (e *env) reportSuccess(err error, format string, args ...any) error {
-	if err == nil {
-		e.printStatus(format, args...)
-	}
-	return err
-}
-
-// printStatus prints a message on standard error.
-func (e *env) printStatus(format string, args ...any) {
-	fmt.Fprintf(e.stderr, "weir: "+format+"\n", args...)
 }
 
 func (e *env) printJobID(r *pb.SubmitReply) {

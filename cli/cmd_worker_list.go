@@ -93,22 +93,6 @@ func formatKinds(t *ui.Table, w *pb.Worker) string {
 	return said
 }
 
-// workerState is a worker's state in a few words.
-func workerState(w *pb.Worker) string {
-	state := w.State
-	if w.Pause != nil && state != "paused" {
-		state += ", paused"
-	}
-	if w.RelayedBy != "" {
-		state += " via " + ui.Clip(w.RelayedBy, 12)
-	}
-	return state
-}
-
-func formatWorkerCount(p *pb.Pool) string {
-	return fmt.Sprintf("%d of %d", p.WorkersConnected, p.WorkersKnown)
-}
-
 func newWorkerForget(e *env) *cobra.Command {
 	var all bool
 	c := &cobra.Command{

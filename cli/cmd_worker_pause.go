@@ -99,9 +99,6 @@ func (o *pauseOptions) run(ctx context.Context, e *env, args []string, resume bo
 	})
 }
 
-// workerPollInterval is how often awaitIdle checks the workers.
-const workerPollInterval = 500 * time.Millisecond
-
 // awaitIdle waits until the workers run no jobs, and reports each change in their number. It
 // continues when the leader changes.
 func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, names []string, timeout time.Duration) error {
@@ -150,54 +147,4 @@ func abbreviateNames(names []string) string {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
 	}
 	return strings.Join(names, ", ")
-}
-
-// pollUntil calls ask repeatedly until it returns true or an error, or ctx ends.
-func pollUntil(ctx context.Context, every time.Duration, ask func() (bool, error)) error {
-	ticker := time.NewTicker(every)
-	defer ticker.Stop()
-	for {
-		done, err := ask()
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if done || err != nil {
-			return err
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-}
-
-func newPoolPause(e *env) *cobra.Command {
-	var reason string
-	c := &cobra.Command{
-		Use: "pause NAME", Short: "Stop starting jobs of a pool",
-		Long: "Stop starting jobs of a pool, until weir pool unpause. The pool still accepts jobs, and running jobs continue.",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
-		RunE: func(c *cobra.Command, args []string) error { return e.pausePool(c.Context(), args[0], false, reason) },
-	}
-	c.Flags().StringVar(&reason, "reason", "", "`text` to show to users whose jobs wait")
-	return c
-}
-
-func newPoolUnpause(e *env) *cobra.Command {
-	return &cobra.Command{
-		Use: "unpause NAME", Short: "Start jobs of a paused pool again",
-		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
-		RunE: func(c *cobra.Command, args []string) error { return e.pausePool(c.Context(), args[0], true, "") },
-	}
-}
-
-func (e *env) pausePool(ctx context.Context, name string, resume bool, reason string) error {
-	return e.withClient(func(cl *client.Client) error {
-		_, err := cl.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: reason})
-		if resume {
-			return e.reportSuccess(err, "pool %s is no longer paused", name)
-		}
-		return e.reportSuccess(err, "pool %s is paused", name)
-	})
 }

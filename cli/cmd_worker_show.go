@@ -64,16 +64,6 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 	}
 }
 
-// showWrapped shows a text in as many rows as it needs, or none if it is empty.
-func showWrapped(t *ui.Table, title, text string) {
-	if text == "" {
-		return
-	}
-	for i, line := range ui.Wrap(text, 64) {
-		t.Row([]string{title, ""}[min(i, 1)], line)
-	}
-}
-
 func showWorkerJobs(t *ui.Table, title, since string, jobs []*pb.JobView, time func(*pb.JobView) string) {
 	if len(jobs) == 0 {
 		return
@@ -112,18 +102,4 @@ func newWorkerEvict(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	c.Flags().StringVar(&why, "reason", "", "`text` to keep in the jobs' history")
 	return c
-}
-
-// completeWorkers completes a pool, then the names of its workers.
-func (e *env) completeWorkers(c *cobra.Command, args []string, word string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 {
-		return e.completePools(c, args, word)
-	}
-	return e.completeFromCluster(c, func(cl *client.Client) (names []string, err error) {
-		list, err := cl.Admin().ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: args[0], Stale: true})
-		for _, w := range list.GetWorkers() {
-			names = append(names, w.Name)
-		}
-		return names, err
-	})
 }

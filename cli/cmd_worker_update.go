@@ -17,13 +17,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const (
-	// updateResendInterval is how long to wait before repeating the order to update to a worker that
-	// does not react. The order is lost if the leader fails.
-	updateResendInterval = 2 * time.Second
-	// outageTimeout is how long a command keeps waiting while no node answers.
-	outageTimeout = time.Minute
-)
+// updateResendInterval is how long to wait before repeating the order to update to a worker that
+// does not react. The order is lost if the leader fails.
+const updateResendInterval = 2 * time.Second
 
 // updateOptions holds the flags of weir worker update.
 type updateOptions struct {
@@ -116,10 +112,6 @@ func (u *rollout) selectWorkers(ctx context.Context, names []string) ([]*pb.Work
 		u.env.printStatus("pool %s has no connected workers", u.pool)
 	}
 	return chosen, nil
-}
-
-func refusedError(format string, args ...any) error {
-	return &codedError{exitRefused, fmt.Errorf(format, args...)}
 }
 
 func (u *rollout) listWorkers(ctx context.Context) ([]*pb.Worker, error) {

@@ -102,3 +102,7 @@ func errorMessage(err error) string {
 	}
 	return client.Message(err)
 }
+
+func refusedError(format string, args ...any) error {
+	return &codedError{exitRefused, fmt.Errorf(format, args...)}
+}

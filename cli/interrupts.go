@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"os"
 	"os/signal"
 	"syscall"
@@ -39,3 +40,5 @@ func (i *interrupts) awaitNext(over <-chan struct{}) bool {
 		}
 	}
 }
+
+var errInterrupted = errors.New("interrupted")

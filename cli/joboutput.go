@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -45,4 +46,16 @@ func formatOutput(j *pb.Job) string {
 	}
 	// The output ends the log, with a newline.
 	return fmt.Sprintf("%s (%d bytes; for all of it: weir logs --from -%d %d)", ui.Clip(whole, beginning), len(whole), len(whole)+1, j.Id)
+}
+
+// outputLines returns a job's output for people. A Docker job has a line for each pushed image.
+func outputLines(j *pb.Job) (lines []string) {
+	if j.GetSpec().GetDocker() != nil {
+		for image := range strings.Lines(j.GetOutcome().GetOutput()) {
+			lines = append(lines, ui.Clean(strings.TrimSuffix(image, "\n")))
+		}
+	} else if out := formatOutput(j); out != "" {
+		lines = append(lines, out)
+	}
+	return lines
 }

@@ -9,20 +9,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"time"
 
-	"github.com/charmbracelet/x/term"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
-	"github.com/weirbuild/weir/proto/client"
 )
-
-// capabilityEnv names the variable that holds the capability when --connect is not given.
-const capabilityEnv = "WEIR_CAPABILITY"
 
 // env holds a command's streams, clock and common flags. Tests replace the streams and the clock.
 type env struct {
@@ -134,81 +126,4 @@ func addToGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
 		c.GroupID = group
 		root.AddCommand(c)
 	}
-}
-
-// addClientFlags adds the flags that every command that talks to a cluster has.
-func (e *env) addClientFlags(c *cobra.Command) {
-	c.PersistentFlags().StringVar(&e.connect, "connect", "",
-		"`capability`: a file, or its text (default: $"+capabilityEnv+")")
-	e.addProxyFlag(c.PersistentFlags())
-}
-
-// addOutputFlag gives a command -o; answers are the messages that it prints as JSON.
-func (e *env) addOutputFlag(c *cobra.Command, answers ...proto.Message) {
-	c.Flags().StringVarP(&e.output, "output", "o", "text", "`format`: text, json=v2, or json (an older form)")
-	_ = c.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{"text", "json=v2", "json"}, cobra.ShellCompDirectiveNoFileComp))
-	e.jsonOutputs = append(e.jsonOutputs, jsonOutput{c, answers})
-}
-
-// newClient connects to the cluster that the user named.
-func (e *env) newClient(o client.Options) (*client.Client, error) {
-	if o.RetryFor < 0 {
-		return nil, usageError("--retry-for %v is negative", o.RetryFor)
-	}
-	o, err := e.completeOptions(o)
-	if err != nil {
-		return nil, err
-	}
-	c, err := e.loadCapability()
-	if err != nil {
-		return nil, err
-	}
-	if err := e.applyStale(&c, &o); err != nil {
-		return nil, err
-	}
-	return client.New(c, withMemberCache(c, o))
-}
-
-// withClient runs f with a client of the cluster.
-func (e *env) withClient(f func(*client.Client) error) error {
-	return e.withClientOptions(client.Options{}, f)
-}
-
-// withNotifyingClient is like withClient, for commands that wait through an outage and report it.
-func (e *env) withNotifyingClient(f func(*client.Client) error) error {
-	return e.withClientOptions(client.Options{Notice: e.printNotice}, f)
-}
-
-func (e *env) printNotice(line string) { e.printStatus("%s", line) }
-
-func (e *env) withClientOptions(o client.Options, f func(*client.Client) error) error {
-	c, err := e.newClient(o)
-	if err != nil {
-		return err
-	}
-	defer c.Close()
-	return f(c)
-}
-
-// textPrinter returns the printer for human-readable output. Columns are shortened only on a terminal.
-func (e *env) textPrinter() ui.Text {
-	out, ok := e.stdout.(*os.File)
-	return ui.Text{W: e.stdout, Now: e.now(), Whole: !ok || !term.IsTerminal(out.Fd())}
-}
-
-func (e *env) unknownOutput() error {
-	return usageError("unknown output %q: use text or json=v2", e.output)
-}
-
-// outputPrinter renders answers in the format of -o.
-func (e *env) outputPrinter() (ui.Printer, error) {
-	switch e.output {
-	case "", "text":
-		return e.textPrinter(), nil
-	case "json":
-		return ui.JSON{W: e.stdout}, nil
-	case "json=v2":
-		return ui.Document{W: e.stdout}, nil
-	}
-	return nil, e.unknownOutput()
 }

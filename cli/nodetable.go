@@ -62,14 +62,6 @@ func (n nodeCells) lastContactCell() string {
 	return dashUnless(n.LastContactMs >= 0 && n.State != "leader", ui.Short(time.Duration(n.LastContactMs)*time.Millisecond)+" ago")
 }
 
-// dashUnless returns text if the value is known, and a dash otherwise.
-func dashUnless(known bool, text string) string {
-	if known {
-		return text
-	}
-	return "-"
-}
-
 // listNodes prints a table of the nodes, then what is wrong with each and what to do, in lines
 // of at most width characters.
 func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
@@ -158,10 +150,6 @@ func printRemarks(t *ui.Table, remarks []string, width int) {
 			t.Line("%s%s", strings.Repeat("  ", min(i, 1)), line)
 		}
 	}
-}
-
-func nodeName(n *pb.StatusOfNode) string {
-	return cmp.Or(ui.Clean(n.Name), ui.Clean(n.Status.GetName()), ui.Clean(n.Address))
 }
 
 // nodeRemarks say what is wrong with a node.

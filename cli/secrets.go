@@ -2,10 +2,8 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -142,27 +140,4 @@ func (o *secretOptions) checkKeyTrusted(card capability.Capability, pool, key st
 	return usageError("the cluster names key %s for the secrets of pool %s, but the capability trusts %s. Nothing was sent.\n"+
 		"Either the key was rotated or a node is compromised. Ask the pool's operator; if the new key is right, add it: weir cap derive CAPABILITY --pool-key %s=%s --file NEW",
 		key, pool, strings.Join(known, ", "), pool, key)
-}
-
-// loadCapability reads the user's capability.
-func (e *env) loadCapability() (capability.Capability, error) {
-	text, from := e.connect, "--connect"
-	if text == "" {
-		text, from = os.Getenv(capabilityEnv), capabilityEnv
-	}
-	if text == "" {
-		return capability.Capability{}, usageError("no capability: give --connect FILE or set %s (an admin makes one with `weir cap create`)", capabilityEnv)
-	}
-	if text == e.capabilitySource { // standard input can be read only once
-		return e.cachedCapability, nil
-	}
-	c, err := capability.From(text)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, usageError("%s: %w (an admin makes capabilities with `weir cap create`)", from, err)
-	}
-	if err != nil {
-		return c, usageError("%s: %w", from, err)
-	}
-	e.capabilitySource, e.cachedCapability = text, c
-	return c, nil
 }

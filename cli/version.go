@@ -1,8 +1,6 @@
 package cli
 
 import (
-	"cmp"
-	_ "embed"
 	"fmt"
 	"runtime/debug"
 	"slices"
@@ -114,5 +112,3 @@ func commitDay(r *pb.Revision) string {
 	}
 	return time.UnixMilli(r.GetCommittedMs()).UTC().Format(time.DateOnly)
 }
-
-func orUnknown(text string) string { return cmp.Or(text, "unknown") }

@@ -1,0 +1,89 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func orDash(s string) string {
+	if s == "" {
+		return "-"
+	}
+	return s
+}
+
+func orUnknown(text string) string { return cmp.Or(text, "unknown") }
+
+// dashUnless returns text if the value is known, and a dash otherwise.
+func dashUnless(known bool, text string) string {
+	if known {
+		return text
+	}
+	return "-"
+}
+
+func formatDateTime(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04:05") }
+
+func formatTimeOfDay(ms int64) string { return time.UnixMilli(ms).Format("15:04:05") }
+
+func formatRate(r float64) string {
+	if r == 0 {
+		return "removed"
+	}
+	return strconv.FormatFloat(r, 'g', 6, 64)
+}
+
+func formatWorkerCount(p *pb.Pool) string {
+	return fmt.Sprintf("%d of %d", p.WorkersConnected, p.WorkersKnown)
+}
+
+// workerState is a worker's state in a few words.
+func workerState(w *pb.Worker) string {
+	state := w.State
+	if w.Pause != nil && state != "paused" {
+		state += ", paused"
+	}
+	if w.RelayedBy != "" {
+		state += " via " + ui.Clip(w.RelayedBy, 12)
+	}
+	return state
+}
+
+// showWrapped shows a text in as many rows as it needs, or none if it is empty.
+func showWrapped(t *ui.Table, title, text string) {
+	if text == "" {
+		return
+	}
+	for i, line := range ui.Wrap(text, 64) {
+		t.Row([]string{title, ""}[min(i, 1)], line)
+	}
+}
+
+func showPause(t *ui.Table, p *pb.Pause) {
+	if p == nil {
+		return
+	}
+	text := "for " + t.Ago(p.SinceMs)
+	if p.Reason != "" {
+		text += ": " + p.Reason
+	}
+	for i, line := range ui.Wrap(text, 64) {
+		t.Row([]string{"paused", ""}[min(i, 1)], line)
+	}
+}
+
+// describeCallError says in one line why a call to one node failed.
+func describeCallError(err error) string {
+	var down *client.UnavailableError
+	if errors.As(err, &down) && len(down.Nodes) == 1 && down.Nodes[0].Err != nil {
+		err = down.Nodes[0].Err
+	}
+	return ui.Clean(client.Brief(err))
+}

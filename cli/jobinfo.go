@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// parseJobID parses a job id, with or without a leading #.
+func parseJobID(text string) (uint64, error) {
+	id, err := strconv.ParseUint(strings.TrimPrefix(text, "#"), 10, 64)
+	if err != nil || id == 0 {
+		return 0, usageError("%q is not a job id: want a number, as in `weir jobs`", text)
+	}
+	return id, nil
+}
+
+func formatJobID(id uint64) string { return strconv.FormatUint(id, 10) }
+
+func lastAttempt(j *pb.Job) *pb.Attempt {
+	if len(j.Attempts) == 0 {
+		return nil
+	}
+	return j.Attempts[len(j.Attempts)-1]
+}
+
+func attemptDuration(a *pb.Attempt) time.Duration {
+	return time.Duration(max(a.EndedMs-a.StartedMs, 0)) * time.Millisecond
+}
+
+// jobPageTimeout is how long a command waits to learn the address of a job's page.
+const jobPageTimeout = time.Second
+
+// jobPageURL returns the URL of a job's page, or "" if the cluster has no web URL or does not answer.
+func jobPageURL(ctx context.Context, cl *client.Client, job uint64) string {
+	ctx, cancel := context.WithTimeout(ctx, jobPageTimeout)
+	defer cancel()
+	r, err := cl.Admin().GetSettings(ctx, &pb.GetSettingsRequest{})
+	if err != nil || r.WebUrl == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s/job/%d", r.WebUrl, job)
+}

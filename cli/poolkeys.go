@@ -1,0 +1,132 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// withKeys puts a pool's keys into a worker's capability.
+func withKeys(keys ...seal.Key) finisher {
+	return func(c capability.Capability) (capability.Capability, error) {
+		texts := make([]string, len(keys))
+		for i, k := range keys {
+			texts[i] = k.Reveal()
+		}
+		return c.WithValues(capability.ParamKey, texts...)
+	}
+}
+
+// keysIn reads the keys out of a worker's capability.
+func keysIn(c capability.Capability) (keys []seal.Key, err error) {
+	for _, text := range c.Values(capability.ParamKey) {
+		k, err := seal.ParseKey(text)
+		if err != nil {
+			return nil, err
+		}
+		keys = append(keys, k)
+	}
+	return keys, nil
+}
+
+// loadWorkerCapability reads a worker capability for a pool, or for any pool if pool is "".
+func loadWorkerCapability(flag, file, pool string) (capability.Capability, []seal.Key, error) {
+	c, err := capability.Load(file)
+	if err != nil {
+		return c, nil, usageError("%s: %w", flag, err)
+	}
+	if kind := c.Param(capability.ParamKind); kind != "worker" {
+		return c, nil, usageError("%s %s: this is a capability of kind %q; want a worker capability", flag, file, kind)
+	}
+	if of := c.Param(capability.ParamPool); pool != "" && of != pool {
+		return c, nil, usageError("%s %s: this capability is for pool %q, not for %q", flag, file, of, pool)
+	}
+	keys, err := keysIn(c)
+	if err != nil {
+		return c, nil, usageError("%s %s: %w", flag, file, err)
+	}
+	return c, keys, nil
+}
+
+// pin is the id of a pool's key in a submit capability.
+type pin struct{ pool, key string }
+
+// parsePoolKeys reads POOL=ID pairs.
+func parsePoolKeys(pairs []string) (pins []pin, err error) {
+	for _, text := range pairs {
+		pool, id, ok := strings.Cut(text, "=")
+		if !ok || pool == "" {
+			return nil, usageError("--pool-key %q: want POOL=ID", text)
+		}
+		if err := seal.CheckKeyID(id); err != nil {
+			return nil, usageError("--pool-key %s: %w", pool, err)
+		}
+		pins = append(pins, pin{pool, id})
+	}
+	return pins, nil
+}
+
+// pinsIn lists the key ids in a capability. It skips entries of later versions, which it
+// cannot read.
+func pinsIn(c capability.Capability) (pins []pin) {
+	for _, text := range c.Values(capability.ParamSeal) {
+		if pool, id, ok := strings.Cut(text, ":"); ok {
+			pins = append(pins, pin{pool, id})
+		}
+	}
+	return pins
+}
+
+// withPins adds key ids to a capability and replaces those of the same pools.
+func withPins(pins []pin) finisher {
+	return func(c capability.Capability) (capability.Capability, error) {
+		all := slices.DeleteFunc(pinsIn(c), func(old pin) bool {
+			return slices.ContainsFunc(pins, func(p pin) bool { return p.pool == old.pool })
+		})
+		var texts []string
+		for _, p := range append(all, pins...) {
+			texts = append(texts, p.pool+":"+p.key)
+		}
+		if len(texts) == 0 {
+			return c, nil
+		}
+		return c.WithValues(capability.ParamSeal, texts...)
+	}
+}
+
+// pinPools adds the ids of its pools' keys to a new submit capability. The user's ids take
+// precedence over the cluster's.
+func (e *env) pinPools(ctx context.Context, cl *client.Client, pools, named []string) (finisher, error) {
+	pins, err := parsePoolKeys(named)
+	if err != nil {
+		return nil, err
+	}
+	list, err := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range list.Pools {
+		switch r := p.Config.GetRecipient(); {
+		case r == "", len(pools) > 0 && !slices.Contains(pools, p.Name):
+		case slices.ContainsFunc(pins, func(o pin) bool { return o.pool == p.Name }):
+		default:
+			pins = append(pins, pin{p.Name, seal.KeyID(r)})
+		}
+	}
+	return func(c capability.Capability) (capability.Capability, error) {
+		if c.Param(capability.ParamKind) != "submit" {
+			return c, nil
+		}
+		pinned, err := withPins(pins)(c)
+		if err != nil { // too many for a line
+			e.printStatus("the capability has no room for the key ids of %d pools: limit it with --pool, or add ids with weir cap derive --pool-key", len(pins))
+			return c, nil
+		}
+		return pinned, nil
+	}, nil
+}
