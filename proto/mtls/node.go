@@ -32,7 +32,7 @@ type Files struct {
 // count even then.
 type Node struct {
 	files Files
-	check Check // may be nil
+	check *Check // nil if there is none; a pointer keeps Node comparable
 	log   hclog.Logger
 
 	mu      sync.Mutex
@@ -63,7 +63,10 @@ type Check func(cert, inUse *x509.Certificate) error
 // LoadCheckedNode is like LoadNode, but also refuses what check refuses, now and whenever the files
 // change.
 func LoadCheckedNode(files Files, log hclog.Logger, check Check) (*Node, error) {
-	n := &Node{files: files, check: check, log: log, checked: time.Now(), stamps: files.statAll()}
+	n := &Node{files: files, log: log, checked: time.Now(), stamps: files.statAll()}
+	if check != nil {
+		n.check = &check
+	}
 	var err error
 	if n.current, err = n.loadChecked(n.checked, nil); err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
@@ -80,7 +83,7 @@ func (n *Node) loadChecked(now time.Time, inUse *x509.Certificate) (*material, e
 	case m.revoked[serialOf(m.cert.Leaf)]:
 		return nil, fmt.Errorf("check %s: %w", n.files.Cert, newCertError(Revoked, m.cert.Leaf, nil))
 	case n.check != nil:
-		return m, n.check(m.cert.Leaf, inUse)
+		return m, (*n.check)(m.cert.Leaf, inUse)
 	}
 	return m, nil
 }
@@ -223,3 +226,6 @@ func sameFile(a, b fs.FileInfo) bool {
 	}
 	return os.SameFile(a, b) && a.Size() == b.Size() && a.ModTime().Equal(b.ModTime())
 }
+
+// Node was comparable in release 0.2.0 and must stay so.
+var _ map[Node]struct{}
