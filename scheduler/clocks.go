@@ -42,7 +42,7 @@ type clocks struct {
 	known bool          // most have answered
 }
 
-// clusterTime is told what most voters' clocks show, and knows how far it is ahead of them.
+// clusterTime receives the time on most voters' clocks, and knows how far the cluster is ahead of it.
 type clusterTime interface {
 	SetVoterClocks(at, from, to time.Time)
 	Ahead() (ahead, doubt time.Duration)
@@ -148,8 +148,8 @@ func (c *clocks) compareWithVoters(ctx context.Context, most time.Duration) bool
 	return true
 }
 
-// queryVoters returns what the clocks of the voters that answer showed at the moment at, when this
-// machine's clock showed own.
+// queryVoters returns the clock readings of the voters that answer, adjusted to the instant at, when
+// this machine's clock showed own.
 func (c *clocks) queryVoters(ctx context.Context, voters []raftnode.Member, at, own time.Time) []time.Time {
 	told := make([]time.Time, len(voters))
 	var asked sync.WaitGroup

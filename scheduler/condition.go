@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// self is the node, as its own API asks it.
+// self implements api.Self for this node.
 type self struct{ *Server }
 
-// Describe adds to a node's status what the Raft node does not know, and warnings about anything
-// that needs attention soon.
+// Describe completes a node's status with facts that the Raft node does not have, and with warnings
+// about anything that needs attention soon.
 func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby

@@ -20,13 +20,13 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// Config is everything that one node may be told.
+// Config holds all settings of a node.
 type Config struct {
 	// Required.
 	DataDir string
 	TLSDir  string
 
-	// Who and where the node is.
+	// The node's identity and addresses.
 	Name       string // empty: the name in its certificate
 	Listen     string
 	Advertise  string // empty: Listen, when that names a host
@@ -53,7 +53,7 @@ type Config struct {
 	Version  string       // announced to the other nodes; not a flag
 	Revision *pb.Revision // announced as well
 
-	// Unreadable is told that this program is too old for the node's data, and ends the process.
+	// Unreadable is called if this program is too old for the node's data. It must end the process.
 	// If it is nil, the node panics.
 	Unreadable func(error)
 }
@@ -108,7 +108,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.BoolVar(&c.LogJSON, "log-json", c.LogJSON, "write the log as JSON, one object a line")
 }
 
-// Validate lists all that is wrong, each with what to do about it.
+// Validate reports every invalid setting, and how to fix it.
 func (c *Config) Validate() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -228,7 +228,7 @@ func (c *Config) checkName(cert *x509.Certificate) error {
 	return fmt.Errorf("--name %s: the certificate is for node %q: use --name %[2]s, or make a certificate for %[1]q with 'weir tls cert create'", c.Name, certified)
 }
 
-// Check is Validate, and whether the node's certificate and its log store can be used now.
+// Check runs Validate, and also checks that the node's certificate and log store are usable now.
 func (c *Config) Check() error {
 	if err := c.Validate(); err != nil {
 		return err
@@ -277,7 +277,7 @@ func (c *Config) checkFirstBoot(bad problem) {
 	}
 }
 
-// hasState says whether the data directory was in use before.
+// hasState reports whether the data directory has been used before.
 func (c *Config) hasState() bool {
 	entries, err := os.ReadDir(c.DataDir)
 	return err == nil && len(entries) > 0

@@ -24,8 +24,8 @@ func (s self) ReadLog(ctx context.Context, level string, follow bool, send func(
 	return s.recent.Read(ctx, level, follow, send)
 }
 
-// Diagnose sends what a support request needs of this node. No file contains a secret: the
-// configuration names the files with keys, and never their content.
+// Diagnose sends this node's files for a support request. None contains a secret: the
+// configuration names key files, but never includes their content.
 func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error {
 	for _, f := range []struct {
 		name  string
@@ -48,7 +48,7 @@ func (s self) Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error)
 	return nil
 }
 
-// writeConfiguration writes all settings as a configuration file has them.
+// writeConfiguration writes all settings in the format of a configuration file.
 func (s self) writeConfiguration(_ context.Context, w io.Writer) error {
 	cfg, flags := s.cfg, pflag.NewFlagSet("", pflag.ContinueOnError)
 	cfg.AddFlags(flags)

@@ -5,5 +5,5 @@
 // A node that cannot start says what to change. It can be reached by the other nodes
 // before it asks them anything, transfers leadership before it stops, and stops its
 // parts in reverse order. The rules are elsewhere: fsm decides what a command does,
-// lead which worker runs a job, and auth who may call what.
+// package leader which worker runs a job, and auth who may call which method.
 package scheduler

@@ -14,8 +14,8 @@ import (
 const maxSurveyed = 64
 
 // surveyOthers finds the other nodes for a command on a stopped node. Any one source may be outdated
-// after a move, so it asks the join addresses, those that the node last knew, the given ones, and
-// then those that the answers name.
+// after a move, so it asks the join addresses, the node's last known peers, the given addresses, and
+// then any addresses named in the answers.
 func surveyOthers(ctx context.Context, cfg Config, more ...string) (reports []client.NodeReport, err error) {
 	asked := map[string]bool{}
 	for next := slices.Concat(cfg.Join, raftnode.StoredAddresses(cfg.DataDir), more); ; {
@@ -36,7 +36,7 @@ func surveyOthers(ctx context.Context, cfg Config, more ...string) (reports []cl
 	}
 }
 
-// namedAddresses returns where the reports say that the leader and the members other than self are.
+// namedAddresses returns the reported addresses of the leader and of all members except self.
 func namedAddresses(reports []client.NodeReport, self raftnode.NodeID) (addresses []string) {
 	for _, r := range reports {
 		if leader := r.Status.GetLeaderAddress(); leader != "" {

@@ -20,9 +20,9 @@ func Reset(cfg Config, now time.Time) (kept string, err error) {
 	return raftnode.Reset(cfg.DataDir, now, logsDir)
 }
 
-// MayReset asks the other nodes whether a stopped node can do without its data. An error says why
-// it must keep it; a warning, what may keep it from joining again. Of the configuration it needs
-// DataDir, TLSDir and Join.
+// MayReset asks the other nodes whether a stopped node can do without its data. An error explains why
+// it must keep the data; a warning explains what may prevent it from rejoining. It uses only
+// DataDir, TLSDir and Join from the configuration.
 func MayReset(ctx context.Context, cfg Config) (warning string, err error) {
 	if len(cfg.Join) == 0 {
 		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy")
@@ -64,8 +64,8 @@ func CountJobs(cfg Config) (jobs int, last raftnode.LogEnd, err error) {
 	return jobs, raftnode.LogEnd{Term: data.LastTerm, Index: data.Last}, data.Close()
 }
 
-// mayReset demands a leader of the node's cluster. While this node is stopped, a leader needs a
-// majority of the others, and that has everything that was ever acknowledged.
+// mayReset requires the node's cluster to have a leader. While this node is stopped, a leader needs a
+// majority made up of other nodes, and such a majority has every acknowledged entry.
 func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.NodeReport) error {
 	answered := 0
 	var foreign *pb.NodeStatus

@@ -73,8 +73,8 @@ func storedLogs(cfg Config) (map[store.Key]int64, error) {
 	return sizes, stored.Close()
 }
 
-// forgetCopied deletes from sizes the logs that a node has and, if it leads, those that its state
-// does not want. If the node stops answering, the rest stays.
+// forgetCopied deletes from sizes the logs that a node has and, if it leads, the logs that its state
+// no longer needs. If the node stops answering, the remaining entries stay.
 func forgetCopied(ctx context.Context, cfg Config, r client.NodeReport, sizes map[store.Key]int64) {
 	node, err := cfg.loadNode(hclog.NewNullLogger())
 	if err != nil {

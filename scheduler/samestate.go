@@ -160,7 +160,7 @@ func (c *stateComparer) currentWarning() string {
 	return c.warning
 }
 
-// stateHashes are the hashes that this node tells the others.
+// stateHashes returns the hashes that this node reports to the others.
 func stateHashes(store *state.Store) (all []*pb.StateHash) {
 	for _, h := range store.Hashes() {
 		all = append(all, &pb.StateHash{Index: h.Index, Sha256: h.Sum[:], BuildSha256: build()})
@@ -168,7 +168,7 @@ func stateHashes(store *state.Store) (all []*pb.StateHash) {
 	return all
 }
 
-// build identifies this program: only equal programs write equal states in equal bytes.
+// build identifies this binary: only identical binaries encode equal states as equal bytes.
 var build = sync.OnceValue(func() []byte {
 	sum := sha256.New()
 	f, err := os.Open("/proc/self/exe")

@@ -162,7 +162,7 @@ func (s *Server) openState() (err error) {
 // logsDir has the build logs, in the data directory.
 const logsDir = "logs"
 
-// unreadableDataHandler returns what to do when this program is too old for the node's data.
+// unreadableDataHandler returns the function to call when this program is too old for the node's data.
 func (s *Server) unreadableDataHandler() func(error) {
 	if s.cfg.Unreadable == nil {
 		return nil
@@ -215,7 +215,7 @@ func (s *Server) wireServices() error {
 	return s.openWeb()
 }
 
-// evictCallers ends what clients and workers have open here, so that they go to another node.
+// evictCallers ends the streams that clients and workers have open here, so that they move to another node.
 func (s *Server) evictCallers(why string) {
 	s.guard.EndAll(fmt.Errorf("node %s does not serve: %w: %s", s.cfg.Name, raftnode.ErrClosed, why))
 }

@@ -13,7 +13,7 @@ import (
 // stopCheckTimeout is how long the leader waits for a member's status.
 const stopCheckTimeout = 1500 * time.Millisecond
 
-// CheckStops asks the members how they are, and says which of them may be stopped now. This node leads.
+// CheckStops asks the members for their status, and decides which may be stopped now. It runs on the leader.
 func (s self) CheckStops(ctx context.Context, members []*pb.Member, votesOnly bool) ([]*pb.StopCheck, error) {
 	facts := stopcheck.StopFacts{Members: members, Quorum: true, Statuses: s.askStatuses(ctx, members), VotesOnly: votesOnly}
 	if votesOnly {

@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
-// Survivor is a stopped node whose cluster may have lost its majority for good.
+// Survivor is a stopped node whose cluster may have permanently lost its majority.
 type Survivor struct {
 	cfg  Config
 	log  hclog.Logger
@@ -28,8 +28,8 @@ type Survivor struct {
 	*pb.Survivor
 }
 
-// OpenSurvivor reads the node's data directory and asks the other members for their state. Of
-// the configuration it needs DataDir, TLSDir, LogStore and Join. The caller closes the survivor.
+// OpenSurvivor reads the node's data directory and asks the other members for their state. It uses
+// only DataDir, TLSDir, LogStore and Join from the configuration. The caller closes the survivor.
 func OpenSurvivor(ctx context.Context, cfg Config, log hclog.Logger) (*Survivor, error) {
 	data, err := state.OpenSurvivor(raftnode.Config{
 		DataDir: cfg.DataDir, LogStore: cfg.LogStore, Name: cfg.Name, Advertise: cfg.advertisedAddress(), Logger: log,
@@ -136,8 +136,8 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 	return errors.Join(stored.Drop(lost...), stored.Sync(ctx), stored.Close())
 }
 
-// Alternative returns a better way than the recovery of this node, or nil if there is none that
-// the node knows.
+// Alternative returns an error that describes a better option than recovering this node, or nil if
+// the node knows of none.
 func (s *Survivor) Alternative() error {
 	voters, alive := 0, 0
 	newer, newest := "", s.logEnd()
@@ -154,7 +154,7 @@ func (s *Survivor) Alternative() error {
 		if m.State == "leader" {
 			return fmt.Errorf("the cluster has a leader, %s: start this node, or if its data is damaged, run 'weir server reset' first", m.Name)
 		}
-		// Release 0.1.0 does not tell the term.
+		// Release 0.1.0 does not report the term.
 		if end := (raftnode.LogEnd{Term: cmp.Or(m.LastTerm, s.LastTerm), Index: m.LastIndex}); end.After(newest) {
 			newer, newest = m.Name, end
 		}
@@ -198,8 +198,8 @@ func (s *Survivor) recoveredOn(m *pb.SurvivorMember) (kept raftnode.LogEnd, ok b
 	return raftnode.ClusterID(m.ClusterId).RecoveredFrom(raftnode.ClusterID(s.ClusterId))
 }
 
-// MayFollow checks that the cluster was recovered on another survivor, and with all that this node
-// knows. Otherwise this node's build logs could be taken for those of later attempts.
+// MayFollow checks that the cluster was recovered on another survivor, and that the recovery kept every
+// entry this node has. Otherwise this node's build logs could be mistaken for those of later attempts.
 func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 	switch kept, ok := s.recoveredOn(first); {
 	case first.State == "":
@@ -214,8 +214,8 @@ func (s *Survivor) MayFollow(first *pb.SurvivorMember) error {
 	return nil
 }
 
-// Follow empties this node but for its build logs, so that it joins the recovered cluster. The
-// caller has asked MayFollow.
+// Follow erases this node's data except its build logs, so that it joins the recovered cluster. The
+// caller must have called MayFollow.
 func (s *Survivor) Follow(ctx context.Context, first *pb.SurvivorMember, now time.Time) (err error) {
 	if err := s.dropLogs(ctx); err != nil {
 		return err

@@ -90,7 +90,7 @@ func scrubEnvVar(name string) error {
 	return nil
 }
 
-// environBounds finds that memory: fields 50 and 51 of /proc/self/stat.
+// environBounds returns the address range that /proc/PID/environ shows: fields 50 and 51 of /proc/self/stat.
 func environBounds() (from, to int64, err error) {
 	b, err := os.ReadFile("/proc/self/stat")
 	if err != nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// Config is everything that a worker may be told.
+// Config holds all settings of a worker.
 type Config struct {
 	// Required.
 	Connect  string // a capability, or a file that holds one; empty: EnvCapability
@@ -32,12 +32,12 @@ type Config struct {
 
 	HTTPProxy string // for the connections to the cluster; empty: none
 
-	// Who it is.
+	// The worker's identity.
 	Name   string   // empty: the host's name
 	Pool   string   // empty: the one that the capability names
 	Labels []string // name=value
 
-	// How it runs jobs. Package engines has the flags that say which.
+	// How jobs run. The flags that select the kinds of job are in package engines.
 	Slots         int
 	JobUser       string
 	PassEnv       []string
@@ -59,7 +59,7 @@ type Config struct {
 	LogJSON        bool
 
 	Update func(context.Context) error // not a flag: updates the worker instead of UpdateCommand
-	// Page is no flag either: it returns the metrics page with a name, instead of those of this
+	// Page has no flag either. It returns the named metrics page, replacing the pages of this
 	// process and machine.
 	Page func(ctx context.Context, name string) (string, error)
 
@@ -73,11 +73,11 @@ type Config struct {
 	syncJournal func(*os.File) error  // nil: fdatasync
 }
 
-// DefaultMetricsListen is where a worker serves its metrics without being told.
+// DefaultMetricsListen is the default address of a worker's metrics.
 const DefaultMetricsListen = "127.0.0.1:7002"
 
-// featureLevel is what this worker understands of grants: from 4 on it keeps their
-// renewal timeouts.
+// featureLevel is the feature level of this worker. From level 4 on, it enforces the renewal
+// timeouts of grants.
 const featureLevel = 4
 
 // Default returns the configuration that flags start from.
@@ -162,7 +162,7 @@ func (c *Config) Complete() error {
 	return c.Validate()
 }
 
-// Validate lists all that is wrong, each with what to do about it.
+// Validate reports every invalid setting, and how to fix it.
 func (c *Config) Validate() error {
 	var errs []error
 	bad := func(wrong bool, format string, args ...any) {

@@ -90,7 +90,7 @@ func (w *Worker) killAll() {
 	}
 }
 
-// awaitDelivery waits until the cluster has acknowledged every result and sealed every log, or
+// awaitDelivery waits until the cluster has acknowledged every result and completed every log, or
 // until waiting is pointless. The rest stays on disk.
 func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Duration) {
 	over := time.After(timeout)

@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 )
 
-// A job that fills the worker's disk with its output goes on and succeeds, its log
+// A job that fills the worker's disk with its output continues and succeeds, its log
 // says what is missing, and the worker takes no other job until there is room.
 func TestFullDiskCutsTheLogAndNotTheJob(t *testing.T) {
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {

@@ -25,7 +25,7 @@ type disk struct {
 	syncing chan struct{} // one for each sync that begins while the disk is held
 
 	mu      sync.Mutex
-	held    chan struct{} // closed: go on
+	held    chan struct{} // closed: continue
 	fault   error
 	durable []byte
 }
@@ -73,7 +73,7 @@ func (d *disk) breaks(err error) {
 	d.fault = err
 }
 
-// knows says whether a machine that loses its power now would remember a lease.
+// knows reports whether a machine that loses its power now would remember a lease.
 func (d *disk) knows(t *testing.T, lease uint64) bool {
 	t.Helper()
 	d.mu.Lock()

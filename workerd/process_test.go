@@ -94,7 +94,7 @@ func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 
 func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
 	b := newFixture(t)
-	b.Welcome.HeartbeatMs = 200 // it has missed some when it goes on
+	b.Welcome.HeartbeatMs = 200 // it has missed some when it continues
 	p, first := b.startProcess()
 	b.grant(1, "wait")
 	b.begun(1)

@@ -38,8 +38,8 @@ import (
 // with the same capability would not help.
 type RefusedError = session.RefusedError
 
-// Env is what executors are built from. Only this worker uses these directories, since
-// the state directory is locked.
+// Env holds the resources from which executors are built. Only this worker uses these directories,
+// since the state directory is locked.
 type Env struct {
 	StateDir   string // 0700; jobs must not reach it
 	WorkDir    string

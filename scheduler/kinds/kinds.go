@@ -1,8 +1,8 @@
 // Package kinds is the table of the kinds of job, as clients and the cluster see them: how the
 // command line makes such a job, what the cluster accepts, and what people are shown of it.
 //
-// Each kind has a file with its entry. What runs the jobs is in the workers' own table, see
-// workerd/engines. The package refuses to know pools and queues: to those, all jobs are alike.
+// Each kind has a file with its entry. The code that runs the jobs is in the workers' own table; see
+// workerd/engines. The package knows nothing of pools and queues, which treat all jobs alike.
 package kinds
 
 import (
@@ -28,25 +28,25 @@ type Kind struct {
 
 	ChosenBy []string // flags that choose this kind; none: a command alone does
 	Section  string   // heading of its flags in the help; empty: they stand with those of other kinds
-	// Flags adds the kind's flags. It returns what fills in a job's description from them.
+	// Flags adds the kind's flags. It returns a function that fills in a job's spec from them.
 	Flags     func(*pflag.FlagSet) func(*Submission) error
 	NoCommand string // why the kind takes no command, --env and --dir, if users may expect that it does
 	Limited   bool   // it takes --cpu, --memory and --pids
 	HasImages bool   // it runs containers from base images, and takes --pull and --shm-size
 	TakesDir  bool   // it takes --dir, although it runs no command
 
-	// Its description.
+	// The job's spec.
 
 	// Command returns the command that a job runs; nil: such jobs run none.
 	Command func(*pb.JobSpec) *pb.CommandJob
 	// Check refuses a job that no worker could run.
 	Check func(*pb.JobSpec) error
-	// Show lists the rest of what people see. It leaves out the values of variables: they may
+	// Show lists the other details shown to users. It leaves out the values of variables: they may
 	// be tokens, and the text ends up in terminals and CI logs.
 	Show func(*pb.JobSpec) []Row
 }
 
-// Row is one thing that people see of a job.
+// Row is one detail of a job, as shown to users.
 type Row struct {
 	Title, Text string
 	Whole       bool // on more lines if need be; otherwise only the beginning is shown
@@ -91,7 +91,7 @@ func checkContainerOptions(k *Kind, s *pb.JobSpec) error {
 	return nil
 }
 
-// Limits of a job's limits.
+// Bounds on a job's resource limits.
 const (
 	minCPUMillis = 10       // the kernel's minimum
 	maxCPUMillis = 10 << 20 // some ten thousand processors
@@ -138,7 +138,7 @@ func Quote(text string) string {
 	return fmt.Sprintf("%q", text)
 }
 
-// firstLine is how a file is shown.
+// firstLine abbreviates a file's content for display.
 func firstLine(text string) string {
 	first, _, _ := strings.Cut(text, "\n")
 	return first

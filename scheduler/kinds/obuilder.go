@@ -33,7 +33,7 @@ var obuilder = Kind{
 			return nil
 		}
 	},
-	// The spec's syntax is the client's and the workers' matter.
+	// The client and the workers check the spec's syntax.
 	Check: func(s *pb.JobSpec) error { return checkText("OBuilder spec", s.GetObuilder().GetSpec()) },
 	Show: func(s *pb.JobSpec) []Row {
 		return []Row{{Title: "obuilder", Text: firstLine(s.GetObuilder().GetSpec())}}

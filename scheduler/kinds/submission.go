@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Submission is a job on its way from the command line to its description.
+// Submission is a job whose spec is being built from the command line.
 type Submission struct {
 	Spec    *pb.JobSpec    // to fill in
 	Command *pb.CommandJob // for kinds that run one
@@ -83,7 +83,7 @@ func (o *Options) Sections() (common string, titlesAndFlags []string) {
 	return common + " pull shm-size", titlesAndFlags
 }
 
-// Describe fills in the description of the job that the flags and the command ask for. Every
+// Describe fills in the spec of the job that the flags and the command ask for. Every
 // error is the caller's, except a *[ReadError].
 func (o *Options) Describe(s *Submission, argv []string) error {
 	k, err := o.chooseKind(argv)
@@ -201,7 +201,7 @@ func parseVariables(flag string, pairs []string) (list []*pb.EnvVar, err error) 
 	return list, nil
 }
 
-// maxInput is above what a job's description may hold.
+// maxInput is larger than any valid job spec.
 const maxInput = 1 << 20
 
 // ReadError means that a file was opened and could not be read.

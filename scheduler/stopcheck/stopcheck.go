@@ -18,7 +18,7 @@ const (
 	StopUnknown = "unknown"
 )
 
-// StopFacts is what is known of a cluster when an operator wants to stop a node.
+// StopFacts describes a cluster at the time an operator wants to stop a node.
 type StopFacts struct {
 	Members   []*pb.Member
 	Quorum    bool                      // a leader has just reached a majority, and has listed the members

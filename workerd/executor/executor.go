@@ -39,9 +39,9 @@ type Executor interface {
 	// Run blocks until the attempt ends and none of its processes is left. out
 	// gets the log as it comes, in order, one Write at a time.
 	//
-	// A nil error comes with the outcome of the build, a failed one included. An
-	// error says that the worker could not run it ("we broke"). When ctx is done
-	// the attempt is stopped, and Ended(ctx) says what to return.
+	// A nil error comes with the outcome of the build, even a failed one. An error
+	// means that the worker could not run the build. When ctx is done the attempt is
+	// stopped, and Run returns the result of Ended(ctx).
 	Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error)
 }
 
@@ -51,12 +51,12 @@ type Framed interface {
 	Framed()
 }
 
-// Standard gives next everything that each kind of job has: its log begins with
-// the worker's name and ends with how it went, its time and its log are limited, and
-// neither its log nor its outcome shows a secret of the job.
+// Standard wraps next in the layers that every kind of job has: the log begins with
+// the worker's name and ends with the outcome, run time and log size are limited, and
+// neither the log nor the outcome shows a secret of the job.
 func Standard(next Executor, worker string) Executor {
-	// Masked is the innermost: whatever cuts a log, or puts a line into it, finds no
-	// part of a secret there.
+	// Masked is the innermost layer, so that no secret is split by the layers that cut
+	// the log or insert lines into it.
 	limited := Timed(Limited(Masked(next)))
 	if _, ok := next.(Framed); ok {
 		return limited

@@ -22,7 +22,7 @@ type Checked interface {
 // HealthcheckLease is the lease of trivial builds. No job has it.
 const HealthcheckLease = math.MaxUint64
 
-// Healthcheck runs a trivial job: an outcome that is no success is an error too.
+// Healthcheck runs a trivial job. Any outcome other than success is an error.
 func Healthcheck(ctx context.Context, spec *pb.JobSpec, run func(context.Context, Task, io.Writer) (*pb.Outcome, error)) error {
 	o, err := run(ctx, Task{Lease: HealthcheckLease, Job: "healthcheck", Attempt: 1, Spec: spec}, io.Discard)
 	if err == nil && o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {

@@ -16,7 +16,7 @@ import (
 const DefaultLogLimit = 256 << 20
 
 // Limited keeps the first bytes of a build's output, up to its log limit, then
-// one line that says so. The build goes on; the rest of its output is dropped.
+// one line that says so. The build continues; the rest of its output is dropped.
 func Limited(next Executor) Executor { return limited{next} }
 
 type limited struct{ next Executor }

@@ -34,7 +34,7 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	return outcome, err
 }
 
-// FirstLine is what every log begins with.
+// FirstLine returns the first line of every log.
 func FirstLine(worker string) string { return "Building on " + worker }
 
 func lastLine(o *pb.Outcome, err error) string {
@@ -62,7 +62,7 @@ func oneLine(s string) string {
 	return strings.ToValidUTF8(s, "?")
 }
 
-// lineWriter knows whether what it writes next begins a line.
+// lineWriter tracks whether the next write begins a line.
 type lineWriter struct {
 	to      io.Writer
 	atStart bool

@@ -41,7 +41,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	return outcome, err
 }
 
-// sharedWriter lets the build's output and our own lines meet in one log.
+// sharedWriter serializes the build's output and the worker's own lines into one log.
 type sharedWriter struct {
 	mu sync.Mutex
 	to io.Writer

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	// defaultDisconnectGrace is how long a job goes on after its client has disconnected, unless the client
-	// asked for another time.
+	// defaultDisconnectGrace is how long a job keeps running after its client has disconnected,
+	// unless the client asked for a different time.
 	defaultDisconnectGrace = 10 * time.Second
 	// maxDisconnectGrace is the longest time that a client can ask for.
 	maxDisconnectGrace = 5 * time.Minute
@@ -28,8 +28,8 @@ const (
 	absenceCheckInterval = time.Second
 )
 
-// absences holds the jobs that are cancelled unless their clients come back, and since when
-// each client is away.
+// absences holds the jobs that will be cancelled unless their clients reconnect, and how long
+// each client has been away.
 type absences struct {
 	now func() time.Time
 
@@ -48,7 +48,7 @@ func newAbsences(now func() time.Time) *absences {
 // markAway records that a job's client has disconnected, or has not connected yet.
 func (a *absences) markAway(id fsm.JobID) { a.markAwayFor(id, defaultDisconnectGrace) }
 
-// markAwayFor is begin for a client that may be away for another time than defaultDisconnectGrace.
+// markAwayFor is like markAway, with a grace period other than defaultDisconnectGrace.
 func (a *absences) markAwayFor(id fsm.JobID, away time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -100,9 +100,9 @@ func (a *absences) forgetJob(id fsm.JobID) {
 	delete(a.since, id)
 }
 
-// Lead cancels jobs whose clients have disconnected for good, for as long as this node
+// Lead cancels jobs whose clients have disconnected and not returned, for as long as this node
 // leads. A new leader does not know which clients were connected, so it first gives them
-// time to come back. The state says which jobs need a connected client.
+// time to reconnect. The state records which jobs need a connected client.
 func (s *Server) Lead(leadership context.Context) error {
 	if retry.Sleep(leadership, absenceCheckInterval) != nil { // let the workers reconnect first
 		return nil

@@ -6,7 +6,7 @@
 // disk. Every error carries a reason that programs can act on. Without a leader, the
 // caller gets an answer within five seconds that says what this node knows.
 //
-// The package makes no decisions of its own: fsm decides what a command does, lead
-// which worker runs a job, and auth who may call a method. It keeps nothing that a
+// The package makes no decisions of its own: fsm decides what a command does, package
+// leader which worker runs a job, and auth who may call a method. It keeps nothing that a
 // restart would lose.
 package api

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// eventProgressInterval is how often a reader of events is told how far the log is. A node
-	// without a leader sends its readers elsewhere after at most this time.
+	// eventProgressInterval is how often a reader of events is sent the current log position. A node
+	// without a leader redirects its readers after at most this time.
 	eventProgressInterval = 5 * time.Second
 	eventsBatch           = 500
 )
@@ -83,7 +83,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	}
 }
 
-// eventReader is what one WatchEvents call reads, and from where.
+// eventReader holds the filter and position of one WatchEvents call.
 type eventReader struct {
 	id    auth.Identity
 	at    state.Position

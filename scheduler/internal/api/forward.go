@@ -127,8 +127,8 @@ type leaderRoute struct {
 
 func (w leaderRoute) isLocal() bool { return w.conn == nil }
 
-// routeToLeader returns the way to the leader. It does not forward a forwarded call again: two nodes
-// that disagree on who leads would pass it back and forth for ever.
+// routeToLeader returns the route to the leader. It does not forward a forwarded call again: two nodes
+// that disagree on the leader would pass it back and forth forever.
 func (f *Forwarder) routeToLeader(ctx context.Context) (leaderRoute, error) {
 	if auth.Forwarded(ctx) {
 		return leaderRoute{}, fmt.Errorf("node %s was asked as the leader: %w", f.Name, raftnode.ErrNotLeader)
@@ -189,7 +189,7 @@ func (f *Forwarder) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServe
 	return f.proxyStream(ss, to, f.outgoingContext(ss.Context()), info.FullMethod, m)
 }
 
-// awaitLeader returns the way to the leader, which may be this node. It waits a short time for
+// awaitLeader returns the route to the leader, which may be this node. It waits briefly for
 // an election.
 func (f *Forwarder) awaitLeader(ctx context.Context) (leaderRoute, error) {
 	giveUp := giveUpAt(ctx)
@@ -312,7 +312,7 @@ func giveUpAt(ctx context.Context) time.Time {
 	return at
 }
 
-// pauseForLeader waits a moment for a leader. It returns an error if waiting is no use.
+// pauseForLeader waits a moment for a leader. It returns an error if further waiting is pointless.
 func (f *Forwarder) pauseForLeader(ctx context.Context, giveUp time.Time) error {
 	if time.Now().After(giveUp) {
 		return f.Survey.NoLeader()

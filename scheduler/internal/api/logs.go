@@ -52,7 +52,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 }
 
 // isAttemptFixed reports whether this node's record of a job is enough to tell which attempt's log is
-// meant, however far the node lags behind. A settled job gets no further attempts.
+// meant, however far the node lags behind. A finished job gets no further attempts.
 func isAttemptFixed(j *fsm.Job, attempt uint32) bool {
 	_, known := j.Attempt(fsm.AttemptNo(attempt))
 	return known && attempt != 0 || j.State == pb.JobState_JOB_STATE_SETTLED

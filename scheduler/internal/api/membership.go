@@ -11,7 +11,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/autopilot"
 )
 
-// LogCopies is what the node knows about the copies of build logs.
+// LogCopies provides the node's knowledge of the copies of build logs.
 type LogCopies interface {
 	// Incomplete says why the node lacks logs that it should have; empty: it has all.
 	Incomplete() string
@@ -19,7 +19,7 @@ type LogCopies interface {
 	OnlyOn(ctx context.Context, member string) int
 }
 
-// Self is what the node knows of itself beyond Raft.
+// Self provides the facts about a node that Raft does not have.
 type Self interface {
 	// Describe adds to the node's status.
 	Describe(*pb.NodeStatus)
@@ -31,7 +31,7 @@ type Self interface {
 	Diagnose(ctx context.Context, send func(*pb.DiagnosticData) error) error
 }
 
-// membership is the Raft node's own service, extended by what the Raft node does not know.
+// membership wraps the Raft node's service, and adds the facts that Raft does not have.
 type membership struct {
 	pb.MembershipServer
 	self   Self
@@ -124,8 +124,8 @@ func (s *Server) MembersChanged(ctx context.Context, c raftnode.MemberChange) er
 	return unrecordedChangeError(s.recordChange(ctx, &pb.RecordChange{Action: "member." + c.Action, Target: c.Member.Name, Detail: c.Detail}))
 }
 
-// unrecordedChangeError returns the error of a change that was made but not recorded. It has an unknown
-// outcome, so that nobody takes the change for one that was not made.
+// unrecordedChangeError returns the error for a change that was made but not recorded. It reports an
+// unknown outcome, so that no caller assumes that the change did not happen.
 func unrecordedChangeError(err error) error {
 	if err == nil {
 		return nil

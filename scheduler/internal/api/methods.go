@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// method is what the forwarder needs to know about a method.
+// method describes a gRPC method for the forwarder.
 type method struct {
 	desc  grpc.StreamDesc
 	out   protoreflect.MessageType

@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// GetSettings returns the settings of the whole cluster. They are no secret, and change rarely.
+// GetSettings returns the settings of the whole cluster. They are not secret, and rarely change.
 func (s *Server) GetSettings(context.Context, *pb.GetSettingsRequest) (*pb.ClusterSettings, error) {
 	reply := &pb.ClusterSettings{}
 	s.Store.View(func(st *fsm.State) { reply.WebUrl = st.WebURL() })

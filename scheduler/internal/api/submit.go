@@ -130,8 +130,8 @@ func checkSubmit(req *pb.SubmitRequest) error {
 	return validateSpec(req.Spec)
 }
 
-// handleResult tells the planner the outcome of the grant. If the job depends on its client, it
-// begins to wait for that client.
+// handleResult tells the planner the outcome of the grant. If the job needs a connected client, it
+// starts the timer for that client.
 func (p submission) handleResult(result fsm.Result, err error) {
 	if p.release != nil {
 		p.release(err == nil && result.Lease != 0)

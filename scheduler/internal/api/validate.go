@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-// Limits of a job's description. The replicated state sets those of names, labels,
-// hints and the total size, and package kinds those of what the job does.
+// Limits of a job's spec. The replicated state limits names, labels, hints and the
+// total size; package kinds limits the fields of each kind of job.
 const (
 	MaxTimeLimit = 30 * 24 * time.Hour
 	MaxLogLimit  = 16 << 30

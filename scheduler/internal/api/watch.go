@@ -15,7 +15,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// Watch sends a job's state now and after each change, until the job settles. While the job
+// Watch sends a job's state now and after each change, until the job finishes. While the job
 // waits, changes of its place and of the reason are sent at most once a second. The stream ends
 // with no_leader when this node stops leading. With CancelOnDisconnect, the job is cancelled if
 // the client disconnects and does not come back.
@@ -73,8 +73,8 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 	}
 }
 
-// jobView is what a watcher was sent. Records of the state never change, so equal pointers mean
-// equal jobs.
+// jobView is the view of a job last sent to a watcher. Records of the state never change, so equal
+// pointers mean equal jobs.
 type jobView struct {
 	job   *fsm.Job
 	ahead uint64
@@ -91,7 +91,7 @@ func (s *Server) seeJob(job *fsm.Job, since time.Time) jobView {
 	return now
 }
 
-// WatchSettled sends the jobs that settle from now on: those of the caller's client, or all if
+// WatchSettled sends the jobs that finish from now on: those of the caller's client, or all if
 // the caller belongs to no client. The stream's headers mark its beginning.
 func (s *Server) WatchSettled(_ *pb.WatchSettledRequest, stream grpc.ServerStreamingServer[pb.SettledJobs]) error {
 	ctx, cancel, err := s.whileLeading(stream.Context())

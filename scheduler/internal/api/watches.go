@@ -9,14 +9,14 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// maxFinishedBacklog is how many settled jobs wait for a slow reader of WatchSettled.
+// maxFinishedBacklog is how many finished jobs wait for a slow reader of WatchSettled.
 const maxFinishedBacklog = 1 << 16
 
-// fullRefresh is after how many seconds all waiting watchers are woken, even if nothing has
-// happened in their pools.
+// fullRefresh is the number of seconds after which all waiting watchers are woken, even if nothing
+// has happened in their pools.
 const fullRefresh = 5
 
-// watches knows who watches which job. The cost of an event depends only on the watchers of its
+// watches tracks the watchers of each job. The cost of an event depends only on the watchers of its
 // own job.
 type watches struct {
 	mu      sync.Mutex
@@ -74,14 +74,14 @@ func (w *watches) forgetJob(watch *jobWatch) {
 	}
 }
 
-// markKeepAlive marks a watcher whose job depends on it.
+// markKeepAlive marks a watcher that keeps its job from being cancelled.
 func (w *watches) markKeepAlive(watch *jobWatch) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	watch.keeps = true
 }
 
-// isKeptAlive reports whether a job has a watcher that it depends on.
+// isKeptAlive reports whether a job has a watcher that keeps it from being cancelled.
 func (w *watches) isKeptAlive(id fsm.JobID) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -227,7 +227,7 @@ func (s *finishedWatch) markMissed() {
 	wakeWaiter(s.wake)
 }
 
-// takeFinished returns what has settled since the last call.
+// takeFinished returns the jobs that have finished since the last call.
 func (s *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 // unfit is the health of a member that has the log, but reports a failing disk or does not answer calls.
 const unfit raftnode.Health = "unfit"
 
-// member is what the leader knows about a member.
+// member is the leader's view of a member.
 type member struct {
 	raftnode.Member
 	zone             string
@@ -21,7 +21,7 @@ type member struct {
 	lasted           time.Duration // how long it has had its health
 }
 
-// cluster is all that a decision depends on.
+// cluster holds all inputs of a decision.
 type cluster struct {
 	members []member
 	led     time.Duration // by this leader
@@ -49,8 +49,8 @@ type step struct {
 	swap   bool // a demotion that makes room for the promotion that follows
 }
 
-// nextStep takes a vote before it gives it to another member. In the other order the quorum would grow
-// for a moment, and two of its votes could fail with one zone.
+// nextStep demotes a voter before it promotes its replacement. In the other order the quorum would grow
+// for a moment, and one zone's failure could take two of its votes.
 func (c cluster) nextStep() step {
 	promotion := c.nextPromotion()
 	return cmp.Or(c.demotionBefore(promotion), promotion, c.nextDemotion(), c.nextRemoval(), c.nextHandover())
@@ -81,7 +81,8 @@ func (c cluster) isStable(m member) bool {
 	return m.Health == raftnode.Healthy && m.lasted >= c.stableAfter
 }
 
-// isWorking changes only after stableAfter, so that a restart or a short outage moves no vote.
+// isWorking reports whether a member counts as healthy. The answer changes only after stableAfter, so
+// that a restart or a short outage moves no vote.
 func (c cluster) isWorking(m member) bool {
 	if m.Voter {
 		return m.Health == raftnode.Healthy || m.lasted < c.stableAfter
@@ -168,8 +169,8 @@ func (c cluster) nextRemoval() step {
 	return step{action: remove, member: m.Peer, why: fmt.Sprintf("it has been silent for %v", m.lasted.Round(time.Second))}
 }
 
-// tenure is how many times stableAfter a leader outside the preferred zone leads at least. The last
-// leader may have had a reason to hand over.
+// tenure is the minimum time, in multiples of stableAfter, that a leader outside the preferred zone
+// stays in office. The previous leader may have had a reason to hand over.
 const tenure = 6
 
 func (c cluster) nextHandover() step {

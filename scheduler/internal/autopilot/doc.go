@@ -1,4 +1,4 @@
-// Package autopilot cares for the members of the cluster while this node leads: it decides who
+// Package autopilot manages the members of the cluster while this node leads: it decides who
 // votes and who leads, and removes dead members.
 //
 // decide.go chooses the next step from a description of the members, without a clock or I/O. The

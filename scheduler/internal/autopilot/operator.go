@@ -78,7 +78,7 @@ func (p *Pilot) SetVote(ctx context.Context, req *pb.SetVoteRequest) (*pb.Member
 	return c.memberHealth(m), err
 }
 
-// Added notes whether an operator wants a member that she has added to vote.
+// Added records whether a member that an operator has added is meant to vote.
 func (p *Pilot) Added(ctx context.Context, id raftnode.NodeID, voter bool) error {
 	if !p.supportsRoles() {
 		return nil

@@ -22,7 +22,7 @@ const (
 	retryDelay      = 10 * time.Second // a step that failed
 )
 
-// Config is what a Pilot needs of its node.
+// Config connects a Pilot to its node.
 type Config struct {
 	Store     *state.Store
 	Heartbeat time.Duration // of the profile
@@ -44,7 +44,7 @@ type Pilot struct {
 	seen  map[raftnode.NodeID]observation
 }
 
-// observation is what this leader has seen of a member.
+// observation holds this leader's latest knowledge of a member.
 type observation struct {
 	health raftnode.Health
 	since  time.Time
@@ -55,7 +55,7 @@ type observation struct {
 // New makes a pilot that does nothing before Lead.
 func New(c Config) *Pilot { return &Pilot{Config: c, node: c.Store.Node()} }
 
-// Lead cares for the members until leadership ends.
+// Lead manages the members until leadership ends.
 func (p *Pilot) Lead(leadership context.Context) error {
 	begun := time.Now()
 	defer p.publishObservations(time.Time{}, nil)

@@ -27,7 +27,7 @@ const (
 
 const asideSyncTimeout = time.Minute
 
-// strandedError is what a node answers for a log that it has set aside and cannot bring back yet.
+// strandedError is a node's answer for a log that it has set aside and cannot bring back yet.
 // Such a log is not lost.
 const strandedError = "the log is still set aside"
 
@@ -37,9 +37,9 @@ func asideKey(k store.Key, epoch uint64) store.Key {
 
 func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 
-// dropForeignLogs removes, once for each restore from a backup, the logs that are in the way of the
-// restored state. Otherwise its attempts would seem to have them. A node that starts only notes that
-// there was a restore: it may still have to apply the attempts that it has logs of.
+// dropForeignLogs removes, once for each restore from a backup, the logs whose keys the restored state
+// needs. Otherwise they would pass for the logs of its attempts. A starting node only records that
+// there was a restore: it may not have applied the attempts of its stored logs yet.
 func (s *Service) dropForeignLogs(complete bool) {
 	s.restores.Lock()
 	defer s.restores.Unlock()
@@ -59,7 +59,7 @@ func (s *Service) dropForeignLogs(complete bool) {
 	s.bringBackLogs()
 }
 
-// findDisplaced returns the sealed logs among the results of findForeignLogs that are not the state's.
+// findDisplaced filters the results of findForeignLogs down to complete logs that the state does not describe.
 func (s *Service) findDisplaced(strangers []store.Key, sealed []completeLog) []store.Key {
 	for _, l := range sealed {
 		if !s.hasContent(l.key, l.log) {
@@ -108,7 +108,7 @@ func (s *Service) hasContent(k store.Key, log *pb.LogInfo) bool {
 	return err != nil || bytes.Equal(digest[:], log.GetSha256()) // damage is for the repair to find
 }
 
-// setAside moves sealed logs out of the way, with those that are guarded already. A log that cannot
+// setAside moves complete logs out of the way, with those that are guarded already. A log that cannot
 // be moved stays where it is, and guarded. The caller holds s.restores.
 func (s *Service) setAside(keys []store.Key, epoch uint64) {
 	keys = append(keys, s.guard.guarded.list()...)
@@ -123,7 +123,7 @@ func (s *Service) setAside(keys []store.Key, epoch uint64) {
 	s.guard.guarded.replace(keys)
 }
 
-// moveLogsAside returns how many of the first logs it has moved. It drops a log only once the copy is on disk.
+// moveLogsAside moves logs in order and returns how many it moved. It drops a log only once its copy is on disk.
 func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err error) {
 	disk := s.guard.Store
 	for _, k := range keys {
@@ -145,7 +145,7 @@ func (s *Service) moveLogsAside(keys []store.Key, epoch uint64) (moved int, err 
 	return moved, err
 }
 
-// discardLog frees a key for another log. After a restart, a sealed log there may be one that a
+// discardLog frees a key for another log. After a restart, a complete log there may be one that a
 // restore has displaced.
 func (s *Service) discardLog(k store.Key) error {
 	if !s.statLog(k).Complete {
@@ -244,7 +244,7 @@ func (s *Service) bringBackLogs() {
 	s.stranded.replace(stranded)
 }
 
-// copyLog replaces a log by a copy of a sealed one. A failed copy is dropped, to free its space.
+// copyLog replaces a log by a copy of a complete one. A failed copy is dropped, to free its space.
 func copyLog(disk store.Store, from, to store.Key) (err error) {
 	size, digest, err := disk.Digest(from)
 	if err != nil {

@@ -17,7 +17,7 @@ func earlier(t *testing.T, history func(*cluster)) *Service {
 	return c.node("old").Service
 }
 
-// What a holder that lags says about the job does not reach the reader of a sealed log.
+// What a holder that lags says about the job does not reach the reader of a complete log.
 func TestReadPassesALaggingHolderOver(t *testing.T) {
 	for name, history := range map[string]func(*cluster){
 		"before the submit": func(*cluster) {},

@@ -15,7 +15,7 @@ import (
 )
 
 // BenchmarkSmallLogs is the whole life of logs of 1 KiB, many at once: spooled,
-// shipped, stored on three disks, sealed by a committed command, dropped.
+// shipped, stored on three disks, completed by a committed command, dropped.
 func BenchmarkSmallLogs(b *testing.B) {
 	c, w := start(b, "n1", "n2", "n3")
 	line := []byte(strings.Repeat("x", 1023) + "\n")
@@ -141,7 +141,7 @@ func (c *cluster) many(n int, make func(int) *pb.Command, done func(int, fsm.Res
 }
 
 // BenchmarkSeal is the way of one log when nothing else is under way: from its
-// last byte to its seal.
+// last byte to its completion.
 func BenchmarkSeal(b *testing.B) {
 	c, w := start(b, "n1", "n2", "n3")
 	for b.Loop() {

@@ -23,8 +23,8 @@ type delivery struct {
 	*pb.LogChunk
 	size  int64 // bytes of the log
 	flow  *flow
-	final *endMarker // what the whole log must be; nil: this is not its end
-	end   int64      // of what is stored now
+	final *endMarker // size and digest of the whole log; nil unless this is the last chunk
+	end   int64      // bytes stored so far
 }
 
 // storeChunks stores pieces of logs with few writes. An error means that the store is broken, not
@@ -70,7 +70,7 @@ func (h *shipment) storeChunks(chunks []*pb.LogChunk) error {
 	return nil
 }
 
-// admitChunks finds the logs of chunks. It leaves out logs that were refused before, are sealed, or
+// admitChunks finds the logs of chunks. It leaves out logs that were refused before, are completed, or
 // come on a newer stream, and refuses invalid ones.
 func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 	admitted := make([]delivery, 0, len(chunks))
@@ -117,7 +117,7 @@ func (h *shipment) isSourceOf(f *flow) bool {
 	return f.ship == h
 }
 
-// requestResend asks for missing bytes, once for all chunks that are already on their way.
+// requestResend asks for missing bytes, only once for all chunks that are already in flight.
 func (h *shipment) requestResend(f *flow, end int64) {
 	h.t.mu.Lock()
 	asked := f.gapped
@@ -132,8 +132,8 @@ func (h *shipment) requestResend(f *flow, end int64) {
 	h.queueAcks(&pb.LogAck{Lease: f.lease, Want: end, Resend: true})
 }
 
-// recordGrowth records the logs' new ends and passes the bytes on. Complete logs are prepared for
-// sealing; for the others, the worker gets an acknowledgement.
+// recordGrowth records the logs' new ends and passes the bytes on. Logs that are now whole are queued
+// for a sync; for the others, the worker gets an acknowledgement.
 func (h *shipment) recordGrowth(deliveries []delivery) {
 	if len(deliveries) == 0 {
 		return

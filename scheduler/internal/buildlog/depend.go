@@ -11,13 +11,13 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// shipGrace is how long after its attempt's end a connected worker is taken to have an unsealed log.
+// shipGrace is how long after an attempt ends a connected worker is assumed to still have its incomplete log.
 const shipGrace = time.Minute
 
 // exposedLog is a log that may depend on a single node.
 type exposedLog struct {
 	key      store.Key
-	log      *pb.LogInfo // nil: not sealed
+	log      *pb.LogInfo // nil: not complete
 	onWorker bool        // a connected worker has all of it
 }
 
@@ -60,7 +60,7 @@ func (s *Service) CountDependentLogs(ctx context.Context, running map[raftnode.N
 	return counts, context.Cause(ctx)
 }
 
-// findExposedLogs returns the unsealed logs, and the sealed ones with fewer than two holders that are
+// findExposedLogs returns the incomplete logs, and the complete ones with fewer than two holders that are
 // ready. A node that is ready has the logs that the state lists for it.
 func (s *Service) findExposedLogs(ready []string) (all []exposedLog) {
 	connected := map[[2]string]bool{}

@@ -41,7 +41,7 @@ func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs
 	return c, id, away, dirs
 }
 
-// The only nodes that have a sealed log are down: its readers hear which, soon, and
+// The only nodes that have a complete log are down: its readers hear which, soon, and
 // those who follow it are not kept waiting; it reads when one is back.
 func TestHoldersThatAreDown(t *testing.T) {
 	c, id, away, dirs := lonely(t)

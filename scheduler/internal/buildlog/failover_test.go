@@ -117,7 +117,7 @@ func TestFollowAcrossCompletion(t *testing.T) {
 }
 
 // The leader dies in the middle of a log. Readers on every node that is left see
-// it go on, with no byte lost or repeated.
+// it continue, with no byte lost or repeated.
 func TestFailoverWithAHalfShippedLog(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
@@ -181,7 +181,7 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	}
 }
 
-// The worker is gone for good; what its last leader's peers have can be read.
+// The worker is gone permanently; what its last leader's peers have can be read.
 func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()

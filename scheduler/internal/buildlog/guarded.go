@@ -14,7 +14,7 @@ import (
 var errKeyTaken = fmt.Errorf("a build log from before the restore is in the way, and cannot be moved: %w", store.ErrFull)
 
 // guardedStore hides and protects the logs that a restore has displaced, but that are not set aside
-// yet. Their keys seem unused, and take no bytes.
+// yet. Their keys appear unused, and writes to them fail.
 type guardedStore struct {
 	store.Store
 	guarded keySet

@@ -59,7 +59,7 @@ func (h *hub) countReaders() int {
 	return n
 }
 
-// wakeWaiter wakes the goroutine that waits on c, once for any number of pokes.
+// wakeWaiter wakes the goroutine that waits on c. Repeated calls coalesce into one wake-up.
 func wakeWaiter(c chan struct{}) {
 	select {
 	case c <- struct{}{}:

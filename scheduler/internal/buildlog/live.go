@@ -13,13 +13,13 @@ const (
 	placeWait        = 2 * time.Second // for bytes that other nodes have
 	pauseNoticeDelay = 2 * time.Second // of a worker, before its readers hear of a pause
 	pollInterval     = time.Second
-	// A reader stops waiting for an unsealed log when the attempt is over and the
+	// A reader stops waiting for an incomplete log when the attempt is over and the
 	// worker has been silent for this long.
 	lostWorkerTimeout  = 5 * time.Second  // the attempt ended because the worker was lost
 	endedWorkerTimeout = 10 * time.Second // the worker had reported the end, and may be starting again
 )
 
-// readLive reads an unsealed log on the leader.
+// readLive reads an incomplete log on the leader.
 func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Attempt) (done bool, err error) {
 	if err := r.awaitPlacement(ctx, t, a); err != nil {
 		return true, err
@@ -58,8 +58,8 @@ func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Atte
 	}
 }
 
-// awaitPlacement waits a short time until this node has what other nodes have of the log. What is here
-// can be read meanwhile.
+// awaitPlacement waits briefly until this node has as much of the log as any other node. After the
+// timeout, the reader starts with the bytes that are here.
 func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) error {
 	t.mu.Lock()
 	f := t.openFlow(r.logKey(), uint64(a.Lease), a.Started > t.began, r.statLog(r.logKey()).Size)
@@ -76,7 +76,7 @@ func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) er
 	return nil
 }
 
-// incompleteAttempt returns the current attempt, and false if its log is sealed or the attempt is gone.
+// incompleteAttempt returns the current attempt, and false if its log is complete or the attempt is gone.
 func (r *reader) incompleteAttempt() (*fsm.Attempt, bool) {
 	j, err := r.findJob()
 	if err != nil {
@@ -86,8 +86,8 @@ func (r *reader) incompleteAttempt() (*fsm.Attempt, bool) {
 	return a, ok && a.Log == nil
 }
 
-// explainPause tells a reader that has everything stored here why there is no more. done means that the
-// reader will not wait for the rest.
+// explainPause tells a reader that has caught up with this node why there are no more bytes. done
+// means that the reader will not wait for the rest.
 func (r *reader) explainPause(t *term, pool string, a *fsm.Attempt) (done bool, err error) {
 	live := r.workerLiveness(t, pool, a.Worker)
 	if t.ctx.Err() != nil {
@@ -130,8 +130,8 @@ func (r *reader) lossReason(pool string, a *fsm.Attempt) (why string) {
 	return why
 }
 
-// shouldGiveUp reports that the rest of a log will not come soon: its worker is away, or is
-// connected but sends nothing.
+// shouldGiveUp reports whether the rest of a log is unlikely to come soon: its worker is disconnected,
+// or is connected but sends nothing.
 func (r *reader) shouldGiveUp(a *fsm.Attempt, live Liveness) bool {
 	if r.endSeenAt.IsZero() {
 		r.endSeenAt = time.Now()

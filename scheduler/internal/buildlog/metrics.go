@@ -70,7 +70,7 @@ func (m *metrics) registerGauges(reg prometheus.Registerer, s *Service) {
 	})
 }
 
-// replicationBacklog counts the unsealed logs and the bytes that the slowest peer lacks.
+// replicationBacklog counts the incomplete logs and the bytes that the slowest peer lacks.
 func (s *Service) replicationBacklog() (logs int, lag int64) {
 	t := s.currentTerm()
 	if t == nil {

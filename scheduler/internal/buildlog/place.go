@@ -21,11 +21,11 @@ const (
 	pullsAtOnce      = 8
 )
 
-// statuses is what each node that answered has of some logs, in the order of the request.
+// statuses holds each answering node's status of some logs, in the order of the request.
 type statuses map[raftnode.NodeID][]*pb.LogReplicaAck
 
-// queryLogStatuses asks several nodes at once what they have of some logs. The result lacks nodes that did
-// not answer.
+// queryLogStatuses asks several nodes concurrently how much they have of some logs. Nodes that do not
+// answer are left out.
 func (s *Service) queryLogStatuses(ctx context.Context, nodes []raftnode.NodeID, keys []store.Key) statuses {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
@@ -111,7 +111,7 @@ func (t *term) nodesWithMore(f *flow, i int, found statuses) (from []raftnode.No
 	return from, len(from) > 0
 }
 
-// pullLog fetches what other nodes have of a log beyond the end here.
+// pullLog fetches the bytes of a log that other nodes have and this one lacks.
 func (t *term) pullLog(ctx context.Context, f *flow, from []raftnode.NodeID) {
 	for _, id := range from {
 		start := t.statLog(f.key).Size
@@ -130,7 +130,7 @@ func (t *term) pullLog(ctx context.Context, f *flow, from []raftnode.NodeID) {
 	t.markPlaced(f)
 }
 
-// fetchLog copies what another node has of a log beyond the end here, and returns the new end.
+// fetchLog copies the bytes of a log that this node lacks from another node, and returns the new end.
 func (s *Service) fetchLog(ctx context.Context, k store.Key, from raftnode.NodeID) (end int64, err error) {
 	end = s.statLog(k).Size
 	conn, err := s.Peers.Conn(string(from))

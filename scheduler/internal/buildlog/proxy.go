@@ -19,7 +19,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// unavailableError is an error after which another node, or a later try, may succeed.
+// unavailableError returns an error after which another node, or a later try, may succeed.
 func unavailableError(format string, args ...any) error {
 	return status.Errorf(codes.Unavailable, format, args...)
 }
@@ -27,7 +27,7 @@ func unavailableError(format string, args ...any) error {
 // errSplit means that an answer does not continue where the last one ended.
 var errSplit = errors.New("the answer does not continue where the reader is")
 
-// errBehind means that a node answers for a sealed log as if it were incomplete.
+// errBehind means that a node answers for a complete log as if it were incomplete.
 var errBehind = errors.New("it does not know yet that the log is sealed")
 
 // readStallTimeout is how long a node that has all of a log may send nothing. A reader that does not
@@ -44,10 +44,10 @@ func stallError(ctx context.Context) error {
 	return nil
 }
 
-// proxyFrom passes on what another node sends of the log, from the next byte on, whichever node
-// sent the last one. done means that the reader has had the last message, or that err is for
-// the reader. whole says that the node has all of the log: if it is silent, it hangs, and the
-// reader tries the next node without waiting for the connection to break.
+// proxyFrom forwards the log from another node, starting at the reader's offset. done means that the
+// reader has had the last message, or that err should go to the reader. whole means that the node has
+// the entire log, so silence indicates a hang: the reader then tries the next node without waiting
+// for the connection to break.
 func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool) (done bool, err error) {
 	conn, err := r.Peers.Conn(string(from))
 	if err != nil {
@@ -95,7 +95,7 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 	}
 }
 
-// forwardMessage passes one message on.
+// forwardMessage forwards one message to the reader.
 func (r *reader) forwardMessage(d *pb.LogData) (done bool, err error) {
 	r.lease = d.Lease
 	if r.offset < 0 {
@@ -125,7 +125,7 @@ func isDefinitive(err error) bool {
 	return false
 }
 
-// readFromHolders reads a sealed log from its holders or, failing that, from any node that has it.
+// readFromHolders reads a complete log from its holders or, failing that, from any node that has it.
 func (r *reader) readFromHolders(ctx context.Context, log *pb.LogInfo) (done bool, err error) {
 	var errs []error
 	order := r.orderSources(log)
@@ -146,7 +146,7 @@ const (
 	holderDownFollowTimeout = 4 * time.Second
 )
 
-// handleUnavailableLog decides what to answer if no other node sends a sealed log: that it has expired, or
+// handleUnavailableLog decides what to answer if no other node sends a complete log: that it has expired, or
 // that the nodes that have it are down. cause is why it was not sent.
 func (r *reader) handleUnavailableLog(ctx context.Context, log *pb.LogInfo, others []raftnode.NodeID, cause error) (done bool, err error) {
 	key := r.logKey()

@@ -20,15 +20,15 @@ const (
 	// followWait is how long a read that follows waits for a leader, or for a holder of
 	// the log, without a byte; then the caller may ask another node.
 	followWait = 5 * time.Second
-	// readWait is how long any other waits: its caller is to hear within 5 s, from
-	// whatever node, why there is no answer.
+	// readWait is the same for a read that does not follow: its caller must learn within
+	// 5 s, from any node, why there is no answer.
 	readWait   = 2500 * time.Millisecond
 	retryDelay = 100 * time.Millisecond // between two tries
 )
 
 // Read sends an attempt's log from the request's offset: from this node's store if it has all
-// of a sealed log or is the leader, otherwise from another node. With Follow it waits for more
-// until the log is sealed, or until nobody can send the rest. The last message says Complete or
+// of a complete log or is the leader, otherwise from another node. With Follow it waits for more
+// until the log is complete, or until nobody can send the rest. The last message says Complete or
 // IncompleteWhy. Without one, or after an error, there may be more: read on from the same
 // offset, on any node.
 func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error {
@@ -71,11 +71,11 @@ type reader struct {
 	acceptsPacked bool // it takes packed data
 	recent        func(offset int64) (packed []byte, n int64)
 	to            func(*pb.LogData) error
-	wake          chan struct{} // the state says something new of the job
+	wake          chan struct{} // signalled when the job changes in the state
 	lastSentAt    time.Time     // when the last byte was sent
-	unservedSince time.Time     // since when nobody serves the log; zero: somebody does
-	noted         bool          // the reader knows of the pause
-	endSeenAt     time.Time     // when the reader saw that the attempt is; zero: it was not
+	unservedSince time.Time     // zero while some node serves the log
+	noted         bool          // the reader has been told about the pause
+	endSeenAt     time.Time     // when the reader saw that the attempt had ended; zero until then
 }
 
 func (r *reader) logKey() store.Key { return keyOf(r.job, r.attempt) }
@@ -121,14 +121,14 @@ func (r *reader) findJob() (j *fsm.Job, err error) {
 	return j, err
 }
 
-// catchUp waits a short time until this node has what its leader has.
+// catchUp waits briefly for this node to catch up with its leader.
 func (r *reader) catchUp(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, readWait)
 	defer cancel()
 	_ = r.Store.Node().CatchUp(ctx) // without a leader, what is here has to do
 }
 
-// expiredError is the answer for a log that no node has any more.
+// expiredError returns the error for a log that no node has any more.
 func (r *reader) expiredError() error {
 	why := "the %s has expired: it was removed to stay within --log-budget, or lost with the nodes that had it"
 	if r.predatesRestore() {
@@ -244,7 +244,7 @@ func (r *reader) asPacked(end int64) (packed []byte, n int64) {
 		packed, n = r.recent(r.offset)
 	}
 	if packed == nil {
-		packed, n, _ = r.Disk.PackedAt(r.logKey(), r.offset) // ReadAt tells what is wrong
+		packed, n, _ = r.Disk.PackedAt(r.logKey(), r.offset) // ReadAt reports any error
 	}
 	if r.offset+n > end {
 		return nil, 0
@@ -307,7 +307,7 @@ func (r *reader) waitToRetry(ctx context.Context, cause error) error {
 	return nil
 }
 
-// readFromLeader reads an unsealed log from the leader.
+// readFromLeader reads an incomplete log from the leader.
 func (r *reader) readFromLeader(ctx context.Context) (done bool, err error) {
 	if r.passedOn {
 		return true, raftnode.ErrNotLeader

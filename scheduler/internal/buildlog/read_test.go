@@ -33,7 +33,7 @@ func kind(err error) string {
 	return status.Code(err).String()
 }
 
-// An unsealed log never ends as if it were complete, on any node.
+// An incomplete log never ends as if it were complete, on any node.
 func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
@@ -52,7 +52,7 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 	}
 }
 
-// A follower hears of a pause, and goes on waiting; the log goes on when the
+// A follower hears of a pause, and continues waiting; the log continues when the
 // worker comes back.
 func TestFollowNotesAPause(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
@@ -75,7 +75,7 @@ func TestFollowNotesAPause(t *testing.T) {
 	}
 }
 
-// The attempt was lost with its worker, for good: the log stays readable, and
+// The attempt was lost with its worker, permanently: the log stays readable, and
 // followers are told that it is not complete.
 func TestLogOfALostWorker(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
@@ -94,7 +94,7 @@ func TestLogOfALostWorker(t *testing.T) {
 	}
 }
 
-// Once a worker is forgotten, or its name is another machine's, its unsealed logs
+// Once a worker is forgotten, or its name is another machine's, its incomplete logs
 // are final: readers need not wait for it, whoever is connected under its name.
 func TestLogOfAForgottenWorker(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
@@ -236,7 +236,7 @@ func TestPassedOnReadGoesNoFurther(t *testing.T) {
 	}
 }
 
-// A holder goes away in the middle of a read: another goes on at the next byte.
+// A holder goes away in the middle of a read: another continues at the next byte.
 func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()

@@ -11,7 +11,7 @@ const (
 	recentTotal  = 64 << 20
 )
 
-// recent holds the latest bytes of a log as they came, for peers and for readers that follow.
+// recent caches the latest chunks of a log as received, for peers and for readers that follow.
 type recent struct {
 	end    int64 // of data
 	data   []byte

@@ -22,7 +22,7 @@ const (
 	recopyTimeout = time.Minute // for one log, beyond what its size takes
 )
 
-// shortage is a sealed log for which the state lists too few members.
+// shortage is a complete log for which the state lists too few members.
 type shortage struct {
 	completeLog
 	have   []raftnode.NodeID // that have all of it
@@ -100,7 +100,7 @@ func (t *term) recordHolders(ctx context.Context, l shortage) error {
 	return err
 }
 
-// fetchCompleteLog copies a whole sealed log to this node from nodes that have it.
+// fetchCompleteLog copies a whole complete log to this node from nodes that have it.
 func (s *Service) fetchCompleteLog(ctx context.Context, key store.Key, log *pb.LogInfo, have []raftnode.NodeID) error {
 	if s.hasWholeLog(key, log) {
 		return nil

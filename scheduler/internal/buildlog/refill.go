@@ -22,7 +22,7 @@ const (
 	// This many logs or bytes share a sync, since Raft may use the same disk.
 	refillLogs  = 500
 	refillBytes = 32 << 20
-	// refillPace is how many bytes a second a node copies that lacks its logs: fast, but
+	// refillPace is the rate, in bytes a second, at which a node copies its missing logs: fast, but
 	// with bandwidth left for Raft on a gigabit network.
 	refillPace     = 80 << 20
 	refillTries    = 5    // of a log that a node says it has and does not send, before it counts as away
@@ -34,8 +34,8 @@ const (
 // Missing counts the build logs that a node should have and still lacks.
 type Missing struct {
 	Counted bool // the numbers are known
-	Logs    int  // that other nodes have and this one copies
-	Away    int  // that no node sends now: those that may have them do not answer
+	Logs    int  // available on other nodes, and being copied
+	Away    int  // unavailable: the nodes that may have them do not answer
 }
 
 // shortfall guards the current Missing.
@@ -87,12 +87,12 @@ func (s *Service) Away() string {
 // gap is a log that this node lacks and that too few others have.
 type gap struct {
 	key  store.Key
-	log  *pb.LogInfo       // nil: it was never sealed; what there is of it is copied
+	log  *pb.LogInfo       // nil: it was never complete; what there is of it is copied
 	from []raftnode.NodeID // that have it, or the most of it
 }
 
-// refillMissingLogs copies to a new node, or one that lost its logs, those that fewer than a majority of
-// the others have. It ends when none is left, which is at once on a node that kept its disk.
+// refillMissingLogs copies to a new node, or one that lost its logs, the logs that fewer than a majority
+// of the other nodes have. It returns when none is left: at once on a node that kept its disk.
 func (s *Service) refillMissingLogs(ctx context.Context) error {
 	if err := s.awaitCatchUp(ctx); err != nil {
 		return err
@@ -172,7 +172,7 @@ func (s *Service) findGaps(ctx context.Context) (found []gap, away int) {
 }
 
 // listMissingLogs lists, oldest first, the logs that this node lacks or has only in part and for which
-// the state lists too few other holders. The state lists no holders of unsealed logs.
+// the state lists too few other holders. The state lists no holders of incomplete logs.
 func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []gap) {
 	members := make([]string, len(others))
 	for i, id := range others {
@@ -193,7 +193,7 @@ func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []g
 	return all
 }
 
-// findSources returns the nodes that have all of a sealed log. For an unsealed log it returns those
+// findSources returns the nodes that have all of a complete log. For an incomplete log it returns those
 // that have the most of it, if that is more than this node has.
 func findSources(log *pb.LogInfo, here int64, i int, answers statuses) (from []raftnode.NodeID) {
 	most := here + 1
@@ -213,7 +213,7 @@ func findSources(log *pb.LogInfo, here int64, i int, answers statuses) (from []r
 	return from
 }
 
-// nextBatchSize is how many of the next logs share a sync.
+// nextBatchSize returns how many of the next logs share a sync.
 func nextBatchSize(gaps []gap) (n int) {
 	for bytes := int64(0); n < len(gaps) && n < refillLogs && bytes < refillBytes; n++ {
 		bytes += gaps[n].log.GetBytes()
@@ -275,7 +275,7 @@ func (s *Service) copyOne(ctx context.Context, g gap) error {
 	return err
 }
 
-// OnlyOn counts the sealed logs that only one member, given by name or id, has: they are
+// OnlyOn counts the complete logs that only one member, given by name or id, has: they are
 // lost if it is removed. Logs that the member itself reports as missing do not count.
 func (s *Service) OnlyOn(ctx context.Context, nameOrID string) (lost int) {
 	var member raftnode.NodeID

@@ -141,7 +141,7 @@ func TestDifferingCopies(t *testing.T) {
 	}
 }
 
-// A leader whose disk takes bytes back may get others instead. Its peers, that seal on
+// A leader whose disk takes bytes back may get others instead. Its peers, which complete it on
 // its word, must not keep the first ones.
 func TestBytesThatWereTakenBack(t *testing.T) {
 	c, _ := start(t, "n1", "n2", "n3")
@@ -186,7 +186,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
 	c.prepare(nil)
 	hang, n := make(chan struct{}), c.node("n1")
-	c.node("n2").hang, c.node("n3").hang = hang, hang // nothing is sealed until then
+	c.node("n2").hang, c.node("n3").hang = hang, hang // nothing is complete until then
 	c.lead("n1")
 	id := c.job()
 	hello := &pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)}
@@ -219,7 +219,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	}
 }
 
-// A worker whose end marker never fits is refused, and the log is not sealed.
+// A worker whose end marker never fits is refused, and the log is not complete.
 func TestWrongDigest(t *testing.T) {
 	c, _ := start(t, "n1", "n2", "n3")
 	id := c.job()

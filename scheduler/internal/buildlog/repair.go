@@ -18,15 +18,15 @@ const (
 	auditPage = 1000 // logs asked for at a time
 )
 
-// completeLog is one sealed log of the state.
+// completeLog is a log that the state records as complete.
 type completeLog struct {
 	key  store.Key
 	log  *pb.LogInfo
-	over bool // its attempt is
+	over bool // its attempt has ended
 }
 
-// repairLoop repairs sealed logs: it copies those whose holders left the cluster, and marks those
-// that every holder has evicted as expired.
+// repairLoop repairs complete logs. It copies a log whose holders left the cluster, and marks a log
+// as expired once every holder has evicted it.
 func (t *term) repairLoop(ctx context.Context) error {
 	var scanned []string // the members when every log was last looked at
 	var audited time.Time
@@ -76,7 +76,7 @@ func countHolders(log *pb.LogInfo, members []string) (n int) {
 	return n
 }
 
-// scanLogs checks every sealed log and repairs those with too few holders. left is how many could
+// scanLogs checks every complete log and repairs those with too few holders. left is how many could
 // not be repaired now.
 func (t *term) scanLogs(ctx context.Context, members []string) (left int, err error) {
 	quorum := len(members)/2 + 1
@@ -97,7 +97,7 @@ func (t *term) scanLogs(ctx context.Context, members []string) (left int, err er
 	return left, ctx.Err()
 }
 
-// nextLogPage returns the wanted sealed logs of the next jobs, newest first, and where to continue, or
+// nextLogPage returns the wanted complete logs of the next jobs, newest first, and where to continue, or
 // 0 if there are no more.
 func (t *term) nextLogPage(before fsm.JobID, wanted func(*pb.LogInfo) bool) (logs []completeLog, next fsm.JobID) {
 	var jobs []*fsm.Job
@@ -110,7 +110,7 @@ func (t *term) nextLogPage(before fsm.JobID, wanted func(*pb.LogInfo) bool) (log
 	return logs, next
 }
 
-// oldestLogs returns the sealed logs of the oldest jobs, which are evicted first.
+// oldestLogs returns the complete logs of the oldest jobs, which are evicted first.
 func (t *term) oldestLogs() (logs []completeLog) {
 	var jobs []*fsm.Job
 	t.Store.View(func(st *fsm.State) {
@@ -136,14 +136,14 @@ func appendCompleteLogs(logs []completeLog, j *fsm.Job, wanted func(*pb.LogInfo)
 	return logs
 }
 
-// copies says which of the members that answered have a sealed log.
+// copies lists which of the members that answered have a complete log.
 type copies struct {
 	have    []raftnode.NodeID
 	evicted bool // a member removed it to stay within its log budget
 	all     bool // every member answered
 }
 
-// repairLogs asks the members which of some sealed logs they have. It copies a log that too few
+// repairLogs asks the members which of some complete logs they have. It copies a log that too few
 // members have, unless they removed it to stay within their log budget; only in an audit can a listed
 // holder lack a log for that reason. A log that no member has is marked as expired.
 func (t *term) repairLogs(ctx context.Context, logs []completeLog, audit bool) (left int) {
@@ -217,8 +217,8 @@ func (t *term) expireLog(l completeLog) bool {
 	return true
 }
 
-// pruneFlows removes flows that will never be sealed: those opened for a reader, and logs that the
-// cluster has settled.
+// pruneFlows removes flows that will never be completed: flows opened only for a reader, and flows
+// whose log is already complete or whose attempt is gone.
 func (t *term) pruneFlows() {
 	t.mu.Lock()
 	var idle []*flow

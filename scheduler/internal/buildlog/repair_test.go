@@ -20,7 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// shipped makes n sealed logs of finished jobs.
+// shipped makes n complete logs of finished jobs.
 func (c *cluster) shipped(w *worker, n, size int) map[spool.ID]string {
 	c.t.Helper()
 	all := make(map[spool.ID]string)

@@ -19,17 +19,17 @@ import (
 type receiver struct {
 	s       *Service
 	voucher uint64             // the leader, which digests each log, for as long as this stream lasts
-	gapped  map[store.Key]bool // a gap was told and has not closed
+	gapped  map[store.Key]bool // a gap was reported and is still open
 	wake    chan struct{}
 
 	mu      sync.Mutex
-	answers []*pb.LogReplicaAck // that may go at once
-	syncing []store.Key         // that wait for a sync
+	answers []*pb.LogReplicaAck // ready to be sent
+	syncing []store.Key         // acknowledged after the next sync
 }
 
-// ReplicateLogs stores what the leader sends. It acknowledges a complete log, or a piece that
-// asks for it, once it is on disk; all that wait share a sync. For a piece that leaves a gap,
-// it answers once with where to continue.
+// ReplicateLogs stores the pieces that the leader sends. It acknowledges a whole log, or a piece that
+// asks for it, once it is on disk; pending acknowledgements share a sync. For a piece that leaves a gap,
+// it answers once with the offset at which to continue.
 func (s *Service) ReplicateLogs(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks]) error {
 	r := &receiver{s: s, voucher: s.vouchers.Add(1), gapped: make(map[store.Key]bool), wake: make(chan struct{}, 1)}
 	ended := make(chan error, 1)
@@ -132,7 +132,7 @@ func (s *Service) putAgain(p store.Piece) store.Written {
 	return s.Disk.Put([]store.Piece{p})[0]
 }
 
-// dropCopy removes a copy that does not match, unless the cluster counts on it.
+// dropCopy removes a copy that does not match, unless the cluster relies on it.
 func (s *Service) dropCopy(k store.Key) error {
 	if _, log := s.lookUpLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.hasWholeLog(k, log) {
 		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
@@ -141,7 +141,7 @@ func (s *Service) dropCopy(k store.Key) error {
 }
 
 // lookUpLog returns an attempt and the state's record of its log, which is nil until the log is
-// sealed.
+// complete.
 func (s *Service) lookUpLog(k store.Key) (*fsm.Attempt, *pb.LogInfo) {
 	var a *fsm.Attempt
 	s.Store.View(func(st *fsm.State) {
@@ -167,7 +167,7 @@ func (r *receiver) afterSync(keys []store.Key) {
 	r.mu.Unlock()
 }
 
-// sendAcks is the only sender of the stream.
+// sendAcks sends queued acknowledgements. It is the stream's only sender.
 func (r *receiver) sendAcks(stream grpc.BidiStreamingServer[pb.LogReplicas, pb.LogReplicaAcks], ended <-chan error) error {
 	for {
 		select {

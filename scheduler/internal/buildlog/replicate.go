@@ -95,7 +95,7 @@ func chooseReplicaTargets(others []raftnode.NodeID, quorum int, now []*replicato
 	return append(chosen, failing[:min(len(failing), want-len(chosen))]...)
 }
 
-// addPeer adds a peer for every unsealed log. mu is held.
+// addPeer adds a peer for every incomplete log. mu is held.
 func (t *term) addPeer(r *replicator) {
 	t.peers = append(t.peers, r)
 	for _, f := range t.flows {

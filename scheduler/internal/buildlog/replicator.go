@@ -24,7 +24,7 @@ const (
 	redialPause  = 100 * time.Millisecond
 	redialMax    = 2 * time.Second
 	// maxBehind is how many logs wait for a slow peer before it misses those that
-	// are sealed without it.
+	// are completed without it.
 	maxBehind = 10_000
 )
 
@@ -37,7 +37,7 @@ type replicator struct {
 	wake chan struct{}
 
 	queue []*flow
-	down  time.Time // since when there is no stream; zero: there is one
+	down  time.Time // when the stream was lost; zero while there is one
 }
 
 func newReplicator(t *term, id raftnode.NodeID) *replicator {
@@ -76,7 +76,7 @@ func (r *replicator) start(ctx context.Context) (stop func()) {
 	return func() { cancel(); <-done }
 }
 
-// run opens a stream, and a new one whenever it breaks. It logs failures only now and then.
+// run opens a stream, and a new one whenever it breaks. It logs at most one failure per warnInterval.
 func (r *replicator) run(ctx context.Context) {
 	logger, told, wait := r.t.Logger.With("peer", r.t.nodeName(r.id)), time.Time{}, redialPause
 	for ctx.Err() == nil {
@@ -140,7 +140,7 @@ func recvError(stream replicaStream, err error) error {
 	return err
 }
 
-// requeueAllFlows queues every unsealed log. The peer may have restarted, so it is not known how much of
+// requeueAllFlows queues every incomplete log. The peer may have restarted, so it is not known how much of
 // each it has.
 func (r *replicator) requeueAllFlows() {
 	t := r.t
@@ -194,7 +194,7 @@ func (r *replicator) nextMessage() *pb.LogReplicas {
 	msg := new(pb.LogReplicas)
 	for _, p := range r.nextPieces() {
 		if p.n > 0 && p.out.Data == nil && p.out.Packed == nil && !r.readPiece(p) {
-			continue // it was dropped here: it starts over, or is damaged and not sealed
+			continue // it was dropped here: it starts over, or is damaged and not complete
 		}
 		msg.Logs = append(msg.Logs, p.out)
 	}
@@ -207,7 +207,7 @@ func (r *replicator) nextMessage() *pb.LogReplicas {
 // readPiece reads a piece's bytes from this node's store.
 func (r *replicator) readPiece(p piece) bool {
 	key := store.Key{Job: p.out.Job, Attempt: p.out.Attempt}
-	if packed, n, _ := r.t.Disk.PackedAt(key, p.out.Offset); n == p.n { // ReadAt tells what is wrong
+	if packed, n, _ := r.t.Disk.PackedAt(key, p.out.Offset); n == p.n { // ReadAt reports any error
 		p.out.Packed = packed
 		return true
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// Run does the part of every node until ctx ends: it copies logs that this node should have and
-// lacks, wakes readers when a job changes, and drops the logs of removed jobs.
+// Run does the work that every node does, until ctx ends: it copies missing logs to this node, wakes
+// readers when a job changes, and drops the logs of removed jobs.
 func (s *Service) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.refillMissingLogs(ctx) })
@@ -92,12 +92,12 @@ func (s *Service) dropLogs(keys []store.Key) {
 	}
 }
 
-// pieces are incomplete copies of logs that were sealed without this node, and their sizes.
+// pieces holds the sizes of partial copies of logs that were completed without this node.
 type pieces map[store.Key]int64
 
-// sweepLogs drops logs that are no longer needed: those of removed jobs and attempts, expired ones,
-// and incomplete copies of logs that were sealed without this node. A copy that has grown since
-// the last sweep is still being made. sweep returns the copies that are left.
+// sweepLogs drops logs that are no longer needed: logs of removed jobs and attempts, expired logs,
+// and partial copies of logs that were completed without this node. A copy that has grown since
+// the last sweep is still being made. sweepLogs returns the partial copies that remain.
 func (s *Service) sweepLogs(last pieces) (left pieces) {
 	type stored struct {
 		key  store.Key

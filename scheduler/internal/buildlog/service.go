@@ -81,7 +81,7 @@ type Service struct {
 	term *term // nil: this node does not lead
 }
 
-// intervals sets how often periodic work is done, and how long to wait.
+// intervals holds the periods of background work, and related timeouts.
 type intervals struct {
 	repair time.Duration // between comparisons of holders with members, on the leader
 	audit  time.Duration // between audits of the oldest logs, on the leader
@@ -126,13 +126,13 @@ func keyOf(job fsm.JobID, attempt fsm.AttemptNo) store.Key {
 	return store.Key{Job: uint64(job), Attempt: uint32(attempt)}
 }
 
-// statLog is the store's Stat, but returns an empty log for an unknown one.
+// statLog is like the store's Stat, but treats an unknown log as empty.
 func (s *Service) statLog(k store.Key) store.Info {
 	info, _ := s.Disk.Stat(k)
 	return info
 }
 
-// hasWholeLog reports whether this node has all of a sealed log.
+// hasWholeLog reports whether this node has all of a complete log.
 func (s *Service) hasWholeLog(k store.Key, log *pb.LogInfo) bool {
 	info := s.statLog(k)
 	return info.Complete && !info.Damaged && info.Size == log.GetBytes()
@@ -154,8 +154,8 @@ func (s *Service) otherVoters() (ids []raftnode.NodeID, quorum int) {
 	return ids, voters/2 + 1
 }
 
-// otherNonvoters returns the other members that are not among voters, and a function that asks them for some logs,
-// once. They get no new logs, but may have the only copies from when they voted.
+// otherNonvoters returns the other members that are not in voters, and a function that queries them for
+// some logs, at most once. They get no new logs, but may have the only copies from their time as voters.
 func (s *Service) otherNonvoters(ctx context.Context, voters []raftnode.NodeID, keys []store.Key) (ids []raftnode.NodeID, ask func() statuses) {
 	for _, m := range s.Peers.Members() {
 		if !slices.Contains(voters, m.ID) && m.ID != s.Self {

@@ -86,7 +86,7 @@ func (t *term) detachShipment(h *shipment) {
 	clear(h.flows)
 }
 
-// sendAcks is the only sender of the stream.
+// sendAcks sends queued acknowledgements. It is the stream's only sender.
 func (h *shipment) sendAcks(stream WorkerStream, ended <-chan error) error {
 	for {
 		select {
@@ -162,7 +162,7 @@ func (h *shipment) receiveMessages(stream WorkerStream) error {
 	}
 }
 
-// verdict is how the state answers an offer.
+// verdict is the result of checking an offer against the state.
 type verdict struct {
 	refused  string
 	complete bool
@@ -190,7 +190,7 @@ func (h *shipment) handleOffers(offers []*pb.LogOffer) {
 }
 
 // checkOffer checks an offer against the state: the worker must hold the lease, or
-// have held it, and the log must not be sealed.
+// have held it, and the log must not be completed.
 func (h *shipment) checkOffer(st *fsm.State, o *pb.LogOffer) verdict {
 	j, a, ok := st.Attempt(fsm.LeaseID(o.Lease))
 	switch {
@@ -228,6 +228,6 @@ func (h *shipment) attachLog(o *pb.LogOffer, fresh bool) {
 	select {
 	case <-f.placed:
 		h.queueAcks(&pb.LogAck{Lease: o.Lease, Want: f.end})
-	default: // place answers
+	default: // markPlaced answers
 	}
 }

@@ -46,7 +46,7 @@ func (r *reader) readOwnCopy(ctx context.Context) (done bool, err error) {
 	return false, nil
 }
 
-// refreshCopy fetches what the leader has beyond this node's copy: not every follower is sent one.
+// refreshCopy fetches from the leader the bytes that this node lacks: not every follower is sent a copy.
 func (s *Service) refreshCopy(ctx context.Context, k store.Key) error {
 	return s.refreshes.runShared(k, func() error {
 		leader, ok := s.Leader()

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// term is one of this node's terms as the leader, with the logs that arrive and who has how
-// much of them. The next leader rebuilds it from what the workers offer.
+// term is one of this node's terms as the leader. It tracks the incoming logs and how much of them
+// each peer has. The next leader rebuilds this from the workers' offers.
 type term struct {
 	*Service
 	ctx   context.Context
@@ -37,7 +37,7 @@ type term struct {
 }
 
 // Lead does the leader's part until the term ends: it receives logs from workers, copies them
-// to other nodes, seals them, and looks after the copies of sealed logs.
+// to other nodes, completes them, and looks after the copies of complete logs.
 func (s *Service) Lead(ctx context.Context) error {
 	s.dropForeignLogs(true)
 	leadership := ctx
@@ -79,13 +79,13 @@ func (t *term) startGoroutine(f func()) bool {
 	return true
 }
 
-// flow is one log that is not sealed yet. term.mu guards its fields except key, lease, limit
+// flow is one log that is not complete yet. term.mu guards its fields except key, lease, limit
 // and the channels.
 type flow struct {
 	key   store.Key
 	lease uint64
 
-	holder    *pb.Holder // the worker that may seal it; nil until it offers the log
+	holder    *pb.Holder // the worker that may complete it; nil until it offers the log
 	ship      *shipment  // the worker's stream; nil: not connected
 	gapped    bool       // bytes were asked for again and have not come
 	end       int64      // stored here
@@ -100,10 +100,10 @@ type flow struct {
 
 	limit        atomic.Int64  // bytes it may have; 0: not looked up yet
 	placed       chan struct{} // closed once no other node can have more of it than this one
-	recopyResult chan error    // of a sealed log that is copied again; nil for a worker's
+	recopyResult chan error    // of a complete log that is copied again; nil for a worker's
 }
 
-// endMarker is what a complete log must match.
+// endMarker is the size and digest that a whole log must match.
 type endMarker struct {
 	bytes  int64
 	digest store.Digest
@@ -114,24 +114,24 @@ type endMarker struct {
 type stage uint8
 
 const (
-	growing  stage = iota // not all bytes are here
-	whole                 // all are, and fit the digest
-	durable               // and are on this node's disk
-	proposed              // and on a majority's: the cluster is told
-	closed                // sealed, or given up
+	growing  stage = iota // some bytes are still missing here
+	whole                 // all bytes are here and match the digest
+	durable               // all bytes are on this node's disk
+	proposed              // a majority has it on disk, and its completion is proposed
+	closed                // completed or abandoned
 )
 
 // replica is one peer's copy of a flow.
 type replica struct {
 	to     *replicator
-	sent   int64     // unknown: ask the peer first
-	asked  bool      // and it was asked
+	sent   int64     // bytes sent; if unknown, the peer is asked first
+	asked  bool      // the peer was asked how much it has
 	ended  bool      // the end marker was sent
-	since  time.Time // it was asked, or sent the end marker
-	drop   bool      // it must forget what it has, first
-	again  bool      // it was told to, once
-	failed bool      // it cannot be a holder
-	whole  bool      // all is on its disk
+	since  time.Time // when the peer was asked, or was sent the end marker
+	drop   bool      // the peer must drop its copy first
+	again  bool      // the peer has already been told to drop it once
+	failed bool      // the peer cannot be a holder
+	whole  bool      // the whole log is on the peer's disk
 	queued bool
 }
 
@@ -225,10 +225,10 @@ func (t *term) restartFlow(f *flow, end int64) {
 	}
 }
 
-// selectEagerPeer selects one peer to get a new log as it comes, if a majority needs no more. The other
-// peer trails: it gets the new part once a second, which costs little and still lets it take
-// over as the leader. It gets nothing of a log that ends before that. The peers take turns. mu
-// is held.
+// selectEagerPeer selects one peer to get a new log as it arrives, if that is enough for a majority.
+// The other peer trails: it gets the new bytes once a second, which costs little and still lets it
+// take over as the leader. It gets nothing of a log that ends sooner. The peers take turns.
+// mu is held.
 func (t *term) selectEagerPeer(f *flow) {
 	if t.quorum != 2 || len(f.copies) < 2 {
 		return

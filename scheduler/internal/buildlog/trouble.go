@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// minYieldInterval is how often a leader may transfer leadership because of its log store. If all
-// disks are full, leadership must not go round and round.
+// minYieldInterval is the shortest time between two leadership transfers caused by this node's log
+// store. If all disks are full, leadership must not rotate endlessly.
 const minYieldInterval = time.Minute
 
 // warnInterval is how often a repeated failure is logged. A full disk may still accept some writes
@@ -19,13 +19,13 @@ const minYieldInterval = time.Minute
 const warnInterval = time.Minute
 
 // trouble tracks a log store that accepts nothing, mostly because its disk is full. A leader
-// with such a store may be healthy otherwise, but no log can be sealed, even if the other nodes
+// with such a store may be healthy otherwise, but no log can be completed, even if the other nodes
 // have room. So it transfers leadership.
 type trouble struct {
 	mu      sync.Mutex
 	err     error     // nil: the store works as far as is known
-	since   time.Time // it does not
-	last    time.Time // of the failures
+	since   time.Time // time of the first failure
+	last    time.Time // time of the latest failure
 	yielded time.Time
 	told    time.Time // when it was last logged
 	open    bool      // the end of the trouble has not been logged yet
@@ -81,7 +81,8 @@ func (s *Service) Trouble() string {
 	return fmt.Sprintf("its log store has accepted no logs for %v: %v", time.Since(s.trouble.since).Round(time.Second), s.trouble.err)
 }
 
-// shouldYield reports, at most once in minYieldInterval, that trouble has lasted and still goes on.
+// shouldYield reports whether the store has been failing long enough to transfer leadership, and still is.
+// It returns true at most once per minYieldInterval.
 func (t *trouble) shouldYield(now time.Time, after time.Duration) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -15,7 +15,7 @@ import (
 )
 
 // A leader whose disk is full wants to transfer its leadership, once. The next one
-// has the logs sealed. When there is room again, its warning goes.
+// completes the logs. When there is room again, its warning goes.
 func TestFullLeaderYields(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	n1 := c.node("n1")

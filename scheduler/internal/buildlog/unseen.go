@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
-// A worker that never saw a lease has no log of it to send, so the leader seals an empty one. It
-// does so only for a worker that is back and shows that it has none.
+// A worker that never saw a lease has no log to send for it, so the leader records an empty one. It
+// does so only once the worker has reconnected and shown that it has none.
 
 // absence is a worker's evidence that it has no logs of some leases, except those it has offered.
 type absence struct {
@@ -57,11 +57,11 @@ func (s *Service) NoteArrival(w leader.Arrival) {
 	}})
 }
 
-// wholeSpool is a number of offers that surely fit into one message.
+// wholeSpool is a number of offers that is certain to fit into one message.
 const wholeSpool = 1000
 
-// noteFirstOffers covers what an earlier leader has learnt from the worker's arrival, but has not
-// finished: a stream begins with offers of all logs in the spool, and grants arrive in order.
+// noteFirstOffers finishes the work that an earlier leader began at the worker's arrival. It relies on
+// two facts: a stream begins with offers of all logs in the spool, and grants arrive in order.
 func (h *shipment) noteFirstOffers(offers []*pb.LogOffer) {
 	if len(offers) >= wholeSpool {
 		return
@@ -84,8 +84,8 @@ func hasRun(a *fsm.Attempt) bool {
 	return false
 }
 
-// completeUnseenLoop searches the jobs once for all workers that have arrived meanwhile. It rests
-// twenty times as long as it searches.
+// completeUnseenLoop scans the jobs once for all workers that have arrived since the last scan. It
+// sleeps twenty times as long as the scan took.
 func (t *term) completeUnseenLoop(ctx context.Context) error {
 	defer t.absences.takeByWorker() // the next term may have another state or time
 	for {

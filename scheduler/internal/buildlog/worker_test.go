@@ -67,7 +67,7 @@ func (c *cluster) job() (id spool.ID) {
 	return spool.ID{Lease: uint64(r.Lease), Job: uint64(r.Job), Attempt: uint32(r.Attempt)}
 }
 
-// finish settles an attempt.
+// settle finishes an attempt.
 func (c *cluster) finish(id spool.ID, kind pb.OutcomeKind) {
 	c.t.Helper()
 	key := sha256.Sum256([]byte(instanceKey))
@@ -133,7 +133,7 @@ func end(t testing.TB, l *spool.Log) {
 	}
 }
 
-// sealed waits until an attempt's log is sealed.
+// sealed waits until an attempt's log is complete.
 func (c *cluster) sealed(id spool.ID) *pb.LogInfo {
 	c.t.Helper()
 	var log *pb.LogInfo

@@ -24,7 +24,7 @@ import (
 // MaxMessage limits one message between nodes. The list of all workers is the largest.
 const MaxMessage = 64 << 20
 
-// Config is what a set of peers needs.
+// Config configures a Set.
 type Config struct {
 	Credentials credentials.TransportCredentials                            // this node's, for dialing nodes
 	Cluster     func() string                                               // the cluster's id; empty while there is none
@@ -41,7 +41,7 @@ type Set struct {
 	closed bool
 }
 
-// target is what a connection leads to. Without a name, any node at the address will do.
+// target is the destination of a connection. Without a name, any node at the address is accepted.
 type target struct{ name, address string }
 
 // New returns a set without connections; they are made on demand.

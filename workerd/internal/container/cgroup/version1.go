@@ -21,7 +21,7 @@ func (v version1) filePath(controller, group, name string) string {
 	return filepath.Join(root, controller, group, name)
 }
 
-// Home is the root, because in version 1 nobody takes controllers away.
+// Home returns the root, because in version 1 groups never lose their controllers.
 func (version1) Home() (string, error) { return "", nil }
 
 // swapAllowance is the size of the largest page. A group may have this much swap, so that it reaches its

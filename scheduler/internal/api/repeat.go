@@ -47,9 +47,9 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 	return err
 }
 
-// isFromEarlierTry reports whether err, a conflict, is about what an earlier try of the same call has
-// made: it is as requested, and only the owner of the token has been given a capability for it
-// since.
+// isFromEarlierTry reports whether err, a conflict, concerns an object that an earlier try of the same
+// call created: the object matches the request, and since then only the owner of the token has been
+// given a capability for it.
 func (s *Server) isFromEarlierTry(err error, token []byte, find func(*fsm.State) (created int64, asAsked bool), of func(*fsm.Capability) bool) bool {
 	refusal, refused := errors.AsType[*fsm.Refusal](err)
 	if !refused || refusal.Kind != fsm.Conflict || len(token) == 0 {

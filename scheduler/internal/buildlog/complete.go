@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
-// markWhole records that this node has the whole log, which is then synced to disk. mu is held.
-// The caller then calls feed, which tells the peers where the log ends.
+// markWhole records that this node has the whole log, and queues it for a sync. mu is held.
+// The caller then calls queueForPeers, which tells the peers where the log ends.
 func (t *term) markWhole(f *flow, fin *endMarker) {
 	if f.stage != growing {
 		return
@@ -24,8 +24,8 @@ func (t *term) markWhole(f *flow, fin *endMarker) {
 	wakeWaiter(t.wakeSync)
 }
 
-// unsynced is a whole log that has to be synced, as it was then. If it starts over meanwhile,
-// it needs another sync.
+// unsynced is a whole log that waits for a sync, with its end marker at that time. If the log starts
+// over meanwhile, it needs another sync.
 type unsynced struct {
 	*flow
 	was *endMarker
@@ -34,7 +34,7 @@ type unsynced struct {
 // isUnchanged reports whether the log is still the same.
 func (u unsynced) isUnchanged() bool { return u.stage == whole && u.final == u.was }
 
-// syncLoop makes whole logs durable. All that wait share one sync.
+// syncLoop makes whole logs durable. All waiting logs share one sync.
 func (t *term) syncLoop(ctx context.Context) error {
 	for {
 		select {
@@ -63,7 +63,7 @@ func (t *term) syncLoop(ctx context.Context) error {
 	}
 }
 
-// syncFailed asks the workers to send again what may be lost.
+// syncFailed asks the workers to resend the bytes that may be lost.
 func (t *term) syncFailed(batch []unsynced, cause error) {
 	t.Logger.Error("cannot sync logs; asking the workers to send them again", "logs", len(batch), "error", cause)
 	t.mu.Lock()
@@ -178,11 +178,11 @@ func (t *term) handleFailedProposal(f *flow, err error) {
 		return
 	}
 	if f.stage == proposed {
-		f.stage = durable // retarget tries again
+		f.stage = durable // updatePeers tries again
 	}
 }
 
-// endMarkerOf returns the size and digest that the state has for a sealed log.
+// endMarkerOf returns the size and digest that the state has for a complete log.
 func endMarkerOf(log *pb.LogInfo) (*endMarker, error) {
 	fin := &endMarker{bytes: log.GetBytes(), at: time.Now()}
 	if copy(fin.digest[:], log.GetSha256()) != len(store.Digest{}) {
