@@ -9,12 +9,12 @@ PREFIX  ?= /usr/local
 export CGO_ENABLED := 0
 # Tests wait more than they compute: two packages at once for each processor, and one more.
 # They are vetted by make check.
-TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc) + 1)))
+TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test engines browser base-image deps clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test api-check clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -37,20 +37,34 @@ platforms: ## compile the commands for Windows, and vet everything for macOS; ma
 	@GOOS=darwin GOARCH=arm64 $(GO) vet ./...
 
 demo: build ## three nodes, two workers, a build, and the leader's death
-	@.ci/deps demo
 	@bin/weir dev
 
-test: deps engines browser ## all tests
-	$(GO) test $(TESTFLAGS) $(LONGEST) ./...
+# The report prints what go test would, and then what was skipped and why.
+REPORT := $(GO) run ./internal/testenv/report
+test test-slow: SHELL := bash
+
+test: ## the quick tests: they need only Go and git, and change nothing on this machine
+	set -o pipefail; $(GO) test -short -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT)
+	@echo "To run the skipped tests too: make test-deps test-slow, as root on a machine that you can spare."
+
+test-slow: ## all tests; many need root and what make test-deps installs
+	set -o pipefail; $(GO) test -json $(TESTFLAGS) $(LONGEST) ./... | $(REPORT)
+
+test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
+	@.ci/deps
+	@.ci/engines
+	@.ci/browser
+	@.ci/promtool
+	@.ci/base-image >/dev/null
 
 # What tests as processes of their own, whole nodes or Docker, the detector cannot see.
 race: export CGO_ENABLED := 1
-race: deps ## the tests under the race detector, but for those of other processes
+race: ## the tests under the race detector, but for those of other processes
 	$(GO) test -race $(TESTFLAGS) $$($(GO) list ./... | grep -v -e /processtest$$ -e /chaostest$$ -e /selftest$$ -e /workerd/internal/kind/docker$$)
 
 FAULTS ?= 100
 SEED   ?= 1
-chaos: deps ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1)
+chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1)
 	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR))
 
 FUZZTIME ?= 30s
@@ -58,7 +72,7 @@ fuzz: ## run every fuzzer, each for FUZZTIME (30s)
 	@grep -r '^func Fuzz' --include='*_test.go' . | sed 's|/[^/]*_test.go:func | |; s|(.*||' | while read dir name; do \
 	  echo "== $$dir $$name"; $(GO) test -run '^$$' -fuzz "^$$name\$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 50x $$dir || exit 1; done
 
-check: deps build platforms lint proto-check examples ## format, vet, linters, generated code, examples, other systems
+check: build platforms lint proto-check api-check examples ## format, vet, linters, generated code, stable API, examples, other systems
 
 lint: ## gofmt, vet, staticcheck, errcheck
 	@out=$$(gofmt -l $$(git ls-files '*.go' 2>/dev/null || find . -name '*.go')); test -z "$$out" || { echo "not gofmt-clean:"; echo "$$out"; exit 1; }
@@ -76,6 +90,9 @@ proto-check: ## fail when the generated code is stale
 	@tmp=$$(mktemp -d) && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \
 	  { diff -r $$tmp/was proto/pb >/dev/null || { rm -rf $$tmp; echo "proto/pb was stale: commit what 'make proto' made"; exit 1; }; }; rm -rf $$tmp
 
+api-check: ## fail when a stable Go package would break programs written against a release
+	@.ci/apidiff
+
 examples: build ## run everything under examples/
 	@for d in examples/*/; do echo "== $$d"; $(MAKE) -s -C $$d WEIR=$(CURDIR)/bin/weir check || exit 1; done
 
@@ -84,23 +101,11 @@ bench: build ## measure everything against its limit; takes some minutes
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 
-engines: ## get an S3 server for the tests and, as root, BuildKit and Docker; some minutes, once
-	@.ci/engines
-
-browser: ## get Chromium and axe-core for the tests of the web pages
-	@.ci/browser
-
-selftest: deps engines base-image ## let weir build weir, on Debian, and install it from a git URL; some minutes
+selftest: ## let weir build weir, on Debian, and install it from a git URL; some minutes
 	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m -run 'Itself|Installed' ./cli/e2e/selftest ./cli/release
 
 vm-test: ## containers and limits on Debian's kernel, with cgroups of version 2; some ten minutes
 	@.ci/vm/run
-
-base-image: ## make the Debian image on which weir builds itself; a minute or two, once
-	@.ci/base-image >/dev/null
-
-deps: ## install what the tests need besides Go: git, ssh, iproute2, iptables, runc, busybox
-	@.ci/deps
 
 clean: ## remove what was built
 	rm -rf bin

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Checks the rules and dashboards. If promtool is not in PATH, it is unpacked from Debian's
-# package into the user's cache directory, without installing the package.
+# Checks the rules and dashboards. promtool comes from PATH, or from the user's cache
+# directory, where make test-deps puts it.
 set -euo pipefail
 cd "$(dirname "$0")"
 
@@ -19,22 +19,10 @@ diff <(awk '$2 == "alert:" {name = $3} sub(/.*severity: /, "") {sub(/[,}].*/, ""
 	<(awk '/^\| Weir/ {print $2, $4}' ../../docs/operate/alerts.md | sort) >&2 ||
 	{ echo "monitoring: alerts.yml (<) and ../../docs/operate/alerts.md (>) have different alerts" >&2; exit 1; }
 
-promtool=$(command -v promtool || true)
-if [ -z "$promtool" ]; then
-	cache=${XDG_CACHE_HOME:-$HOME/.cache}/weir/promtool
-	promtool=$cache/usr/bin/promtool
-	if [ ! -x "$promtool" ] && command -v apt-get >/dev/null; then
-		tmp=$(mktemp -d)
-		trap 'rm -rf "$tmp"' EXIT
-		fetch() { (cd "$tmp" && apt-get -qq download prometheus) >"$tmp/log" 2>&1; }
-		fetch || { apt-get -qq -o DPkg::Lock::Timeout=500 update >/dev/null 2>&1 && fetch; } || cat "$tmp/log" >&2
-		mkdir -p "$cache"
-		for deb in "$tmp"/prometheus_*.deb; do [ -e "$deb" ] && dpkg-deb -x "$deb" "$cache"; done
-	fi
-fi
+promtool=$(command -v promtool || echo "${XDG_CACHE_HOME:-$HOME/.cache}/weir/promtool/usr/bin/promtool")
 if [ ! -x "$promtool" ]; then
-	[ -z "${WEIR_NO_SKIP:-}" ] || { echo "monitoring: there is no promtool (Debian's package prometheus has it)" >&2; exit 1; }
-	echo "monitoring: skipped what needs promtool (Debian's package prometheus has it)"
+	[ -z "${WEIR_NO_SKIP:-}" ] || { echo "monitoring: there is no promtool (make test-deps gets it)" >&2; exit 1; }
+	echo "monitoring: skipped what needs promtool (make test-deps gets it)"
 	exit 0
 fi
 run() { out=$("$promtool" "$@" 2>&1) || { echo "$out" >&2; exit 1; }; }
@@ -43,7 +31,7 @@ run check rules alerts.yml
 run test rules alerts_test.yml
 if command -v python3 >/dev/null; then # the panels' queries, as rules
 	queries=$(mktemp --suffix=.yml)
-	trap 'rm -rf "$queries" ${tmp:+"$tmp"}' EXIT
+	trap 'rm -rf "$queries"' EXIT
 	python3 - dashboards/*.json >"$queries" <<-'END'
 		import json, re, sys
 		def queries(panels):

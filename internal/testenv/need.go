@@ -1,5 +1,5 @@
-// Package testenv helps tests of all packages: it skips those that need something this machine lacks, and
-// compares the tables of metrics in the documents with what is registered. Only tests import it.
+// Package testenv helps tests of all packages: it skips those that are slow or need something this machine
+// lacks, and compares the tables of metrics in the documents with what is registered. Only tests import it.
 package testenv
 
 import (
@@ -8,17 +8,31 @@ import (
 	"testing"
 )
 
-// NeedRoot skips a test that does not run as root.
+// Slow skips a test under -short, which is how make test runs. It is for tests that take more than about a
+// second, or that change the machine. Skipped tests are counted by why, so reuse a reason where one fits.
+func Slow(t testing.TB, why string) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip(why)
+	}
+}
+
+// NeedRoot skips a test that does not run as root, and under -short.
 func NeedRoot(t testing.TB) {
 	t.Helper()
+	Slow(t, "needs root")
 	if os.Getuid() != 0 {
 		Missing(t, "this test needs root")
 	}
 }
 
 // Need returns the path of a program, and skips the test if it is missing.
+// Under -short, only git may be used.
 func Need(t testing.TB, program, pkg string) string {
 	t.Helper()
+	if program != "git" {
+		Slow(t, "needs "+program)
+	}
 	path, err := exec.LookPath(program)
 	if err != nil {
 		Missing(t, "this test needs "+program+": apt-get install "+pkg)
@@ -26,10 +40,11 @@ func Need(t testing.TB, program, pkg string) string {
 	return path
 }
 
-// Missing skips a test and reports what is missing. With WEIR_NO_SKIP, as in CI, it fails the test.
+// Missing skips a test and reports what is missing. With WEIR_NO_SKIP, as in CI, it fails the test,
+// except under -short.
 func Missing(t testing.TB, what string) {
 	t.Helper()
-	if os.Getenv("WEIR_NO_SKIP") != "" {
+	if os.Getenv("WEIR_NO_SKIP") != "" && !testing.Short() {
 		t.Fatal(what)
 	}
 	t.Skip(what)

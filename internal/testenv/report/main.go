@@ -1,0 +1,150 @@
+// Report reads the output of go test -json and prints what plain go test would: a line for each package, and
+// the output of failed tests and builds. It ends with the number of skipped tests for each reason. It exits
+// with 1 if anything failed, or if no package was tested.
+package main
+
+import (
+	"bufio"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+func main() {
+	if err := writeReport(os.Stdout, os.Stdin); err != nil {
+		fmt.Fprintln(os.Stderr, "FAIL:", err)
+		os.Exit(1)
+	}
+}
+
+// event is a line of go test -json. Test is empty if the event is about a whole package.
+type event struct{ Action, Package, Test, Output string }
+
+type report struct {
+	out      io.Writer
+	running  map[string]map[string][]string // the output so far, by package and test
+	skipped  map[string]int                 // by reason
+	failed   []string                       // packages and tests
+	passed   int                            // tests
+	packages int                            // that have ended
+}
+
+func writeReport(out io.Writer, in io.Reader) error {
+	r := &report{out: out, running: map[string]map[string][]string{}, skipped: map[string]int{}}
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, 16<<20)
+	for lines.Scan() {
+		var e event
+		if json.Unmarshal(lines.Bytes(), &e) != nil {
+			r.printf("%s\n", lines.Text())
+			continue
+		}
+		r.handleEvent(e)
+	}
+	for _, pkg := range slices.Sorted(maps.Keys(r.running)) { // the stream was cut off
+		r.handleEvent(event{Action: "fail", Package: pkg})
+	}
+	r.printSummary()
+	switch {
+	case lines.Err() != nil:
+		return fmt.Errorf("read the output of go test: %w", lines.Err())
+	case len(r.failed) > 0:
+		return errors.New(strings.Join(r.failed, "\n      "))
+	case r.packages == 0:
+		return errors.New("go test reported no package")
+	}
+	return nil
+}
+
+func (r *report) handleEvent(e event) {
+	if e.Package == "" { // from the compiler
+		r.printf("%s", e.Output)
+		if e.Action == "build-fail" {
+			r.failed = append(r.failed, "a package does not compile")
+		}
+		return
+	}
+	if r.running[e.Package] == nil {
+		r.running[e.Package] = map[string][]string{}
+	}
+	tests := r.running[e.Package]
+	switch e.Action {
+	case "output":
+		if !strings.HasPrefix(e.Output, "=== ") {
+			tests[e.Test] = append(tests[e.Test], e.Output)
+		}
+	case "pass", "fail", "skip":
+		if e.Action == "fail" {
+			r.failed = append(r.failed, strings.TrimSpace(e.Package+" "+e.Test))
+		}
+		if e.Test == "" {
+			r.endPackage(e, tests)
+		} else {
+			r.endTest(e, tests[e.Test])
+			delete(tests, e.Test)
+		}
+	}
+}
+
+func (r *report) endTest(e event, output []string) {
+	switch e.Action {
+	case "pass":
+		r.passed++
+	case "skip":
+		r.skipped[findSkipReason(output)]++
+	case "fail":
+		r.printf("%s", strings.Join(output, ""))
+	}
+}
+
+func (r *report) endPackage(e event, tests map[string][]string) {
+	r.packages++
+	delete(r.running, e.Package)
+	own := tests[""]
+	delete(tests, "")
+	if e.Action == "fail" {
+		// A panic or a timeout leaves its message with a test that never ended.
+		for _, test := range slices.Sorted(maps.Keys(tests)) {
+			r.printf("%s", strings.Join(tests[test], ""))
+		}
+	} else if len(own) > 0 {
+		own = own[len(own)-1:] // the line with "ok"
+	}
+	r.printf("%s", strings.Join(own, ""))
+}
+
+var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+
+// findSkipReason returns the last message that a skipped test logged.
+func findSkipReason(output []string) string {
+	for _, line := range slices.Backward(output) {
+		if m := logLine.FindStringSubmatch(line); m != nil {
+			return m[1]
+		}
+	}
+	return "no reason given"
+}
+
+func (r *report) printSummary() {
+	total := 0
+	for _, n := range r.skipped {
+		total += n
+	}
+	r.printf("\n%d tests and subtests passed, %d were skipped\n", r.passed, total)
+	for _, reason := range slices.SortedFunc(maps.Keys(r.skipped), func(a, b string) int {
+		return cmp.Or(r.skipped[b]-r.skipped[a], cmp.Compare(a, b))
+	}) {
+		r.printf("%5d  %s\n", r.skipped[reason], reason)
+	}
+}
+
+func (r *report) printf(format string, args ...any) {
+	_, _ = fmt.Fprintf(r.out, format, args...) // the exit status tells the result even if nobody reads this
+}

@@ -1,0 +1,50 @@
+package main
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestReportOfRealRuns(t *testing.T) {
+	for name, c := range map[string]struct {
+		body, want string
+		fails      bool
+	}{
+		"pass":        {`t.Log("hidden")`, "ok  \texample", false},
+		"skip":        {`for range 2 { t.Run("", func(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }) }`, "    2  needs root\n", false},
+		"failure":     {`t.Error("wrong sum")`, "wrong sum", true},
+		"crash":       {`go func() { panic("broken") }(); select {}`, "panic: broken", true},
+		"build error": {`missing()`, "undefined: missing", true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for file, text := range map[string]string{
+				"go.mod":    "module example\ngo 1.26\n",
+				"a_test.go": "package example\nimport \"testing\"\nfunc TestA(t *testing.T) { " + c.body + " }\n",
+			} {
+				if err := os.WriteFile(filepath.Join(dir, file), []byte(text), 0o644); err != nil {
+					t.Fatal(err)
+				}
+			}
+			cmd := exec.Command("go", "test", "-json", "-vet=off")
+			cmd.Dir = dir
+			events, _ := cmd.Output() // some runs are meant to fail
+			var out strings.Builder
+			err := writeReport(&out, strings.NewReader(string(events)))
+			if got := out.String(); (err != nil) != c.fails || !strings.Contains(got, c.want) || strings.Contains(got, "hidden") {
+				t.Errorf("got error %v, want failure %t and %q in:\n%s", err, c.fails, c.want, got)
+			}
+		})
+	}
+}
+
+func TestIncompleteStreamFails(t *testing.T) {
+	for _, events := range []string{"", `{"Action":"pass","Package":"a"}` + "\n" + `{"Action":"start","Package":"b"}`} {
+		if writeReport(new(strings.Builder), strings.NewReader(events)) == nil {
+			t.Errorf("%q passed", events)
+		}
+	}
+}
