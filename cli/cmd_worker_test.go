@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
 
@@ -17,9 +18,7 @@ import (
 // configuration, so that its service manager does not start it again and again. What may
 // come back by itself does not.
 func TestExitCodesOfWorkersThatCannotStart(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only a worker that is root has another job user")
-	}
+	testenv.NeedRoot(t)
 	base := t.TempDir()
 	open, closed := filepath.Join(base, "open"), filepath.Join(base, "closed")
 	for dir, mode := range map[string]os.FileMode{base: 0o755, filepath.Dir(base): 0o755, open: 0o755, closed: 0o700} {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -23,6 +24,7 @@ func stateWithWorker(t testing.TB, config *pb.PoolConfig) *fsm.State {
 
 // TestHintsAreBounded fills a pool's hints: the least recently used are dropped.
 func TestHintsAreBounded(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := stateWithWorker(t, nil)
 	build := func(at int, hint string) {
 		c := fsmtest.Submit("alice", "linux", "", withHint(hint), func(c *pb.SubmitJob) { c.GrantTo = "w1" })

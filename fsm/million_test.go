@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -64,6 +65,7 @@ func heapBytes() int64 {
 
 // TestMemoryPerJob limits a queued job with a small spec to 1 KB of heap, also after a restore.
 func TestMemoryPerJob(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const jobs = 50_000
 	s, live := filledState(t, jobs)
 	data := snapshot(t, s)

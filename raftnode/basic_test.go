@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // stores runs a test over both log stores.
@@ -20,6 +22,7 @@ func stores(t *testing.T, test func(t *testing.T, tune func(*Config))) {
 }
 
 func TestThreeNodesMakeOneClusterAndSurviveTheirLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -97,6 +100,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 
 // Where the node that is asked first cannot take over, another one does.
 func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -125,6 +129,7 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 
 // The leadership does not go to a dead node, though Raft may know of no difference.
 func TestLeadershipGoesToALiveNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 5, steady)
 	c.startAll()
@@ -148,6 +153,7 @@ func TestLeadershipGoesToALiveNode(t *testing.T) {
 }
 
 func TestProposalsAreAnsweredByPosition(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); steady(c) })
 		c.startAll()
@@ -179,6 +185,7 @@ func TestProposalsAreAnsweredByPosition(t *testing.T) {
 }
 
 func TestProposeRequiresLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -200,6 +207,7 @@ func TestProposeRequiresLeader(t *testing.T) {
 }
 
 func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -225,6 +233,7 @@ func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
 }
 
 func TestVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -243,6 +252,7 @@ func TestVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
 }
 
 func TestTransfer(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -259,6 +269,7 @@ func TestTransfer(t *testing.T) {
 
 // A follower learns of a commit a moment after the leader, unless it asks.
 func TestFollowersCatchUp(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

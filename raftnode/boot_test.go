@@ -11,6 +11,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestDecide(t *testing.T) {
@@ -72,6 +74,7 @@ func TestDecide(t *testing.T) {
 
 // An even number of nodes is made a cluster of, with a warning, once.
 func TestEvenNumberOfNodesIsWarnedOf(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for expect, want := range map[int]int{1: 0, 2: 2} {
 		var log syncBuffer
@@ -119,6 +122,7 @@ func TestEmptyNodeAgreesToOneClusterAtATime(t *testing.T) {
 }
 
 func TestWipedNodeIsReplaced(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -139,6 +143,7 @@ func TestWipedNodeIsReplaced(t *testing.T) {
 }
 
 func TestWipedLeaderIsReplaced(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -151,6 +156,7 @@ func TestWipedLeaderIsReplaced(t *testing.T) {
 }
 
 func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -322,6 +328,7 @@ func TestFollowerDoesNotConfirmAMove(t *testing.T) {
 }
 
 func TestRemoveKeepsALiveMajority(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -364,12 +371,14 @@ func TestRemoveKeepsALiveMajority(t *testing.T) {
 
 // A node that was removed says so, and what brings it back, also after a start.
 func TestRemovedNodeSaysSo(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for what, down := range map[string]bool{"removed alive": false, "removed while it was down": true} {
 		t.Run(what, func(t *testing.T) { removedNodeSaysSo(t, down) })
 	}
 }
 
 func TestVoterThatHasJustDiedDoesNotCount(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

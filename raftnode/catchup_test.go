@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -26,6 +27,7 @@ func (n *testNode) readyWith(commands int) {
 
 // Over a slow link the entries come late, and the heartbeats do not.
 func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for name, away := range map[string]func(n *testNode) (back func()){
 		"restarted":   func(n *testNode) func() { n.kill(); return n.start },
 		"partitioned": func(n *testNode) func() { n.cluster.net.cut(n.addr); return func() { n.cluster.net.heal(n.addr) } },

@@ -6,12 +6,15 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // Three nodes under random cuts, deaths, stalls and store errors, with commands
 // proposed all the while: in the end every acknowledged command is there, once,
 // in the same order everywhere.
 func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		seed := uint64(time.Now().UnixNano())
 		t.Logf("seed %d", seed)

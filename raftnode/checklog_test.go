@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // afterASnapshot is a cluster of three in which one node was away, has installed the
@@ -46,6 +48,7 @@ func (n *testNode) change(do func(store logStore, first, last uint64) error) {
 }
 
 func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
 		late.change(func(store logStore, first, last uint64) error {
@@ -65,6 +68,7 @@ func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 // Earlier releases left the old entries in a bolt log, with a gap behind them. They may be
 // others than the cluster's.
 func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c, late := afterASnapshot(t, func(*Config) {})
 	late.change(func(store logStore, _, _ uint64) error {

@@ -8,9 +8,12 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestDataDirRefusals(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for name, test := range map[string]struct {
 		damage func(dir string) error

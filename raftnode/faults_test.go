@@ -13,6 +13,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // keepProposing has a write under way for as long as the returned function is
@@ -49,6 +51,7 @@ func (c *testCluster) keepProposing() (stop func() (acknowledged []string)) {
 }
 
 func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -82,6 +85,7 @@ func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
 }
 
 func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -154,6 +158,7 @@ func TestFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 }
 
 func TestLeaderWhoseStoreFailsStepsDown(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -167,6 +172,7 @@ func TestLeaderWhoseStoreFailsStepsDown(t *testing.T) {
 }
 
 func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

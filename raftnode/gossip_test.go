@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestGossipKey(t *testing.T) {
@@ -57,6 +58,7 @@ func TestGossipListensOnlyAtItsHostName(t *testing.T) {
 
 // Behind NAT, the advertised name stands for an address that the machine does not have.
 func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const public = "203.0.113.7" // reserved for documentation
 	if isLocalAddress(public) {
 		t.Skip("this machine can listen at any address")
@@ -83,6 +85,7 @@ func freePort(t *testing.T) string {
 // Where gossip finds the others, each node need be told of one only; and none once
 // they are a cluster.
 func TestGossipNeedsOneAddress(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")
 	must(t, WriteGossipKey(key))
@@ -178,6 +181,7 @@ func (h *halves) DialAddressTimeout(to memberlist.Address, timeout time.Duration
 
 // After a long partition each half holds the other's nodes for dead.
 func TestGossipHealsAfterALongPartition(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")
 	must(t, WriteGossipKey(key))

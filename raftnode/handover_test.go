@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // leads waits until a node leads, whoever does now.
@@ -25,6 +27,7 @@ func (c *testCluster) leads(n *testNode) {
 // A follower's disk hangs with an entry. Whatever is tried with it then, the leader goes
 // on, in this term and when it is elected again.
 func TestFailedTransferStopsNoCommits(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -81,6 +84,7 @@ func (n *testNode) commitsAfterFailedTransfers(hung *testNode) (prompt int) {
 }
 
 func TestTransferSkipsUnfitMembers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -112,6 +116,7 @@ func TestTransferSkipsUnfitMembers(t *testing.T) {
 
 // Proposals wait while the leadership is handed over. Each is answered once, and truly.
 func TestProposalsDuringTransfers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

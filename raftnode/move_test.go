@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func (n *testNode) takeNewAddress() {
@@ -45,6 +46,7 @@ func (c *testCluster) awaitStoredAddresses() {
 }
 
 func TestMovedNodesElectALeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	moveAll := func(c *testCluster) {
 		for _, n := range c.nodes {
@@ -83,6 +85,7 @@ func TestMovedNodesElectALeader(t *testing.T) {
 
 // Two voters know only a member without a vote, which has moved too.
 func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, func(config *Config) { config.MayVote = func(NodeID) error { return ErrNoVote } })
 	c.startAll()
@@ -109,6 +112,7 @@ func TestMovedVotersMeetThroughANonvoter(t *testing.T) {
 }
 
 func TestMoveToTheAddressOfAStoppedMemberKeepsThatMember(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for _, down := range []int{0, 2} { // before and after the other in the configuration
 		c := stoppedCluster(t, 3)
@@ -130,6 +134,7 @@ func TestMoveToTheAddressOfAStoppedMemberKeepsThatMember(t *testing.T) {
 }
 
 func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := stoppedCluster(t, 3)
 	seeker, moved := c.nodes[0], c.nodes[1]
@@ -158,6 +163,7 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 }
 
 func TestFoundAddressYieldsToTheConfiguration(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	var book addressBook
 	first, later := Peer{"id", "n1", "a:1"}, Peer{"id", "n1", "c:1"}
 	book.recordMove(first, "b:1")

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -132,6 +133,7 @@ func (n *testNode) membership(as *mtls.Node) pb.MembershipClient {
 }
 
 func TestMembershipService(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -184,6 +186,7 @@ func TestMembershipService(t *testing.T) {
 }
 
 func TestFailedTransferIsRefusedWithItsReason(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -218,6 +221,7 @@ func TestAddMemberSaysWhatIsMissing(t *testing.T) {
 }
 
 func TestAddMemberByHand(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -33,6 +34,7 @@ func unjoined(c *Config) {
 }
 
 func TestAddedNonVoterIsNotPromoted(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, unjoined)
 	c.startAll()
@@ -83,6 +85,7 @@ func TestAddedNonVoterIsNotPromoted(t *testing.T) {
 
 // n4 has no vote. It alone answers the leader, which may have been replaced by then.
 func TestMembersWithoutAVoteConfirmNoLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, func(c *Config) {
 		unjoined(c)
@@ -110,6 +113,7 @@ func TestMembersWithoutAVoteConfirmNoLeader(t *testing.T) {
 
 // An answer to what was asked before a read began confirms nothing for that read.
 func TestConfirmedCountsLaterQuestions(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // lineCount is a log of which only the length counts.
@@ -23,6 +25,7 @@ func (c *lineCount) Write(p []byte) (int, error) {
 
 // A resolver's error names the port from which it has asked.
 func TestNameThatDoesNotResolveIsLoggedOnce(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	var asked atomic.Int64
 	var log lineCount

@@ -4,6 +4,8 @@ import (
 	"crypto/rand"
 	"fmt"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // noise is a command that no compression makes smaller.
@@ -25,6 +27,7 @@ func (n *testNode) catchesUp(commands int) {
 }
 
 func TestCatchingUpOverASlowLink(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Run("log", func(t *testing.T) {
 		t.Parallel()
 		c := newTestCluster(t, 3, nil) // whose calls may last for a second

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func (n *testNode) snapshots() []*raft.SnapshotMeta {
@@ -101,6 +103,7 @@ func TestFollowerFarBehindGetsASnapshot(t *testing.T) {
 }
 
 func TestSnapshotsAreTakenWhenDue(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, func(c *Config) { c.SnapshotBytes = 64 << 10; c.TrailingLogs = 5 })
 	c.startAll()
@@ -120,6 +123,7 @@ func TestSnapshotsAreTakenWhenDue(t *testing.T) {
 // A snapshot right after a membership change, without a command in between: Raft
 // alone would refuse it.
 func TestSnapshotAfterAConfigurationEntry(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()

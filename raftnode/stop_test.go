@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // asked is one proposal of a test.
@@ -99,6 +101,7 @@ func (f *flood) verify(t *testing.T, state []string) (unknown int) {
 
 // A node that stops owes an answer to every proposal: one, and a true one.
 func TestProposalsAreAnsweredOnceWhenTheNodeStops(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for name, test := range map[string]struct {
 		nodes int
 		cut   bool

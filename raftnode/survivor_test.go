@@ -7,11 +7,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A cluster goes on with one node of three. The others come back with their old data, and
 // although they are a majority of the old cluster, they have no say before they are reset.
 func TestRecoverALostMajority(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
@@ -64,6 +67,7 @@ func TestRecoverALostMajority(t *testing.T) {
 
 // An empty node that waits for its cluster's leader joins the recovered cluster by itself.
 func TestWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // newTerms of a node that is never asked for anything but its metrics.
@@ -17,6 +19,7 @@ func testTerms(lead func(context.Context) error) *terms {
 }
 
 func TestTermWaitsForTheOneBefore(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -76,6 +79,7 @@ func TestTermWaitsForTheOneBefore(t *testing.T) {
 }
 
 func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -94,6 +98,7 @@ func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 // A leader whose work has ended, and from whom nobody can take over, works on; and
 // it tries to hand over again when that has ended too.
 func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, steady)
 	c.startAll()
@@ -137,6 +142,7 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 }
 
 func TestObserverSeesEveryEntryOnEveryNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	var mu sync.Mutex
 	seen := map[string][]any{}

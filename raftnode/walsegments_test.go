@@ -11,6 +11,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	wal "github.com/hashicorp/raft-wal"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const testSegment = 16 << 10
@@ -74,6 +76,7 @@ func (w *testWAL) sealed() (file string, size int64) {
 
 // A node may stop at the very moment at which a segment is full, compacted or not.
 func TestWALContinuesAfterSealedSegment(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
 		w, met := &testWAL{t: t, dir: t.TempDir(), first: 1}, 0
@@ -97,6 +100,7 @@ func TestWALContinuesAfterSealedSegment(t *testing.T) {
 // The write that fills a segment may be cut off anywhere, by a crash or a full disk. It
 // was not acknowledged then; all before it was. What is left of it may look like entries.
 func TestWALContinuesInTornSegment(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	whole := &testWAL{t: t, dir: t.TempDir(), first: 1}
 	file, size := "", int64(0)

@@ -12,6 +12,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
@@ -121,6 +122,7 @@ func TestDrainDoesNotWaitForEverForTheCluster(t *testing.T) {
 }
 
 func TestRevokedWorkerKillsItsJobsAndSaysWhy(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b := newFixture(t)
 	b.start()
 	b.grant(1, "stubborn")

@@ -27,6 +27,7 @@ import (
 
 // docs/reference/worker-metrics.md lists every metric that a worker has.
 func TestTheMetricsAreDocumented(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	b := newFixture(t)
 	runner, err := supervise.New(t.Context())
 	if err != nil {

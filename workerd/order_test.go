@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 )
@@ -123,6 +124,7 @@ func TestLeaseIsDurableBeforeItsJobBegins(t *testing.T) {
 
 // A lease whose number the disk refuses is given back, and its job never begins.
 func TestLeaseThatTheDiskRefusesIsNotStarted(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b, d := newFixture(t), newDisk()
 	b.start(func(c *Config) { c.syncJournal = d.sync })
 	d.breaks(unix.EIO)

@@ -13,6 +13,8 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The cluster can ask for nothing but what the worker's operator named, and the
@@ -31,6 +33,7 @@ func TestPagesOfOtherMachinesAreRefused(t *testing.T) {
 }
 
 func TestLargePageIsRefused(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	var size int
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		io.WriteString(w, strings.Repeat("x", size))

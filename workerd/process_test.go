@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -93,6 +94,7 @@ func TestKilledWorkerGivesUpItsAttemptsAndDeliversItsResults(t *testing.T) {
 }
 
 func TestStoppedWorkerIsFencedWhenItResumes(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b := newFixture(t)
 	b.Welcome.HeartbeatMs = 200 // it has missed some when it continues
 	p, first := b.startProcess()

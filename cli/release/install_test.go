@@ -85,6 +85,7 @@ func (u *user) plan(dir, command, what string) string {
 // module of somebody else's: go finds all that it would compile. make selftest also installs and
 // runs the program.
 func TestInstalledFromAGitURL(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	u := newUser(t)
 	said := u.plan(u.dir, "install", modulePath+"/cli/weir@v0.1.0")
 	if want := "mod\\t" + modulePath + "\\tv0.1.0\\t"; !strings.Contains(said, want) {

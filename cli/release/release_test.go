@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestChangelogHasAPage(t *testing.T) {
@@ -90,6 +92,7 @@ func TestRefusals(t *testing.T) {
 
 // The same programs make the same bytes, wherever they lie and whenever that is.
 func TestArtifactsAreReproducible(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	self, err := os.ReadFile("/proc/self/exe") // a Go program, which tells its modules
 	if err != nil {
 		t.Fatal(err)

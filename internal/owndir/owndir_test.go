@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func must(t *testing.T, err error) {
@@ -61,6 +63,7 @@ func TestRemoveAllStopsAtLinksAndMounts(t *testing.T) {
 	kept, point := filepath.Join(other, "kept"), filepath.Join(dir, "disk")
 	must(t, errors.Join(os.MkdirAll(point, 0o700), os.WriteFile(kept, nil, 0o600), os.Symlink(other, filepath.Join(dir, "link"))))
 	t.Run("mount", func(t *testing.T) {
+		testenv.Slow(t, "makes namespaces or mounts")
 		runtime.LockOSThread() // never unlocked, so the namespace ends with the test
 		if err := syscall.Unshare(syscall.CLONE_NEWNS); err != nil {
 			t.Skip("needs a mount namespace:", err)

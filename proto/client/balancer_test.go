@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -17,6 +18,7 @@ import (
 
 // A node that is cut off from the others keeps its connections, so only a new one leads elsewhere.
 func TestBalancerIsDialledAgainWhenItsNodeCannotAnswer(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	cutOff := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		return nil, status.Error(codes.Unavailable, "no leader")
 	}}

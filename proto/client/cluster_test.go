@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/clustertest"
@@ -83,6 +84,7 @@ func TestBuildsThroughAPipe(t *testing.T) {
 // that comes meanwhile hears each time that nothing has come of it yet. The same request
 // makes another build each time.
 func TestBuildsRideOutALostQuorum(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{}), "p", "w1", 2, builds)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/dial/dialtest"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -17,6 +18,7 @@ func namedCluster(t *testing.T) *cluster {
 }
 
 func TestNameServersMayBeSlowOrSilent(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	server, c := dialtest.UseNameServer(t), namedCluster(t)
 	for _, answer := range []dialtest.Answer{{IPs: dialtest.Loopback.IPs, Delay: DefaultRetryFor}, {Silent: true}} {
 		server.Set(answer)

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -154,6 +155,7 @@ func (s *slowStory) Log(d *pb.LogData) error {
 
 // A slow terminal gets the whole log of a job that ended long ago.
 func TestFollowGivesASlowTakerTheWholeLog(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	const grace = time.Second
 	node := &fakeNode{watch: over, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -190,6 +192,7 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 
 // An outage after the job's end is no silence of the log. It may last as long as the client retries.
 func TestFollowWaitsOutAnOutage(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	const grace = 500 * time.Millisecond
 	for _, c := range []struct {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -43,6 +44,7 @@ func candidate() (*pb.NodeStatus, error) {
 // Who follows a job hears once, and soon, what each node says of a lost quorum, and
 // then that it is over.
 func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	var back atomic.Bool
 	var lines told
@@ -83,6 +85,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 // A node without a leader tells again and again that a log pauses. That is told once,
 // and does not keep the client waiting for longer than it retries.
 func TestPauseDoesNotCountAsProgress(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	const retryFor = 6 * time.Second
 	node := &fakeNode{status: candidate, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -106,6 +109,7 @@ func TestPauseDoesNotCountAsProgress(t *testing.T) {
 // A client that knows some nodes only hears from these that there is a leader: a stream
 // that had to be opened again is no outage.
 func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	asked, lives := make(chan struct{}, 100), 0
 	node := &fakeNode{

@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // A node falls silent in the middle of a log, with its connections open: the log
 // goes on from another one, before a keepalive would tell.
 func TestTailLeavesASilentNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	frozen := make(chan struct{})
 	defer close(frozen)
 	silent := &fakeNode{
@@ -43,6 +45,7 @@ func TestTailLeavesASilentNode(t *testing.T) {
 
 // A node that says nothing because there is nothing to say keeps its stream.
 func TestTailStaysWithAQuietNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	asked := make(chan struct{}, 16)
 	quiet := &fakeNode{
 		readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -72,6 +75,7 @@ func TestTailStaysWithAQuietNode(t *testing.T) {
 // A log says nothing for longer than the client retries, and then its node goes:
 // the time for retries begins there.
 func TestRetryForCountsFromTheFailure(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	lives := 0
 	quiet := &fakeNode{

@@ -6,11 +6,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // The time spent waiting for a node does not make a stream one that has worked.
 func TestWatchGivesUp(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	a := &fakeNode{}
 	cl := newCluster(t, a).client(t, Options{RetryFor: servedThreshold + time.Second})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -15,6 +16,7 @@ import (
 // What is new is refused while a member is of an older build, which would stop at
 // it; once that is upgraded it works.
 func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Older: fsm.AllowanceLevel - 1})
 	c.NewPool("arm", nil)
 	c.NewClient("ci")

@@ -6,12 +6,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Nodes that join, get a vote and come back without their data are in the audit, which
 // says that they did it themselves.
 func TestTheAuditHasWhatNodesDoThemselves(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	fourth := c.AddNode("n4")

@@ -5,6 +5,7 @@ package clustertest
 import (
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -13,6 +14,7 @@ import (
 // The audit has changes of the state and of the members, made through a follower,
 // with who made them and from where; it outlives the nodes' processes.
 func TestAuditOfChanges(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	c.NewPool("linux", nil)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -19,6 +20,7 @@ import (
 // A client, or a pool, and its capability are two commits, and the leader dies
 // between them: the same call, made again, ends what was begun.
 func TestLeaderDiesBetweenTwoCommits(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	admin := c.Client(c.Admin)
 	_, clientHash := newToken()

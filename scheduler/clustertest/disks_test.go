@@ -2,11 +2,16 @@
 
 package clustertest
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
 
 // All disks are replaced, one after the other, each as soon as the last node calls itself
 // ready: every job is there, with its log.
 func TestDisksReplacedOneAfterTheOther(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	ledger := workload(t, c, 60, func() {})
 	ledger.await() // no worker has a log any more

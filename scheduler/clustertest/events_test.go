@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -156,6 +157,7 @@ func TestEventsThatANodeHasForgotten(t *testing.T) {
 
 // Who may see less sees less.
 func TestEventsForOthers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("linux", nil)
 	c.NewPool("other", nil)

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -121,6 +122,7 @@ func TestLeaderStops(t *testing.T) {
 // The leader is cut off from the other nodes, while clients and workers still
 // reach it: it must not answer for the cluster any more.
 func TestLeaderIsCutOff(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	onEachStore(t, func(t *testing.T, c *Cluster) {
 		workload(t, c, 400, func() {
 			old, followers := c.roles()
@@ -139,6 +141,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 // One node of three that was emptied comes back as a new one. Two wait, say for what, and
 // never make a second cluster.
 func TestWipedNodes(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	ledger := workload(t, c, 100, func() {})
 	first := string(c.Nodes[0].Server.Store().Node().ClusterID())
@@ -227,6 +230,7 @@ func voters(c *Cluster) int { return c.Leader().Server.Store().Node().Status().V
 
 // Without a quorum every call ends by itself, with what is known and what to do; stale reads work.
 func TestLostQuorum(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	cap := c.NewClient("ci")
@@ -295,6 +299,7 @@ func TestLostQuorum(t *testing.T) {
 // Workers cannot reach the leader, only followers: their sessions are relayed
 // and no job restarts.
 func TestWorkersReachOnlyFollowers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	worker := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 8000})

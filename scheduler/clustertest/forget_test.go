@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -15,6 +16,7 @@ import (
 
 // A worker that works is not forgotten behind its back; one that has stopped is.
 func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	with := c.NewPool("p", nil)
@@ -70,6 +72,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 // A machine that died without a word leaves its session open: its name can be
 // freed before the session's time is over.
 func TestASilentWorkerCanBeForgotten(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 10_000}) // it is silent after 5 s, and its session over after 10 s
 	session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, c.Nodes[0])).Session(bearer(c.Context(), with))

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -71,6 +72,7 @@ func TestOneNode(t *testing.T) {
 
 // Whatever a client asks, it may ask any node.
 func TestFollowersAnswerEverything(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	builds := NewBuilds()
@@ -213,6 +215,7 @@ func TestCancelInEveryState(t *testing.T) {
 // Many jobs over one stream: each is answered, refusals one by one. What a leader
 // leaves unanswered is sent again.
 func TestSubmitStream(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	token := c.NewClient("ci")
@@ -288,6 +291,7 @@ func submitAll(ctx context.Context, cl *client.Client, open map[uint64]*pb.Submi
 }
 
 func TestWatchSettled(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	worker := c.NewPool("p", nil)

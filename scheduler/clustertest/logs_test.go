@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -17,6 +18,7 @@ import (
 // A log is followed while the leader dies, twice: not a byte is lost or comes
 // twice, and what comes after a failover is what the build writes then.
 func TestLogSurvivesLeaders(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
@@ -74,6 +76,7 @@ func TestLogSurvivesLeaders(t *testing.T) {
 // any more. Who reads through a follower goes on with the next leader, long
 // before a keepalive would tell.
 func TestLogSurvivesASilentLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	builds := NewBuilds()
 	c.StartWorker(c.NewPool("p", nil), "p", "w1", 1, builds)
@@ -119,6 +122,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 
 // A node that lags does not take an earlier attempt's log for the latest one.
 func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	builds := NewBuilds()
@@ -171,6 +175,7 @@ func readAll(ctx context.Context, cl *client.Client, job uint64) (attempt uint32
 // Two nodes are replaced, one after the other: every log still reads, on every
 // node.
 func TestReplacedNodesGetTheLogs(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	ledger := workload(t, c, 40, func() {})
 	for _, n := range c.Followers() {

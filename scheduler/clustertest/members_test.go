@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -18,6 +19,7 @@ import (
 
 // The whole cluster stops and starts again from its disks.
 func TestRestartFromDisk(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	ledger := workload(t, c, 100, func() {})
 	for _, n := range c.Nodes {
@@ -30,6 +32,7 @@ func TestRestartFromDisk(t *testing.T) {
 }
 
 func TestMembershipByOperators(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	follower := c.Followers()[0]
@@ -68,6 +71,7 @@ func TestMembershipByOperators(t *testing.T) {
 // The leader is removed like any other member, whichever node is asked, and the
 // audit has it.
 func TestTheLeaderIsRemoved(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	c.AddNode("n4").Start()

@@ -9,12 +9,14 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // The leader dies before it has given a client up, or seen it. The next one cancels
 // the jobs that were to end with such clients, and not that of a client who comes to it.
 func TestJobsOfClientsThatDieWithTheLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{})
 	builds := NewBuilds()

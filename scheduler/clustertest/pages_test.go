@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd"
 )
@@ -18,6 +19,7 @@ import (
 // Every node passes on the metrics of every worker, its machine's and those that
 // the worker names, and lists them all for Prometheus.
 func TestWorkerMetricsThroughAnyNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	exporter := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintln(w, "room_temperature_celsius 21.5")

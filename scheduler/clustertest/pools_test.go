@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -18,6 +19,7 @@ import (
 // Operators change one pool at the same time, through every node, each another
 // choice: none is lost.
 func TestChangesOfOnePoolAtTheSameTime(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("p", &pb.PoolConfig{TimeLimitMs: 77_000})
 	choices := []string{

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -48,6 +49,7 @@ func (c *Cluster) awaitUnready(n *Node, why string) {
 }
 
 func TestANodeWithoutAQuorumIsNotReady(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	left, others := c.roles()
 	c.awaitReady(left)
@@ -61,6 +63,7 @@ func TestANodeWithoutAQuorumIsNotReady(t *testing.T) {
 }
 
 func TestANodeWithAStalledDiskIsNotReady(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	stalled := c.Followers()[0]
 	c.awaitReady(stalled)

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -71,6 +72,7 @@ func TestLeaderDiesBetweenSubmitAndReply(t *testing.T) {
 // The leader applies the end of an attempt and dies before it says so: the worker
 // reports it again and is answered, and the job has settled once.
 func TestLeaderDiesBetweenFinishAndReply(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	builds := NewBuilds()
 	w := c.StartWorker(c.NewPool("p", nil), "p", "w1", 1, builds)

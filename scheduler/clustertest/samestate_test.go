@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -16,6 +17,7 @@ import (
 // A node whose state is not that of the others notices it, neither serves nor leads, also after a
 // restart, and is as the others once it is reset.
 func TestANodeThatDiffersDoesNotServe(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{HashEvery: 50 * time.Millisecond})
 	odd := c.Followers()[0]
 	odd.Stop()

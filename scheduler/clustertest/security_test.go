@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -40,6 +41,7 @@ func bearer(ctx context.Context, with capability.Capability) context.Context {
 // A capability is revoked while its holder reads a log that grows, watches a job
 // and submits, through every node: all of it ends within a second.
 func TestRevocationEndsStreamsEverywhere(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	worker := c.NewPool("p", nil)
@@ -105,6 +107,7 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 // A revoked worker loses its leases at once: its jobs run elsewhere, without a
 // failed attempt.
 func TestRevokedWorker(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	good := c.NewPool("p", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 2 * Timeout.Milliseconds()}) // nothing moves for its silence
@@ -246,6 +249,7 @@ func TestMonitoringPages(t *testing.T) {
 
 // An operator of some pools operates these, and not the cluster.
 func TestAnOperatorOfOnePool(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("mine", nil)
 	c.NewPool("other", nil)

@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
@@ -18,6 +19,7 @@ import (
 // The leader stands still with calls in flight, its connections open: those that
 // were passed on to it go to the next one, and its own clients ask another node.
 func TestCallsOutliveASilentLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
@@ -62,6 +64,7 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 // A follower passes a stream on to a leader that it cannot connect to; the next
 // leader gets it.
 func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")

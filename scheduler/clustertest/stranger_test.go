@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -28,6 +29,7 @@ import (
 // streams with one, and says hello only when that node has become the leader, is
 // refused all the same.
 func TestAStrangerWaitsForANodeToLead(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
@@ -60,6 +62,7 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 // A worker that reaches only a follower has both its streams relayed. They end
 // within a second of the revocation of its capability.
 func TestRevocationEndsRelayedStreams(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
@@ -142,6 +145,7 @@ func TestDistrustIsAuditedAndPaced(t *testing.T) {
 // A worker whose session is ended for its silence hears why, and that it may
 // come again: through the leader as through a follower.
 func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: fsm.MinLeaseTTL})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -29,6 +30,7 @@ const near = 10 * time.Second
 // A node whose clock is a year ahead leads: the cluster goes by the others' clocks, so that
 // it takes submits, lets jobs wait and keeps its history. The node says what is wrong.
 func TestAClockThatIsAheadDoesNotCount(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	worker := c.NewPool("p", nil)
 	c.NewPool("idle", nil)
@@ -74,6 +76,7 @@ func (c *Cluster) awaitWarning(cl *client.Client, text string) {
 
 // All nodes were down for a while: the first job after it has the right time.
 func TestTimeIsRightAfterAStopOfAllNodes(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	ci := c.Client(c.NewClient("ci"))
@@ -94,6 +97,7 @@ func TestTimeIsRightAfterAStopOfAllNodes(t *testing.T) {
 // The clocks of all nodes were two hours ahead, and were set right: the cluster's time still
 // is ahead, and refuses submits. An operator sets it back.
 func TestSetTime(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const ahead = 2 * time.Hour
 	c := Start(t, Options{Ahead: ahead})
 	worker := c.NewPool("p", nil)

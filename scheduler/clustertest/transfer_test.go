@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler"
 )
 
@@ -16,6 +17,7 @@ import (
 // committed, and then its term goes on: every grant, result and log that was
 // turned away is taken up again, without an election.
 func TestTransferToUnreachableNode(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := NewBuilds()
 	waiting, with := c.NewLedger(builds), c.NewPool("q", nil)

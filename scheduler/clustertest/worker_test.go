@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
 )
@@ -42,6 +43,7 @@ const leastHold = 2*4*time.Second - 1200*time.Millisecond
 // live. Then the jobs are lost and run again, and what the workers did meanwhile
 // counts for nothing.
 func TestAllWorkersFallSilent(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
@@ -87,6 +89,7 @@ func TestAllWorkersFallSilent(t *testing.T) {
 // A cut of five seconds between all workers and all nodes restarts nothing, with
 // the default settings.
 func TestShortCutRestartsNothing(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Change: func(c *scheduler.Config) { c.Profile = "default" }})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
@@ -109,6 +112,7 @@ func TestShortCutRestartsNothing(t *testing.T) {
 
 // A worker that is killed and comes back gives its attempts up at once.
 func TestWorkerRestarts(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
@@ -17,6 +18,7 @@ import (
 // and wide jobs are passed over for a while; half of all have limits, and half have priorities
 // and jobs that workers have failed or were lost with.
 func TestAgainstModel(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for seed := range uint64(200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { compareWithModel(t, seed) })
 	}

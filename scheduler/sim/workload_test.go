@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func readExample(t *testing.T, name string) *Workload {
@@ -135,6 +137,7 @@ func TestSkewedItems(t *testing.T) {
 
 // When hints repeat, the default policy waits for a cache only as long as that pays off.
 func TestStealingHelps(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	w := readExample(t, "warm.json")
 	mean, p95 := map[Policy]time.Duration{}, map[Policy]time.Duration{}
 	for _, p := range []Policy{Fixed, Default} {

@@ -78,13 +78,14 @@ func builtProgramsDir(t testing.TB, module string) string {
 // cachedEngineDir returns the directory of an engine that .ci/engines has installed.
 func cachedEngineDir(t testing.TB, name string) string {
 	t.Helper()
+	testenv.Slow(t, "needs Docker")
 	cache, err := os.UserCacheDir()
 	if err != nil {
 		t.Fatal(err)
 	}
 	dir := filepath.Join(cache, "weir", name)
 	if _, err := os.Stat(dir); err != nil {
-		testenv.Missing(t, "this test needs "+name+", which `make engines` installs in a few minutes")
+		testenv.Missing(t, "this test needs "+name+", which `make test-deps` installs in a few minutes")
 	}
 	return dir
 }

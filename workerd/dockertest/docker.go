@@ -45,6 +45,7 @@ const (
 
 func (r Release) installDir(t testing.TB) string {
 	t.Helper()
+	testenv.Slow(t, "needs Docker")
 	if r == Docker20 {
 		for _, program := range []string{"/usr/sbin/dockerd", "/usr/bin/docker"} {
 			if _, err := os.Stat(program); err != nil {

@@ -6,10 +6,12 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd"
 )
 
 func TestWorkDirectoryCannotBeShared(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	work := t.TempDir()
 	var first, second Engines
 	defer second.Close()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -57,6 +58,7 @@ func TestCheck(t *testing.T) {
 
 // Jobs of some kinds ask for a label, which every worker that runs them has.
 func TestLabels(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	if got := withFlags(t, "--allow-command").Labels(); got != nil {
 		t.Errorf("a worker that runs commands has %q", got)
 	}

@@ -86,6 +86,7 @@ func TestPruneOBuilderResults(t *testing.T) {
 
 // Clones that fill the disk of a worker's state are pruned.
 func TestPruneClones(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	disktest.Disk(t, 4<<20, func(t *testing.T, dir string) {
 		pruner, addCache := prunerOf(new(atomic.Int32))
 		pruner.MinFree = 1 << 20

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/spool"
 )
@@ -64,6 +65,7 @@ func TestBytesFlowWhileTheLogGrows(t *testing.T) {
 // Whatever message a stream dies at, the first, the second and so on, before or
 // after the leader took it, every byte arrives once.
 func TestBrokenStreams(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	l, s := newLeader(t), newSpool(t)
 	var messages, lives, dies atomic.Int64
 	dies.Store(1)

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) {
 
 func runCheck(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]string) {
 	t.Helper()
+	testenv.Slow(t, "makes namespaces or mounts")
 	c.Dir = filepath.Join(t.TempDir(), "not", "there")
 	r, err := Check(t.Context(), c)
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
 )
@@ -80,6 +81,7 @@ func TestRelayedSessionReturnsToLeader(t *testing.T) {
 }
 
 func TestSessionLeavesSilentLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := sessiontest.Start(t, 2)
 	leader, follower := c.Nodes[0], c.Nodes[1]
 	a, b := sessiontest.NewLeader(c.Addresses()...), sessiontest.NewLeader(c.Addresses()...)
@@ -99,6 +101,7 @@ func TestSessionLeavesSilentLeader(t *testing.T) {
 }
 
 func TestSessionLeavesLeaderThatIgnoresHeartbeats(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	l.IgnoreHeartbeats = true
@@ -109,6 +112,7 @@ func TestSessionLeavesLeaderThatIgnoresHeartbeats(t *testing.T) {
 }
 
 func TestSessionSurvivesShortPartition(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	l.Welcome.HeartbeatMs, l.Welcome.LeaseTtlMs = 3000, 15000 // the default profile

@@ -2,11 +2,16 @@
 
 package session
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
 
 // A renewal counts from the time it was sent. Acknowledgements from an earlier session, or of
 // heartbeats never sent, are ignored.
 func TestRenewals(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	var r renewals
 	r.startSession(5)
 	if r.last != 5 {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/session/sessiontest"
@@ -248,6 +249,7 @@ func TestRevocationEndsRunningSession(t *testing.T) {
 }
 
 func TestRefusalByLaggingNodeIsNotFatal(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := sessiontest.Start(t, 2)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	c.Nodes[0].OnSession(sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "unknown capability"))
@@ -257,6 +259,7 @@ func TestRefusalByLaggingNodeIsNotFatal(t *testing.T) {
 }
 
 func TestNameConflictIsRetried(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := sessiontest.Start(t, 1)
 	l := sessiontest.NewLeader(c.Addresses()...)
 	refusals := make(chan struct{}, 10)

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 const largeBudget = 1 << 20
@@ -205,6 +207,7 @@ func TestReopen(t *testing.T) {
 // A process can die between any two system calls; the file system then holds a
 // prefix of what it did.
 func TestCrashAtEveryPoint(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	text := "line one\nline two\n"
 	for cut := range len(text) + 1 {
 		dir := t.TempDir()
@@ -225,6 +228,7 @@ func TestCrashAtEveryPoint(t *testing.T) {
 
 // After a machine crash a finished log may have lost its tail, or hold zeros.
 func TestMachineCrash(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	damages := map[string]func(path string) error{
 		"short": func(path string) error { return os.Truncate(path, 4) },
 		"empty": func(path string) error { return os.Truncate(path, 0) },

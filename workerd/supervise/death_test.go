@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestLeftoverProcessesAreKilled(t *testing.T) {
@@ -30,6 +32,7 @@ func TestLeftoverProcessesAreKilled(t *testing.T) {
 }
 
 func TestStopSendsTermThenKill(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	forever := errors.New("polite")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, c := range map[string]struct {
@@ -127,6 +130,7 @@ func survivalTime(t *testing.T, mode Mode) time.Duration {
 }
 
 func TestForkStormIsKilled(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for _, role := range []string{"storm", "hop"} {
 			t.Run(role, func(t *testing.T) {

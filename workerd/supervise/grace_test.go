@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // deploy takes a moment to clean up when it is told to end.
@@ -34,6 +36,7 @@ func (w *onOutput) Write(p []byte) (int, error) {
 
 // The grace period applies to every process, not only the command's first.
 func TestGraceCoversAllProcesses(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, script := range map[string]string{
 			"in a shell":           `sh -c '` + deploy + `'; echo next`,
@@ -64,6 +67,7 @@ func TestGraceCoversAllProcesses(t *testing.T) {
 
 // The grace period ends for all processes, even if the first one has exited.
 func TestGraceEndsForAllProcesses(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for name, short := range map[string]bool{"over": true, "cut short": false} {
 			t.Run(name, func(t *testing.T) {

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The test binary also plays the parts that need a process of their own.
@@ -50,6 +52,9 @@ func eachMode(t *testing.T, test func(t *testing.T, r *Runner)) {
 	t.Helper()
 	for _, m := range usableModes() {
 		t.Run(m.String(), func(t *testing.T) {
+			if m.HasNamespaces() {
+				testenv.Slow(t, "makes namespaces or mounts")
+			}
 			r := &Runner{Mode: m}
 			t.Cleanup(r.Close)
 			if err := r.probeMode(t.Context()); err != nil {
@@ -123,6 +128,7 @@ func roleCommand(role string, env ...string) *exec.Cmd {
 
 // TestAsNobody runs every other test without root, if this is root.
 func TestAsNobody(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	if os.Geteuid() != 0 {
 		t.Skip("this is not root")
 	}

@@ -17,6 +17,8 @@ import (
 	"testing"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestExitStatus(t *testing.T) {
@@ -137,6 +139,7 @@ func TestStartErrors(t *testing.T) {
 // PATH is searched with the rights of the command's user: a program that only root can reach or run
 // does not shadow a later one.
 func TestPathLookupUsesCommandUser(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	if os.Geteuid() != 0 {
 		t.Skip("every directory is this user's own")
 	}
@@ -180,6 +183,7 @@ func TestPathLookupUsesCommandUser(t *testing.T) {
 }
 
 func TestRunRejectsInvalidCommands(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	r := &Runner{Mode: Subreaper}
 	t.Cleanup(r.Close)
 	for _, c := range []Command{
@@ -205,6 +209,7 @@ func TestRunRejectsInvalidCommands(t *testing.T) {
 }
 
 func TestFailedOutputKillsTheCommand(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	full := errors.New("disk full")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		mark := newMark(t)
@@ -303,6 +308,7 @@ func TestUsers(t *testing.T) {
 }
 
 func TestNewTakesTheBestMode(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	r, err := New(t.Context())
 	if err != nil {
 		t.Fatal(err)

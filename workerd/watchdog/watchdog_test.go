@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // roleVar makes the test binary a watched process, and gives its timeout.
@@ -137,6 +139,7 @@ func waitUntil(t *testing.T, what string, holds func() bool) {
 // A frozen process is killed at its deadline and not before; one that keeps renewing it survives. The
 // watchdog exits with it.
 func TestFrozenProcessIsKilled(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const length = 2 * time.Second
 	w, other := startWatched(t, length, 0), startWatched(t, length, 0)
 	dog := w.children()[processTitle]
@@ -170,9 +173,7 @@ func isClosed(c chan struct{}) bool {
 
 // Nobody in a PID namespace can kill its process 1: the others there die.
 func TestFrozenFirstProcess(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root makes a PID namespace")
-	}
+	testenv.NeedRoot(t)
 	w := startWatched(t, 100*time.Millisecond, syscall.CLONE_NEWPID)
 	child := w.children()["sleep"]
 	if err := w.Process.Signal(syscall.SIGSTOP); err != nil {
@@ -186,6 +187,7 @@ func TestFrozenFirstProcess(t *testing.T) {
 
 // One watchdog runs while any key is held, and is replaced if it dies.
 func TestWatchdogRunsWhileKeysAreHeld(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	self := &watched{t, &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}, nil}
 	allow := func(w *Watchdog, key uint64) int {
 		t.Helper()

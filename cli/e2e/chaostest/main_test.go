@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	switch {
 	case *buildTo != "":
 		err = buildPrograms(*buildTo)
-	case os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:
+	case testing.Short() || os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:
 		os.Exit(m.Run())
 	default:
 		err = runIsolated()
@@ -100,6 +100,7 @@ func faultSequence(first, kinds []fault, order *rand.Rand) iter.Seq[fault] {
 }
 
 func TestChaos(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	if os.Getenv(programEnv) == "" {
 		testenv.Missing(t, "root, and unshare of util-linux")
 	}

@@ -19,7 +19,7 @@ const releasedName = "weir-released"
 func buildPrograms(dir string) error {
 	build := []string{"build", "-o", filepath.Join(dir, "weir")}
 	if !isShortRun() {
-		path, err := commandOutput("../../../.ci/released", "0.1.0")
+		path, err := commandOutput("../../../.ci/released", "--find", "0.1.0")
 		if err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -20,6 +21,7 @@ import (
 
 // TestAccess tests which capabilities are accepted, and what happens when one is revoked.
 func TestAccess(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	w.client("tests")

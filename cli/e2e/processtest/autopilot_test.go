@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -31,6 +32,7 @@ func (w *world) untilMembers(want string) {
 // A standby takes over from a dead leader and gives its vote back; an operator's demotion survives
 // a restart; a dead node is removed. A build runs through all of it.
 func TestAutopilot(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 5, Profile: "default", NodeFlags: map[string][]string{
 		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"}, "n5": {"--zone=b", "--standby"},

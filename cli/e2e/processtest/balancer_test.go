@@ -15,6 +15,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 )
 
@@ -70,9 +71,7 @@ func (w *world) checkAddresses(file string, want ...string) {
 
 // A client and a worker can reach only a load balancer, which gives them a follower.
 func TestLoadBalancer(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes more than 5 s")
-	}
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	const host = "127.0.0.9"
 	w := start(t, local.Config{Profile: steady})

@@ -7,10 +7,13 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // The benchmarks that the manual quotes, in a small form. A busy machine may miss their targets.
 func TestManualBenchmarks(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel() // its load lasts only a moment
 	cmd := exec.Command(binary, strings.Fields("bench --only distance,sizing --quick --profile wan --round-trip 50ms --load-for 300ms --workers 120 -o json")...)
 	var progress strings.Builder

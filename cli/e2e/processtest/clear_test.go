@@ -34,6 +34,7 @@ import (
 // worker, Raft log, snapshot or build log, and in no process's arguments or
 // environment, neither while jobs run nor afterwards.
 func TestSecretsNeverAppearInClear(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Flags: []string{"--snapshot-entries", "16"}})
 	p := &leakCheck{vault: newVault(w, "vault"), secretSearch: newSecretSearch(), mark: "mark-" + rand.Text()}
 	watching, end := context.WithCancel(t.Context())

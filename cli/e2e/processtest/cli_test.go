@@ -14,11 +14,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // TestCommands tests the command line as users and scripts see it.
 func TestCommands(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	w.client("tests")

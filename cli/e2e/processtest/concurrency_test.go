@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -20,6 +21,7 @@ import (
 // job runs elsewhere, and the two runs never overlap, by their own clocks. Another
 // job with the key waits for both; one without it does not.
 func TestConcurrencyKeys(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	wire := newWire(t)
 	w := start(t, local.Config{Host: wire.outer, Profile: "default"}) // a loaded machine keeps its leader
@@ -54,6 +56,7 @@ func TestConcurrencyKeys(t *testing.T) {
 // TestFrozenWorker freezes a worker's daemon, but not its build. Only the watchdog is left to kill a job
 // whose concurrency key passes to another job.
 func TestFrozenWorker(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	w.client("tests")

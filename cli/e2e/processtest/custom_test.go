@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A custom job goes to a worker that has a program for its kind, and to no other;
 // the program's output comes back.
 func TestCustomJobs(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.pool("jobs", nil), w.client("ci")
 	w.worker("jobs", "plain", workerCap, 4)

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // damage is what happens to a node's data while it is down.
@@ -25,6 +26,7 @@ type damage struct {
 // TestDamagedStores starts a node on corrupted stores. It must say which file is damaged and what to do, and
 // must neither panic nor carry on as if nothing were wrong.
 func TestDamagedStores(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	shared := []damage{
 		{"stable store cut off", truncateToThird("stable.db"), "stable.db"},

@@ -74,6 +74,7 @@ func (d *smallDisk) fillerPath() string { return filepath.Join(d.dir, "filler") 
 // TestFullDisk fills the leader's disk, which costs it the leadership, and then all disks, which makes
 // submits fail with an explanation. Nothing acknowledged is lost, and freeing space is enough to recover.
 func TestFullDisk(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	for store, mebibytes := range map[string]int{"bolt": 64, "wal": 192} { // wal takes room for 64 at a time
 		t.Run(store, func(t *testing.T) {
@@ -194,6 +195,7 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 // TestFullWorkerDisk fills the disk that holds a worker's state. Running builds continue, and their logs say
 // where they were truncated. The worker starts nothing new, and says why, until there is space again.
 func TestFullWorkerDisk(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	dir := publicDir(t)
 	disk := newSmallDisk(t, filepath.Join(dir, "full", "state"), 8)

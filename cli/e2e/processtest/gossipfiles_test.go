@@ -11,15 +11,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/raftnode"
 )
 
 // A cluster without a gossip key, as from release 0.1.0, gets one and rotates it.
 func TestGossipKeyFilesFollowTheNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("restarts a node")
-	}
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	free, err := local.FreePorts("127.0.0.1", 1)
 	w := start(t, local.Config{Nodes: 1, Profile: "default", NodeFlags: map[string][]string{"n1": {"--gossip-listen", free[0]}}})

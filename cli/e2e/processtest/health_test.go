@@ -16,6 +16,7 @@ import (
 
 // A worker that cannot build takes no new jobs, says why, and resumes automatically once it is repaired.
 func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, _ := w.pool("p", nil), w.client("tests")
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")

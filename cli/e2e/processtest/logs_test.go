@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -91,6 +92,7 @@ func (r *reader) state() (bytes int, last time.Time) {
 
 // TestLogs is about the logs of builds when nodes and workers die.
 func TestLogs(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // 80 MB are much for three nodes and their readers on one machine
 	w.client("tests")

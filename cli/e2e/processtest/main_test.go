@@ -4,6 +4,7 @@ package processtest
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -21,7 +22,10 @@ var private = os.Getenv(privateEnv) != ""
 const privateEnv = "WEIR_PROCESSTEST_PRIVATE"
 
 func TestMain(m *testing.M) {
-	hideMounts()
+	flag.Parse()
+	if !testing.Short() {
+		hideMounts()
+	}
 	os.Exit(run(m))
 }
 

@@ -24,6 +24,7 @@ import (
 // TestManual runs every weir command of the operator's manual, on one cluster. Other tests check
 // the same tasks in depth, and under load.
 func TestManual(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	r := startManual(t)
 	r.run("weir pool create --worker-cap worker.cap linux", "worker.cap")
@@ -184,7 +185,7 @@ func (r *runbook) startS3() (bucket string) {
 	cache, _ := os.UserCacheDir()
 	programs, _ := filepath.Glob(filepath.Join(cache, "weir", "versitygw-*", "versitygw")) // from .ci/s3
 	if len(programs) == 0 {
-		testenv.Missing(r.t, "an S3 server: run make engines")
+		testenv.Missing(r.t, "an S3 server: run make test-deps")
 	}
 	bucket = filepath.Join(r.t.TempDir(), "backups")
 	address, err := freeport.Find("127.0.0.1")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -19,6 +20,7 @@ import (
 // All nodes move to new addresses. A worker, a Go client and later
 // commands go on with capabilities that name only the old ones.
 func TestClusterMoves(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	ci := w.client("ci")
@@ -67,6 +69,7 @@ func TestClusterMoves(t *testing.T) {
 
 // Commands on a stopped node find the others, though its log or its join addresses are outdated.
 func TestAllNodesMoveAtOnce(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	capFile, ci := w.pool("p", nil), w.client("ci")

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
@@ -18,6 +19,7 @@ import (
 // TestNetwork is about workers that a network separates from the cluster, with the
 // leases of the default profile.
 func TestNetwork(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	wire := newWire(t)
 	w := start(t, local.Config{Host: wire.outer, Profile: steady})

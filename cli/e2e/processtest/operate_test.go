@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // TestOperatorCommands tests the operators' commands for workers and pools, on one cluster.
 func TestOperatorCommands(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")

@@ -12,12 +12,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // A worker that has pruned a repository is not preferred any more by the jobs that
 // built from it: they do not wait for it while another one is idle.
 func TestPrunedWorkerIsNotPreferred(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	workerCap := w.pool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache

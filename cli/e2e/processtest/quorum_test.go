@@ -16,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,6 +30,7 @@ const (
 // TestLostQuorum stops two nodes of three. Every command says so in time, stale
 // reads work, and a submit rides it out.
 func TestLostQuorum(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{})
 	capFile := w.pool("p", nil)

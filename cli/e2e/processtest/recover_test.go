@@ -16,12 +16,14 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // TestLostMajority deletes the data of most nodes under load. The best of the rest is recovered,
 // and all others join it.
 func TestLostMajority(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	for _, nodes := range []int{3, 5} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) { loseMajority(t, nodes) })

@@ -17,11 +17,13 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // TestReleasedData starts a node and its worker on what each release had stored, with either
 // log store: all of it is there, and the jobs that waited run.
 func TestReleasedData(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	for _, r := range []releasedData{

@@ -9,9 +9,11 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestResetCountsOnlyCopies(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	capFile, ci := w.pool("p", nil), w.client("ci")
@@ -27,6 +29,7 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 
 // The restored state does not know the log, but undoing the restore would need it.
 func TestResetCountsDisplacedLogs(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	capFile, ci := w.pool("p", nil), w.client("ci")

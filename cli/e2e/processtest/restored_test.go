@@ -10,12 +10,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // A cluster restored from a backup keeps its workers. Their jobs from after the backup do not keep running,
 // and do not block new jobs.
 func TestRestoredClusterKeepsWorkers(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	w.client("tests")

@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/seal"
@@ -22,6 +23,7 @@ import (
 // sealed secrets, whatever it kept. The other worker runs jobs sealed before and after, and loses no job on
 // SIGHUP.
 func TestRevokedWorkerIsLockedOut(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")

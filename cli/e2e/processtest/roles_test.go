@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -22,6 +23,7 @@ import (
 // command and the git server in turn, and starts them again, while clients go on
 // submitting builds. Afterwards the ledger is held against the cluster.
 func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{LogStore: "wal"}) // in other tests nodes die with bolt
 	capFile := w.pool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})

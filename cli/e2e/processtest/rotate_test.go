@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -24,6 +25,7 @@ import (
 
 // The manual's steps for a stolen key and for a new CA, on nodes that are never restarted.
 func TestRevokeAndRotateCA(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	dir := t.TempDir()
@@ -123,6 +125,7 @@ func (w *world) callsAsNode(dir string) (answers func() int) {
 
 // Nodes gossip with the key in their TLS directories, and keep a new one over a restart.
 func TestRotateGossipKey(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	dir := publicDir(t)
 	oldFile, newFile := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")

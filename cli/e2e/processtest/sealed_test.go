@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -44,6 +45,7 @@ func (v *vault) newSecret(name string) (value, file string) {
 // After a rotation, workers with the new key run jobs sealed to either key, and a worker that was left out
 // cannot decrypt new secrets.
 func TestPoolKeys(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "keys")

@@ -11,12 +11,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // A cluster under load is saved, restored over itself, and restored after all of its nodes have
 // lost their disks. The worker and the client go on with what they have.
 func TestSnapshots(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")
@@ -82,6 +84,7 @@ func (w *world) waitForRetryAfterRestore(job uint64, attempt int) {
 
 // A job that waits in the snapshot has a first attempt before the restore, and another after it.
 func TestRestoreDoesNotJoinTwoLogs(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
 	capFile, ci, file := w.pool("p", nil), w.clientFromFile(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")

@@ -14,10 +14,12 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // An old snapshot and one of another cluster are restored by mistake. The printed command undoes each.
 func TestRestoreCanBeUndone(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w, other := start(t, local.Config{Nodes: 1}), start(t, local.Config{Nodes: 1})
 	old, foreign := filepath.Join(w.cluster.Dir, "old.snap"), filepath.Join(w.cluster.Dir, "foreign.snap")

@@ -16,12 +16,14 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // TestUpgrade starts a cluster of the released weir and replaces its programs by this build's
 // one by one, in both orders, while clients of the release submit and follow builds: no command
 // fails, no build runs twice, and no log lacks a byte.
 func TestUpgrade(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	for name, c := range map[string]struct {
 		version, store string
@@ -58,7 +60,7 @@ func TestUpgrade(t *testing.T) {
 // releasedProgram returns a copy of the released program that every user may run.
 func releasedProgram(t *testing.T, version string) string {
 	t.Helper()
-	made := exec.Command("../../../.ci/released", version)
+	made := exec.Command("../../../.ci/released", "--find", version)
 	made.Stderr = os.Stderr
 	path, err := made.Output()
 	if err != nil && os.Getenv("WEIR_NO_SKIP") == "" {

@@ -19,11 +19,13 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/freeport"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
 // TestWorkers tests worker failures and their effect on jobs, on one cluster.
 func TestWorkers(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
 	w.client("tests")

@@ -204,7 +204,7 @@ func serveGolang(t *testing.T) (host string) {
 	for _, file := range []string{"debian.tar.gz", "go.tar.gz"} {
 		path := filepath.Join(dir, file)
 		if _, err := os.Stat(path); err != nil {
-			testenv.Missing(t, "this test needs a base image, which `make base-image` makes in a minute or two")
+			testenv.Missing(t, "this test needs a base image, which `make test-deps` makes in a minute or two")
 		}
 		var layer v1.Layer
 		if layer, err = tarball.LayerFromFile(path); err == nil {

@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 
 	"github.com/minio/minio-go/v7/pkg/credentials"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // hangingProvider is like a profile whose credential_process does not end until it is released.
@@ -20,6 +22,7 @@ func (p *hangingProvider) RetrieveWithCredContext(*credentials.CredContext) (cre
 }
 
 func TestKeysFromAHangingProgram(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	synctest.Test(t, func(t *testing.T) {
 		program := &hangingProvider{release: make(chan struct{})}
 		keys := credentials.New(timedKeys{credentials.New(program)})

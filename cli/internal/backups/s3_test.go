@@ -39,11 +39,12 @@ func useKeys(t *testing.T, id, secret string) {
 
 // startS3 runs versitygw with TLS on loopback. It keeps objects as files in dir.
 func startS3(t *testing.T) (endpoint, dir string) {
+	testenv.Slow(t, "needs an S3 server")
 	cache, err := os.UserCacheDir()
 	must(t, err)
 	program := filepath.Join(cache, "weir", "versitygw-v1.8.0", "versitygw") // as in .ci/s3
 	if _, err := os.Stat(program); err != nil {
-		testenv.Missing(t, "an S3 server: run make engines")
+		testenv.Missing(t, "an S3 server: run make test-deps")
 	}
 	ca, err := mtls.NewAuthority("s3", time.Hour)
 	must(t, err)

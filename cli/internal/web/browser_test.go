@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/weirbuild/weir/cli/internal/web"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -60,6 +61,7 @@ func (c *consoleLog) drain() []string {
 // start starts a cluster, the pages and the browser. Without Chromium the test is skipped.
 func start(t testing.TB, nodes int) *world {
 	t.Helper()
+	testenv.Slow(t, "needs chromium")
 	program, err := exec.LookPath("chromium")
 	if err != nil {
 		if os.Getenv("WEIR_NO_SKIP") != "" {

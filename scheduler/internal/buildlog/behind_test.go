@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -45,6 +46,7 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 
 // A new leader may apply a lease later than its follower does. It must not say that the job waits.
 func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c, w := start(t, "n1", "n2", "n3")
 	_, id := w.log()
 	c.node("n1").behind.Store(earlier(t, func(c *cluster) { c.waiting() }))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -44,6 +45,7 @@ func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs
 // The only nodes that have a complete log are down: its readers hear which, soon, and
 // those who follow it are not kept waiting; it reads when one is back.
 func TestHoldersThatAreDown(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c, id, away, dirs := lonely(t)
 	want := []string{string(away[0]), string(away[1]), "had it but do not answer", "weir status"}
 	begun := time.Now()

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/api"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -55,6 +56,7 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 // A follower hears of a pause, and continues waiting; the log continues when the
 // worker comes back.
 func TestFollowNotesAPause(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	write(t, l, "one\n")

@@ -8,12 +8,14 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
 
 // Two of the four followers are sent the log, and two have to fetch it.
 func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const each = 10
 	followers := []raftnode.NodeID{"n2", "n3", "n4", "n5"}
 	c, w := start(t, "n1", "n2", "n3", "n4", "n5")

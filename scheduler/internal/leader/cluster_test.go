@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/scheduler/clustertest"
@@ -16,6 +17,7 @@ import (
 // hears nothing either, waits, and expires the leases. When the network is back, the old builds are
 // killed before they can report, and a second attempt completes each job.
 func TestPartitionFromAllWorkersRetriesJobs(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := clustertest.Start(t, clustertest.Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	builds := clustertest.NewBuilds()
 	c.StartWorker(c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 4500}), "p", "w", 3, builds)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -67,6 +68,7 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 
 // A name belongs to one instance key until that worker has been silent for one TTL and has no leases.
 func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
 	old := c.connect(hello("w", 1))
 	thief := hello("w", 1)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 )
@@ -47,6 +48,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 
 // A new leader distinguishes a worker that may still be reconnecting from one that is gone.
 func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
 	c.connect(hello("w", 1)).hangUp()
 	state := func() string { return c.leader.Workers("p")[0].State }

@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // checkpoint records what the journal had guaranteed when its file had this size.
@@ -67,6 +69,7 @@ func reopen(t *testing.T, dir string, b []byte) *Journal {
 }
 
 func TestTruncatedAtEveryByte(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b, steps := writeHistory(t)
 	dir := t.TempDir()
 	for size := len(magic); size <= len(b); size++ {
@@ -115,6 +118,7 @@ func checkGuarantees(t *testing.T, j *Journal, s checkpoint) {
 }
 
 func TestDamagedAtEveryByte(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b, steps := writeHistory(t)
 	final := steps[len(steps)-1]
 	dir := t.TempDir()

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -189,6 +190,7 @@ func TestFlushRecoversFromDiskFailure(t *testing.T) {
 }
 
 func TestCompactionKeepsFileSmall(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	dir := t.TempDir()
 	j := open(t, dir)
 	j.sync = func(*os.File) error { return nil }

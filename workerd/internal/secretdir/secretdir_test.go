@@ -9,11 +9,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 func openHere(t *testing.T) *Area {
 	t.Helper()
+	testenv.Slow(t, "writes to /dev/shm")
 	a, err := Open(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -66,6 +68,7 @@ func TestFilesArePrivateToJobUser(t *testing.T) {
 }
 
 func TestOpenEmptiesAreaAndRefusesForeignOne(t *testing.T) {
+	testenv.Slow(t, "writes to /dev/shm")
 	work := t.TempDir()
 	a, err := Open(work)
 	if err != nil {

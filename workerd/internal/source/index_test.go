@@ -7,12 +7,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestOwnLeavesCheckoutClean(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root to change owners")
-	}
+	testenv.NeedRoot(t)
 	for _, format := range []string{"sha1", "sha256"} {
 		area, err := Open(Config{WorkDir: t.TempDir()})
 		must(t, err)

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // recorded are files of a machine, as they were read there.
@@ -214,12 +216,7 @@ func TestHome(t *testing.T) {
 
 // The machine that this runs on takes limits, and processes into groups.
 func TestHere(t *testing.T) {
-	if os.Getuid() != 0 {
-		if os.Getenv("WEIR_NO_SKIP") != "" {
-			t.Fatal("this test needs root")
-		}
-		t.Skip("this test needs root")
-	}
+	testenv.NeedRoot(t)
 	g := Here()
 	home, err := g.Home()
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 )
 
 func TestStore(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	storetest.Run(t, func(root string) (obuilder.Store, error) { return copystore.Open(root) })
 }
 

@@ -201,6 +201,7 @@ func TestCredentials(t *testing.T) {
 
 // A registry that answers 500 for a while is waited for.
 func TestRegistryRecovers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	var asked atomic.Int32
 	stumble := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

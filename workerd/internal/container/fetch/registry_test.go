@@ -29,6 +29,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
@@ -72,6 +73,7 @@ func disconnectAfter(after int, ranges bool, asked *atomic.Int32) func(http.Hand
 
 // A layer arrives whole, however often its connection is dropped.
 func TestCutConnections(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	noise := make([]byte, 3<<20)
 	if _, err := rand.Read(noise); err != nil {
 		t.Fatal(err)
@@ -139,6 +141,7 @@ func TestRegistryOutage(t *testing.T) {
 
 // A wrong registry name is the job's mistake, and is reported soon.
 func TestRegistryWithoutAHost(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	c := fetch.Config{Outages: outage.Waiter{Limit: time.Minute}}
 	_, err := fetch.New(c).Fetch(t.Context(), "registry..nowhere/a:v1", nil, t.TempDir(), io.Discard) // no name server is asked for such a name
 	var failure *obuilder.Failure

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/outage"
@@ -18,6 +19,7 @@ import (
 
 // A registry that falls silent, before or during an answer, is unavailable.
 func TestStallingRegistry(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	img := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", "1", 0o644)})
 	manifest, err := img.Manifest()
 	if err != nil {

@@ -18,6 +18,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
@@ -26,9 +27,7 @@ type Publish func(t *testing.T, img v1.Image) (f obuilder.Fetcher, ref string)
 
 // Run tests a fetcher.
 func Run(t *testing.T, publish Publish) {
-	if os.Getuid() != 0 && os.Getenv("WEIR_NO_SKIP") == "" {
-		t.Skip("unpacking images needs root")
-	}
+	testenv.NeedRoot(t) // to unpack images
 	t.Run("layers", func(t *testing.T) { testLayers(t, publish) })
 	t.Run("links", func(t *testing.T) { testLinks(t, publish) })
 	t.Run("kinds", func(t *testing.T) { testKinds(t, publish) })

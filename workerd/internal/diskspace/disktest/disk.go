@@ -33,6 +33,7 @@ func Inodes(t *testing.T, n int, test func(t *testing.T, dir string)) {
 
 func runOnTmpfs(t *testing.T, options string, test func(t *testing.T, dir string)) {
 	t.Helper()
+	testenv.Slow(t, "makes namespaces or mounts")
 	if os.Getenv(envInside) == t.Name() {
 		dir := t.TempDir()
 		if err := syscall.Mount("weir-test", dir, "tmpfs", 0, options); err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -55,6 +56,7 @@ func serveProject(t *testing.T) (server *httptest.Server, url, commit string) {
 }
 
 func TestCommandRunsInCheckout(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	server, url, commit := serveProject(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r)

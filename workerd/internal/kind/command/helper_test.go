@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/outage"
@@ -65,6 +66,9 @@ func eachMode(t *testing.T, test func(t *testing.T, r *supervise.Runner)) {
 	t.Helper()
 	for _, m := range modes() {
 		t.Run(m.String(), func(t *testing.T) {
+			if m.HasNamespaces() {
+				testenv.Slow(t, "makes namespaces or mounts")
+			}
 			r := &supervise.Runner{Mode: m}
 			t.Cleanup(r.Close)
 			test(t, r)

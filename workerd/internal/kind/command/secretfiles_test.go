@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
@@ -17,6 +18,7 @@ import (
 // A job finds its secrets in in-memory files that are gone afterwards, and cannot see another job's. Its
 // log shows no value, however the value is written.
 func TestSecretsAreFilesInMemory(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		area, err := secretdir.Open(t.TempDir())
 		if err != nil {
@@ -62,6 +64,7 @@ func TestSecretsAreFilesInMemory(t *testing.T) {
 }
 
 func TestSecretsFailWithoutSecretArea(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	e := newExecutor(t, &supervise.Runner{Mode: modes()[0]})
 	job := task(script("true"))
 	job.Secrets = map[string][]byte{"token": []byte("x")}

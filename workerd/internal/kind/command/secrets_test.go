@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -18,9 +19,7 @@ import (
 // TestJobFindsNoSecret is a root worker with a token in its environment and a key
 // in its state directory, and a job that looks everywhere.
 func TestJobFindsNoSecret(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		base := openDir(t)
 		state := filepath.Join(base, "state")

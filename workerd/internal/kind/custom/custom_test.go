@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
@@ -24,6 +25,7 @@ func TestMain(m *testing.M) {
 // newRunner returns an executor that runs programs like a worker: as another user if the test runs as root.
 func newRunner(t *testing.T) (run *command.Executor, dir string) {
 	t.Helper()
+	testenv.Slow(t, "makes namespaces or mounts")
 	dir, err := os.MkdirTemp("", "weir-custom-")
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -17,6 +18,7 @@ import (
 // scriptedEngine makes a shell script the only docker and buildctl.
 func scriptedEngine(t *testing.T, script string) EngineConfig {
 	t.Helper()
+	testenv.Slow(t, "makes namespaces or mounts")
 	bin := t.TempDir()
 	for _, name := range []string{"docker", "buildctl"} {
 		if err := os.WriteFile(filepath.Join(bin, name), []byte("#!/bin/sh\n"+script), 0o755); err != nil {

@@ -98,6 +98,7 @@ func openReleased(t *testing.T) *fixture {
 // In a store from weir 42e8b8d, a client finds the shareable results, and none that other clients may have
 // influenced. A build without a scope finds them all.
 func TestReleasedStore(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const shared, cached = `(run (shell "echo pure > /pure")) `, `(run (cache (c (target /c))) (shell "echo planted > /c/f; echo found $(cat /c/f)"))`
 	const look = `(run (cache (c (target /c))) (shell "ls /c"))`
 	b := openReleased(t)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
@@ -53,6 +54,7 @@ func serveProject(t *testing.T, files map[string]string) *pb.GitContext {
 // A job leaves its repository in the clone cache and reports it. The executor notices when the clone is
 // pruned.
 func TestCloneIsReportedAsCache(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
 	b := newFixture(t, obuilder.Limits{})
 	runner, err := supervise.New(t.Context())
 	if err != nil {

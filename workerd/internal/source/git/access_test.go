@@ -12,9 +12,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestPrivateAuthority(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := newServer(t)
 	secure := httptest.NewTLSServer(http.HandlerFunc(s.serve))
 	t.Cleanup(secure.Close)
@@ -47,9 +50,7 @@ func TestPrivateAuthority(t *testing.T) {
 // The operator's ssh command fetches USER@HOST:PATH, with submodules and their files in Git LFS.
 func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 	needLFS(t)
-	if _, err := exec.LookPath("ssh"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Need(t, "ssh", "openssh-client")
 	s, home := newServer(t), t.TempDir()
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	addSubmodule(r, "lib", "../sub.git", sub.commitAndPush(".gitattributes", tracked, "a.bin", s.startLFS().pointer("a file", true)))
@@ -80,6 +81,7 @@ func TestShortAddressesWithAnSSHCommand(t *testing.T) {
 
 // A web server without git serves a repository as files, here at its root.
 func TestPlainWebServer(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	r := newServer(t).repo(t, "project")
 	first := r.commitAndPush("file", "one")
 	r.commitAndPush("file", "two")

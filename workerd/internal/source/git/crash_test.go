@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // cloneDir is the one clone of the cache.
@@ -36,6 +38,7 @@ func write(t *testing.T, file, content string) {
 
 // TestCrashLeftovers damages a clone in the ways that a crash can.
 func TestCrashLeftovers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	one := r.commitAndPush("file", "one", "big", strings.Repeat("some text to pack ", 500))
@@ -124,6 +127,7 @@ func TestCancelledFetch(t *testing.T) {
 }
 
 func TestMaintain(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	first := r.commitAndPush("file", "0")

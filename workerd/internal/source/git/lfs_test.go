@@ -11,12 +11,12 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
@@ -84,9 +84,7 @@ const tracked = "*.bin filter=lfs diff=lfs merge=lfs -text\n"
 
 func needLFS(t *testing.T) {
 	t.Helper()
-	if _, err := exec.LookPath("git-lfs"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Need(t, "git-lfs", "git-lfs")
 }
 
 // A checkout has the files themselves, in submodules too, and they are fetched once.

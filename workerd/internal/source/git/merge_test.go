@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // commitVerbatim commits files (name, content...) without applying their attributes.
@@ -27,6 +29,7 @@ func (r *repo) branchOff(commit string) {
 
 // Files that look changed right after their checkout do not stop a merge.
 func TestMergeWithUnnormalizedFiles(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	for i, attributes := range []string{"*.bat text\nlist merge=union\n", "* text\r\n"} {
 		r := s.repo(t, fmt.Sprint("project", i))
@@ -58,6 +61,7 @@ func TestMergeWithUnnormalizedFiles(t *testing.T) {
 // If both sides move a submodule, git takes the commit that contains the other. A commit that the
 // merge replaces need not exist.
 func TestMergeOfMovedSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	versions := []string{sub.commitAndPush("file", "1"), sub.commitAndPush("file", "2"), sub.commitAndPush("file", "3")}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/testenv"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -39,6 +40,7 @@ func (b *fixture) needsFetch(t *testing.T, s *server, url, commit string) bool {
 }
 
 func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newLimitedFixture(t, 3*incompressibleSize)
 	url := map[string]string{}
 	commit := map[string]string{}
@@ -72,6 +74,7 @@ func TestPruneRemovesLeastRecentlyUsed(t *testing.T) {
 // The clone of a job that is still being packed from, and the newest, stay however
 // small the limit is.
 func TestPruneKeepsClonesInUse(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newLimitedFixture(t, 1)
 	usedURL, usedCommit := s.incompressibleRepo(t, "used")
 	b.mustCheckout(t, usedURL, usedCommit)
@@ -104,6 +107,7 @@ func TestPruneKeepsClonesInUse(t *testing.T) {
 // A disk that clones have filled recovers: the least recently used ones are removed until there is
 // room, except those in use.
 func TestPruneUntil(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newLimitedFixture(t, 0)
 	url, commit := map[string]string{}, map[string]string{}
 	for _, name := range []string{"used", "old", "new"} {
@@ -144,6 +148,7 @@ func TestPruneUntil(t *testing.T) {
 
 // Checkouts stay complete even if clones are pruned while jobs wait, fetch and pack.
 func TestPruneDuringConcurrentCheckouts(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newLimitedFixture(t, 1)
 	var urls, commits []string
 	for _, name := range []string{"a", "b", "c"} {

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func gitDescribe(t *testing.T, dir string) string {
@@ -22,6 +24,7 @@ func gitDescribe(t *testing.T, dir string) string {
 
 // A checkout has the tags that a clone has at this moment, whatever the cache has.
 func TestTagsAreThoseOfAClone(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, newest := range []bool{true, false} {
 		t.Run(fmt.Sprintf("protocol 2 is %v", newest), func(t *testing.T) {
 			s, b := newServer(t), newFixture(t)
@@ -72,6 +75,7 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 // A checkout has the branches that git clone gets at this moment. One without history has none,
 // whatever the cache has.
 func TestBranchesAreThoseOfAClone(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	base := r.commitAndPush("a", "1")
@@ -113,6 +117,7 @@ func TestBranchesAreThoseOfAClone(t *testing.T) {
 
 // Thousands of tags cost a job no more than one file.
 func TestThousandsOfTags(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.tags = true
 	r := s.repo(t, "project")
@@ -133,6 +138,7 @@ func TestThousandsOfTags(t *testing.T) {
 
 // Without history there are the tags of the commit alone, as with git clone --depth=1.
 func TestTagsWithoutHistory(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.bare, b.tags = true, true
 	r := s.repo(t, "project")
@@ -152,6 +158,7 @@ func TestTagsWithoutHistory(t *testing.T) {
 
 // A tag's hash, as git rev-parse prints it, selects the tagged commit.
 func TestTagHashResolvesToCommit(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := newServer(t)
 	r := s.repo(t, "project")
 	base := r.commitAndPush("a", "1\n", "b", "1\n")
@@ -195,6 +202,7 @@ func TestTagHashResolvesToCommit(t *testing.T) {
 
 // Submodules have their tags too.
 func TestTagsOfSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.tags = true
 	inner, outer := s.repo(t, "inner"), s.repo(t, "outer")

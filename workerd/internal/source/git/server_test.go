@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -27,8 +28,11 @@ var runner *supervise.Runner
 
 func TestMain(m *testing.M) {
 	supervise.Main()
+	flag.Parse()
 	var err error
-	if runner, err = supervise.New(context.Background()); err != nil {
+	if testing.Short() {
+		runner = &supervise.Runner{Mode: supervise.Subreaper} // it makes no namespaces
+	} else if runner, err = supervise.New(context.Background()); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}

@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // countBytesSent makes a server count what it sends.
@@ -64,6 +66,7 @@ func gitOutput(t *testing.T, dir string, args ...string) string {
 // A job that needs no history fetches only a fraction of it. A later job that needs the history gets
 // all of it.
 func TestShallowFetchSkipsHistory(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const names = 500 // bytes: the server is asked for its tags each time
 	s := newServer(t)
 	r, before, last := longHistory(t, s)
@@ -102,6 +105,7 @@ func TestShallowFetchSkipsHistory(t *testing.T) {
 
 // If a server only serves branch tips, the full history is fetched.
 func TestShallowFetchFallsBackToFullHistory(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := newServer(t)
 	r, before, _ := longHistory(t, s)
 	s.newest.Store(false)
@@ -143,6 +147,7 @@ func (r *repo) serveShallow(depth string) {
 
 // A server that is a shallow clone can be built from, with the history that it has.
 func TestFetchFromShallowServer(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, newest := range []bool{true, false} {
 		for _, bare := range []bool{false, true} {
 			if bare && !newest {
@@ -183,6 +188,7 @@ func TestFetchFromShallowServer(t *testing.T) {
 
 // A merge fails while the common history is missing, and succeeds once the server has it.
 func TestMergeFromShallowServer(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r, _, last := longHistory(t, s)
 	r.git("checkout", "--quiet", "-b", "side", last+"~3")

@@ -20,6 +20,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -133,6 +134,7 @@ func head(t *testing.T, dir string) string {
 }
 
 func TestFetchSkipsCachedCommits(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	first := r.commitAndPush("file", "one")
@@ -160,6 +162,7 @@ func TestFetchSkipsCachedCommits(t *testing.T) {
 }
 
 func TestFetchByHashFallsBackToAllRefs(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, newest := range []bool{true, false} {
 		t.Run(fmt.Sprintf("protocol 2 is %v", newest), func(t *testing.T) {
 			s, b := newServer(t), newFixture(t)
@@ -182,6 +185,7 @@ func TestFetchByHashFallsBackToAllRefs(t *testing.T) {
 }
 
 func TestMergeOntoFirstCommit(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	base := r.commitAndPush("a", "1\n", "b", "1\n")

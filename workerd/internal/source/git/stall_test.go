@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // delayPack makes the server call prepare before it sends a pack.
@@ -33,6 +35,7 @@ func (s *server) delayPack(prepare func(w http.ResponseWriter, r *http.Request))
 
 // Keep-alive packets keep a fetch going. Without any, it is retried.
 func TestSlowAndDeadServers(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	s, b := newServer(t), newFixture(t)
 	b.stallTimeout, b.outage.Limit = 4*time.Second, time.Minute

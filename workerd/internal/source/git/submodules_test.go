@@ -10,9 +10,12 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 func TestSubmodulesRecursively(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
 	innerHash := inner.commitAndPush("file", "inner")
@@ -42,6 +45,7 @@ func addSubmodule(r *repo, path, url, hash string) {
 }
 
 func TestSubmodulesMissing(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	sub.commitAndPush("file", "x")
@@ -60,6 +64,7 @@ func TestSubmodulesMissing(t *testing.T) {
 }
 
 func TestHostileSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	victim := r.commitAndPush("file", "x")
@@ -106,6 +111,7 @@ func TestHostileSubmodules(t *testing.T) {
 
 // A submodule's name and path cannot make git write outside the checkout.
 func TestHostileNamesOfSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	hash := sub.commitAndPush("file", "x")
@@ -158,6 +164,7 @@ func manyModules(url string) string {
 
 // A few commits that refer to each other several times exceed the limit on submodules.
 func TestSubmoduleCountIsLimited(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.commitAndPush("file", "x")
@@ -173,6 +180,7 @@ func TestSubmoduleCountIsLimited(t *testing.T) {
 // Submodules of a private repository are fetched with the same credentials, and only once. The
 // checkout contains no credentials.
 func TestPrivateSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	const password = "hunter2-of-git"
 	s, b := newServer(t), newFixture(t)
 	inner, outer, r := s.repo(t, "inner"), s.repo(t, "outer"), s.repo(t, "project")
@@ -240,6 +248,7 @@ func wantNowhere(t *testing.T, secret string, roots ...string) {
 // A merge may fix, move or drop a submodule, so a submodule commit that only one side needs may be
 // missing. A submodule marked as shallow comes without its history.
 func TestSubmodulesOfAMerge(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	sub, r := s.repo(t, "sub"), s.repo(t, "project")
 	sub.commitAndPush("file", "old")
@@ -271,6 +280,7 @@ func TestSubmodulesOfAMerge(t *testing.T) {
 }
 
 func TestAddressesOfSubmodules(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for _, c := range []struct{ parent, url, want string }{
 		{"https://h/org/repo.git", "../other.git", "https://h/org/other.git"},
 		{"https://h/org/repo.git/", "./.././../team/other", "https://h/team/other"},

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // listen hands each connection on loopback to answer, which closes it.
@@ -40,6 +42,7 @@ func listen(t *testing.T, answer func(*net.TCPConn)) (address string) {
 
 // A git daemon serves git:// addresses.
 func TestFetchOverGitProtocol(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	hidden := r.commitAndPush("file", "one")
@@ -73,9 +76,7 @@ const sshURL, sshCommit = "GITSOURCE_TEST_URL", "GITSOURCE_TEST_COMMIT"
 // The ssh program, set up for the whole machine in files of root's, fetches for workers
 // of any user.
 func TestOverSSH(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("only root can show another /etc/ssh")
-	}
+	testenv.NeedRoot(t)
 	s := newServer(t)
 	commit := s.repo(t, "project").commitAndPush("file", "over ssh")
 	for _, uid := range []int{0, daemon} {
@@ -102,6 +103,7 @@ func TestOverSSH(t *testing.T) {
 
 // TestAsSomebodyOverSSH is the part of TestOverSSH that runs as a worker's user.
 func TestAsSomebodyOverSSH(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	url := os.Getenv(sshURL)
 	if url == "" {
 		t.Skip("TestOverSSH runs it")

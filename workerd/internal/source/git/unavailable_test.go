@@ -10,13 +10,13 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
@@ -43,6 +43,7 @@ func hangUp(w http.ResponseWriter, _ *http.Request) {
 
 // A brief server outage only delays a build.
 func TestServerOutageIsRetried(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s := newServer(t)
 	r := s.repo(t, "project")
 	for bare, fail := range map[bool]http.HandlerFunc{
@@ -64,6 +65,7 @@ func TestServerOutageIsRetried(t *testing.T) {
 
 // A fetch is also retried if the server interrupts it but answers other requests.
 func TestBrokenFetchIsRetried(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = time.Minute
 	r := s.repo(t, "project")
@@ -90,6 +92,7 @@ func TestBrokenFetchIsRetried(t *testing.T) {
 
 // Jobs whose commits are cached proceed while another waits for the server.
 func TestOutageDoesNotBlockCachedCheckouts(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = 5 * time.Minute
 	r := s.repo(t, "project")
@@ -130,9 +133,8 @@ func (w *firstWrite) Write(p []byte) (int, error) {
 
 // An ssh server is probed at the address that the ssh program would use.
 func TestProbeSSH(t *testing.T) {
-	if _, err := exec.LookPath("ssh"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Slow(t, "takes seconds")
+	testenv.Need(t, "ssh", "openssh-client")
 	b := newFixture(t)
 	greets := listen(t, func(conn *net.TCPConn) {
 		_, _ = io.WriteString(conn, "SSH-2.0-test\r\n")
@@ -150,6 +152,7 @@ func TestProbeSSH(t *testing.T) {
 
 // A wrong address is the job's fault, and is reported quickly.
 func TestUnknownHostFailsQuickly(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	b := newFixture(t)
 	b.outage.Limit = time.Minute
 	r := Request{URL: "http://git..nowhere/project.git", Commits: []string{strings.Repeat("a", 40)}} // no name server is asked for such a name
@@ -158,6 +161,7 @@ func TestUnknownHostFailsQuickly(t *testing.T) {
 
 // A proxy that asks for the login or redirects still answers while the server behind it is away.
 func TestServerOutageBehindProxyIsRetried(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	b.outage.Limit = 5 * time.Minute
 	r := s.repo(t, "project")
@@ -183,6 +187,7 @@ func TestServerOutageBehindProxyIsRetried(t *testing.T) {
 
 // A server that has served a job is assumed to exist, even if DNS loses its name during an outage.
 func TestServerIsKnownAfterCheckout(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	s, b := newServer(t), newFixture(t)
 	r := s.repo(t, "project")
 	commit := r.commitAndPush("file", "x")

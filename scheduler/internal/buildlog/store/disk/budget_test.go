@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
@@ -182,6 +183,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 // keeps an old segment alive, while compactions and restarts mix with drops and reuse of the same
 // keys. Some rounds of housekeeping are interrupted.
 func TestDroppedLogsNeverComeBack(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for seed := range uint64(10) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		o := testOptions(t.TempDir())

@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
@@ -65,6 +66,7 @@ func (img image) lastSegment() string {
 // A crash may cut unsynced data at any byte, or leave garbage in its place. Synced data stays intact,
 // and the store keeps working.
 func TestTornTailAtEveryByte(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	o := testOptions(t.TempDir())
 	s := openStore(t, o)
 	synced := map[store.Key][]byte{}
@@ -140,6 +142,7 @@ func (d *faults) image(t testing.TB, dir string) image {
 // The directory is copied and opened between any two commands, including housekeeping. Synced logs
 // must be there, and logs whose drop was synced must not.
 func TestCopyAtRandomPoints(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for seed := range uint64(6) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		disk, o := noFaults(), testOptions(t.TempDir())

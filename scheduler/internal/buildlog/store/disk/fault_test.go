@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
@@ -63,9 +64,10 @@ func fillDisk(t *testing.T, s *Store, disk *faults, text []byte) {
 
 // A small real file system that is really full.
 func TestFullFileSystem(t *testing.T) {
+	testenv.NeedRoot(t)
 	dir := t.TempDir()
 	if err := unix.Mount("tmpfs", dir, "tmpfs", 0, "size=256k"); err != nil {
-		t.Skipf("mount: %v", err)
+		testenv.Missing(t, "mount a small disk: "+err.Error())
 	}
 	defer func() {
 		if err := unix.Unmount(dir, unix.MNT_DETACH); err != nil {

@@ -3,6 +3,7 @@ package disk
 import (
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/logstoretest"
 )
@@ -35,6 +36,7 @@ func tidy(t testing.TB, s store.Store) {
 }
 
 func TestSuite(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
 	for name, segment := range map[string]int64{"tiny segments": minSegmentBytes, "usual segments": DefaultSegmentBytes} {
 		t.Run(name, func(t *testing.T) {
 			logstoretest.Run(t, logstoretest.Maker{
