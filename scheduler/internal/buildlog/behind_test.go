@@ -31,7 +31,7 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 			l, id := w.log()
 			write(t, l, "kept\n")
 			end(t, l)
-			log := c.sealed(id)
+			log := c.awaitCompleteLog(id)
 			var got string
 			var last *pb.LogData
 			r := &reader{Service: c.start("n4", t.TempDir()).Service, job: fsm.JobID(id.Job), attempt: 1, lease: id.Lease}

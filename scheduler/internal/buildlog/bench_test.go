@@ -140,9 +140,9 @@ func (c *cluster) many(n int, make func(int) *pb.Command, done func(int, fsm.Res
 	wg.Wait()
 }
 
-// BenchmarkSeal is the way of one log when nothing else is under way: from its
+// BenchmarkCompleteLog is the way of one log when nothing else is under way: from its
 // last byte to its completion.
-func BenchmarkSeal(b *testing.B) {
+func BenchmarkCompleteLog(b *testing.B) {
 	c, w := start(b, "n1", "n2", "n3")
 	for b.Loop() {
 		b.StopTimer()

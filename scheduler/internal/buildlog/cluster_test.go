@@ -230,7 +230,7 @@ func (c *cluster) liveness() Liveness {
 	return c.heard
 }
 
-func (c *cluster) hear(l Liveness) {
+func (c *cluster) setLiveness(l Liveness) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.heard = l

@@ -76,7 +76,7 @@ func TestThirdCopyTrails(t *testing.T) {
 		short, over := w.log()
 		write(t, short, text)
 		end(t, short)
-		c.sealed(over)
+		c.awaitCompleteLog(over)
 		text += "more\n"
 		write(t, long, "more\n")
 		eventually(t, "the third has what there is", func() bool { return have(id, text) == 3 })
@@ -92,7 +92,7 @@ func TestOneNode(t *testing.T) {
 	l, id := w.log()
 	write(t, l, "alone\n")
 	end(t, l)
-	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1"}) {
+	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1"}) {
 		t.Fatalf("sealed as %v", log)
 	}
 	c.node("n1").readComplete(fsm.JobID(id.Job), 1, "alone\n")
@@ -102,7 +102,7 @@ func TestEmptyLog(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	l, id := w.log()
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	for _, n := range c.running() {
 		n.readComplete(fsm.JobID(id.Job), 1, "")
 	}
@@ -114,7 +114,7 @@ func TestDeadPeer(t *testing.T) {
 	l, id := w.log()
 	write(t, l, "x")
 	end(t, l)
-	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1", "n2"}) {
+	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n2"}) {
 		t.Fatalf("sealed as %v", log)
 	}
 }
@@ -128,13 +128,13 @@ func TestSlowPeer(t *testing.T) {
 	l, id := w.log()
 	write(t, l, strings.Repeat("x", 10<<20))
 	end(t, l)
-	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n1", "n3"}) {
+	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n3"}) {
 		t.Fatalf("sealed as %v", log)
 	}
 	close(c.node("n2").hang)
 	l, id2 := w.log()
 	end(t, l)
-	c.sealed(id2)
+	c.awaitCompleteLog(id2)
 	c.node("n2").readComplete(fsm.JobID(id.Job), 1, strings.Repeat("x", 10<<20))
 }
 
@@ -157,5 +157,5 @@ func TestCompletionNeedsAMajority(t *testing.T) {
 		t.Fatal("the worker dropped its copy of a log that is not sealed")
 	}
 	c.start("n3", n3.dir)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 }

@@ -28,7 +28,7 @@ func (n *node) dependent(member raftnode.NodeID) *pb.LogCounts {
 
 func TestDependentLogsAreOnlyCopies(t *testing.T) {
 	c, w := selfish(t)
-	id := firstOf(c.shipped(w, 1, 1000))
+	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
 	holders := c.logInfo(id).Holders
 	leader, second := c.node("n1"), c.find(holders[slices.IndexFunc(holders, func(id string) bool { return id != "n1" })])
 	if got := leader.dependent("n1"); proto.Size(got) != 0 {
@@ -59,7 +59,7 @@ func TestDependentLogsAreSafeOnAConnectedWorker(t *testing.T) {
 	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{BeingWritten: 1}) {
 		t.Errorf("with its worker: %v", got)
 	}
-	c.hear(Liveness{Known: true})
+	c.setLiveness(Liveness{Known: true})
 	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{OnlyUnfinished: 1}) {
 		t.Errorf("without its worker: %v", got)
 	}

@@ -23,7 +23,7 @@ func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs
 	l, id := w.log()
 	write(t, l, "kept\n")
 	end(t, l)
-	for _, holder := range c.sealed(id).Holders {
+	for _, holder := range c.awaitCompleteLog(id).Holders {
 		away = append(away, raftnode.NodeID(holder))
 	}
 	for _, n := range []raftnode.NodeID{"n1", "n2", "n3"} { // a third copy may be on its way

@@ -142,7 +142,7 @@ func TestFailoverWithAHalfShippedLog(t *testing.T) {
 			t.Errorf("follower %d got %d bytes of %d, %v, %v", i, x.size(), len(want), x.message(), err)
 		}
 	}
-	if log := c.sealed(id); !slices.Equal(log.Holders, []string{"n2", "n3"}) {
+	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n2", "n3"}) {
 		t.Errorf("sealed as %v", log)
 	}
 }
@@ -171,7 +171,7 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	c.lead("n2")
 	write(t, l, "the end\n")
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	n2.readComplete(fsm.JobID(id.Job), 1, want+"the end\n")
 	if n := value(n2.metrics.pulled); n != float64(len(want)) {
 		t.Errorf("n2 fetched %v bytes, want %d", n, len(want))
@@ -215,5 +215,5 @@ func TestLeadershipGoesRound(t *testing.T) {
 	if err := <-x.done; err != nil || x.text() != want {
 		t.Errorf("the follower got %d bytes of %d, %v, %v", x.size(), len(want), x.message(), err)
 	}
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 }

@@ -31,7 +31,7 @@ func TestPackedOnce(t *testing.T) {
 			l, id := w.log()
 			write(t, l, c.text)
 			end(t, l)
-			c2.sealed(id)
+			c2.awaitCompleteLog(id)
 			for _, n := range c2.running() {
 				n.readComplete(fsm.JobID(id.Job), 1, c.text)
 				for _, packs := range []bool{false, true} {
@@ -81,7 +81,7 @@ func TestBadPackedPieces(t *testing.T) {
 					t.Errorf("answered %v", down.Acks)
 				}
 			}
-			c.shipped(w, 1, 100)
+			c.shipCompleteLogs(w, 1, 100)
 		})
 	}
 }

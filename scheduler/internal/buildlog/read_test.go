@@ -40,7 +40,7 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 	l, id := w.log()
 	write(t, l, "so far\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 7 })
-	c.hear(Liveness{Known: true, Ago: 12 * time.Second})
+	c.setLiveness(Liveness{Known: true, Ago: 12 * time.Second})
 	for _, n := range c.running() {
 		got, last, err := n.read(t.Context(), request(id))
 		if err != nil || got != "so far\n" || last.GetComplete() {
@@ -63,12 +63,12 @@ func TestFollowNotesAPause(t *testing.T) {
 	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n2")} })
 	eventually(t, "the follower has the first line", func() bool { return x.size() == 4 })
 	w.stop()
-	c.hear(Liveness{Known: true, Ago: 5 * time.Second})
+	c.setLiveness(Liveness{Known: true, Ago: 5 * time.Second})
 	eventually(t, "a note", func() bool { return x.message().GetNote() != "" })
 	if note := x.message().Note; !strings.Contains(note, "worker w of pool p") || !strings.Contains(note, "last heard from 5s ago") {
 		t.Errorf("note %q", note)
 	}
-	c.hear(Liveness{Known: true, Connected: true})
+	c.setLiveness(Liveness{Known: true, Connected: true})
 	c.work(w.spool)
 	write(t, l, "two\n")
 	end(t, l)
@@ -85,7 +85,7 @@ func TestLogOfALostWorker(t *testing.T) {
 	write(t, l, "last words\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
-	c.hear(Liveness{Known: true, Ago: time.Minute})
+	c.setLiveness(Liveness{Known: true, Ago: time.Minute})
 	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	if err := <-x.done; err != nil || x.text() != "last words\n" || x.message().Complete {
@@ -105,7 +105,7 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_REVOKED}}})
-	c.hear(Liveness{Known: true, Ago: 12 * time.Second})
+	c.setLiveness(Liveness{Known: true, Ago: 12 * time.Second})
 	says := func(want string) {
 		t.Helper()
 		x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
@@ -114,7 +114,7 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 		}
 	}
 	says("it was last heard from 12s ago; its capability was revoked: start it with another one")
-	c.hear(Liveness{Known: true, Connected: true})
+	c.setLiveness(Liveness{Known: true, Connected: true})
 	key := sha256.Sum256([]byte("another machine's"))
 	c.propose(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: &pb.RegisterWorker{
 		Pool: "p", Name: "w", KeySha256: key[:], Slots: 1, Replace: true,
@@ -130,7 +130,7 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 	c, _ := start(t, "n1", "n2", "n3")
 	id := c.job()
 	c.finish(id, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
-	c.hear(Liveness{Known: true, Connected: true})
+	c.setLiveness(Liveness{Known: true, Connected: true})
 	n := c.node("n1")
 	n.intervals.offer = 50 * time.Millisecond
 	x := follow(t.Context(), id, func() []*node { return []*node{n} })
@@ -150,7 +150,7 @@ func TestLateLogIsCompleted(t *testing.T) {
 	write(t, l, "after\n")
 	end(t, l)
 	c.work(w.spool)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	c.node("n2").readComplete(fsm.JobID(id.Job), 1, "before\nafter\n")
 }
 
@@ -173,7 +173,7 @@ func TestOffsets(t *testing.T) {
 	}
 	check("growing")
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	check("sealed")
 	if _, _, err := read(11); kind(err) != "invalid" {
 		t.Errorf("beyond the end: %v", err)
@@ -245,7 +245,7 @@ func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 	want := lines(200_000)
 	write(t, l, want)
 	end(t, l)
-	log := c.sealed(id)
+	log := c.awaitCompleteLog(id)
 	n4, got := c.start("n4", t.TempDir()), ""
 	err := n4.Read(t.Context(), request(id), func(d *pb.LogData) error {
 		if got += string(d.Data); len(got) > 300_000 {
@@ -268,7 +268,7 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	want := lines(1000)
 	write(t, l, want)
 	end(t, l)
-	log := c.sealed(id)
+	log := c.awaitCompleteLog(id)
 	n4 := c.start("n4", t.TempDir())
 	c.find(log.Holders[0]).mute.Store(true)
 	began := time.Now()
@@ -287,7 +287,7 @@ func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	n := c.node("n1")
 	term := n.currentTerm()
 	term.since = time.Now().Add(-time.Hour)
-	c.hear(Liveness{}) // as the leader's part says when it is over
+	c.setLiveness(Liveness{}) // as the leader's part says when it is over
 	var said *pb.LogData
 	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
 	a, ok := r.incompleteAttempt()

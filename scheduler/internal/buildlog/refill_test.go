@@ -27,7 +27,7 @@ func selfish(t *testing.T) (*cluster, *worker) {
 	return c, c.work(spool.Memory(room))
 }
 
-func (c *cluster) complete(id raftnode.NodeID) {
+func (c *cluster) awaitRefill(id raftnode.NodeID) {
 	c.t.Helper()
 	eventually(c.t, string(id)+" to have its logs", func() bool { return c.node(id).Incomplete() == "" })
 }
@@ -36,18 +36,18 @@ func (c *cluster) complete(id raftnode.NodeID) {
 // that it has its logs: none is lost, nor what a lost worker had sent of one.
 func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	c, w := selfish(t)
-	all := c.shipped(w, 60, 3000)
+	all := c.shipCompleteLogs(w, 60, 3000)
 	l, lost := w.log()
 	write(t, l, "last words\n")
 	eventually(t, "a second node has them", func() bool {
 		return c.node("n2").statLog(keyFor(lost)).Size+c.node("n3").statLog(keyFor(lost)).Size >= 11
 	})
 	w.stop()
-	c.hear(Liveness{Known: true, Ago: time.Minute})
+	c.setLiveness(Liveness{Known: true, Ago: time.Minute})
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: lost.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	for _, r := range [][2]raftnode.NodeID{{"n1", "n4"}, {"n2", "n5"}, {"n3", "n6"}} {
 		c.replace(r[0], r[1])
-		c.complete(r[1])
+		c.awaitRefill(r[1])
 		if m := c.node(r[1]).Missing(); m != (Missing{Counted: true}) {
 			t.Errorf("%s lacks %+v", r[1], m)
 		}
@@ -65,12 +65,12 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 // A node that kept its disk has its logs at once, and copies none that two others have.
 func TestRestartedNodeIsComplete(t *testing.T) {
 	c, w := selfish(t)
-	c.shipped(w, 20, 1000)
+	c.shipCompleteLogs(w, 20, 1000)
 	n3 := c.node("n3")
 	c.kill(n3)
-	c.shipped(w, 20, 1000)
+	c.shipCompleteLogs(w, 20, 1000)
 	c.start("n3", n3.dir)
-	c.complete("n3")
+	c.awaitRefill("n3")
 	if n := value(c.node("n3").metrics.refilled); n != 0 {
 		t.Errorf("it copied %v logs", n)
 	}
@@ -80,7 +80,7 @@ func TestRestartedNodeIsComplete(t *testing.T) {
 // which is down has does not either, is told of, and copied when that one is back.
 func TestLogsThatCannotBeHad(t *testing.T) {
 	c, w := selfish(t)
-	gone, away := firstOf(c.shipped(w, 1, 1000)), firstOf(c.shipped(w, 1, 1000))
+	gone, away := firstOf(c.shipCompleteLogs(w, 1, 1000)), firstOf(c.shipCompleteLogs(w, 1, 1000))
 	for _, n := range c.running() {
 		if err := n.disk.Drop(keyFor(gone)); err != nil {
 			t.Fatal(err)
@@ -97,7 +97,7 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 	c.kill(left)
 	c.start("n4", t.TempDir())
 	c.start("n5", t.TempDir())
-	c.complete("n4")
+	c.awaitRefill("n4")
 	n4 := c.node("n4")
 	if m := n4.Missing(); m.Logs != 0 || m.Away == 0 || !strings.Contains(n4.Away(), "only on nodes that do not send them") {
 		t.Errorf("it lacks %+v and says %q", m, n4.Away())
@@ -111,7 +111,7 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 
 func TestOnlyOn(t *testing.T) {
 	c, w := selfish(t)
-	id := firstOf(c.shipped(w, 1, 1000))
+	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
 	holders := c.logInfo(id).Holders
 	keeps, goes := c.find(holders[0]), c.find(holders[1])
 	for _, n := range c.running() {
@@ -132,7 +132,7 @@ func TestOnlyOn(t *testing.T) {
 		}
 	}
 	c.start("n4", t.TempDir())
-	c.complete("n4")
+	c.awaitRefill("n4")
 	if lost := keeps.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
 		t.Errorf("with a new copy %d are only on %s", lost, keeps.id)
 	}

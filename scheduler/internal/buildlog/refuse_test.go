@@ -75,7 +75,7 @@ func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 	l, id := w.log()
 	write(t, l, "the truth\n")
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	s := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
 	if a := ask(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}); !a.Sealed {
 		t.Errorf("offered again: %v", a)
@@ -83,7 +83,7 @@ func TestCompleteLogIsNeverOverwritten(t *testing.T) {
 	if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{{Lease: id.Lease, Data: []byte("a lie"), End: &pb.LogEnd{Bytes: 5}}}}); err != nil {
 		t.Fatal(err)
 	}
-	c.shipped(w, 1, 100) // passes the leader after that
+	c.shipCompleteLogs(w, 1, 100) // passes the leader after that
 	for _, n := range c.running() {
 		n.readComplete(fsm.JobID(id.Job), 1, "the truth\n")
 	}
@@ -97,7 +97,7 @@ func TestLogOverItsLimitIsRefused(t *testing.T) {
 	within, id := w.log()
 	write(t, within, strings.Repeat("x", 1<<20+100)) // with the line that says it was cut
 	end(t, within)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	over, id := w.log()
 	write(t, over, strings.Repeat("x", 1<<20+limitSlack+1))
 	if err := w.spool.WaitEmpty(t.Context()); err != nil {
@@ -128,7 +128,7 @@ func TestDifferingCopies(t *testing.T) {
 			want := lines(50_000)
 			write(t, l, want)
 			end(t, l)
-			log := c.sealed(id)
+			log := c.awaitCompleteLog(id)
 			for _, holder := range log.Holders {
 				if got := c.find(holder).stored(keyFor(id)); got != want {
 					t.Errorf("%s holds other bytes", holder)
@@ -173,7 +173,7 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 	const want = "other bytes"
 	sum := sha256.Sum256([]byte(want))
 	send(&pb.LogChunk{Data: []byte(want), End: &pb.LogEnd{Bytes: int64(len(want)), Sha256: sum[:]}})
-	for _, holder := range c.sealed(id).Holders {
+	for _, holder := range c.awaitCompleteLog(id).Holders {
 		if got := c.find(holder).stored(keyFor(id)); got != want {
 			t.Errorf("%s holds %q", holder, got)
 		}
@@ -214,7 +214,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	close(goOn)
 	ask(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
 	close(hang)
-	if log := c.sealed(id); log.GetBytes() != int64(len(text)) {
+	if log := c.awaitCompleteLog(id); log.GetBytes() != int64(len(text)) {
 		t.Errorf("sealed as %v", log)
 	}
 }

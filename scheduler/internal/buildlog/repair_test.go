@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// shipped makes n complete logs of finished jobs.
-func (c *cluster) shipped(w *worker, n, size int) map[spool.ID]string {
+// shipCompleteLogs makes n complete logs of finished jobs.
+func (c *cluster) shipCompleteLogs(w *worker, n, size int) map[spool.ID]string {
 	c.t.Helper()
 	all := make(map[spool.ID]string)
 	for range n {
@@ -66,7 +66,7 @@ func (c *cluster) replace(old, with raftnode.NodeID) {
 // All holders of a log lose their votes at once: the new voters copy it from them.
 func TestLogsFollowTheVotes(t *testing.T) {
 	c, w := start(t, "n1")
-	all := c.shipped(w, 3, 2_000)
+	all := c.shipCompleteLogs(w, 3, 2_000)
 	c.node("n1").resign()
 	c.mu.Lock()
 	c.members[0].Voter = false
@@ -83,12 +83,12 @@ func TestLogsFollowTheVotes(t *testing.T) {
 // still reads, from the new ones alone.
 func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
-	all := c.shipped(w, 30, 20_000)
+	all := c.shipCompleteLogs(w, 30, 20_000)
 	l, id := w.log()
 	all[id] = lines(300_000)
 	write(t, l, all[id])
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	for old, with := range map[raftnode.NodeID]raftnode.NodeID{"n1": "n4", "n2": "n5", "n3": "n6"} {
 		c.replace(old, with)
 		eventually(t, "every log has two members again", func() bool {
@@ -110,7 +110,7 @@ func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 
 func TestDamagedCopyIsMadeAgain(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
-	all := c.shipped(w, 3, 1000)
+	all := c.shipCompleteLogs(w, 3, 1000)
 	for id := range all {
 		for _, holder := range c.logInfo(id).Holders[:1] { // as if its disk had lost it
 			if err := c.find(holder).disk.Drop(keyFor(id)); err != nil {
@@ -146,9 +146,9 @@ func TestEvictedLogsExpire(t *testing.T) {
 	c.prepare(nil)
 	c.lead("n1")
 	w := c.work(spool.Memory(room))
-	first := c.shipped(w, 1, 10_000)
+	first := c.shipCompleteLogs(w, 1, 10_000)
 	for range 30 { // more than the budget of each, whichever peer gets a log
-		c.shipped(w, 10, 10_000)
+		c.shipCompleteLogs(w, 10, 10_000)
 	}
 	for id := range first {
 		eventually(t, "the oldest log is expired", func() bool { return c.logInfo(id).GetExpired() })
@@ -158,7 +158,7 @@ func TestEvictedLogsExpire(t *testing.T) {
 			}
 		}
 	}
-	last := c.shipped(w, 1, 10_000)
+	last := c.shipCompleteLogs(w, 1, 10_000)
 	for id, text := range last {
 		for _, n := range c.running() {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
@@ -171,7 +171,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	c.prepare(&pb.PoolConfig{KeepJobs: 1})
 	c.lead("n1")
 	w := c.work(spool.Memory(room))
-	all := c.shipped(w, 20, 1000)
+	all := c.shipCompleteLogs(w, 20, 1000)
 	ahead := c.store.Now() + 20*60*1000 // jobs are kept ten minutes at least
 	tick, err := proto.Marshal(&pb.Command{IssuedAtMs: ahead, Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
 	if err != nil {
@@ -206,7 +206,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 func TestSweep(t *testing.T) {
 	c, w := start(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
-	all := c.shipped(w, 2, 1000)
+	all := c.shipCompleteLogs(w, 2, 1000)
 	c.remove("n3") // two of three have them: the new node needs none
 	n4 := c.start("n4", t.TempDir())
 	unknown, partial := keyFor(spool.ID{Job: 999, Attempt: 1}), keyFor(firstOf(all))

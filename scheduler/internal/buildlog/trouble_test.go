@@ -43,7 +43,7 @@ func TestFullLeaderYields(t *testing.T) {
 		t.Errorf("who follows the log hears %q", told)
 	}
 	c.lead("n2")
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 	if n := n1.yielded.Load(); n != 1 {
 		t.Errorf("it wanted to transfer its leadership %d times", n)
 	}
@@ -54,7 +54,7 @@ func TestFullLeaderYields(t *testing.T) {
 	write(t, l, want) // one that grows goes to all
 	eventually(t, "the node takes logs again", func() bool { return n1.Trouble() == "" })
 	end(t, l)
-	c.sealed(id)
+	c.awaitCompleteLog(id)
 }
 
 // Leadership does not go round where all disks are full, and a failure of long

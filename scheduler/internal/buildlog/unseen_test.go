@@ -32,7 +32,7 @@ func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
 	c.store.View(func(st *fsm.State) { arrival.At = st.Now() })
 	c.node(c.leaderID()).NoteArrival(arrival)
 	for _, id := range []spool.ID{disowned, unseen} {
-		c.sealed(id)
+		c.awaitCompleteLog(id)
 		for _, n := range c.running() {
 			n.readComplete(fsm.JobID(id.Job), 1, "")
 		}
@@ -56,7 +56,7 @@ func TestOffersEndTheLogOfAnUnseenLease(t *testing.T) {
 	w.log()
 	c.work(w.spool)
 	for id, want := range map[spool.ID]string{kept: "kept\n", unseen: ""} {
-		c.sealed(id)
+		c.awaitCompleteLog(id)
 		c.node("n2").readComplete(fsm.JobID(id.Job), 1, want)
 	}
 }

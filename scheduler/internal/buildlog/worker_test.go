@@ -67,7 +67,7 @@ func (c *cluster) job() (id spool.ID) {
 	return spool.ID{Lease: uint64(r.Lease), Job: uint64(r.Job), Attempt: uint32(r.Attempt)}
 }
 
-// settle finishes an attempt.
+// finish ends an attempt.
 func (c *cluster) finish(id spool.ID, kind pb.OutcomeKind) {
 	c.t.Helper()
 	key := sha256.Sum256([]byte(instanceKey))
@@ -133,8 +133,8 @@ func end(t testing.TB, l *spool.Log) {
 	}
 }
 
-// sealed waits until an attempt's log is complete.
-func (c *cluster) sealed(id spool.ID) *pb.LogInfo {
+// awaitCompleteLog waits until an attempt's log is complete.
+func (c *cluster) awaitCompleteLog(id spool.ID) *pb.LogInfo {
 	c.t.Helper()
 	var log *pb.LogInfo
 	eventually(c.t, "the log is sealed", func() bool {
