@@ -41,7 +41,7 @@ func (b *addressBook) hasFound(p Peer) bool {
 	return ok && r.stored.Name == p.Name && r.address == p.Address
 }
 
-// recordMove notes where a member has proved to be.
+// recordMove records a member's verified new address.
 func (b *addressBook) recordMove(stored Peer, address string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

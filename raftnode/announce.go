@@ -30,7 +30,7 @@ func (n *Node) callMembership(ctx context.Context, address string, f func(contex
 	return n.callAny(ctx, address, f)
 }
 
-// callAny is call for nodes of any cluster.
+// callAny is like callMembership, but for nodes of any cluster.
 func (n *Node) callAny(ctx context.Context, address string, f func(context.Context, pb.MembershipClient) error) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, queryTimeout, fmt.Errorf("no answer within %v", queryTimeout))
 	defer cancel()
@@ -61,7 +61,7 @@ func (n *Node) askAll(ctx context.Context) []helloAnswer {
 	return append(answers[:len(listed):len(listed)], slices.DeleteFunc(answers[len(listed):], silent)...)
 }
 
-// foundAddresses returns the addresses that gossip has found and listed lacks.
+// foundAddresses returns the addresses that gossip has found and that are not in listed.
 func (n *Node) foundAddresses(listed []string) []string {
 	g := n.gossip.Load()
 	if g == nil {

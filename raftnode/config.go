@@ -119,8 +119,8 @@ type Config struct {
 	// MayVote is asked before a member that joins gets its vote. With ErrNoVote, the member stops
 	// asking and serves without one. With any other error, it asks again. Nil: every member may.
 	MayVote func(NodeID) error
-	// Unreadable is told why this program can never apply an entry of the log. If it is nil, or
-	// returns, the node panics.
+	// Unreadable is called with the reason why this program can never apply a log entry. If it is nil,
+	// or returns, the node panics.
 	Unreadable func(error)
 	// Audit is called for connections refused for their certificate, name or cluster.
 	Audit func(remote, what string)

@@ -78,7 +78,7 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 	}
 }
 
-// noteHint has an address checked, if it would be news that a member is there.
+// noteHint queues an address for checking, unless the member is already known to be there.
 func (n *Node) noteHint(id NodeID, address string) {
 	stored, isMember := n.storedPeer(id)
 	if isMember && id != n.self.ID && n.addresses.withCurrentAddress(stored).Address != address && checkHostPort(address) == nil {

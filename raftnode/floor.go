@@ -33,7 +33,7 @@ func readFloor(stable stableStore, path string) (uint64, error) {
 	return index, nil
 }
 
-// checkFloor refuses a log that ends at last although it had reached floor.
+// checkFloor refuses a log whose last index is below the floor that it once reached.
 func checkFloor(path string, last, snapshot, floor uint64) error {
 	if max(last, snapshot) >= floor {
 		return nil

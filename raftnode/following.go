@@ -63,7 +63,7 @@ func (f *leaderWatches) forEachWatch(do func(*leaderWatch)) {
 	}
 }
 
-// followLeaders checks all bonds after each change of leader, until ctx ends.
+// followLeaders checks all leader watches after each change of leader, until ctx ends.
 func (n *Node) followLeaders(ctx context.Context, r *raft.Raft) {
 	// Raft drops an observation when the channel is full. That loses nothing: earlier
 	// ones are still queued, and each check reads the current leader.

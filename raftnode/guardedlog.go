@@ -16,7 +16,7 @@ var errStalled = errors.New("the disk missed its deadline, and another voter's d
 
 // guardedLog is a log store that neither hangs a leader nor fails a follower.
 //
-// Raft takes a leader whose disk hangs for healthy, because its heartbeats continue. So a
+// Raft considers a leader with a hung disk healthy, because its heartbeats continue. So a
 // leader's write that misses its deadline fails if another voter's disk works, and the leader
 // steps down. If all disks hang together, as on one SAN, the leader stays and waits. A follower
 // always waits, since Raft does not undo a truncation that came before a failed append. Failed
@@ -306,7 +306,7 @@ func (g *guardedLog) readWithRetries(do func(logStore) error) error {
 	}
 }
 
-// awaitAbandonedWrites waits until no write runs that was given up.
+// awaitAbandonedWrites waits until no abandoned write is still running.
 func (g *guardedLog) awaitAbandonedWrites() {
 	g.writing.Lock()
 	defer g.writing.Unlock()

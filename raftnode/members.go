@@ -124,8 +124,8 @@ func (n *Node) findMember(idOrName string) (Member, error) {
 	return Member{}, fmt.Errorf("%w: %q: 'weir raft list' shows the members", ErrNoMember, idOrName)
 }
 
-// changeMembership makes one membership change. what gets the current configuration, which only holdMembers
-// keeps from changing: Raft does not tell the index that it would check.
+// changeMembership makes one membership change. The callback gets the current configuration. Only
+// holdMembers keeps that from changing, because Raft does not expose the index that it would check.
 func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader

@@ -133,7 +133,7 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *m
 	return nil, nil
 }
 
-// Recheck closes the connections of callers whose certificates check no longer accepts.
+// Recheck closes every connection whose certificate the check function no longer accepts.
 func (m *Mux) Recheck(check func(tls.ConnectionState) error) {
 	for _, c := range m.certified.Range {
 		conn := c.(*tls.Conn)

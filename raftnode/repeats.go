@@ -36,7 +36,7 @@ func (r *repeatFilter) shouldLog(message string) bool {
 	return true
 }
 
-// withoutNumbers makes two reports equal that differ in a port or a duration only.
+// withoutNumbers strips numbers, so that reports that differ only in a port or a duration compare equal.
 func withoutNumbers(report string) string {
 	return strings.Map(func(c rune) rune {
 		if c >= '0' && c <= '9' {

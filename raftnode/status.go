@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Status is a node as it is now.
+// Status is a node's current state.
 type Status struct {
 	Self      Peer
 	ClusterID ClusterID

@@ -36,7 +36,7 @@ type stream struct {
 	end   context.CancelFunc
 }
 
-// host answers what the stream itself does not know.
+// host gives the stream access to its node.
 type host interface {
 	currentClusterID() ClusterID
 	raftRuns() bool

@@ -38,8 +38,8 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
 }
 
-// standsBack reports whether this node has just stepped down because of its disk. It is the first to
-// miss a leader, so it would win again and again. The others need up to three timeouts to notice.
+// standsBack reports whether this node has just stepped down because of its disk. It is the first to notice
+// that there is no leader, so it would keep winning. The others need up to three timeouts to notice.
 func (n *Node) standsBack() bool {
 	at := n.logs.gaveUp.Load()
 	return at != nil && time.Since(*at) < 6*n.config.Profile.Election

@@ -109,7 +109,7 @@ func LookUp(ctx context.Context, host string) ([]string, error) {
 	return nil, &net.DNSError{Name: host, Err: "no name server has answered yet", IsTimeout: true, UnwrapErr: ctx.Err()}
 }
 
-// LearnNames starts to look up those hosts that have no known IP address, so that they can be
+// LearnNames starts resolving the hosts that have no known IP address, so that they can be
 // dialed after the name servers have failed. With a proxy it does nothing: the proxy looks them up.
 func (d Dialer) LearnNames(addresses ...string) {
 	if d.Proxy != nil {
@@ -209,7 +209,7 @@ func startLookup(host string) *hostState {
 }
 
 // askServers asks the system's resolver. While that does not answer, it also asks the second name
-// server, and then the third. Only their addresses count, not their errors: they may know less.
+// server, and then the third. Their errors are ignored, because they may know fewer names.
 func askServers(ctx context.Context, system *net.Resolver, host string) ([]string, error) {
 	var asking sync.WaitGroup
 	defer asking.Wait()

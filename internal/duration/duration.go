@@ -1,4 +1,4 @@
-// Package duration reads lengths of time as people write them.
+// Package duration parses human-readable durations.
 package duration
 
 import (

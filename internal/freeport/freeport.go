@@ -14,8 +14,8 @@ import (
 // that is down, and above those in the stored data of release 0.1.0 that tests start.
 const low, high = 18_000, 32_000
 
-// claimHost is an address of this machine where a listener marks a port as given, so that no other process gets it while its
-// server is down.
+// claimHost is a local address on which a listener marks a port as reserved, so that no other process
+// gets the port while its server is down.
 const claimHost = "127.255.0.1"
 
 var (

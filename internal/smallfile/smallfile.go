@@ -1,4 +1,4 @@
-// Package smallfile reads files that people name and that weir needs whole, such as settings,
+// Package smallfile reads user-specified files that weir loads in full, such as settings,
 // certificates and keys. A wrong name, of a disk image or of /dev/zero, gives an error instead of
 // using up the memory.
 package smallfile

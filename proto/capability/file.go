@@ -17,7 +17,7 @@ func (c Capability) Save(path string) error {
 	return nil
 }
 
-// Load reads a capability from a file, also if an editor has saved it with a byte order mark. It
+// Load reads a capability from a file, even if an editor has saved it with a byte order mark. It
 // refuses a file that other users can read. The file's group may read it, because secrets are often
 // mounted that way.
 func Load(path string) (Capability, error) {

@@ -146,9 +146,9 @@ func (b *Builds) submitAndFollow(ctx context.Context, req *pb.SubmitRequest, to 
 	return job, err
 }
 
-// submitWithKey submits a request. It adds a request key if there is none. The cluster refuses keys older
-// than an hour. If there was no leader for so long that no submit can have created a job, submit
-// continues with a new key.
+// submitWithKey submits a request, adding a request key if there is none. The cluster refuses keys older
+// than an hour. If there was no leader for so long that no submit can have created a job,
+// submitWithKey continues with a new key.
 func (b *Builds) submitWithKey(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	if req.Key != nil {
 		return b.client.Submit(ctx, req) // an earlier Run may have created its job

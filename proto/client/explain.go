@@ -44,7 +44,7 @@ func (e *UnavailableError) Error() string {
 	return "the cluster did not answer: " + e.headline() + e.describeNodes()
 }
 
-// headline returns the cause. It leaves out what describe says about each node.
+// headline returns the cause, without the per-node details of describeNodes.
 func (e *UnavailableError) headline() string {
 	var unreached *unreachedError
 	switch {
@@ -170,8 +170,8 @@ func (e *UnavailableError) leaderName() string {
 	return name
 }
 
-// voterCount are the voters of the cluster. They come from the node with the longest log or, if no node
-// knows the members, from the addresses.
+// voterCount counts the cluster's voters. It is based on the node with the longest log or, if no node
+// knows the members, on the addresses.
 type voterCount struct {
 	all, up int
 	missing []string

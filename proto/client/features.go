@@ -22,7 +22,7 @@ const (
 	levelPollInterval   = 100 * time.Millisecond
 )
 
-// Unsupported returns those of the features that the cluster does not understand, because one of
+// Unsupported returns the given features that the cluster does not understand, because one of
 // its nodes runs an older release. Submit refuses a job that uses one. Call Unsupported to leave
 // out an option that a job can do without.
 func (c *Client) Unsupported(ctx context.Context, wanted jobkind.Features) (jobkind.Features, error) {

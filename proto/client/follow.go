@@ -19,7 +19,7 @@ import (
 // the cluster works. The cluster usually reports sooner what happened to it.
 const logCompletionTimeout = 15 * time.Second
 
-// errSilent means that the rest of a log does not come.
+// errSilent means that the rest of a log has not arrived.
 var errSilent = errors.New("the rest of the log does not come")
 
 // Follower receives the events and the log of a job. Its methods are called one at a time.
@@ -168,8 +168,8 @@ func (r *logReader) advanceAttempt(ctx context.Context) {
 	}
 }
 
-// limitSilence stops the reading when a working cluster has sent nothing for the grace. An outage
-// prolongs that by as long as the client retries.
+// limitSilence stops reading when a working cluster has sent nothing for the grace period. An outage
+// extends that period by as long as the client retries.
 func (r *logReader) limitSilence() {
 	for wait := r.grace; ; wait = max(r.grace-r.silence.totalDuration(), outageCheckInterval) {
 		select {

@@ -55,7 +55,7 @@ func (m *members) unlistedAddresses(addrs []string) []string {
 	return addrs[:min(len(addrs), capability.MaxAddresses)]
 }
 
-// readyNode returns a connected node, one of the capability if possible. An error names only those.
+// readyNode returns a connected node, preferring those in the capability. An error names only those.
 func (m *members) readyNode(ctx context.Context) (*node, error) {
 	m.mu.Lock()
 	known, inUse := len(m.addrs) > 0, m.inUse
@@ -100,8 +100,8 @@ func (m *members) fetchMembers(n *node) {
 	m.askLater(err == nil || isRetryable(true, err))
 }
 
-// askLater sets the timer for the next question. Unless idleToo, the question also waits for a
-// call: a revoked capability must not fill the nodes' logs. The caller holds mu.
+// askLater schedules the next member refresh. Unless idleToo is set, the refresh also waits for a
+// call, so that a revoked capability does not fill the nodes' logs. The caller holds mu.
 func (m *members) askLater(idleToo bool) {
 	if m.next != nil {
 		m.next.Stop()

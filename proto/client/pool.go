@@ -141,8 +141,8 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 	return p.readyListedNode(ctx, false)
 }
 
-// readyListedNode returns a connected node of the capability: the current one, or the first other node that
-// connects. In a hurry it dials the others at the same time, which leaves time for other members.
+// readyListedNode returns a connected node from the capability: the current one, or the first other node
+// that connects. If hurry is set, it dials the others concurrently, which leaves time for unlisted members.
 func (p *pool) readyListedNode(ctx context.Context, hurry bool) (*node, error) {
 	if hurry {
 		var cancel context.CancelFunc

@@ -61,7 +61,7 @@ func (n *notices) reportRetry(why string) {
 	n.tell(why)
 }
 
-// notifyIf tells the user a line if still returns true. Lines come one at a time, in order.
+// notifyIf shows the user a line, provided that still returns true. Lines are shown one at a time, in order.
 func (n *notices) notifyIf(line string, still func() bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -19,7 +19,7 @@ const (
 )
 
 // Busy reports whether a node has refused a handshake because too many callers connect at once.
-// TLS has no alert for that, so it arrives as the one for a server's own trouble.
+// TLS has no alert for that, so it arrives as an internal error alert.
 func Busy(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "remote error: tls: internal error")
 }

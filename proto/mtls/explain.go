@@ -13,8 +13,8 @@ import (
 // Problem is a problem with a connection.
 type Problem int
 
-// Problems that an operator can solve. The other side has found those whose names begin with
-// Refused.
+// Problems that an operator can solve. Names that begin with Refused are problems that the peer
+// detected.
 const (
 	Expired Problem = iota + 1
 	ExpiredCA

@@ -74,7 +74,7 @@ func LoadCheckedNode(files Files, log hclog.Logger, check Check) (*Node, error) 
 	return n, nil
 }
 
-// loadChecked reads the files and makes all checks, for a start as for a reload.
+// loadChecked reads the files and runs all checks, both at startup and on reload.
 func (n *Node) loadChecked(now time.Time, inUse *x509.Certificate) (*material, error) {
 	m, err := n.files.loadMaterial(now)
 	switch {

@@ -159,7 +159,7 @@ func (a *Authority) isIssuerOf(l *x509.RevocationList) bool {
 	return bytes.Equal(l.AuthorityKeyId, a.Cert.SubjectKeyId)
 }
 
-// Succeed makes this authority the one that the files stand for. The others in caFile stay trusted.
+// Succeed makes this authority the current one in the files. The others in caFile stay trusted.
 // The caller keeps a copy of the old key.
 func (a *Authority) Succeed(caFile, keyFile string) error {
 	der, err := x509.MarshalPKCS8PrivateKey(a.key)

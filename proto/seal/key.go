@@ -87,7 +87,7 @@ func KeyID(recipient string) string {
 
 var validKeyID = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// CheckKeyID refuses what KeyID never returns.
+// CheckKeyID refuses any text that KeyID could not have returned.
 func CheckKeyID(id string) error {
 	if !validKeyID.MatchString(id) {
 		return fmt.Errorf("key id %.40q: want the 32 hex digits that weir pool create printed", id)
