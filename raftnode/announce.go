@@ -200,15 +200,15 @@ func (n *Node) noticeRemoval(ctx context.Context) {
 			return
 		}
 		_, led := n.Leader()
-		removed := !led && n.leaderLacksThis(ctx)
+		removed := !led && n.isUnlistedByLeader(ctx)
 		if was := n.removed.Swap(removed); removed && !was {
 			n.log.Warn(notMember)
 		}
 	}
 }
 
-// leaderLacksThis reports whether another member leads and does not list this node.
-func (n *Node) leaderLacksThis(ctx context.Context) bool {
+// isUnlistedByLeader reports whether another member leads and does not list this node.
+func (n *Node) isUnlistedByLeader(ctx context.Context) bool {
 	for _, m := range n.Members() {
 		var now *pb.ListMembersReply
 		if m.ID == n.self.ID || n.callMembership(ctx, m.Address, func(ctx context.Context, c pb.MembershipClient) (err error) {

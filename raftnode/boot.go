@@ -106,7 +106,7 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 		case expect > 0 && a.expect > 0 && a.expect != expect:
 			unlike = fmt.Sprintf("%s expects %d nodes, this node expects %d: start all nodes with the same --bootstrap-expect", a.peer, a.expect, expect)
 		case own.differsFrom(a.timings):
-			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, oneProfile)
+			unlike = fmt.Sprintf("node %s runs profile %s, this node runs %s: %s", a.peer, a.timings, own, profileMismatchHint)
 		case !slices.ContainsFunc(empty, func(p Peer) bool { return p.ID == a.peer.ID }):
 			empty = append(empty, a.peer)
 		}
@@ -128,12 +128,12 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 	if unlike != "" {
 		return bootstrapDecision{waits: unlike}
 	}
-	return decideToMake(self, expect, empty, silent)
+	return decideNewCluster(self, expect, empty, silent)
 }
 
-// decideToMake makes a cluster only when every listed address has answered that it is empty: a
+// decideNewCluster makes a cluster only when every listed address has answered that it is empty: a
 // silent node may hold the data of a cluster whose other nodes have lost theirs.
-func decideToMake(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
+func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrapDecision {
 	switch {
 	case expect == 0 && silent == 0 && len(empty) == 1:
 		return bootstrapDecision{waits: fmt.Sprintf("no other node is known: add this node to a cluster with 'weir raft add %s %s --name %s', or start it with --join", self.ID, self.Address, self.Name)}

@@ -95,7 +95,7 @@ func (n *Node) askCommitted(ctx context.Context) {
 		}
 		for !n.isLeading() {
 			came := n.catchUp.followCount()
-			if last := n.lastOfLeader(ctx); last > 0 && n.catchUp.setTarget(came, last) {
+			if last := n.leaderLastIndex(ctx); last > 0 && n.catchUp.setTarget(came, last) {
 				break
 			}
 			select {
@@ -114,7 +114,7 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	if n.isLeading() {
 		return n.Verify(ctx)
 	}
-	last := n.lastOfLeader(ctx)
+	last := n.leaderLastIndex(ctx)
 	if last == 0 {
 		return fmt.Errorf("%w, and got no answer from a leader", ErrNotLeader)
 	}
@@ -130,9 +130,9 @@ func (n *Node) CatchUp(ctx context.Context) error {
 	return nil
 }
 
-// lastOfLeader returns the last index of the leader's log, or 0 if the leader does not answer. It does
+// leaderLastIndex returns the last index of the leader's log, or 0 if the leader does not answer. It does
 // not use the leader's commit index, which may lag behind after an election.
-func (n *Node) lastOfLeader(ctx context.Context) (index uint64) {
+func (n *Node) leaderLastIndex(ctx context.Context) (index uint64) {
 	leader, ok := n.Leader()
 	if !ok {
 		return 0

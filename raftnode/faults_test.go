@@ -96,7 +96,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 		for _, n := range c.nodes {
 			n.faults.Stall()
 		}
-		for i := range depth { // one that waits for the others has nothing more to write
+		for i := range maxEntriesInFlight { // one that waits for the others has nothing more to write
 			leader.node.ProposeAsync(fmt.Appendf(nil, "more%d", i), func(any, error) {})
 		}
 		eventually(t, "the notice", func() error {

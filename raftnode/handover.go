@@ -35,7 +35,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 		case !m.Voter:
 			return fmt.Errorf("%w: %s is not a voter", ErrRefused, m.Peer)
 		}
-		err = n.handTo(ctx, r, m)
+		err = n.transferTo(ctx, r, m)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: leadership was not transferred: %w", ErrRefused, err)
@@ -52,7 +52,7 @@ func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) 
 		return errors.New("no other voter answers")
 	}
 	for _, m := range n.transferCandidates() {
-		err := n.handTo(ctx, r, m)
+		err := n.transferTo(ctx, r, m)
 		if err == nil || r.State() != raft.Leader { // the member tried before has won after all
 			return nil
 		}
@@ -70,12 +70,12 @@ func (n *Node) transferCandidates() []Member {
 	return heirs
 }
 
-// handTo transfers leadership to a member: it waits until the member has the whole log, then
+// transferTo transfers leadership to a member: it waits until the member has the whole log, then
 // tells it to start an election at once. Proposals wait meanwhile.
 //
 // Raft's own LeadershipTransfer does the same and is not used: after two that failed, a node
 // that is elected again can refuse every entry until it restarts.
-func (n *Node) handTo(ctx context.Context, r *raft.Raft, m Member) error {
+func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
 	if err := n.fitToLead(ctx, m); err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (n *Node) handTo(ctx context.Context, r *raft.Raft, m Member) error {
 	if err := n.contacts.awaitAnswers(ready, func() bool { return n.contacts.contactOf(m.ID).match >= r.LastIndex() }); err != nil {
 		return err
 	}
-	return n.tellToStand(ctx, r, m)
+	return n.sendTimeoutNow(ctx, r, m)
 }
 
 // fitToLead also checks the member's disk: heartbeats never touch it, and a candidate has to
@@ -100,7 +100,7 @@ func (n *Node) fitToLead(ctx context.Context, m Member) error {
 	switch {
 	case !n.isAlive(m.ID):
 		return fmt.Errorf("%s does not answer", m.Peer)
-	case m.Match+caughtUp < commit:
+	case m.Match+maxPromotionLag < commit:
 		return fmt.Errorf("%s is %d entries behind", m.Peer, commit-m.Match)
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, probeTimeout, fmt.Errorf("its disk did not respond within %v", probeTimeout))
@@ -120,9 +120,9 @@ func (n *Node) fitToLead(ctx context.Context, m Member) error {
 	}
 }
 
-// tellToStand returns once the member has won the election. It waits for two election timeouts,
+// sendTimeoutNow returns once the member has won the election. It waits for two election timeouts,
 // since a busy machine may need one to write a vote to disk.
-func (n *Node) tellToStand(ctx context.Context, r *raft.Raft, m Member) error {
+func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error {
 	self := raft.ServerID(n.self.ID)
 	told := make(chan error, 1)
 	n.transfers.Go(func() {
@@ -161,8 +161,8 @@ func (n *Node) handOverOnStop(r *raft.Raft) {
 	}
 }
 
-// makeWay transfers leadership so that the next leader can remove or demote this node.
-func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
+// transferBeforeRemoval transfers leadership so that the next leader can remove or demote this node.
+func (n *Node) transferBeforeRemoval(ctx context.Context, self Member, force bool) error {
 	if err := n.mayRemove(configuredServers(n.raft.Load()), self, force); err != nil {
 		return err
 	}
@@ -173,9 +173,9 @@ func (n *Node) makeWay(ctx context.Context, self Member, force bool) error {
 	return ErrNotLeader
 }
 
-// hearVoters returns once every voter has answered a new request or counts as silent. A voter that
+// pollVoters returns once every voter has answered a new request or counts as silent. A voter that
 // has just died still counts as alive, and a new leader has not heard from any voter yet.
-func (n *Node) hearVoters(ctx context.Context) error {
+func (n *Node) pollVoters(ctx context.Context) error {
 	t, begun := n.term.Load(), time.Now()
 	if t == nil {
 		return ErrNotLeader

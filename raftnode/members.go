@@ -37,8 +37,8 @@ const (
 // changeTimeout bounds one change of the configuration.
 const changeTimeout = 10 * time.Second
 
-// caughtUp is how many entries a non-voter may be behind the leader and still become a voter.
-const caughtUp = 64
+// maxPromotionLag is how many entries a non-voter may be behind the leader and still become a voter.
+const maxPromotionLag = 64
 
 // Members returns the latest configuration that this node knows, with the addresses at which it has
 // found members that have moved. Only the leader knows Contact and Match.
@@ -77,7 +77,7 @@ func (n *Node) addContact(m *Member, commit uint64) {
 	}
 	switch {
 	case !n.isAlive(m.ID):
-	case c.match+caughtUp < commit:
+	case c.match+maxPromotionLag < commit:
 		m.Health = CatchingUp
 	default:
 		m.Health = Healthy
@@ -208,7 +208,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 			if !n.isAlive(id) {
 				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, peerOf(s))
 			}
-			if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > caughtUp {
+			if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > maxPromotionLag {
 				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, peerOf(s), behind)
 			}
 			promoted = peerOf(s)
@@ -225,7 +225,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 // Demote takes a member's vote. It refuses what Remove refuses, and a leader leaves its own
 // demotion to the next one in the same way.
 func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
-	if err := n.hearVoters(ctx); err != nil {
+	if err := n.pollVoters(ctx); err != nil {
 		return err
 	}
 	m, err := n.findMember(string(id))
@@ -233,7 +233,7 @@ func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 		return err
 	}
 	if m.ID == n.self.ID {
-		return n.makeWay(ctx, m, force)
+		return n.transferBeforeRemoval(ctx, m, force)
 	}
 	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {
@@ -264,11 +264,11 @@ func (n *Node) removeMember(ctx context.Context, idOrName string, force bool, de
 	if err != nil {
 		return err
 	}
-	if err := n.hearVoters(ctx); err != nil {
+	if err := n.pollVoters(ctx); err != nil {
 		return err
 	}
 	if m.ID == n.self.ID {
-		return n.makeWay(ctx, m, force)
+		return n.transferBeforeRemoval(ctx, m, force)
 	}
 	err = n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		if err := n.mayRemove(now, m, force); err != nil {

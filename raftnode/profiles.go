@@ -48,8 +48,8 @@ func (t *timings) String() string {
 	return fmt.Sprintf("%s (%d ms)", t.Profile, t.HeartbeatMS)
 }
 
-// oneProfile is the advice given when profiles differ.
-const oneProfile = "start all nodes with the same --profile"
+// profileMismatchHint is the advice given when profiles differ.
+const profileMismatchHint = "start all nodes with the same --profile"
 
 // profiles records the timings of the other nodes. Each node sends them whenever a connection
 // is opened, and a restarted node opens new ones.
@@ -73,7 +73,7 @@ func (p *profiles) recordTimings(id NodeID, name string, says *timings) {
 	p.mu.Unlock()
 	switch was, is := p.own.differsFrom(before), p.own.differsFrom(says); {
 	case is && (!was || before.differsFrom(says)):
-		p.log.Warn("another node runs a different profile: "+oneProfile, "node", name, "profile", says, "own", p.own)
+		p.log.Warn("another node runs a different profile: "+profileMismatchHint, "node", name, "profile", says, "own", p.own)
 	case was && !is:
 		p.log.Info("another node runs the same profile again", "node", name, "profile", says)
 	}
@@ -100,7 +100,7 @@ func (p *profiles) mismatchWarning(s Status) string {
 	if len(odd) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s, this node runs %s: %s", strings.Join(odd, ", "), p.own, oneProfile)
+	return fmt.Sprintf("%s, this node runs %s: %s", strings.Join(odd, ", "), p.own, profileMismatchHint)
 }
 
 // mayJoin refuses a new node whose timings differ from this leader's. A member may restart with
@@ -110,5 +110,5 @@ func (n *Node) mayJoin(id NodeID, name string, says *timings) error {
 	if !own.differsFrom(says) || slices.ContainsFunc(n.Members(), func(m Member) bool { return m.ID == id }) {
 		return nil
 	}
-	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, oneProfile)
+	return fmt.Errorf("%w: the leader, node %s, runs profile %s, but node %s would join with %s: %s", ErrRefused, n.self.Name, own, name, says, profileMismatchHint)
 }

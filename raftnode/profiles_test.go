@@ -44,7 +44,7 @@ func TestNodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 	odd.start()
 	eventually(t, "the refusal", func() error {
 		s := odd.node.Status()
-		for _, want := range []string{"the leader, node n1, runs profile patient (300 ms)", "node n2 would join with slower (400 ms)", oneProfile} {
+		for _, want := range []string{"the leader, node n1, runs profile patient (300 ms)", "node n2 would join with slower (400 ms)", profileMismatchHint} {
 			if s.Ready || !strings.Contains(s.Why, want) || strings.Contains(s.Why, "no leader") {
 				return fmt.Errorf("ready: %v, and it says %q", s.Ready, s.Why)
 			}
@@ -89,7 +89,7 @@ func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 			if leader == n { // then it has the others to complain of
 				return leader.warns("node n2 runs profile patient (300 ms), node n3 runs profile patient")
 			}
-			return leader.warns("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + oneProfile)
+			return leader.warns("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + profileMismatchHint)
 		})
 	}
 	c.voters("n1", "n2", "n3")

@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// depth is how many entries are in flight at once: one is replicated while the leader writes
+// maxEntriesInFlight is how many entries are in flight at once: one is replicated while the leader writes
 // the next to its own disk.
-const depth = 2
+const maxEntriesInFlight = 2
 
 // Limits on waiting commands. Beyond them, proposals fail with ErrBusy.
 const (
@@ -56,7 +56,7 @@ type entryInFlight struct {
 }
 
 func newProposer(timeout time.Duration, m *metrics) *proposer {
-	return &proposer{timeout: timeout, metrics: m, wake: make(chan struct{}, 1), slots: make(chan struct{}, depth)}
+	return &proposer{timeout: timeout, metrics: m, wake: make(chan struct{}, 1), slots: make(chan struct{}, maxEntriesInFlight)}
 }
 
 // pauseProposals returns when no entry is in flight. Proposals then wait until resume is called.
@@ -67,7 +67,7 @@ func (p *proposer) pauseProposals(ctx context.Context) (resume func(), err error
 			<-p.slots
 		}
 	}
-	for ; held < depth; held++ {
+	for ; held < maxEntriesInFlight; held++ {
 		select {
 		case p.slots <- struct{}{}:
 		case <-ctx.Done():
@@ -176,7 +176,7 @@ func (p *proposer) run(ctx context.Context, r *raft.Raft) {
 	p.open = true
 	p.mu.Unlock()
 
-	inFlight := make(chan entryInFlight, depth)
+	inFlight := make(chan entryInFlight, maxEntriesInFlight)
 	settled := make(chan struct{})
 	go func() {
 		defer close(settled)

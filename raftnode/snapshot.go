@@ -103,8 +103,8 @@ func (p *persister) writeSnapshot(w io.Writer) error {
 // about a third of a core, so that commits do not wait for the processor.
 const encodeRate = 64 << 20
 
-// breath is how many bytes are encoded between pauses: a few milliseconds of work.
-const breath = 256 << 10
+// encodeChunkBytes is how many bytes are encoded between pauses: a few milliseconds of work.
+const encodeChunkBytes = 256 << 10
 
 // Slowly returns a writer that pauses like that of a snapshot, for other work on a whole state.
 // It fails once stop is closed.
@@ -121,7 +121,7 @@ type pausingWriter struct {
 func (s pausingWriter) Write(p []byte) (int, error) {
 	n, err := s.to.Write(p)
 	if err == nil {
-		err = s.pacer.throttleBytes(int64(n), breath)
+		err = s.pacer.throttleBytes(int64(n), encodeChunkBytes)
 	}
 	return n, err
 }
@@ -150,9 +150,9 @@ func (p *pacer) throttleBytes(n, portion int64) error {
 	}
 }
 
-// syncEvery is how much of a snapshot is synced at once. A single large sync at the end would
+// syncChunkBytes is how much of a snapshot is synced at once. A single large sync at the end would
 // delay those of the Raft log.
-const syncEvery = 2 << 20
+const syncChunkBytes = 2 << 20
 
 // pacedWriter writes no faster than its rate, and syncs small portions.
 type pacedWriter struct {
@@ -165,7 +165,7 @@ type pacedWriter struct {
 func (w *pacedWriter) Write(p []byte) (int, error) {
 	n, err := w.to.Write(p)
 	w.unsynced += int64(n)
-	if err != nil || w.unsynced < syncEvery {
+	if err != nil || w.unsynced < syncChunkBytes {
 		return n, err
 	}
 	portion := w.unsynced

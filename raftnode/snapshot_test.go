@@ -188,7 +188,7 @@ func TestPacedWriter(t *testing.T) {
 	}
 	w.pace.rate = 1
 	close(stop)
-	if _, err := w.Write(make([]byte, syncEvery)); !errors.Is(err, ErrClosed) {
+	if _, err := w.Write(make([]byte, syncChunkBytes)); !errors.Is(err, ErrClosed) {
 		t.Fatalf("a stopped node goes on writing: %v", err)
 	}
 }

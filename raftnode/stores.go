@@ -27,8 +27,8 @@ const (
 	snapshotDir = "snapshots" // the name is the snapshot store's own
 )
 
-// retained is how many snapshots are kept.
-const retained = 2
+// retainedSnapshots is how many snapshots are kept.
+const retainedSnapshots = 2
 
 // walSegment is the size of a segment of the wal log store.
 const walSegment = 64 << 20
@@ -155,7 +155,7 @@ func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error
 	if err := snapshotLayout.Prepare(path); err != nil {
 		return nil, explainClaim("open snapshots in", dir, err)
 	}
-	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retained, log)
+	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, log)
 	if err != nil {
 		return nil, explainDisk("open snapshots in", dir, err)
 	}

@@ -120,7 +120,7 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 	if err != nil {
 		return explainStore("read log store", path, err)
 	}
-	inFlight := make([]uint64, 0, depth+1) // the newest commands
+	inFlight := make([]uint64, 0, maxEntriesInFlight+1) // the newest commands
 	for index := s.Snapshot + 1; index <= last; index++ {
 		var l raft.Log
 		if err := log.GetLog(index, &l); err != nil {
@@ -131,7 +131,7 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 			*members = raft.DecodeConfiguration(l.Data)
 		case raft.LogCommand:
 			state.Apply(&l)
-			if inFlight = append(inFlight, index); len(inFlight) > depth {
+			if inFlight = append(inFlight, index); len(inFlight) > maxEntriesInFlight {
 				s.Committed = inFlight[0] // the leader proposes the next one only after that
 				inFlight = append(inFlight[:0], inFlight[1:]...)
 			}

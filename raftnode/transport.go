@@ -10,9 +10,9 @@ import (
 // transport is Raft's own transport over the stream. It records which members answer.
 type transport struct {
 	*raft.NetworkTransport
-	contacts   *contacts
-	catchUp    *catchUp
-	standsBack func() bool
+	contacts           *contacts
+	catchUp            *catchUp
+	shouldSkipElection func() bool
 }
 
 // AppendEntries implements raft.Transport.
@@ -32,13 +32,13 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 
 // RequestPreVote implements raft.WithPreVote.
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.standsBack() {
+	if t.shouldSkipElection() {
 		return errors.New("not sent: this node's disk has just failed, so another one should lead")
 	}
 	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
 }
 
-// standsBack reports whether this node has just stepped down because of its disk. It is the first to notice
+// shouldSkipElection reports whether this node has just stepped down because of its disk. It is the first to notice
 // that there is no leader, so it would keep winning. The others need up to three timeouts to notice.
 func (n *Node) standsBack() bool {
 	at := n.logs.gaveUp.Load()

@@ -121,7 +121,7 @@ func beginSegment(dir string) (err error) {
 		return err
 	}
 	if !whole {
-		return cutOff(file, *last, t)
+		return truncateAfterLastCommit(file, *last, t)
 	}
 	if err := writeAgain(file); err != nil {
 		return err
@@ -165,9 +165,9 @@ func hasCompleteIndex(file io.ReaderAt, index int64, info types.SegmentInfo, t t
 // multiple of it. A commit is a frame without data.
 const frameHeader = 8
 
-// cutOff ends a segment's file after its last commit. The rest of a torn write could be taken
+// truncateAfterLastCommit ends a segment's file after its last commit. The rest of a torn write could be taken
 // for entries once shorter ones are written over it.
-func cutOff(file *os.File, info types.SegmentInfo, t tail) error {
+func truncateAfterLastCommit(file *os.File, info types.SegmentInfo, t tail) error {
 	end := int64(0)
 	if last := t.LastIndex(); last >= info.MinIndex {
 		offset, err := t.OffsetForFrame(last)

@@ -66,9 +66,9 @@ func (e *UnavailableError) headline() string {
 // withoutClaim removes claims that are true only of the last try.
 var withoutClaim = strings.NewReplacer("; nothing was changed", "", ", nothing was changed", "")
 
-// ofAJob removes "nothing was changed" from an error about a job that exists. After a submit, it
+// stripNothingChanged removes "nothing was changed" from an error about a job that exists. After a submit, it
 // would read as if there were no job.
-func ofAJob(err error) error {
+func stripNothingChanged(err error) error {
 	if down, ok := errors.AsType[*UnavailableError](err); ok {
 		down.doubtful = true
 	}
@@ -263,15 +263,15 @@ func (c *Client) explainUnavailable(ctx context.Context, cause error) error {
 	return &UnavailableError{Cause: cause, Nodes: c.pool.surveyNodes(ctx)}
 }
 
-// goesOn reports whether calls retry for so long that the user should hear why.
-func (c *Client) goesOn() bool {
+// retriesLong reports whether calls retry for so long that the user should hear why.
+func (c *Client) retriesLong() bool {
 	return c.retryFor > DefaultRetryFor+explainTimeout && c.notices.tell != nil
 }
 
 // warnIfSlow tells the user once what each node reports, when a call has taken longer than
 // DefaultRetryFor. The caller must call stop.
 func (c *Client) warnIfSlow(t *retryState) (stop func()) {
-	if !c.goesOn() {
+	if !c.retriesLong() {
 		return func() {}
 	}
 	told := make(chan struct{})

@@ -97,12 +97,12 @@ func (m *members) fetchMembers(n *node) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.busy = false
-	m.askLater(err == nil || isRetryable(true, err))
+	m.scheduleRefresh(err == nil || isRetryable(true, err))
 }
 
-// askLater schedules the next member refresh. Unless idleToo is set, the refresh also waits for a
+// scheduleRefresh schedules the next member refresh. Unless idleToo is set, the refresh also waits for a
 // call, so that a revoked capability does not fill the nodes' logs. The caller holds mu.
-func (m *members) askLater(idleToo bool) {
+func (m *members) scheduleRefresh(idleToo bool) {
 	if m.next != nil {
 		m.next.Stop()
 	}
@@ -115,7 +115,7 @@ func (m *members) askLater(idleToo bool) {
 		m.asked = nil
 		m.closeFormer()
 		if idleToo && !m.closed {
-			m.askLater(true) // in case no node is reached
+			m.scheduleRefresh(true) // in case no node is reached
 			m.asking.Go(func() { _, _ = m.readyNode(m.ctx) })
 		}
 	})
@@ -201,7 +201,7 @@ func (m *members) extendSurvey(ctx context.Context, reports []NodeReport) []Node
 func (m *members) close() (err error) {
 	m.mu.Lock()
 	m.closed = true
-	m.askLater(false)
+	m.scheduleRefresh(false)
 	dialed := m.dialed
 	m.dialed = nil
 	m.mu.Unlock()

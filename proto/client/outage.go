@@ -95,7 +95,7 @@ func (o *outage) isTold() bool {
 // watchOutage tells the user once in each outage what every node reports, and later that the outage is
 // over. It runs alongside a stream that is reopened after errors. The caller must call stop.
 func (c *Client) watchOutage(ctx context.Context) (stop func()) {
-	if !c.goesOn() {
+	if !c.retriesLong() {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)

@@ -17,11 +17,11 @@ import (
 // otherwise at the current end of the log. The last call has Complete or IncompleteWhy set. The
 // data is valid only during the call.
 func (c *Client) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error {
-	return c.tailLog(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, firstRoom)}, each)
+	return c.tailLog(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, initialBufferSize)}, each)
 }
 
-// firstRoom is enough for the output that a build usually writes at once.
-const firstRoom = 16 << 10
+// initialBufferSize is enough for the output that a build usually writes at once.
+const initialBufferSize = 16 << 10
 
 func (c *Client) tailLog(ctx context.Context, req *pb.ReadLogRequest, at cursor, each func(*pb.LogData) error) error {
 	for !at.done {
@@ -43,7 +43,7 @@ func (c *Client) tailLog(ctx context.Context, req *pb.ReadLogRequest, at cursor,
 			return each(&pb.LogData{Attempt: at.attempt, Offset: at.offset, IncompleteWhy: shrunk})
 		}
 		if err != nil {
-			return fmt.Errorf("read log of job %d: %w", req.Job, ofAJob(err))
+			return fmt.Errorf("read log of job %d: %w", req.Job, stripNothingChanged(err))
 		}
 		if !req.Follow {
 			return nil

@@ -46,7 +46,7 @@ func (c *Client) Watch(ctx context.Context, req *pb.WatchRequest, each func(*pb.
 			}
 		})
 		if err != nil {
-			return fmt.Errorf("watch job %d: %w", req.Id, ofAJob(err))
+			return fmt.Errorf("watch job %d: %w", req.Id, stripNothingChanged(err))
 		}
 	}
 	return nil
