@@ -76,6 +76,11 @@ func (n *Node) moveMember(ctx context.Context, m Member, p Peer) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
+	if m.ID == n.self.ID || n.isAlive(m.ID) {
+		if err := n.checkHasLeft(ctx, m.Peer, p.Address); err != nil {
+			return err
+		}
+	}
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
 			if other := peerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {

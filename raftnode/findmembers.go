@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"context"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,6 +69,10 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 	case s.Address != address:
 		n.noteHint(NodeID(s.NodeId), s.Address)
 	case isMember && stored.ID != n.self.ID && certifiedName(&remote) == stored.Name && n.addresses.withCurrentAddress(stored).Address != address:
+		if err := n.checkHasLeft(ctx, stored, address); err != nil {
+			n.log.Warn("ignoring a member's second address", "address", address, "error", err)
+			return
+		}
 		n.log.Info("found a member at another address", "member", stored.Name, "address", address, "before", stored.Address)
 		n.addresses.recordMove(stored, address)
 	}
@@ -76,6 +81,24 @@ func (n *Node) identifyNodeAt(ctx context.Context, address string) {
 			n.noteHint(NodeID(m.NodeId), m.Address)
 		}
 	}
+}
+
+// checkHasLeft returns an error if a member that claims a new address still runs at its present one.
+// Two nodes with copies of one data directory could each vote in the same term.
+func (n *Node) checkHasLeft(ctx context.Context, member Peer, newAddress string) error {
+	present := n.addresses.withCurrentAddress(member).Address
+	if present == newAddress {
+		return nil
+	}
+	var s *pb.NodeStatus
+	err := n.callAny(ctx, present, func(ctx context.Context, c pb.MembershipClient) (err error) {
+		s, err = c.Status(ctx, &pb.StatusRequest{})
+		return err
+	})
+	if err == nil && NodeID(s.NodeId) == member.ID && s.Address == present {
+		return fmt.Errorf("%w: %s still runs at %s, and the node at %s has a copy of its data directory: stop one of them", ErrRefused, member.Name, present, newAddress)
+	}
+	return nil
 }
 
 // noteHint queues an address for checking, unless the member is already known to be there.

@@ -3,6 +3,7 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -162,8 +163,35 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 	}
 }
 
-func TestFoundAddressYieldsToTheConfiguration(t *testing.T) {
+func TestMoveRefusesACopyOfARunningMember(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := stoppedCluster(t, 3)
+	original, copied := c.nodes[2], t.TempDir()
+	must(t, os.CopyFS(copied, os.DirFS(original.dir)))
+	c.startAll()
+	c.propose("after")
+	c.converge("before", "after")
+	stored, leader, seeker := original.node.self, c.leader(), c.nodes[0]
+	twin := c.add("n3")
+	twin.dir = copied
+	twin.start()
+	eventually(t, "the copy to run", func() error {
+		if !twin.node.raftRuns() {
+			return errors.New("not yet")
+		}
+		return nil
+	})
+	seeker.node.identifyNodeAt(t.Context(), twin.addr)
+	if found := seeker.node.addresses.withCurrentAddress(stored); found != stored {
+		t.Errorf("a follower takes the copy for %s", found)
+	}
+	if err := leader.node.moveMember(t.Context(), Member{Peer: stored, Voter: true}, twin.node.self); err == nil {
+		t.Error("the leader has moved the member to its copy")
+	}
+}
+
+func TestFoundAddressYieldsToTheConfiguration(t *testing.T) {
 	var book addressBook
 	first, later := Peer{"id", "n1", "a:1"}, Peer{"id", "n1", "c:1"}
 	book.recordMove(first, "b:1")
