@@ -171,7 +171,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, Key: key, Client: o.onBehalf}
 	err := checkText(req)
 	if err == nil && o.ciStep != "" {
-		key.Id, err = stepKey(o.ciStep, req)
+		key.Id, err = stepKey(o.ciStep, req, o.secrets.sortedIDs())
 	}
 	return req, err
 }

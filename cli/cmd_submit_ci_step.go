@@ -15,12 +15,12 @@ import (
 
 // stepKey returns the request key of a CI step's build. It depends on the build, because the entries
 // of a matrix and the commands of a script often share the step's id.
-func stepKey(step string, req *pb.SubmitRequest) (string, error) {
+func stepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
 	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(req.Spec)
 	if err != nil {
-		return "", fmt.Errorf("encode the job's description: %w", err)
+		return "", fmt.Errorf("encode the job's spec: %w", err)
 	}
-	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %s", step, req.Pool, spec))
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %s", step, req.Pool, secretIDs, spec))
 	return fmt.Sprintf("step-%x", sum[:16]), nil
 }
 

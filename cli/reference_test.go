@@ -71,6 +71,9 @@ func describeCommands(page *strings.Builder, parent *cobra.Command) {
 }
 
 func referenceDefault(f *pflag.Flag) string {
+	if f.Name == "slots" && strings.Contains(f.Usage, "most jobs take one") {
+		return "`one for each processor`"
+	}
 	switch f.DefValue {
 	case "", "0", "0s", "false", "[]":
 		return ""

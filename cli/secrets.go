@@ -27,6 +27,16 @@ func (o *secretOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.key, "pool-key", "", "with --secret: `id` of the pool's key to encrypt to (default: the one in the capability)")
 }
 
+// sortedIDs returns the ids of the secrets, without reading them.
+func (o *secretOptions) sortedIDs() (ids []string) {
+	for _, text := range o.files {
+		id, _, _ := strings.Cut(text, ":")
+		ids = append(ids, id)
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // readSecrets reads the secrets' values.
 func (o *secretOptions) readSecrets(e *env) (map[string][]byte, error) {
 	if o.key != "" {

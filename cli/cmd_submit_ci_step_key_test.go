@@ -1,0 +1,24 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func TestStepKeyDependsOnSecretIDsButNotTheirFiles(t *testing.T) {
+	keyWith := func(files ...string) string {
+		secrets := secretOptions{files: files}
+		key, err := stepKey("step", &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{}}, secrets.sortedIDs())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return key
+	}
+	if keyWith("staging:file") == keyWith("production:file") {
+		t.Error("builds with different secrets share a key")
+	}
+	if keyWith("a:/tmp/1", "b:/tmp/2") != keyWith("b:/tmp/3", "a:/tmp/4") {
+		t.Error("a retry with the secrets in other files gets another key")
+	}
+}
