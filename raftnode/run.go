@@ -5,11 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -98,9 +99,10 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 		return nil, err
 	}
 	n.wire = &transport{n.newTransport(), n.contacts, n.catchUp, n.standsBack}
-	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, n.snapshots, n.wire)
+	snapshots := &watchedSnapshots{SnapshotStore: n.snapshots}
+	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, snapshots, n.wire)
 	if err != nil {
-		if n.replica.refused == nil && strings.Contains(err.Error(), "existing snapshots") { // Raft's only sign that it can read none
+		if n.replica.refused == nil && snapshots.tried.Load() && n.Applied() == 0 { // Raft could restore none
 			err = explainStore("read snapshots in", filepath.Join(n.config.DataDir, snapshotDir), err)
 		}
 		return nil, cmp.Or(n.replica.refused, err)
@@ -108,6 +110,19 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	n.raft.Store(r)
 	n.setBoot("")
 	return r, nil
+}
+
+// watchedSnapshots records whether Raft has tried to open a snapshot. Raft has no error value for
+// a start that failed because it could read none.
+type watchedSnapshots struct {
+	raft.SnapshotStore
+	tried atomic.Bool
+}
+
+// Open implements raft.SnapshotStore.
+func (s *watchedSnapshots) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	s.tried.Store(true)
+	return s.SnapshotStore.Open(id)
 }
 
 // recoverUnreadable turns Raft's panic about an entry that it cannot read into an error. It
