@@ -116,16 +116,17 @@ func TestSkewIsMeasuredAndShown(t *testing.T) {
 		t.Fatal(err)
 	}
 	const ahead = 100 * time.Second // a slow machine is not
-	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "n1", Address: "127.0.0.1:1"}, Voter: true}}
+	members := []raftnode.Member{{Peer: raftnode.Peer{ID: "n1", Name: "self", Address: "127.0.0.1:1"}, Voter: true}}
 	for _, name := range []string{"n2", "n3"} {
-		members = append(members, raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(name), Name: name, Address: serveClock(t, id, ahead)}, Voter: true})
+		// Both serve with the same certificate, and peers check a member's name against it.
+		members = append(members, raftnode.Member{Peer: raftnode.Peer{ID: raftnode.NodeID(name), Name: s.cfg.Name, Address: serveClock(t, id, ahead)}, Voter: true})
 	}
 	set := peers.New(peers.Config{
 		Credentials: id.Dialing(), Cluster: func() string { return "" }, Members: func() []raftnode.Member { return members },
 	})
 	defer set.Close()
 	registry := prometheus.NewRegistry()
-	s.clocks = newClocks(set, "n1", time.Now, s.store, hclog.NewNullLogger(), registry)
+	s.clocks = newClocks(set, "self", time.Now, s.store, hclog.NewNullLogger(), registry)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
