@@ -5,10 +5,14 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler"
@@ -33,6 +37,9 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		if err := scheduler.CheckReset(*cfg); err != nil {
 			return offlineError(err)
+		}
+		if err := checkNodeStopped(cfg.DataDir); err != nil {
+			return err
 		}
 		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
 		if refusal != nil && !force {
@@ -80,6 +87,18 @@ func newServerReset(e *env) *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&force, "force", false, "reset the node even if no other node may have its data or its build logs")
 	return c
+}
+
+// checkNodeStopped fails if a process holds the lock of the data directory. It leaves other
+// trouble with the lock to the reset, which takes it again.
+func checkNodeStopped(dataDir string) error {
+	if lock, err := os.Open(filepath.Join(dataDir, "lock")); err == nil {
+		defer lock.Close()
+		if errors.Is(fsutil.TryLockFile(lock), syscall.EWOULDBLOCK) {
+			return fmt.Errorf("the node is running: stop it first (another process is using %s)", dataDir)
+		}
+	}
+	return nil
 }
 
 // describeOwnState summarizes this node's state, which no other node is known to have.
