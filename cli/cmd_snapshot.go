@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"path/filepath"
 	"time"
@@ -47,11 +48,11 @@ func newSnapshotSave(e *env) *cobra.Command {
 					return err
 				}
 				var header *pb.SnapshotFile
-				size, err := writeFileAtomically(args[0], func(w io.Writer) (err error) {
+				size, err := writeFileAtomically(args[0], func(w *os.File) (err error) {
 					if header, err = saveSnapshot(c.Context(), cl, e.stale, w); err != nil {
 						return err
 					}
-					return e.protectFile(args[0], header, force)
+					return e.protectFile(args[0], header, io.NewSectionReader(w, 0, math.MaxInt64), force)
 				})
 				return e.reportSuccess(err, "saved the state of cluster %s at index %d to %s (%s)", header.GetClusterId(), header.GetIndex(), args[0], ui.Size(size))
 			})
@@ -81,7 +82,7 @@ func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Write
 }
 
 // writeFileAtomically writes a file that gets its name only when it is complete and on disk.
-func writeFileAtomically(file string, write func(io.Writer) error) (size int64, err error) {
+func writeFileAtomically(file string, write func(*os.File) error) (size int64, err error) {
 	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+".*") // with mode 0600
 	if err != nil {
 		return 0, usageError("write %s: %w", file, err)

@@ -88,7 +88,7 @@ func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
 		if err != nil {
 			return err
 		}
-		if err := e.confirmRestore(snapshot, header, describeLoss(now, next)); err != nil {
+		if err := e.confirmRestore(snapshot, header, describeLoss(now, next)+strings.ReplaceAll(describeWorkerRestarts(now, next), "\n", " ")); err != nil {
 			return err
 		}
 		o.otherCluster = true // the question names both
@@ -115,7 +115,7 @@ func (o *restoreOptions) replaceState(ctx context.Context, e *env, cl *client.Cl
 	c := reply.Snapshot.Content
 	return e.reportSuccess(nil, "restored the state of %s: %d pools, %d clients, %d jobs to run\n%s\nTo undo the restore:\n  %s",
 		time.UnixMilli(reply.Snapshot.SavedMs).UTC().Format(time.RFC3339), c.Pools, c.Clients, c.JobsQueued+c.JobsInBackOff+c.JobsRunning,
-		describeLoss(now, next), o.undoCommand(e, undoFile))
+		describeLoss(now, next)+describeWorkerRestarts(now, next), o.undoCommand(e, undoFile))
 }
 
 func (o *restoreOptions) newClient(e *env) (*client.Client, error) {

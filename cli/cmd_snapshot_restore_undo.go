@@ -37,7 +37,7 @@ func loadClusterState(ctx context.Context, cl *client.Client, w io.Writer) (*pb.
 func (o *restoreOptions) saveUndoFile(ctx context.Context, e *env, cl *client.Client) (file string, now *fsm.State, err error) {
 	file, err = filepath.Abs(filepath.Join(o.undoDirectory(), fmt.Sprintf("weir-before-restore-%s-%d.snap", e.now().UTC().Format(fileTimeLayout), os.Getpid())))
 	if err == nil {
-		_, err = writeFileAtomically(file, func(w io.Writer) (err error) {
+		_, err = writeFileAtomically(file, func(w *os.File) (err error) {
 			_, now, err = loadClusterState(ctx, cl, w)
 			return err
 		})
@@ -104,4 +104,38 @@ func describeLoss(now, snapshot *fsm.State) string {
 		return text + " These logs are deleted at once, since not all nodes run this release of weir."
 	}
 	return text + " The nodes keep these logs for a day, in case you undo the restore."
+}
+
+// describeWorkerRestarts says which workers need a restart after the restore, as a line of its own, or
+// returns "". A worker exits when its capability is refused, and systemd does not start it again.
+func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
+	var dropped, returned int
+	for c := range now.Capabilities() {
+		if kept, known := snapshot.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || kept.Revoked != 0) {
+			dropped++
+		}
+	}
+	pools := map[string]bool{}
+	for p := range now.Pools() {
+		pools[p.Name] = true
+	}
+	for c := range snapshot.Capabilities() { // a revoked one comes back only with its pool
+		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]]) {
+			returned++
+		}
+	}
+	if dropped > 0 {
+		text += fmt.Sprintf("\nThe restore ends %s. Workers that use one exit, and systemd does not restart them: "+
+			"give them a new capability or undo the restore, then restart them (systemctl restart weir-worker).",
+			ui.Count(dropped, "worker capability", "worker capabilities"))
+	}
+	if returned > 0 {
+		text += fmt.Sprintf("\nThe restore brings back %s. Restart the workers that exited when theirs was refused (systemctl restart weir-worker).",
+			ui.Count(returned, "worker capability", "worker capabilities"))
+	}
+	return text
+}
+
+func isValidForWorkers(c *fsm.Capability) bool {
+	return c.Kind == pb.CapabilityKind_CAPABILITY_WORKER && c.Revoked == 0
 }

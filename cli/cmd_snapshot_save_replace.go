@@ -1,10 +1,14 @@
 package cli
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
+
+	"google.golang.org/protobuf/encoding/protodelim"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
@@ -15,8 +19,9 @@ import (
 const fileTimeLayout = "20060102T150405.000Z"
 
 // protectFile refuses to overwrite a file with a snapshot if data would be lost. With force, it
-// renames the file instead.
-func (e *env) protectFile(file string, next *pb.SnapshotFile, force bool) error {
+// renames the file instead. It always renames a snapshot from before a restore or recovery, since the
+// new one, which content reads, does not continue it.
+func (e *env) protectFile(file string, next *pb.SnapshotFile, content io.Reader, force bool) error {
 	info, err := os.Stat(file)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -30,9 +35,10 @@ func (e *env) protectFile(file string, next *pb.SnapshotFile, force bool) error 
 	}
 	why := whyIrreplaceable(file, next)
 	if why == "" {
-		return nil
-	}
-	if !force {
+		if why = whyNotContinued(file, content); why == "" {
+			return nil
+		}
+	} else if !force {
 		return usageError("nothing was saved: %s (%s) %s; name another file, or use --force to replace it", file, ui.Size(info.Size()), why)
 	}
 	kept := file + ".replaced-" + e.now().UTC().Format(fileTimeLayout)
@@ -62,4 +68,35 @@ func whyIrreplaceable(file string, next *pb.SnapshotFile) string {
 		return fmt.Sprintf("is a newer snapshot: it has index %d, and the state to be saved has %d", h.Index, next.Index)
 	}
 	return ""
+}
+
+// whyNotContinued describes an older snapshot of the same cluster, or returns "" if the state in next
+// continues it. Every restore and recovery starts a new epoch.
+func whyNotContinued(file string, next io.Reader) string {
+	f, err := os.Open(file)
+	if err != nil {
+		return fmt.Sprintf("cannot be read (%v)", err)
+	}
+	defer f.Close()
+	oldEpoch, oldErr := readEpoch(f)
+	nextEpoch, nextErr := readEpoch(next)
+	switch {
+	case oldErr != nil || nextErr != nil:
+		return "cannot be compared with the new snapshot"
+	case oldEpoch != nextEpoch:
+		return "is from before the cluster was restored or recovered"
+	}
+	return ""
+}
+
+// readEpoch reads the epoch from the first record of a snapshot file, without loading the state.
+func readEpoch(r io.Reader) (uint64, error) {
+	f, err := backup.Open(r)
+	if err != nil {
+		return 0, err
+	}
+	defer f.Close()
+	var first pb.SnapshotRecord
+	err = protodelim.UnmarshalFrom(bufio.NewReader(f), &first)
+	return first.GetHeader().GetEpoch(), err
 }

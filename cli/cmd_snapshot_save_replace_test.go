@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -31,15 +32,36 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := e.protectFile(file, next, false); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+		if err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
 			t.Errorf("got %v, want %q", err, refusal)
 		}
-		err := e.protectFile(file, next, true)
+		err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), true)
 		if kept, _ := filepath.Glob(file + ".replaced-*"); err != nil || (len(kept) == 0) != (refusal == "") {
 			t.Errorf("%q with --force: kept %v, %v", refusal, kept, err)
 		}
 	}
-	if err := e.protectFile(t.TempDir(), next, true); err == nil {
+	if err := e.protectFile(t.TempDir(), next, nil, true); err == nil {
 		t.Error("a directory would be replaced")
+	}
+}
+
+func TestSnapshotSaveKeepsFileFromBeforeRestore(t *testing.T) {
+	state, header := fsm.New(), &pb.SnapshotFile{ClusterId: "own"}
+	var before, after, said bytes.Buffer
+	if err := backup.Write(&before, header, state); err != nil {
+		t.Fatal(err)
+	}
+	state.Apply(&pb.Command{Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{}}})
+	file := filepath.Join(t.TempDir(), "weir.snap")
+	if err := errors.Join(backup.Write(&after, header, state), os.WriteFile(file, before.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	err := (&env{stderr: &said, now: time.Now}).protectFile(file, header, &after, false)
+	kept, _ := filepath.Glob(file + ".replaced-*")
+	if err != nil || len(kept) != 1 || !strings.Contains(said.String(), "restored or recovered; it is kept as "+kept[0]) {
+		t.Fatalf("kept %v, said %q: %v", kept, &said, err)
+	}
+	if got, err := os.ReadFile(kept[0]); err != nil || !bytes.Equal(got, before.Bytes()) {
+		t.Errorf("the kept file differs: %v", err)
 	}
 }
