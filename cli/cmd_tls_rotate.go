@@ -25,6 +25,15 @@ const rotationSteps = `  1. Copy %[1]s to every node.
   4. Run weir tls ca retire.
 `
 
+const retireConditions = `Before you copy it, every node must have its renewed certificate, and every
+capability must have been refreshed since the rotation. If not:
+  - A node with its old certificate needs all files of its directory, not only ` + caFile + `.
+  - A capability that was not refreshed stops working when the nodes have their new
+    certificates: replace it with weir cap create.
+  - If you are locked out, weir admin init --again makes a new admin capability from
+    a node's files.
+`
+
 func addCADirFlag(c *cobra.Command, dir *string) {
 	c.Flags().StringVar(dir, "dir", "tls", "`directory` with the CA, from weir tls ca create")
 }
@@ -82,6 +91,8 @@ func newCARetire(e *env) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			_, err = os.Stat(filepath.Join(dir, oldKeyFile))
+			isRotating := err == nil || len(readCertificates(trusted)) > 1
 			if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
 				return usageError("%w", err)
 			}
@@ -94,7 +105,11 @@ func newCARetire(e *env) *cobra.Command {
 					e.printStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
 				}
 			}
-			_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n", trusted)
+			if !isRotating {
+				_, err = fmt.Fprintf(e.stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
+				return errors.Join(synced, err)
+			}
+			_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
 			return errors.Join(synced, err)
 		},
 	}

@@ -70,3 +70,14 @@ func TestTLSCommandsUpdateTheCopiesThatTheyMade(t *testing.T) {
 	checkCopies(caFile, said)
 	checkCopies(gossipFile, said)
 }
+
+func TestTLSRetireSaysWhatItDid(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, step := range [][2]string{
+		{"create", ""}, {"retire", "nothing to retire"}, {"rotate", ""}, {"retire", "weir admin init --again"}, {"retire", "nothing to retire"},
+	} {
+		if code, out, said := run(t, "tls", "ca", step[0]); code != 0 || !strings.Contains(out, step[1]) {
+			t.Fatalf("weir tls ca %s: exit code %d, want %q in: %s%s", step[0], code, step[1], out, said)
+		}
+	}
+}
