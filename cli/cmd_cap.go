@@ -3,10 +3,12 @@ package cli
 import (
 	"context"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -52,10 +54,19 @@ func newCapCreate(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				return e.mintCapability(file, func(hash []byte) (*pb.NewCapability, error) {
+				var made capability.Capability
+				finish = append(finish, balancer.applyTo, func(c capability.Capability) (capability.Capability, error) {
+					made = c
+					return c, nil
+				})
+				err = e.mintCapability(file, func(hash []byte) (*pb.NewCapability, error) {
 					req.TokenSha256 = hash
 					return cl.Admin().CreateCapability(c.Context(), &req)
-				}, append(finish, balancer.applyTo)...)
+				}, finish...)
+				if err == nil && len(balancer) > 0 {
+					e.probeBalancers(c.Context(), made, balancer)
+				}
+				return err
 			})
 		},
 	}
@@ -68,6 +79,24 @@ func newCapCreate(e *env) *cobra.Command {
 	balancer.addTo(c)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
+}
+
+// probeBalancers warns of each address at which a new capability reaches no node. That is not an
+// error: the load balancer may be set up later, or serve another network.
+func (e *env) probeBalancers(ctx context.Context, c capability.Capability, addresses []string) {
+	cl, err := e.clientAt(c, addresses)
+	if err != nil {
+		e.printStatus("warning: could not check --balancer: %s", errorMessage(err))
+		return
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	for _, r := range cl.Survey(ctx) {
+		if r.Err != nil && client.Reason(r.Err) == "" { // only a node gives a reason
+			e.printStatus("warning: the capability was created, but from here it reaches no node at --balancer %s: %s", r.Address, ui.Clean(client.Brief(r.Err)))
+		}
+	}
 }
 
 // finishCap adds the keys and key ids that the cluster must not choose.

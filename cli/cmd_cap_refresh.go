@@ -17,6 +17,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+const outdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If that is so for every admin capability, " +
+	"'weir admin init --again' makes a new one from a node's TLS files."
+
+// isUntrustedCA reports whether an error's text says that the capability does not trust a node's CA.
+func isUntrustedCA(text string) bool { return strings.Contains(text, "is not the pinned one") }
+
 type refreshOptions struct {
 	nodes         []string
 	keepAddresses bool
@@ -55,6 +61,9 @@ func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) er
 		return usageError("%w", err)
 	}
 	fresh, err := o.renewCapability(ctx, e, old)
+	if err != nil && isUntrustedCA(errorMessage(err)) {
+		return &codedError{exitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, errorMessage(err), outdatedAdminAdvice)}
+	}
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)
 	}
