@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -169,5 +170,22 @@ func TestStatusListsMemberWithReusedAddress(t *testing.T) {
 	all := combineReports([]client.NodeReport{{Address: "a:1", Status: &pb.NodeStatus{NodeId: "1", Name: "n1"}}}, members)
 	if len(all.Nodes) != 2 || all.Nodes[1].Name != "n2" || !strings.Contains(all.Nodes[1].Error, "another node") {
 		t.Error(all)
+	}
+}
+
+func TestStatusAdviceFitsTheError(t *testing.T) {
+	for _, c := range []struct {
+		err           error
+		want, wantNot string
+	}{
+		{errors.New("connection refused"), "weir cap refresh --node", "TLS files"},
+		{&mtls.Error{Problem: mtls.Expired}, "TLS files", "Start it"},
+		{&mtls.Error{Problem: mtls.WrongName}, "TLS files", "have moved"},
+		{&mtls.Error{Problem: mtls.PinMismatch}, "weir admin init --again", "Start it"},
+	} {
+		all := combineReports([]client.NodeReport{{Address: "a:1", Err: c.err}}, []*pb.Member{{Name: "certificates", Address: "a:1"}})
+		if text := statusText(t, all, math.MaxInt); !strings.Contains(text, c.want) || strings.Contains(text, c.wantNot) {
+			t.Errorf("want %q and not %q:\n%s", c.want, c.wantNot, text)
+		}
 	}
 }

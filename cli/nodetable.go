@@ -108,7 +108,7 @@ func listNodes(t *ui.Table, all *pb.StatusOfNodes, width int) {
 	if all.Quorum {
 		printRemarks(t, summarizeStopChecks(all.StopChecks), width)
 	} else {
-		printRemarks(t, adviseWithoutQuorum(all), width)
+		printRemarks(t, append(adviseWithoutAnswer(nodes), adviseWithoutQuorum(all)...), width)
 	}
 }
 
@@ -152,11 +152,33 @@ func printRemarks(t *ui.Table, remarks []string, width int) {
 	}
 }
 
+// hasCertificateError reports whether a certificate is why the node could not be asked.
+func hasCertificateError(n *pb.StatusOfNode) bool {
+	why, _, _ := strings.Cut(n.Error, "; node ") // a name can contain any word
+	return isUntrustedCA(why) || strings.Contains(why, " certificate")
+}
+
+// adviseWithoutAnswer returns advice for when no node could be asked.
+func adviseWithoutAnswer(nodes []*pb.StatusOfNode) []string {
+	switch {
+	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return n.Status != nil }):
+		return nil
+	case slices.ContainsFunc(nodes, func(n *pb.StatusOfNode) bool { return isUntrustedCA(n.Error) }):
+		return []string{outdatedAdminAdvice}
+	case slices.ContainsFunc(nodes, hasCertificateError):
+		return nil
+	}
+	return []string{"No node in the capability answers. If all nodes have moved, run 'weir cap refresh --node HOST:PORT FILE' with a new address."}
+}
+
 // nodeRemarks say what is wrong with a node.
 func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) {
 	s := n.Status
 	if s == nil {
 		text := "it does not answer: " + n.Error
+		if hasCertificateError(n) {
+			return []string{text + ". It runs: check the TLS files in its tls-dir (" + nodeFile + ", " + nodeKeyFile + ", " + caFile + "), and that the capability trusts their CA"}
+		}
 		if n.Name != "" {
 			text += ". Start it, or check its network"
 		}
