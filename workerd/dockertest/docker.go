@@ -107,9 +107,18 @@ func StartDocker(t testing.TB, r Release, registry http.Handler, more string) *D
 		_ = server.Close() // only its listeners could fail
 		served.Wait()
 	})
+	t.Cleanup(d.unmountNamespaces)
 	d.Start()
 	t.Cleanup(d.Stop)
 	return d
+}
+
+// unmountNamespaces removes the network namespaces that a daemon leaves if it stops right after a build.
+func (d *Docker) unmountNamespaces() {
+	left, _ := filepath.Glob(filepath.Join(d.root, "exec/netns/*")) // the pattern is valid
+	for _, path := range left {
+		_ = unix.Unmount(path, unix.MNT_DETACH) // some are not mounted; removing the directory reports the others
+	}
 }
 
 // listenInNewNamespace makes the daemon's network namespace, and listens there.
