@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
@@ -134,27 +135,38 @@ func (t *term) findUnseen(byWorker map[string][]absence) (unseen []unseenLog) {
 // a node has a part of it.
 func (t *term) completeEmptyLog(ctx context.Context, u unseenLog) {
 	key := keyOf(fsm.JobID(u.offer.Job), fsm.AttemptNo(u.offer.Attempt))
-	size := t.statLog(key).Size
-	if size > 0 {
-		return
+	h := t.newShipment(u.holder)
+	defer t.detachShipment(h)
+	for t.attachEmptyFlow(ctx, h, key, u.offer.Lease) == closed {
+		// pruneFlows can close the flow while the other nodes are asked.
+		if a, log := t.lookUpLog(key); a == nil || log != nil || ctx.Err() != nil {
+			return
+		}
+	}
+	empty := sha256.Sum256(nil)
+	if err := h.storeChunks([]*pb.LogChunk{{Lease: u.offer.Lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
+		t.Logger.Warn("cannot end the log of an attempt that its worker never saw", "error", err)
+	}
+}
+
+// attachEmptyFlow makes h the source of a log that no node has a part of and no worker has offered.
+// It returns the stage that the flow was in.
+func (t *term) attachEmptyFlow(ctx context.Context, h *shipment, key store.Key, lease uint64) stage {
+	if t.statLog(key).Size > 0 {
+		return growing
 	}
 	t.mu.Lock()
-	f := t.openFlow(key, u.offer.Lease, false, size)
+	f := t.openFlow(key, lease, false, 0)
 	t.mu.Unlock()
 	select {
 	case <-f.placed:
 	case <-ctx.Done():
-		return
+		return closed
 	}
-	h := t.newShipment(u.holder)
-	defer t.detachShipment(h)
 	t.mu.Lock()
+	defer t.mu.Unlock()
 	if f.holder == nil && f.end == 0 && f.stage == growing {
 		f.holder, f.ship, h.flows[f.lease] = h.holder, h, f
 	}
-	t.mu.Unlock()
-	empty := sha256.Sum256(nil)
-	if err := h.storeChunks([]*pb.LogChunk{{Lease: f.lease, End: &pb.LogEnd{Sha256: empty[:]}}}); err != nil { // ignored unless h has the flow
-		t.Logger.Warn("cannot end the log of an attempt that its worker never saw", "error", err)
-	}
+	return f.stage
 }
