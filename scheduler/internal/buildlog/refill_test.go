@@ -48,9 +48,8 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	for _, r := range [][2]raftnode.NodeID{{"n1", "n4"}, {"n2", "n5"}, {"n3", "n6"}} {
 		c.replace(r[0], r[1])
 		c.awaitRefill(r[1])
-		if m := c.node(r[1]).Missing(); m != (Missing{Counted: true}) {
-			t.Errorf("%s lacks %+v", r[1], m)
-		}
+		// If a peer did not answer, the node is ready but warns of the logs that it could not get.
+		eventually(t, string(r[1])+" to lack no log", func() bool { return c.node(r[1]).Missing() == Missing{Counted: true} })
 	}
 	for _, n := range c.running() {
 		for id, text := range all {
