@@ -20,8 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// sample fills every field of a message; of those that exclude each other, the one numbered pick.
-func sample(m protoreflect.Message, pick int) {
+// fillSampleMessage fills every field of a message; of those that exclude each other, the one numbered pick.
+func fillSampleMessage(m protoreflect.Message, pick int) {
 	for i := range m.Descriptor().Fields().Len() {
 		f := m.Descriptor().Fields().Get(i)
 		if o := f.ContainingOneof(); o != nil && o.Fields().Get(min(pick, o.Fields().Len()-1)) != f {
@@ -43,7 +43,7 @@ func sampleValue(m protoreflect.Message, f protoreflect.FieldDescriptor, pick in
 		if f.IsList() {
 			v = v.List().NewElement()
 		}
-		sample(v.Message(), pick)
+		fillSampleMessage(v.Message(), pick)
 		return v
 	case protoreflect.EnumKind:
 		return protoreflect.ValueOfEnum(1)
@@ -65,12 +65,12 @@ func sampleValue(m protoreflect.Message, f protoreflect.FieldDescriptor, pick in
 	return protoreflect.ValueOfInt64(7)
 }
 
-// samples are a message with nothing in it, and filled ones with each kind of job.
-func samples(of proto.Message) []proto.Message {
+// sampleMessages are a message with nothing in it, and filled ones with each kind of job.
+func sampleMessages(of proto.Message) []proto.Message {
 	all := []proto.Message{of.ProtoReflect().New().Interface()}
 	for pick := range 5 {
 		m := of.ProtoReflect().New()
-		sample(m, pick)
+		fillSampleMessage(m, pick)
 		all = append(all, m.Interface())
 	}
 	return all
@@ -103,7 +103,7 @@ func TestJSONStaysAsReleased(t *testing.T) {
 				t.Errorf("%s does not print JSON any more", command)
 				break
 			}
-			for j, m := range samples(now[command][i]) {
+			for j, m := range sampleMessages(now[command][i]) {
 				var out bytes.Buffer
 				if err := (ui.JSON{W: &out}).Print(m, nil); err != nil {
 					t.Fatal(err)
@@ -112,20 +112,20 @@ func TestJSONStaysAsReleased(t *testing.T) {
 				if err := json.Unmarshal(out.Bytes(), &got); err != nil {
 					t.Fatal(err)
 				}
-				within(t, command, want[j], got)
+				checkJSONSubset(t, command, want[j], got)
 			}
 		}
 	}
 }
 
-// within reports what a released answer has and today's has not.
-func within(t *testing.T, at string, want, got any) {
+// checkJSONSubset reports what a released answer has and today's has not.
+func checkJSONSubset(t *testing.T, at string, want, got any) {
 	t.Helper()
 	switch want := want.(type) {
 	case map[string]any:
 		fields, _ := got.(map[string]any)
 		for name, value := range want {
-			within(t, at+"."+name, value, fields[name])
+			checkJSONSubset(t, at+"."+name, value, fields[name])
 		}
 	case []any:
 		list, _ := got.([]any)
@@ -134,7 +134,7 @@ func within(t *testing.T, at string, want, got any) {
 			return
 		}
 		for i, value := range want {
-			within(t, fmt.Sprintf("%s[%d]", at, i), value, list[i])
+			checkJSONSubset(t, fmt.Sprintf("%s[%d]", at, i), value, list[i])
 		}
 	default:
 		if !reflect.DeepEqual(want, got) {
@@ -162,7 +162,7 @@ func TestSchemaIsTrue(t *testing.T) {
 		}
 		var printed []string
 		for _, of := range a.messages {
-			for _, m := range samples(of) {
+			for _, m := range sampleMessages(of) {
 				var out bytes.Buffer
 				if err := (ui.Document{W: &out, Line: true}).Print(m, nil); err != nil {
 					t.Fatal(err)

@@ -36,9 +36,9 @@ func TestDocumentedCommands(t *testing.T) {
 				commands = append(commands, lineOfItsOwn.FindAllStringSubmatch(part, -1)...)
 			}
 			for _, m := range commands {
-				for _, line := range alternatives(m[1]) {
+				for _, line := range expandAlternatives(m[1]) {
 					found++
-					if err := exists(line); err != nil {
+					if err := checkCommandExists(line); err != nil {
 						t.Errorf("%s: weir %s: %v", path, line, err)
 					}
 				}
@@ -56,8 +56,8 @@ var (
 	shellRest = regexp.MustCompile(` +(#|&&|>|\|) .*| *\.\.\.`)
 )
 
-// alternatives is a command for each of a|b|c in it, without what is the shell's.
-func alternatives(line string) []string {
+// expandAlternatives is a command for each of a|b|c in it, without what is the shell's.
+func expandAlternatives(line string) []string {
 	lines := []string{""}
 	for _, word := range strings.Fields(shellRest.ReplaceAllString(template.ReplaceAllString(line, "X"), "")) {
 		var next []string
@@ -71,9 +71,9 @@ func alternatives(line string) []string {
 	return lines
 }
 
-// exists says what is wrong with a command line. One that only names a command or a
+// checkCommandExists says what is wrong with a command line. One that only names a command or a
 // flag may lack the arguments.
-func exists(line string) error {
+func checkCommandExists(line string) error {
 	root := newRoot(&env{stdout: io.Discard, stderr: io.Discard})
 	root.InitDefaultCompletionCmd()
 	c, args, err := root.Find(strings.Fields(line))

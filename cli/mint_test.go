@@ -36,7 +36,7 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 		}
 	}
 	nothing := func() {}
-	unknown := coded(t, codes.Unavailable, reason.UnknownOutcome)
+	unknown := statusError(t, codes.Unavailable, reason.UnknownOutcome)
 	if err := e.mintCapability(file, answer(unknown, nothing)); err == nil || !strings.Contains(err.Error(), file+".pending") {
 		t.Fatalf("an unknown outcome: %v", err)
 	}
@@ -72,7 +72,7 @@ func TestMintResumesAfterInterruption(t *testing.T) {
 func TestMintForgetsARefusedSecret(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "admin.cap")
 	e := &env{stdout: io.Discard, stderr: io.Discard}
-	refused := coded(t, codes.FailedPrecondition, reason.Refused)
+	refused := statusError(t, codes.FailedPrecondition, reason.Refused)
 	err := e.mintCapability(file, func([]byte) (*pb.NewCapability, error) { return nil, refused })
 	if exitCode(err) != exitRefused {
 		t.Errorf("a refusal: %v", err)
@@ -85,7 +85,7 @@ func TestMintForgetsARefusedSecret(t *testing.T) {
 func TestMintKeepsSecretIfOutcomeIsUnknown(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "worker.cap")
 	e := &env{stdout: io.Discard, stderr: io.Discard}
-	for _, why := range []error{coded(t, codes.Unavailable, reason.UnknownOutcome), coded(t, codes.AlreadyExists, reason.Conflict)} {
+	for _, why := range []error{statusError(t, codes.Unavailable, reason.UnknownOutcome), statusError(t, codes.AlreadyExists, reason.Conflict)} {
 		_, forget, err := pendingKey(file)
 		if err != nil {
 			t.Fatal(err)
@@ -116,8 +116,8 @@ func expectFiles(t *testing.T, dir string, want ...string) {
 	}
 }
 
-// coded is an error as a node answers it.
-func coded(t *testing.T, code codes.Code, why string) error {
+// statusError is an error as a node answers it.
+func statusError(t *testing.T, code codes.Code, why string) error {
 	t.Helper()
 	s, err := status.New(code, "said so").WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
 	if err != nil {

@@ -49,7 +49,7 @@ func TestHintsAreBounded(t *testing.T) {
 		t.Error(err)
 	}
 	start := cpuTime()
-	fsmtest.Apply(t, s, parse(t, "forget linux w1"))
+	fsmtest.Apply(t, s, parseCommand(t, "forget linux w1"))
 	t.Logf("forgetting the worker takes %v", cpuTime()-start)
 	if p, _ := s.Pool("linux"); p.Hints != 0 {
 		t.Errorf("%d hints are left of a forgotten worker", p.Hints)
@@ -100,8 +100,8 @@ func TestCapabilitiesAreBounded(t *testing.T) {
 	if r := create(fsm.MaxCapability); r.Refusal == nil || r.Refusal.Kind != fsm.Full {
 		t.Errorf("one too many: %v", r)
 	}
-	fsmtest.Apply(t, s, fsmtest.At(10, parse(t, "revoke cap-7")))
-	fsmtest.Apply(t, s, fsmtest.At(20, parse(t, "revoke cap-3")))
+	fsmtest.Apply(t, s, fsmtest.At(10, parseCommand(t, "revoke cap-7")))
+	fsmtest.Apply(t, s, fsmtest.At(20, parseCommand(t, "revoke cap-3")))
 	if r := create(fsm.MaxCapability); r.Refusal != nil {
 		t.Errorf("after a revocation: %v", r.Refusal)
 	}
@@ -116,7 +116,7 @@ func TestCapabilitiesAreBounded(t *testing.T) {
 	}
 }
 
-func parse(t testing.TB, line string) *pb.Command {
+func parseCommand(t testing.TB, line string) *pb.Command {
 	t.Helper()
 	c, err := fsmtest.Parse(line)
 	if err != nil {

@@ -46,7 +46,7 @@ func replayDigest(t *testing.T, log [][]byte) string {
 	t.Helper()
 	s, answers := fsm.New(), sha256.New()
 	for _, data := range log {
-		r := s.Apply(decode(t, data))
+		r := s.Apply(decodeCommand(t, data))
 		if r.Refusal != nil {
 			r.Refusal = &fsm.Refusal{Kind: r.Refusal.Kind}
 		}
@@ -64,7 +64,7 @@ func saveLog(t *testing.T, file string) {
 			t.Fatal(err)
 		}
 		log = append(log, data)
-		if r := end.Apply(decode(t, data)); r.Refusal != nil {
+		if r := end.Apply(decodeCommand(t, data)); r.Refusal != nil {
 			t.Fatal(r.Refusal)
 		}
 	}

@@ -57,12 +57,12 @@ func recordLog(t *testing.T, seed uint64, commands int) (log [][]byte, results [
 			t.Fatal(err)
 		}
 		log = append(log, data)
-		results = append(results, fsmtest.Render(s.Apply(decode(t, data))))
+		results = append(results, fsmtest.Render(s.Apply(decodeCommand(t, data))))
 	}
 	return log, results, s
 }
 
-func decode(t *testing.T, data []byte) *pb.Command {
+func decodeCommand(t *testing.T, data []byte) *pb.Command {
 	t.Helper()
 	c := new(pb.Command)
 	if err := proto.Unmarshal(data, c); err != nil {
@@ -71,11 +71,11 @@ func decode(t *testing.T, data []byte) *pb.Command {
 	return c
 }
 
-// replay applies a part of a log and compares the results.
-func replay(t *testing.T, s *fsm.State, log [][]byte, results []string) {
+// replayLog applies a part of a log and compares the results.
+func replayLog(t *testing.T, s *fsm.State, log [][]byte, results []string) {
 	t.Helper()
 	for i, data := range log {
-		if got := fsmtest.Render(s.Apply(decode(t, data))); got != results[i] {
+		if got := fsmtest.Render(s.Apply(decodeCommand(t, data))); got != results[i] {
 			t.Fatalf("command %d answered\n%sand before\n%s", i, got, results[i])
 		}
 	}
@@ -106,7 +106,7 @@ func TestReplay(t *testing.T) {
 	log, results, end := recordLog(t, 42, 3000)
 	want := snapshot(t, end)
 	again := fsm.New()
-	replay(t, again, log, results)
+	replayLog(t, again, log, results)
 	if !bytes.Equal(snapshot(t, again), want) || again.Hash() != end.Hash() {
 		t.Fatal("the same log twice gives different states")
 	}
@@ -118,12 +118,12 @@ func TestReplay(t *testing.T) {
 			if !bytes.Equal(snapshot(t, tail), data) {
 				t.Fatalf("the snapshot at %d changes when it is restored and written again", k)
 			}
-			replay(t, tail, log[k:], results[k:])
+			replayLog(t, tail, log[k:], results[k:])
 			if !bytes.Equal(snapshot(t, tail), want) {
 				t.Fatalf("the snapshot at %d and the rest of the log give another state", k)
 			}
 		}
-		replay(t, head, log[k:k+1], results[k:k+1])
+		replayLog(t, head, log[k:k+1], results[k:k+1])
 	}
 }
 
@@ -138,7 +138,7 @@ func TestReplayIgnoresEntryBoundaries(t *testing.T) {
 		for from := 0; from < len(log); from += size {
 			to := min(from+size, len(log))
 			s = s.Clone()
-			replay(t, s, log[from:to], results[from:to])
+			replayLog(t, s, log[from:to], results[from:to])
 		}
 		if s.Hash() != want {
 			t.Errorf("entries of %d commands give another state", size)

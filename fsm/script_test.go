@@ -41,7 +41,7 @@ func runScript(t *testing.T, file string) {
 	for block := range strings.SplitSeq(strings.TrimSpace(string(data)), "\n\n") {
 		input, want, _ := strings.Cut(block+"\n", "\n"+divider+"\n")
 		input = strings.TrimSuffix(input, "\n")
-		got := r.block(input)
+		got := r.runBlock(input)
 		if !*update && got != want {
 			t.Errorf("%s:\n%s\nprinted\n%swanted\n%s", file, input, got, want)
 		}
@@ -60,13 +60,13 @@ type script struct {
 	now   int64
 }
 
-func (r *script) block(input string) string {
+func (r *script) runBlock(input string) string {
 	var out strings.Builder
 	for line := range strings.SplitSeq(input, "\n") {
 		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
-		text, err := r.line(line)
+		text, err := r.runLine(line)
 		if err != nil {
 			r.t.Fatalf("%s: %v", line, err)
 		}
@@ -78,9 +78,9 @@ func (r *script) block(input string) string {
 	return out.String()
 }
 
-// line runs one line: at MS, show .., ahead JOB, trimmable POOL MAX, restart, or a
+// runLine runs one line: at MS, show .., ahead JOB, trimmable POOL MAX, restart, or a
 // command.
-func (r *script) line(line string) (string, error) {
+func (r *script) runLine(line string) (string, error) {
 	words := strings.Fields(line)
 	switch words[0] {
 	case "at":
@@ -88,7 +88,7 @@ func (r *script) line(line string) (string, error) {
 		r.now = ms
 		return "", err
 	case "show":
-		return show(r.state, words[1:])
+		return showState(r.state, words[1:])
 	case "ahead":
 		id, _ := strconv.ParseUint(words[1], 10, 64)
 		j, err := r.state.Job(fsm.JobID(id))
@@ -126,9 +126,9 @@ func (r *script) restart() (string, error) {
 	return "", nil
 }
 
-// show prints a part of the state: job ID, jobs, queue POOL, pools, workers,
+// showState prints a part of the state: job ID, jobs, queue POOL, pools, workers,
 // hints POOL HINT, costs, clients, shares, caps, or counters.
-func show(s *fsm.State, words []string) (string, error) {
+func showState(s *fsm.State, words []string) (string, error) {
 	var b strings.Builder
 	switch words[0] {
 	case "job":

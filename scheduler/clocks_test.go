@@ -104,7 +104,7 @@ func serveClock(t *testing.T, id *mtls.Node, ahead time.Duration) string {
 
 // The gauge and /readyz show how far most other nodes are ahead of this one.
 func TestSkewIsMeasuredAndShown(t *testing.T) {
-	s, err := Open(alone(t), hclog.NewNullLogger(), Hooks{})
+	s, err := Open(singleNodeConfig(t), hclog.NewNullLogger(), Hooks{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 
 // docs/reference/node-metrics.md lists every metric that a node has.
 func TestTheMetricsAreDocumented(t *testing.T) {
-	s, err := Open(alone(t), hclog.NewNullLogger(), Hooks{})
+	s, err := Open(singleNodeConfig(t), hclog.NewNullLogger(), Hooks{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,8 +35,8 @@ func tlsDir(t *testing.T, r mtls.Request) string {
 	return dir
 }
 
-// alone configures a node that is a cluster of its own.
-func alone(t *testing.T) Config {
+// singleNodeConfig configures a node that is a cluster of its own.
+func singleNodeConfig(t *testing.T) Config {
 	t.Helper()
 	c := Default()
 	c.DataDir, c.TLSDir, c.BootstrapExpect = filepath.Join(t.TempDir(), "data"), tlsDir(t, mtls.Request{Valid: time.Hour}), 1
@@ -47,7 +47,7 @@ func alone(t *testing.T) Config {
 // A node that cannot start says why, and leaves its port and its directory to
 // the next try.
 func TestOpenFails(t *testing.T) {
-	dir, good := t.TempDir(), alone(t)
+	dir, good := t.TempDir(), singleNodeConfig(t)
 	expired := tlsDir(t, mtls.Request{NotBefore: time.Now().Add(-2 * time.Hour), Valid: time.Hour})
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -18,21 +18,21 @@ import (
 	"github.com/weirbuild/weir/cli/release/packages"
 )
 
-// archives packs each program with the documents and examples, as .zip for Windows and .tar.gz otherwise.
-func archives(_ context.Context, r *release) error {
+// writeArchives packs each program with the documents and examples, as .zip for Windows and .tar.gz otherwise.
+func writeArchives(_ context.Context, r *release) error {
 	for _, t := range r.targets {
-		program := r.program(t.os, t.arch)
+		program := r.programPath(t.os, t.arch)
 		files := []packedFile{{filepath.Base(program), program, 0o755}}
 		for _, name := range r.documents {
 			file := filepath.Join(r.source, name)
 			files = append(files, packedFile{name, file, packages.Mode(file)})
 		}
 		name := fmt.Sprintf("weir_%s_%s_%s", r.version, t.os, t.arch)
-		pack, ending := r.tarball, ".tar.gz"
+		pack, ending := r.writeTarball, ".tar.gz"
 		if t.os == "windows" {
-			pack, ending = r.zip, ".zip"
+			pack, ending = r.writeZip, ".zip"
 		}
-		if err := create(filepath.Join(r.out, name+ending), func(w io.Writer) error { return pack(w, name, files) }); err != nil {
+		if err := createFile(filepath.Join(r.out, name+ending), func(w io.Writer) error { return pack(w, name, files) }); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ type packedFile struct {
 	mode os.FileMode
 }
 
-func (r *release) tarball(w io.Writer, dir string, files []packedFile) error {
+func (r *release) writeTarball(w io.Writer, dir string, files []packedFile) error {
 	packed, err := gzip.NewWriterLevel(w, gzip.BestCompression)
 	if err != nil {
 		return err
@@ -68,7 +68,7 @@ func (r *release) tarball(w io.Writer, dir string, files []packedFile) error {
 	return errors.Join(t.Close(), packed.Close())
 }
 
-func (r *release) zip(w io.Writer, dir string, files []packedFile) error {
+func (r *release) writeZip(w io.Writer, dir string, files []packedFile) error {
 	z := zip.NewWriter(w)
 	for _, file := range files {
 		data, err := os.ReadFile(file.from)
@@ -88,8 +88,8 @@ func (r *release) zip(w io.Writer, dir string, files []packedFile) error {
 	return z.Close()
 }
 
-// create writes a new file.
-func create(name string, write func(io.Writer) error) error {
+// createFile writes a new file.
+func createFile(name string, write func(io.Writer) error) error {
 	f, err := os.Create(name)
 	if err != nil {
 		return err
@@ -99,8 +99,8 @@ func create(name string, write func(io.Writer) error) error {
 
 const sumsFile = "SHA256SUMS"
 
-// checksums writes the checksums of all artifacts in the format of sha256sum.
-func checksums(_ context.Context, r *release) error {
+// writeChecksums writes the checksums of all artifacts in the format of sha256sum.
+func writeChecksums(_ context.Context, r *release) error {
 	entries, err := os.ReadDir(r.out) // sorted
 	if err != nil {
 		return err

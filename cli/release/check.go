@@ -22,8 +22,8 @@ import (
 // modulePath is the path that go install knows weir by.
 const modulePath = "github.com/weirbuild/weir"
 
-// check reads the commit to release, and refuses a release that could not be reproduced.
-func (r *release) check(ctx context.Context) error {
+// checkReproducible reads the commit to release, and refuses a release that could not be reproduced.
+func (r *release) checkReproducible(ctx context.Context) error {
 	r.version = strings.TrimPrefix(r.version, "v")
 	tag := "v" + r.version
 	if semver.Canonical(tag) != tag {
@@ -32,19 +32,19 @@ func (r *release) check(ctx context.Context) error {
 	if err := module.CheckPathMajor(tag, ""); err != nil {
 		return fmt.Errorf("go install could not get %s: the module path %s is for versions 0 and 1", tag, modulePath)
 	}
-	root, err := git(ctx, ".", "rev-parse", "--show-toplevel")
+	root, err := runGit(ctx, ".", "rev-parse", "--show-toplevel")
 	if err != nil {
 		return err
 	}
 	r.source = root
-	changes, err := git(ctx, root, "status", "--porcelain")
+	changes, err := runGit(ctx, root, "status", "--porcelain")
 	if err != nil {
 		return err
 	}
 	if changes != "" && !r.trial {
 		return fmt.Errorf("the checkout has uncommitted changes:\n%s", changes)
 	}
-	commit, err := git(ctx, root, "log", "-1", "--format=%H %ct")
+	commit, err := runGit(ctx, root, "log", "-1", "--format=%H %ct")
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func hasPage(changelog []byte, version string) bool {
 	return false
 }
 
-func git(ctx context.Context, dir string, args ...string) (string, error) {
+func runGit(ctx context.Context, dir string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, "git", args...)
 	cmd.Dir, cmd.Stderr = dir, os.Stderr
 	out, err := cmd.Output()

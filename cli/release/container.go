@@ -9,12 +9,12 @@ import (
 	"github.com/weirbuild/weir/cli/release/image"
 )
 
-// container makes the container image with the Linux programs, and pushes it if -push is set.
-func container(ctx context.Context, r *release) error {
+// buildContainerImage makes the container image with the Linux programs, and pushes it if -push is set.
+func buildContainerImage(ctx context.Context, r *release) error {
 	programs := map[string]string{}
 	for _, t := range r.targets {
 		if t.os == "linux" {
-			programs[t.arch] = r.program(t.os, t.arch)
+			programs[t.arch] = r.programPath(t.os, t.arch)
 		}
 	}
 	if len(programs) == 0 {

@@ -27,7 +27,7 @@ type user struct {
 // git goes for the module's URL. Modules of others come from the cache of this machine.
 func newUser(t *testing.T) *user {
 	t.Helper()
-	root, err := git(t.Context(), ".", "rev-parse", "--show-toplevel")
+	root, err := runGit(t.Context(), ".", "rev-parse", "--show-toplevel")
 	if err != nil {
 		testenv.Missing(t, "the git history of the source")
 	}
@@ -44,7 +44,7 @@ func newUser(t *testing.T) *user {
 		t.Setenv("GIT_"+who+"_EMAIL", "a@example.org")
 	}
 	r := release{version: "0.1.0", trial: true}
-	if err := r.tag(t.Context()); err != nil {
+	if err := r.commitAndTag(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	u.commit = r.commit
@@ -69,8 +69,8 @@ func (u *user) run(dir string, argv ...string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// plan is what go would do for a command, once it has found every package that it needs.
-func (u *user) plan(dir, command, what string) string {
+// planGoCommand is what go would do for a command, once it has found every package that it needs.
+func (u *user) planGoCommand(dir, command, what string) string {
 	u.t.Helper()
 	cmd := exec.CommandContext(u.t.Context(), "go", command, "-n", what)
 	cmd.Dir, cmd.Env = dir, u.env
@@ -87,7 +87,7 @@ func (u *user) plan(dir, command, what string) string {
 func TestInstalledFromAGitURL(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	u := newUser(t)
-	said := u.plan(u.dir, "install", modulePath+"/cli/weir@v0.1.0")
+	said := u.planGoCommand(u.dir, "install", modulePath+"/cli/weir@v0.1.0")
 	if want := "mod\\t" + modulePath + "\\tv0.1.0\\t"; !strings.Contains(said, want) {
 		t.Errorf("the program would not be told its version: no %q in\n%.2000s", want, said)
 	}
@@ -115,14 +115,14 @@ func main() {}
 			t.Fatal(err)
 		}
 	}
-	u.plan(other, "build", ".")
+	u.planGoCommand(other, "build", ".")
 	if os.Getenv("WEIR_SELFTEST") != "" {
-		u.install()
+		u.installAndRunDev()
 	}
 }
 
-// install installs weir, and runs weir dev with neither a checkout nor Go.
-func (u *user) install() {
+// installAndRunDev installs weir, and runs weir dev with neither a checkout nor Go.
+func (u *user) installAndRunDev() {
 	u.t.Helper()
 	u.run(u.dir, "go", "install", modulePath+"/cli/weir@v0.1.0")
 	weir := filepath.Join(u.dir, "bin", "weir")

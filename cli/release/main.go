@@ -47,8 +47,8 @@ type release struct {
 
 // artifacts are made in this order, after the programs and before the checksums.
 var artifacts = []func(context.Context, *release) error{
-	archives,
-	container,
+	writeArchives,
+	buildContainerImage,
 	linuxPackages,
 	billOfMaterials,
 }
@@ -60,13 +60,13 @@ func main() {
 	flag.BoolVar(&r.trial, "trial", false, "allow uncommitted changes, and a version that is not in CHANGELOG.md")
 	flag.StringVar(&r.push, "push", "", "also push the container image to this `reference`, e.g. ghcr.io/example/weir:1.2.0, with the credentials from docker login")
 	tag := flag.Bool("tag", false, "commit and tag the version, so that a program made by go install knows its commit")
-	flag.Func("only", "build only for this `system`, e.g. linux/amd64", r.only)
+	flag.Func("only", "build only for this `system`, e.g. linux/amd64", r.selectTarget)
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	do := r.make
+	do := r.makeArtifacts
 	if *tag {
-		do = r.tag
+		do = r.commitAndTag
 	}
 	if err := do(ctx); err != nil {
 		fmt.Fprintf(os.Stderr, "release: %v\n", err)
@@ -74,9 +74,9 @@ func main() {
 	}
 }
 
-// make makes the artifacts in a new directory, which takes the place of the old one when all are there.
-func (r *release) make(ctx context.Context) (err error) {
-	if err := r.check(ctx); err != nil {
+// makeArtifacts makes the artifacts in a new directory, which takes the place of the old one when all are there.
+func (r *release) makeArtifacts(ctx context.Context) (err error) {
+	if err := r.checkReproducible(ctx); err != nil {
 		return err
 	}
 	if err := r.readTag(ctx); err != nil {
@@ -86,7 +86,7 @@ func (r *release) make(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := replaceable(final); err != nil {
+	if err := checkReplaceable(final); err != nil {
 		return err
 	}
 	if err := os.MkdirAll(filepath.Dir(final), 0o755); err != nil {
@@ -101,12 +101,12 @@ func (r *release) make(ctx context.Context) (err error) {
 	if err := errors.Join(os.Mkdir(r.out, 0o755), os.Mkdir(r.bin, 0o700)); err != nil {
 		return err
 	}
-	for _, step := range append(append([]func(context.Context, *release) error{programs}, artifacts...), checksums) {
+	for _, step := range append(append([]func(context.Context, *release) error{buildPrograms}, artifacts...), writeChecksums) {
 		if err := step(ctx, r); err != nil {
 			return err
 		}
 	}
-	if err := replaceable(final); err != nil { // again: the steps take minutes
+	if err := checkReplaceable(final); err != nil { // again: the steps take minutes
 		return err
 	}
 	if err := errors.Join(owndir.RemoveAll(final), os.Rename(r.out, final)); err != nil {
@@ -116,9 +116,9 @@ func (r *release) make(ctx context.Context) (err error) {
 	return nil
 }
 
-// replaceable refuses a directory that holds anything but an earlier release: its checksums, and
+// checkReplaceable refuses a directory that holds anything but an earlier release: its checksums, and
 // the files of weir that they list.
-func replaceable(dir string) error {
+func checkReplaceable(dir string) error {
 	sums, _ := os.ReadFile(filepath.Join(dir, sumsFile)) // without it, every file is foreign
 	isRelease := strings.Contains(string(sums), "  weir")
 	foreign, err := owndir.Layout{Holds: func(path string) bool {

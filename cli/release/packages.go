@@ -15,7 +15,7 @@ func linuxPackages(ctx context.Context, r *release) error {
 		if t.os != "linux" {
 			continue
 		}
-		if err := shared.Make(ctx, r.program(t.os, t.arch), t.arch, r.out); err != nil {
+		if err := shared.Make(ctx, r.programPath(t.os, t.arch), t.arch, r.out); err != nil {
 			return err
 		}
 	}

@@ -25,8 +25,8 @@ var targets = []target{
 	{"windows", "amd64"},
 }
 
-// only keeps one target.
-func (r *release) only(system string) error {
+// selectTarget keeps one target.
+func (r *release) selectTarget(system string) error {
 	goos, arch, _ := strings.Cut(system, "/")
 	r.targets = []target{{goos, arch}}
 	if !slices.Contains(targets, r.targets[0]) {
@@ -37,8 +37,8 @@ func (r *release) only(system string) error {
 
 func (t target) String() string { return t.os + "/" + t.arch }
 
-// program is the path of the program for a system, such as "linux" and "amd64".
-func (r *release) program(goos, arch string) string {
+// programPath is the path of the program for a system, such as "linux" and "amd64".
+func (r *release) programPath(goos, arch string) string {
 	name := "weir"
 	if goos == "windows" {
 		name += ".exe"
@@ -46,12 +46,12 @@ func (r *release) program(goos, arch string) string {
 	return filepath.Join(r.bin, goos+"_"+arch, name)
 }
 
-// programs builds weir for every system. No setting of the machine changes the result.
-func programs(ctx context.Context, r *release) error {
+// buildPrograms builds weir for every system. No setting of the machine changes the result.
+func buildPrograms(ctx context.Context, r *release) error {
 	flags := fmt.Sprintf("-s -w -X %[1]s/cli.Version=%[2]s -X %[1]s/cli.Commit=%[3]s -X %[1]s/cli.Date=%[4]s",
 		modulePath, r.version, r.commit, r.date.Format(time.RFC3339))
 	for _, t := range r.targets {
-		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", r.program(t.os, t.arch), "./cli/weir")
+		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", flags, "-o", r.programPath(t.os, t.arch), "./cli/weir")
 		cmd.Dir, cmd.Stderr = r.source, os.Stderr
 		cmd.Env = append(os.Environ(), "CGO_ENABLED=0", "GOOS="+t.os, "GOARCH="+t.arch, "GOFLAGS=-mod=readonly",
 			"GOAMD64=v1", "GOARM64=v8.0", "GOEXPERIMENT=", "GOFIPS140=off", "GOWORK=off")

@@ -51,7 +51,7 @@ func TestRefusals(t *testing.T) {
 	run("commit", "--quiet", "-m", "one")
 	refused := func(version, want string) {
 		t.Helper()
-		if err := (&release{version: version}).check(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
+		if err := (&release{version: version}).checkReproducible(t.Context()); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", version, err, want)
 		}
 	}
@@ -62,11 +62,11 @@ func TestRefusals(t *testing.T) {
 	refused("1.3.0", "no heading \"## 1.3.0\"")
 	for _, version := range []string{"1.2.0", "v1.2.0"} {
 		r := &release{version: version}
-		if err := r.check(t.Context()); err != nil || r.version != "1.2.0" || len(r.commit) != 40 || r.date.IsZero() {
+		if err := r.checkReproducible(t.Context()); err != nil || r.version != "1.2.0" || len(r.commit) != 40 || r.date.IsZero() {
 			t.Errorf("%s: %+v, %v", version, r, err)
 		}
 	}
-	source, err := git(t.Context(), dir, "rev-parse", "HEAD")
+	source, err := runGit(t.Context(), dir, "rev-parse", "HEAD")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -74,7 +74,7 @@ func TestRefusals(t *testing.T) {
 	run("add", ".")
 	run("commit", "--quiet", "-m", "release 1.2.0")
 	r := release{version: "1.2.0"}
-	if err := errors.Join(r.check(t.Context()), r.readTag(t.Context())); err != nil || r.commit != source {
+	if err := errors.Join(r.checkReproducible(t.Context()), r.readTag(t.Context())); err != nil || r.commit != source {
 		t.Errorf("the release is of commit %s, but was tagged as %s: %v", r.commit, source, err)
 	}
 	write("fix", "")
@@ -85,7 +85,7 @@ func TestRefusals(t *testing.T) {
 	}
 	write("new", "")
 	refused("1.2.0", "uncommitted changes:\n?? new")
-	if err := replaceable(dir); err == nil {
+	if err := checkReplaceable(dir); err == nil {
 		t.Error("it would remove a directory that is no release")
 	}
 }
@@ -102,7 +102,7 @@ func TestArtifactsAreReproducible(t *testing.T) {
 		dir := t.TempDir()
 		r := &release{version: "1.2.0", date: time.Unix(1797875146, 0).UTC(), source: dir, documents: []string{"README.md", "CHANGELOG.md"}, out: filepath.Join(dir, "out"), bin: filepath.Join(dir, "bin"),
 			targets: []target{{"linux", "amd64"}, {"windows", "amd64"}}}
-		files := map[string][]byte{r.program("linux", "amd64"): self, r.program("windows", "amd64"): self,
+		files := map[string][]byte{r.programPath("linux", "amd64"): self, r.programPath("windows", "amd64"): self,
 			filepath.Join(dir, "README.md"): []byte("# weir\n"), filepath.Join(dir, "CHANGELOG.md"): []byte("## 1.2.0\n"), filepath.Join(r.out, "x"): nil}
 		for name, data := range files {
 			if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
@@ -112,7 +112,7 @@ func TestArtifactsAreReproducible(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for _, step := range []func(context.Context, *release) error{archives, billOfMaterials, checksums} {
+		for _, step := range []func(context.Context, *release) error{writeArchives, billOfMaterials, writeChecksums} {
 			if err := step(t.Context(), r); err != nil {
 				t.Fatal(err)
 			}

@@ -46,7 +46,7 @@ type hash struct {
 func billOfMaterials(_ context.Context, r *release) error {
 	all := map[string]component{}
 	for _, t := range r.targets {
-		info, err := buildinfo.ReadFile(r.program(t.os, t.arch))
+		info, err := buildinfo.ReadFile(r.programPath(t.os, t.arch))
 		if err != nil {
 			return err
 		}
@@ -64,7 +64,7 @@ func billOfMaterials(_ context.Context, r *release) error {
 	for _, path := range slices.Sorted(maps.Keys(all)) {
 		b.Components = append(b.Components, all[path])
 	}
-	return create(filepath.Join(r.out, fmt.Sprintf("weir_%s.cdx.json", r.version)), func(w io.Writer) error {
+	return createFile(filepath.Join(r.out, fmt.Sprintf("weir_%s.cdx.json", r.version)), func(w io.Writer) error {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
 		return e.Encode(b)

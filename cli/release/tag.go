@@ -22,7 +22,7 @@ func (r *release) readTag(ctx context.Context) error {
 	if err != nil || r.trial || len(fields) != 3 || fields[0] != "v"+r.version {
 		return nil // it is not tagged
 	}
-	changed, err := git(ctx, r.source, "diff", "--name-only", fields[1], "HEAD", "--", ".", ":!"+tagFile)
+	changed, err := runGit(ctx, r.source, "diff", "--name-only", fields[1], "HEAD", "--", ".", ":!"+tagFile)
 	if err != nil {
 		return err
 	}
@@ -34,22 +34,22 @@ func (r *release) readTag(ctx context.Context) error {
 	return err
 }
 
-// tag commits and tags the version.
-func (r *release) tag(ctx context.Context) error {
-	if err := r.check(ctx); err != nil {
+// commitAndTag commits and tags the version.
+func (r *release) commitAndTag(ctx context.Context) error {
+	if err := r.checkReproducible(ctx); err != nil {
 		return err
 	}
 	name := "v" + r.version
-	if _, err := git(ctx, r.source, "rev-parse", "--quiet", "--verify", "refs/tags/"+name); err == nil {
+	if _, err := runGit(ctx, r.source, "rev-parse", "--quiet", "--verify", "refs/tags/"+name); err == nil {
 		return fmt.Errorf("the tag %s exists: choose the next version, or remove the tag if nobody has it yet", name)
 	}
 	text := fmt.Sprintf("%s %s %s\n", name, r.commit, r.date.Format(time.RFC3339))
 	if err := os.WriteFile(filepath.Join(r.source, tagFile), []byte(text), 0o644); err != nil {
 		return err
 	}
-	_, failed := git(ctx, r.source, "commit", "--quiet", "--message", "release "+r.version, "--", tagFile)
+	_, failed := runGit(ctx, r.source, "commit", "--quiet", "--message", "release "+r.version, "--", tagFile)
 	if failed == nil {
-		_, failed = git(ctx, r.source, "tag", name)
+		_, failed = runGit(ctx, r.source, "tag", name)
 	}
 	if failed != nil {
 		return failed

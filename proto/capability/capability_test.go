@@ -21,7 +21,7 @@ var (
 	pins  = []mtls.Pin{{1}, {2}}
 )
 
-func example(t testing.TB) Capability {
+func exampleCapability(t testing.TB) Capability {
 	t.Helper()
 	c, err := New(NewToken(), addrs, pins)
 	if err != nil {
@@ -31,7 +31,7 @@ func example(t testing.TB) Capability {
 }
 
 func TestRoundTrip(t *testing.T) {
-	c := example(t)
+	c := exampleCapability(t)
 	for key, value := range map[string]string{ParamPool: "linux", ParamKind: "worker", "age": "AGE-SECRET-KEY-1 &=%"} {
 		var err error
 		if c, err = c.With(key, value); err != nil {
@@ -72,8 +72,8 @@ func TestParseKnownText(t *testing.T) {
 }
 
 func TestParseRefuses(t *testing.T) {
-	good := example(t).Reveal()
-	pin, token := pins[0].String(), example(t).Token().Reveal()
+	good := exampleCapability(t).Reveal()
+	pin, token := pins[0].String(), exampleCapability(t).Token().Reveal()
 	many := strings.Repeat("h:1,", MaxAddresses) + "h:1"
 	for name, text := range map[string]string{
 		"empty":              "",
@@ -136,7 +136,7 @@ type holder struct {
 }
 
 func TestFormattingHidesSecrets(t *testing.T) {
-	c, err := example(t).With("age", "AGE-SECRET")
+	c, err := exampleCapability(t).With("age", "AGE-SECRET")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -144,22 +144,22 @@ func TestFormattingHidesSecrets(t *testing.T) {
 	nested := holder{c, token, []Capability{c}, map[string]Token{"t": token}}
 	for _, v := range []any{c, &c, token, &token, nested, &nested, []any{c, token}, errors.Join(fmt.Errorf("with %v %s", c, token))} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s", "%q", "%x", "%X", "%d", "%T", "%10.3s", "% x"} {
-			leaks(t, fmt.Sprintf(verb, v), token, "verb "+verb)
+			checkNoLeak(t, fmt.Sprintf(verb, v), token, "verb "+verb)
 		}
 		if text, err := json.Marshal(v); err == nil {
-			leaks(t, string(text), token, "json")
+			checkNoLeak(t, string(text), token, "json")
 		}
 	}
 	var log strings.Builder
 	hclog.New(&hclog.LoggerOptions{Output: &log, JSONFormat: true}).Info("x", "cap", c, "token", token, "nested", nested)
 	hclog.New(&hclog.LoggerOptions{Output: &log}).Info("x", "cap", c, "token", token, "nested", nested)
-	leaks(t, log.String(), token, "hclog")
+	checkNoLeak(t, log.String(), token, "hclog")
 	if _, err := json.Marshal(c); err == nil {
 		t.Error("a capability can be marshalled")
 	}
 }
 
-func leaks(t *testing.T, text string, token Token, where string) {
+func checkNoLeak(t *testing.T, text string, token Token, where string) {
 	t.Helper()
 	part := token.Reveal()[len(TokenPrefix):]
 	if strings.Contains(text, part) || strings.Contains(text, "AGE-SECRET") ||
@@ -199,7 +199,7 @@ func TestZeroValues(t *testing.T) {
 }
 
 func TestWithChangesACopy(t *testing.T) {
-	c := example(t)
+	c := exampleCapability(t)
 	d, err := c.With(ParamPool, "p")
 	if err != nil || c.Param(ParamPool) != "" || d.Param(ParamPool) != "p" {
 		t.Errorf("original %q, copy %q, %v", c.Param(ParamPool), d.Param(ParamPool), err)
@@ -210,7 +210,7 @@ func TestWithChangesACopy(t *testing.T) {
 }
 
 func TestFile(t *testing.T) {
-	path, c := filepath.Join(t.TempDir(), "admin.cap"), example(t)
+	path, c := filepath.Join(t.TempDir(), "admin.cap"), exampleCapability(t)
 	for range 2 { // the second replaces the first
 		if err := c.Save(path); err != nil {
 			t.Fatal(err)
@@ -246,7 +246,7 @@ func TestFile(t *testing.T) {
 
 func TestFromEnvTakesItAway(t *testing.T) {
 	const name = "WEIR_TEST_CAPABILITY"
-	c := example(t)
+	c := exampleCapability(t)
 	t.Setenv(name, c.Reveal()+"\n")
 	back, ok, err := FromEnv(name)
 	if err != nil || !ok || back.Reveal() != c.Reveal() {
@@ -265,7 +265,7 @@ func TestFromEnvTakesItAway(t *testing.T) {
 }
 
 func FuzzParse(f *testing.F) {
-	c := example(f)
+	c := exampleCapability(f)
 	f.Add(c.Reveal())
 	f.Add(c.Reveal() + "&x=%41&y&=z&pool=a+b")
 	f.Add(strings.Replace(c.Reveal(), "a.example.org:7000", "[::ffff:1.2.3.4]:80", 1))
@@ -289,7 +289,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func TestFrom(t *testing.T) {
-	want := example(t)
+	want := exampleCapability(t)
 	file := filepath.Join(t.TempDir(), "x.cap")
 	if err := want.Save(file); err != nil {
 		t.Fatal(err)
@@ -311,7 +311,7 @@ func TestFrom(t *testing.T) {
 
 // A worker's keys are secrets as its token is; a pool's fingerprint is none.
 func TestKeysAndFingerprints(t *testing.T) {
-	c, err := example(t).WithValues(ParamKey, "AGE-SECRET-KEY-1B", "AGE-SECRET-KEY-1A")
+	c, err := exampleCapability(t).WithValues(ParamKey, "AGE-SECRET-KEY-1B", "AGE-SECRET-KEY-1A")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -333,7 +333,7 @@ func TestKeysAndFingerprints(t *testing.T) {
 // mark, at least where a part of it is incomplete.
 func TestLostEndIsTold(t *testing.T) {
 	key := "AGE-SECRET-KEY-1" + strings.Repeat("Q", 58)
-	c, err := example(t).WithValues(ParamKey, key)
+	c, err := exampleCapability(t).WithValues(ParamKey, key)
 	if err == nil {
 		c, err = c.With(ParamKind, "worker")
 	}
@@ -366,7 +366,7 @@ func TestLostEndIsTold(t *testing.T) {
 }
 
 func TestFileAsEditorsSaveIt(t *testing.T) {
-	c := example(t)
+	c := exampleCapability(t)
 	wide := []byte{0xff, 0xfe}
 	for _, b := range []byte(c.Reveal() + "\r\n") {
 		wide = append(wide, b, 0)

@@ -18,7 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-func accept(job uint64) func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
+func acceptAsJob(job uint64) func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 	return func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: job}, nil }
 }
 
@@ -26,7 +26,7 @@ func TestSubmitTriesEveryNodeUnderOneKey(t *testing.T) {
 	var keys []string
 	refuse := func(r *pb.SubmitRequest) (*pb.SubmitReply, error) {
 		keys = append(keys, r.Key.Id)
-		return nil, refusal(codes.Unavailable, reason.UnknownOutcome)
+		return nil, refusalStatus(codes.Unavailable, reason.UnknownOutcome)
 	}
 	a := &fakeNode{submit: refuse}
 	b := &fakeNode{submit: func(r *pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -61,7 +61,7 @@ func TestClientsSpreadOverTheNodes(t *testing.T) {
 }
 
 func TestDeadNodeIsPassedOver(t *testing.T) {
-	a, b := &fakeNode{submit: accept(1)}, &fakeNode{submit: accept(2)}
+	a, b := &fakeNode{submit: acceptAsJob(1)}, &fakeNode{submit: acceptAsJob(2)}
 	c := newCluster(t, a, b)
 	a.server.Stop()
 	r, err := c.client(t, Options{RetryFor: 10 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
@@ -74,7 +74,7 @@ func TestRefusalIsNotRetried(t *testing.T) {
 	var calls atomic.Int64
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		calls.Add(1)
-		return nil, refusal(codes.ResourceExhausted, reason.Full)
+		return nil, refusalStatus(codes.ResourceExhausted, reason.Full)
 	}}
 	_, err := newCluster(t, a).client(t, Options{}).Submit(t.Context(), &pb.SubmitRequest{})
 	if Reason(err) != reason.Full || calls.Load() != 1 {
@@ -88,7 +88,7 @@ func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 	busy := func(i int) func() error {
 		return func() error {
 			if calls[i].Add(1) < 3 {
-				return refusal(codes.Unavailable, reason.Busy)
+				return refusalStatus(codes.Unavailable, reason.Busy)
 			}
 			return nil
 		}
@@ -111,7 +111,7 @@ func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 	t.Parallel()
 	a := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
-		return nil, refusal(codes.Unavailable, reason.Busy)
+		return nil, refusalStatus(codes.Unavailable, reason.Busy)
 	}}
 	_, err := newCluster(t, a).client(t, Options{Patience: 2 * time.Second}).Submit(t.Context(), &pb.SubmitRequest{})
 	if Reason(err) != reason.Busy {
@@ -122,7 +122,7 @@ func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 // A change that could not be recognised when it comes again is never made twice.
 func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 	var calls atomic.Int64
-	a := &fakeNode{create: func() error { calls.Add(1); return refusal(codes.Unavailable, reason.UnknownOutcome) }}
+	a := &fakeNode{create: func() error { calls.Add(1); return refusalStatus(codes.Unavailable, reason.UnknownOutcome) }}
 	_, err := newCluster(t, a).client(t, Options{}).Admin().CreatePool(t.Context(), &pb.CreatePoolRequest{})
 	if Reason(err) != reason.UnknownOutcome || calls.Load() != 1 {
 		t.Errorf("got %v after %d calls, want an unknown outcome after one", err, calls.Load())
@@ -132,7 +132,7 @@ func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 // A node gives up at the call's deadline, a moment before the client does: that is no
 // answer.
 func TestNodeTimeoutDoesNotCountAsAnswer(t *testing.T) {
-	a := &fakeNode{create: func() error { return status.Error(codes.DeadlineExceeded, "context deadline exceeded") }, status: candidate}
+	a := &fakeNode{create: func() error { return status.Error(codes.DeadlineExceeded, "context deadline exceeded") }, status: candidateStatus}
 	_, err := newCluster(t, a).client(t, Options{}).Admin().CreatePool(t.Context(), &pb.CreatePoolRequest{})
 	if _, down := errors.AsType[*UnavailableError](err); !down || !strings.Contains(err.Error(), "node n1 is candidate") {
 		t.Errorf("got %v", err)
@@ -196,8 +196,8 @@ func TestWipedNodesAreNamed(t *testing.T) {
 		return says(&pb.NodeStatus{NodeId: id, Name: "n" + id, State: "follower", LastIndex: 9, Members: members, Disk: "no space"}, nil)
 	}
 	joining := func() *fakeNode { return says(&pb.NodeStatus{NodeId: "9", State: "joining"}, nil) }
-	unknowing := func() *fakeNode { return says(nil, refusal(codes.Unavailable, reason.Empty)) }
-	unconfirmed := func() *fakeNode { return says(nil, refusal(codes.Unavailable, reason.NoLeader)) }
+	unknowing := func() *fakeNode { return says(nil, refusalStatus(codes.Unavailable, reason.Empty)) }
+	unconfirmed := func() *fakeNode { return says(nil, refusalStatus(codes.Unavailable, reason.NoLeader)) }
 	removed := func() *fakeNode {
 		return says(&pb.NodeStatus{NodeId: "8", State: "follower", LastIndex: 5, Members: members[:2]}, nil)
 	}
@@ -250,11 +250,11 @@ func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 				keys = append(keys, r.Key.Id)
 				switch {
 				case len(keys) == 1 && c.before != "":
-					return nil, refusal(codes.Unavailable, c.before)
+					return nil, refusalStatus(codes.Unavailable, c.before)
 				case r.Key.Id == keys[0]:
-					return nil, refusal(codes.FailedPrecondition, reason.TooOld)
+					return nil, refusalStatus(codes.FailedPrecondition, reason.TooOld)
 				}
-				return nil, refusal(codes.ResourceExhausted, reason.Full) // this one was considered
+				return nil, refusalStatus(codes.ResourceExhausted, reason.Full) // this one was considered
 			}}
 			builds := NewBuilds(newCluster(t, a).client(t, Options{}), BuildsOptions{})
 			_, err := builds.Run(t.Context(), &pb.SubmitRequest{Pool: "p", Key: c.key}, nil)

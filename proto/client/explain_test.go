@@ -39,8 +39,8 @@ func TestUnavailableTellsOnce(t *testing.T) {
 // A node without a leader has changed nothing. Another one that was asked before it may
 // have.
 func TestEarlierTryMayHaveChangedSomething(t *testing.T) {
-	errs := []error{refusal(codes.Unavailable, reason.UnknownOutcome), refusalThatSays("no leader, nothing was changed: node n1 answers")}
-	a := &fakeNode{status: candidate, submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
+	errs := []error{refusalStatus(codes.Unavailable, reason.UnknownOutcome), refusalThatSays("no leader, nothing was changed: node n1 answers")}
+	a := &fakeNode{status: candidateStatus, submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) {
 		err := errs[0]
 		errs = errs[len(errs)-1:]
 		return nil, err
@@ -52,7 +52,7 @@ func TestEarlierTryMayHaveChangedSomething(t *testing.T) {
 }
 
 func TestFollowedJobIsAChange(t *testing.T) {
-	a := &fakeNode{status: candidate, watch: func(*pb.WatchRequest, pb.JobService_WatchServer) error {
+	a := &fakeNode{status: candidateStatus, watch: func(*pb.WatchRequest, pb.JobService_WatchServer) error {
 		return refusalThatSays("no leader, nothing was changed: node n1 answers")
 	}}
 	_, err := newCluster(t, a).client(t, Options{RetryFor: time.Second}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, nil)
@@ -62,7 +62,7 @@ func TestFollowedJobIsAChange(t *testing.T) {
 }
 
 func refusalThatSays(text string) error {
-	s, _ := status.FromError(refusal(codes.Unavailable, reason.NoLeader))
+	s, _ := status.FromError(refusalStatus(codes.Unavailable, reason.NoLeader))
 	p := s.Proto()
 	p.Message = text
 	return status.FromProto(p).Err()

@@ -150,8 +150,8 @@ func (c *cluster) client(t *testing.T, o Options) *Client {
 	return cl
 }
 
-// refusal is a status as nodes make it.
-func refusal(code codes.Code, why string) error {
+// refusalStatus is a status as nodes make it.
+func refusalStatus(code codes.Code, why string) error {
 	s, err := status.New(code, "refused: "+why).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
 	if err != nil {
 		panic(err)
@@ -159,4 +159,4 @@ func refusal(code codes.Code, why string) error {
 	return s.Err()
 }
 
-var noLeader = refusal(codes.Unavailable, reason.NoLeader)
+var noLeader = refusalStatus(codes.Unavailable, reason.NoLeader)

@@ -126,7 +126,7 @@ func TestFollowOverTwoAttempts(t *testing.T) {
 
 func TestFollowEndsWhenTheWatchIsRefused(t *testing.T) {
 	a := &fakeNode{watch: func(*pb.WatchRequest, pb.JobService_WatchServer) error {
-		return refusal(codes.NotFound, reason.Expired)
+		return refusalStatus(codes.NotFound, reason.Expired)
 	}}
 	_, err := newCluster(t, a).client(t, Options{}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, &story{})
 	if err == nil {
@@ -134,8 +134,8 @@ func TestFollowEndsWhenTheWatchIsRefused(t *testing.T) {
 	}
 }
 
-// over is a watch of a job that has ended.
-func over(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
+// watchFinishedJob is a watch of a job that has ended.
+func watchFinishedJob(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
 	ended := &pb.Attempt{Number: 1, Worker: "w1", Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}}
 	return s.Send(&pb.JobEvent{Job: &pb.Job{Id: 1, State: settled, Attempts: []*pb.Attempt{ended}, Outcome: ended.Outcome}})
 }
@@ -158,7 +158,7 @@ func TestFollowGivesASlowTakerTheWholeLog(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	const grace = time.Second
-	node := &fakeNode{watch: over, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+	node := &fakeNode{watch: watchFinishedJob, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		for i := range int64(3) {
 			if err := s.Send(&pb.LogData{Attempt: 1, Offset: i, Data: []byte("x"), Complete: i == 2}); err != nil {
 				return err
@@ -176,7 +176,7 @@ func TestFollowGivesASlowTakerTheWholeLog(t *testing.T) {
 // A log whose rest does not come ends with a word about it.
 func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 	t.Parallel()
-	node := &fakeNode{watch: over, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+	node := &fakeNode{watch: watchFinishedJob, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		if err := s.Send(&pb.LogData{Attempt: 1, Data: []byte("begin")}); err != nil {
 			return err
 		}
@@ -200,7 +200,7 @@ func TestFollowWaitsOutAnOutage(t *testing.T) {
 		want             string
 	}{{4 * grace, time.Minute, "begin, end"}, {time.Hour, 4 * grace, "begin"}} {
 		var broke atomic.Pointer[time.Time]
-		node := &fakeNode{watch: over, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+		node := &fakeNode{watch: watchFinishedJob, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 			switch {
 			case r.Offset == 0:
 				broke.Store(new(time.Now()))
@@ -222,7 +222,7 @@ func TestFollowWaitsOutAnOutage(t *testing.T) {
 // that the log is not complete.
 func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 	t.Parallel()
-	node := &fakeNode{watch: over, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+	node := &fakeNode{watch: watchFinishedJob, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		for i := 0; ; i++ {
 			if err := s.Send(&pb.LogData{Attempt: 1, Note: fmt.Sprintf("the log pauses since %d", i)}); err != nil {
 				return err
@@ -246,8 +246,8 @@ func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 // A log that is gone does not hide what became of its job.
 func TestFollowAJobWhoseLogIsGone(t *testing.T) {
 	t.Parallel()
-	node := &fakeNode{watch: over, readLog: func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error {
-		return refusal(codes.NotFound, reason.Expired)
+	node := &fakeNode{watch: watchFinishedJob, readLog: func(*pb.ReadLogRequest, pb.JobService_ReadLogServer) error {
+		return refusalStatus(codes.NotFound, reason.Expired)
 	}}
 	got := &slowStory{}
 	job, err := newCluster(t, node).client(t, Options{}).Follow(t.Context(), &pb.WatchRequest{Id: 1}, got)

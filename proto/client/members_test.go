@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// numbered is a node that answers every submit with its number.
-func numbered(job uint64) *fakeNode {
+// nodeAnsweringWithJob is a node that answers every submit with its number.
+func nodeAnsweringWithJob(job uint64) *fakeNode {
 	return &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: job}, nil }}
 }
 
@@ -45,7 +45,7 @@ func answeredBy(t *testing.T, cl *Client) uint64 {
 
 func TestIdleClientLearnsOfANewMember(t *testing.T) {
 	t.Parallel()
-	old, added := numbered(1), numbered(2)
+	old, added := nodeAnsweringWithJob(1), nodeAnsweringWithJob(2)
 	c := newCluster(t, added)
 	var asked atomic.Int32
 	old.members = func() []*pb.Member {
@@ -88,7 +88,7 @@ func TestSilentAddressesLeaveTimeForMembers(t *testing.T) {
 		defer l.Close()
 		silent = append(silent, l.Addr().String())
 	}
-	c := newCluster(t, numbered(1))
+	c := newCluster(t, nodeAnsweringWithJob(1))
 	cl := c.clientAt(t, Options{Remembered: []string{c.nodes[0].addr}}, silent...)
 	if answeredBy(t, cl.RetryFor(15*time.Second)) != 1 {
 		t.Error("the member did not answer")
@@ -98,7 +98,7 @@ func TestSilentAddressesLeaveTimeForMembers(t *testing.T) {
 func TestRememberedMembers(t *testing.T) {
 	t.Parallel()
 	cutOff := &fakeNode{submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return nil, noLeader }}
-	c, other := newCluster(t, cutOff, numbered(1)), newCluster(t, numbered(2), numbered(3))
+	c, other := newCluster(t, cutOff, nodeAnsweringWithJob(1)), newCluster(t, nodeAnsweringWithJob(2), nodeAnsweringWithJob(3))
 	named := other.nodes[0].addr // the address now belongs to another cluster
 	if answeredBy(t, c.clientAt(t, Options{Remembered: []string{cutOff.addr, c.nodes[1].addr}}, named)) != 1 {
 		t.Error("the member with a leader did not answer")

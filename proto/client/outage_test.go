@@ -34,8 +34,8 @@ func (o *told) count(part string) (n int) {
 	return n
 }
 
-// candidate is what a node says whose two peers are gone.
-func candidate() (*pb.NodeStatus, error) {
+// candidateStatus is what a node says whose two peers are gone.
+func candidateStatus() (*pb.NodeStatus, error) {
 	return &pb.NodeStatus{NodeId: "1", Name: "n1", State: "candidate", Term: 7, LastContactMs: 9000, Members: []*pb.Member{
 		{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "2", Name: "n2", Suffrage: "voter"}, {NodeId: "3", Name: "n3", Suffrage: "voter"},
 	}}, nil
@@ -52,7 +52,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 	node := &fakeNode{
 		watch: func(r *pb.WatchRequest, s pb.JobService_WatchServer) error {
 			if back.Load() {
-				return over(r, s)
+				return watchFinishedJob(r, s)
 			}
 			return noLeader
 		},
@@ -64,7 +64,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 				back.Store(true)
 				return &pb.NodeStatus{State: "leader"}, nil
 			}
-			return candidate()
+			return candidateStatus()
 		},
 	}
 	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
@@ -88,7 +88,7 @@ func TestPauseDoesNotCountAsProgress(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	const retryFor = 6 * time.Second
-	node := &fakeNode{status: candidate, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
+	node := &fakeNode{status: candidateStatus, readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		if err := s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Note: "the log pauses"}); err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 		},
 		status: func() (*pb.NodeStatus, error) {
 			asked <- struct{}{}
-			s, err := candidate()
+			s, err := candidateStatus()
 			s.State, s.LeaderName, s.LastContactMs = "follower", "n2", 20
 			return s, err
 		},

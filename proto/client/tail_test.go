@@ -18,7 +18,7 @@ func TestLogThatShrinksEnds(t *testing.T) {
 				return err
 			}
 		}
-		return refusal(codes.InvalidArgument, reason.Invalid)
+		return refusalStatus(codes.InvalidArgument, reason.Invalid)
 	}}
 	cl, why := newCluster(t, a).client(t, Options{}), ""
 	tail := func(offset int64) error {

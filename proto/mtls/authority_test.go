@@ -35,7 +35,7 @@ func TestAuthorityOnDisk(t *testing.T) {
 	if Fingerprint(loaded.Cert) != Fingerprint(ca.Cert) {
 		t.Error("the loaded CA is another one")
 	}
-	leaf := leafOf(t, issue(t, loaded, nodeRequest()))
+	leaf := leafOf(t, issuePair(t, loaded, nodeRequest()))
 	if err := leaf.CheckSignatureFrom(ca.Cert); err != nil {
 		t.Error(err)
 	}
@@ -56,7 +56,7 @@ func TestLoadAuthorityRefuses(t *testing.T) {
 	if _, err := LoadAuthority(at("a.pem"), at("b.key")); err == nil || !strings.Contains(err.Error(), "is not the key of") {
 		t.Errorf("another CA's key: %v", err)
 	}
-	if err := issue(t, newCA(t), nodeRequest()).Save(at("n.pem"), at("n.key")); err != nil {
+	if err := issuePair(t, newCA(t), nodeRequest()).Save(at("n.pem"), at("n.key")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := LoadAuthority(at("n.pem"), at("n.key")); err == nil || !strings.Contains(err.Error(), "not a CA") {
@@ -92,7 +92,7 @@ func TestIssueChecksTheRequest(t *testing.T) {
 	}
 	r := nodeRequest()
 	r.Valid = 1000 * time.Hour
-	if leaf := leafOf(t, issue(t, ca, r)); !leaf.NotAfter.Equal(ca.Cert.NotAfter) {
+	if leaf := leafOf(t, issuePair(t, ca, r)); !leaf.NotAfter.Equal(ca.Cert.NotAfter) {
 		t.Errorf("valid until %v, the CA only until %v", leaf.NotAfter, ca.Cert.NotAfter)
 	}
 }

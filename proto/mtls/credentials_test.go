@@ -28,7 +28,7 @@ func serve(t *testing.T, creds credentials.TransportCredentials) string {
 	return l.Addr().String()
 }
 
-func check(t *testing.T, addr string, creds credentials.TransportCredentials) error {
+func checkConnection(t *testing.T, addr string, creds credentials.TransportCredentials) error {
 	t.Helper()
 	conn, err := grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(creds))
 	if err != nil {
@@ -45,10 +45,10 @@ func TestGRPC(t *testing.T) {
 	ca := newCA(t)
 	node := newNode(t, ca)
 	addr := serve(t, credentials.NewTLS(node.ServerConfig()))
-	if err := check(t, addr, DialingPinned([]Pin{Fingerprint(ca.Cert)})); err != nil {
+	if err := checkConnection(t, addr, DialingPinned([]Pin{Fingerprint(ca.Cert)})); err != nil {
 		t.Errorf("pinned: %v", err)
 	}
-	if err := check(t, addr, newNode(t, ca).Dialing()); err != nil {
+	if err := checkConnection(t, addr, newNode(t, ca).Dialing()); err != nil {
 		t.Errorf("node: %v", err)
 	}
 }
@@ -59,7 +59,7 @@ func TestExplainThroughGRPC(t *testing.T) {
 	addr := serve(t, credentials.NewTLS(newNode(t, ca).ServerConfig()))
 	past := nodeRequest()
 	past.NotBefore, past.Valid = time.Now().Add(-2*time.Hour), time.Hour
-	expired := serve(t, credentials.NewTLS(static(t, issue(t, ca, past), nil)))
+	expired := serve(t, credentials.NewTLS(staticServerConfig(t, issuePair(t, ca, past), nil)))
 	for name, c := range map[string]struct {
 		addr  string
 		creds credentials.TransportCredentials
@@ -69,7 +69,7 @@ func TestExplainThroughGRPC(t *testing.T) {
 		"server expired":     {expired, DialingPinned([]Pin{Fingerprint(ca.Cert)}), "the certificate of n1 has expired"},
 		"node of another CA": {addr, newNode(t, other).Dialing(), "signed by another CA"},
 	} {
-		text := Explain(check(t, c.addr, c.creds))
+		text := Explain(checkConnection(t, c.addr, c.creds))
 		if !strings.Contains(text, c.want) || strings.ContainsAny(text, "\"\n\\") {
 			t.Errorf("%s: explained as %q, want %q", name, text, c.want)
 		}

@@ -69,7 +69,7 @@ func TestPinnedClientRefuses(t *testing.T) {
 		"no node":       {ca, client, ca, NotANode, "node role"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			addr, _ := listen(t, static(t, issue(t, c.issuer, c.request), nil))
+			addr, _ := listen(t, staticServerConfig(t, issuePair(t, c.issuer, c.request), nil))
 			_, err := dial(addr, PinnedConfig([]Pin{Fingerprint(c.pin.Cert)}, addr, ProtoGRPC))
 			wantProblem(t, err, c.want, c.remedy)
 		})
@@ -77,8 +77,8 @@ func TestPinnedClientRefuses(t *testing.T) {
 	t.Run("expired CA", func(t *testing.T) {
 		fresh := *ended.Cert
 		fresh.NotAfter = time.Now().Add(time.Hour) // only what Issue compares with
-		p := issue(t, &Authority{Cert: &fresh, key: ended.key}, nodeRequest())
-		addr, _ := listen(t, static(t, withCA(t, p, ended.Cert), nil))
+		p := issuePair(t, &Authority{Cert: &fresh, key: ended.key}, nodeRequest())
+		addr, _ := listen(t, staticServerConfig(t, withCA(t, p, ended.Cert), nil))
 		_, err := dial(addr, PinnedConfig([]Pin{Fingerprint(ended.Cert)}, addr, ProtoGRPC))
 		wantProblem(t, err, ExpiredCA, "weir tls ca create")
 	})
@@ -97,28 +97,28 @@ func TestPinnedClientRefusesForgedCA(t *testing.T) {
 		t.Fatal("the forged certificate does not carry the pinned key")
 	}
 	for name, leaf := range map[string]*Pair{
-		"leaf of the impostor": issue(t, impostor, nodeRequest()),
-		"leaf of the CA":       issue(t, ca, nodeRequest()),
+		"leaf of the impostor": issuePair(t, impostor, nodeRequest()),
+		"leaf of the CA":       issuePair(t, ca, nodeRequest()),
 	} {
 		t.Run(name, func(t *testing.T) {
-			addr, _ := listen(t, static(t, withCA(t, leaf, forgedCert, impostor.Cert), nil))
+			addr, _ := listen(t, staticServerConfig(t, withCA(t, leaf, forgedCert, impostor.Cert), nil))
 			_, err := dial(addr, PinnedConfig([]Pin{Fingerprint(ca.Cert)}, addr, ProtoGRPC))
 			wantProblem(t, err, PinMismatch, "impostor")
 		})
 	}
 	t.Run("true CA presented beside the leaf of an impostor", func(t *testing.T) {
-		p := withCA(t, issue(t, impostor, nodeRequest()), ca.Cert, impostor.Cert)
-		addr, _ := listen(t, static(t, p, nil))
+		p := withCA(t, issuePair(t, impostor, nodeRequest()), ca.Cert, impostor.Cert)
+		addr, _ := listen(t, staticServerConfig(t, p, nil))
 		_, err := dial(addr, PinnedConfig([]Pin{Fingerprint(ca.Cert)}, addr, ProtoGRPC))
 		wantProblem(t, err, OtherCA, "another CA")
 	})
 	t.Run("a pinned leaf is no CA", func(t *testing.T) {
-		p := issue(t, ca, nodeRequest())
+		p := issuePair(t, ca, nodeRequest())
 		certs, err := parseCerts(p.CertPEM)
 		if err != nil {
 			t.Fatal(err)
 		}
-		addr, _ := listen(t, static(t, p, nil))
+		addr, _ := listen(t, staticServerConfig(t, p, nil))
 		_, err = dial(addr, PinnedConfig([]Pin{Fingerprint(certs[0])}, addr, ProtoGRPC))
 		wantProblem(t, err, PinMismatch, "pinned")
 	})
@@ -144,7 +144,7 @@ func TestNodeRefusesServer(t *testing.T) {
 		"wrong name": {ca, elsewhere, WrongName},
 	} {
 		t.Run(name, func(t *testing.T) {
-			addr, _ := listen(t, static(t, issue(t, c.issuer, c.request), nil))
+			addr, _ := listen(t, staticServerConfig(t, issuePair(t, c.issuer, c.request), nil))
 			_, err := dial(addr, node.ClientConfig(ProtoGRPC))
 			wantProblem(t, err, c.want, "")
 		})
@@ -160,8 +160,8 @@ func TestServerRefusesClientCertificate(t *testing.T) {
 		pair *Pair
 		want Problem
 	}{
-		"expired":  {issue(t, ca, past), RefusedExpired},
-		"other CA": {issue(t, other, nodeRequest()), RefusedOtherCA},
+		"expired":  {issuePair(t, ca, past), RefusedExpired},
+		"other CA": {issuePair(t, other, nodeRequest()), RefusedOtherCA},
 	} {
 		t.Run(name, func(t *testing.T) {
 			config := PinnedConfig([]Pin{Fingerprint(ca.Cert)}, addr, ProtoGRPC)
@@ -176,7 +176,7 @@ func TestServerRefusesClientCertificate(t *testing.T) {
 	t.Run("the client role is verified and is no node", func(t *testing.T) {
 		r := nodeRequest()
 		r.Role = RoleClient
-		cert, err := issue(t, ca, r).TLS()
+		cert, err := issuePair(t, ca, r).TLS()
 		if err != nil {
 			t.Fatal(err)
 		}

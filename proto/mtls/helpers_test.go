@@ -40,7 +40,7 @@ func nodeRequest() Request {
 	return Request{Role: RoleNode, Name: "n1", Hosts: []string{"127.0.0.1", "::1", "n1.example.org"}, Valid: time.Hour}
 }
 
-func issue(t *testing.T, ca *Authority, r Request) *Pair {
+func issuePair(t *testing.T, ca *Authority, r Request) *Pair {
 	t.Helper()
 	p, err := ca.Issue(r)
 	if err != nil {
@@ -49,7 +49,7 @@ func issue(t *testing.T, ca *Authority, r Request) *Pair {
 	return p
 }
 
-func save(t *testing.T, dir string, p *Pair, cas ...*Authority) Files {
+func savePair(t *testing.T, dir string, p *Pair, cas ...*Authority) Files {
 	t.Helper()
 	f := Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node.key"), CA: filepath.Join(dir, "ca.pem")}
 	if err := p.Save(f.Cert, f.Key); err != nil {
@@ -67,15 +67,15 @@ func save(t *testing.T, dir string, p *Pair, cas ...*Authority) Files {
 
 func newNode(t *testing.T, ca *Authority) *Node {
 	t.Helper()
-	n, err := LoadNode(save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca), hclog.NewNullLogger())
+	n, err := LoadNode(savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest()), ca), hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return n
 }
 
-// static serves a pair as it is, also one that LoadNode would refuse.
-func static(t *testing.T, p *Pair, clientCA *Authority) *tls.Config {
+// staticServerConfig serves a pair as it is, also one that LoadNode would refuse.
+func staticServerConfig(t *testing.T, p *Pair, clientCA *Authority) *tls.Config {
 	t.Helper()
 	cert, err := p.TLS()
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 
 func TestCertificateIsReplacedWithoutRestart(t *testing.T) {
 	ca := newCA(t)
-	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
+	files := savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest()), ca)
 	node, err := LoadNode(files, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestCertificateIsReplacedWithoutRestart(t *testing.T) {
 		return state.PeerCertificates[0]
 	}
 	before := served()
-	if err := issue(t, ca, nodeRequest()).Save(files.Cert, files.Key); err != nil {
+	if err := issuePair(t, ca, nodeRequest()).Save(files.Cert, files.Key); err != nil {
 		t.Fatal(err)
 	}
 	end, tick := time.After(deadline), time.NewTicker(50*time.Millisecond)
@@ -44,7 +44,7 @@ func TestCertificateIsReplacedWithoutRestart(t *testing.T) {
 
 func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 	ca, other := newCA(t), newCA(t)
-	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
+	files := savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest()), ca)
 	var log bytes.Buffer
 	node, err := LoadNode(files, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	if err != nil {
@@ -55,11 +55,11 @@ func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 		now = now.Add(2 * recheckInterval)
 		return node.reloadIfChanged(now)
 	}
-	replacement := issue(t, ca, nodeRequest())
+	replacement := issuePair(t, ca, nodeRequest())
 	for what, change := range map[string]func() error{
 		"half a file":      func() error { return os.WriteFile(files.Cert, replacement.CertPEM[:100], 0o600) },
-		"another key":      func() error { return os.WriteFile(files.Cert, issue(t, ca, nodeRequest()).CertPEM, 0o600) },
-		"another CA":       func() error { return issue(t, other, nodeRequest()).Save(files.Cert, files.Key) },
+		"another key":      func() error { return os.WriteFile(files.Cert, issuePair(t, ca, nodeRequest()).CertPEM, 0o600) },
+		"another CA":       func() error { return issuePair(t, other, nodeRequest()).Save(files.Cert, files.Key) },
 		"readable key":     func() error { return os.Chmod(files.Key, 0o644) },
 		"no file any more": func() error { return os.Remove(files.Key) },
 	} {
@@ -93,13 +93,13 @@ func TestBrokenFilesKeepTheLastGoodState(t *testing.T) {
 
 func TestRenewedKeyIsUsedOnceItsModeIsRight(t *testing.T) {
 	ca := newCA(t)
-	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
+	files := savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest()), ca)
 	node, err := LoadNode(files, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := node.Certificate()
-	if err := issue(t, ca, nodeRequest()).Save(files.Cert, files.Key); err != nil {
+	if err := issuePair(t, ca, nodeRequest()).Save(files.Cert, files.Key); err != nil {
 		t.Fatal(err)
 	}
 	for step, mode := range []os.FileMode{0o644, 0o600} {
@@ -115,7 +115,7 @@ func TestRenewedKeyIsUsedOnceItsModeIsRight(t *testing.T) {
 
 func TestReloadFailureIsLoggedOnce(t *testing.T) {
 	ca := newCA(t)
-	files := save(t, t.TempDir(), issue(t, ca, nodeRequest()), ca)
+	files := savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest()), ca)
 	var log bytes.Buffer
 	node, err := LoadNode(files, hclog.New(&hclog.LoggerOptions{Output: &log}))
 	if err != nil {
@@ -134,7 +134,7 @@ func TestReloadFailureIsLoggedOnce(t *testing.T) {
 
 func TestAuthorityIsReplacedWithoutRestart(t *testing.T) {
 	first, second := newCA(t), newCA(t)
-	files := save(t, t.TempDir(), issue(t, first, nodeRequest()), first)
+	files := savePair(t, t.TempDir(), issuePair(t, first, nodeRequest()), first)
 	node, err := LoadNode(files, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -144,7 +144,7 @@ func TestAuthorityIsReplacedWithoutRestart(t *testing.T) {
 	if _, err := dial(addr, moved.ClientConfig(ProtoRaft)); err == nil {
 		t.Fatal("a node of another CA was accepted")
 	}
-	save(t, strings.TrimSuffix(files.CA, "/ca.pem"), issue(t, first, nodeRequest()), first, second)
+	savePair(t, strings.TrimSuffix(files.CA, "/ca.pem"), issuePair(t, first, nodeRequest()), first, second)
 	node.reloadIfChanged(time.Now().Add(2 * recheckInterval))
 	if pins := node.Pins(); !slices.Equal(pins, []Pin{Fingerprint(first.Cert), Fingerprint(second.Cert)}) {
 		t.Errorf("pins %v", pins)
@@ -166,11 +166,11 @@ func TestLoadNodeRefuses(t *testing.T) {
 		files Files
 		want  string
 	}{
-		"expired":      {save(t, t.TempDir(), issue(t, ca, past), ca), "expired"},
-		"other CA":     {save(t, t.TempDir(), issue(t, other, nodeRequest()), ca), "another CA"},
-		"client role":  {save(t, t.TempDir(), issue(t, ca, client), ca), "not a node certificate"},
+		"expired":      {savePair(t, t.TempDir(), issuePair(t, ca, past), ca), "expired"},
+		"other CA":     {savePair(t, t.TempDir(), issuePair(t, other, nodeRequest()), ca), "another CA"},
+		"client role":  {savePair(t, t.TempDir(), issuePair(t, ca, client), ca), "not a node certificate"},
 		"no files":     {Files{CA: "/nonexistent/ca.pem"}, "/nonexistent/ca.pem"},
-		"empty bundle": {save(t, t.TempDir(), issue(t, ca, nodeRequest())), "no PEM certificate"},
+		"empty bundle": {savePair(t, t.TempDir(), issuePair(t, ca, nodeRequest())), "no PEM certificate"},
 	} {
 		if _, err := LoadNode(c.files, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: %v, want it to say %q", name, err, c.want)

@@ -11,8 +11,8 @@ import (
 
 func TestReloadRefusesARevokedCertificateButTakesTheList(t *testing.T) {
 	ca, stolen := newCA(t), t.TempDir()
-	good, bad := issue(t, ca, nodeRequest()), issue(t, ca, nodeRequest())
-	files := save(t, t.TempDir(), good, ca)
+	good, bad := issuePair(t, ca, nodeRequest()), issuePair(t, ca, nodeRequest())
+	files := savePair(t, t.TempDir(), good, ca)
 	node, err := LoadNode(files, hclog.NewNullLogger())
 	if err != nil {
 		t.Fatal(err)
@@ -21,7 +21,7 @@ func TestReloadRefusesARevokedCertificateButTakesTheList(t *testing.T) {
 	if s := node.State(); !slices.Equal(s.CAs, []string{Fingerprint(ca.Cert).String()}) || s.RevokedID != "" || s.Refused != "" {
 		t.Errorf("at the start: %+v", s)
 	}
-	if _, err := ca.Revoke(files.CA, save(t, stolen, bad, ca).Cert); err != nil {
+	if _, err := ca.Revoke(files.CA, savePair(t, stolen, bad, ca).Cert); err != nil {
 		t.Fatal(err)
 	}
 	var ids []string

@@ -18,7 +18,7 @@ func TestTheAuditHasWhatNodesDoThemselves(t *testing.T) {
 	c := Start(t, Options{Change: Steady})
 	fourth := c.AddNode("n4")
 	fourth.Start()
-	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })
+	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })
 	fourth.Stop()
 	fourth.Wipe()
 	fourth.Start()

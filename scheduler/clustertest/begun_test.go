@@ -69,7 +69,7 @@ func (c *Cluster) killBetween(half func(*fsm.State) bool, hash []byte, call func
 	case <-ctx.Done():
 		c.t.Fatalf("the second commit was not tried: %v", context.Cause(ctx))
 	}
-	c.Net.Split([]string{leader.Name}, leader.others()) // nobody hears what it writes from now on
+	c.Net.Split([]string{leader.Name}, leader.otherParties()) // nobody hears what it writes from now on
 	leader.Faults.Fail(nil)
 	leader.Crash()
 	c.Leader()

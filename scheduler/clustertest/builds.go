@@ -47,13 +47,13 @@ func (b *Builds) Release(name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	select {
-	case <-b.gate(name):
+	case <-b.gateChannel(name):
 	default:
-		close(b.gate(name))
+		close(b.gateChannel(name))
 	}
 }
 
-func (b *Builds) gate(name string) chan struct{} {
+func (b *Builds) gateChannel(name string) chan struct{} {
 	if b.released[name] == nil {
 		b.released[name] = make(chan struct{})
 	}
@@ -84,13 +84,13 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 	b.started[t.Lease]++
 	b.mu.Unlock()
 	if text := t.Spec.GetObuilder().GetSpec(); text != "" {
-		return b.recite(ctx, t, out, text)
+		return b.runTextBuild(ctx, t, out, text)
 	}
 	argv := t.Spec.GetCommand().GetArgv()
 	if len(argv) != 2 {
 		return nil, fmt.Errorf("run %q: want a verb and an argument", argv)
 	}
-	if err := b.write(t, out, fmt.Sprintf("job %s attempt %d\n", t.Job, t.Attempt)); err != nil {
+	if err := b.writeLog(t, out, fmt.Sprintf("job %s attempt %d\n", t.Job, t.Attempt)); err != nil {
 		return nil, err
 	}
 	switch argv[0] {
@@ -99,38 +99,38 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 		if err != nil {
 			return nil, err
 		}
-		return succeeded(), b.write(t, out, filler(t.Job, n))
+		return successOutcome(), b.writeLog(t, out, fillerLines(t.Job, n))
 	case "say":
-		return succeeded(), b.write(t, out, argv[1])
+		return successOutcome(), b.writeLog(t, out, argv[1])
 	case "fail":
 		code, err := strconv.Atoi(argv[1])
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: int32(code)}, err
 	case "hold":
-		return b.hold(ctx, t, out, argv[1])
+		return b.runHeldBuild(ctx, t, out, argv[1])
 	case "stream":
-		return b.stream(ctx, t, out, argv[1])
+		return b.runStreamingBuild(ctx, t, out, argv[1])
 	}
 	return nil, fmt.Errorf("run %q: unknown verb", argv)
 }
 
-func succeeded() *pb.Outcome { return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED} }
+func successOutcome() *pb.Outcome { return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED} }
 
-func (b *Builds) await(name string) <-chan struct{} {
+func (b *Builds) awaitGate(name string) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.gate(name)
+	return b.gateChannel(name)
 }
 
-func (b *Builds) stream(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
+func (b *Builds) runStreamingBuild(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
 	ticker := time.NewTicker(5 * time.Millisecond)
 	defer ticker.Stop()
 	for i := 0; ; i++ {
-		if err := b.write(t, out, fmt.Sprintf("line %d\n", i)); err != nil {
+		if err := b.writeLog(t, out, fmt.Sprintf("line %d\n", i)); err != nil {
 			return nil, err
 		}
 		select {
-		case <-b.await(name):
-			return succeeded(), nil
+		case <-b.awaitGate(name):
+			return successOutcome(), nil
 		case <-ticker.C:
 		case <-ctx.Done():
 			return executor.Ended(ctx)
@@ -138,33 +138,33 @@ func (b *Builds) stream(ctx context.Context, t executor.Task, out io.Writer, nam
 	}
 }
 
-func (b *Builds) hold(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
-	gate := b.await(name)
+func (b *Builds) runHeldBuild(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
+	gate := b.awaitGate(name)
 	select {
 	case <-gate:
-		return succeeded(), b.write(t, out, "released\n")
+		return successOutcome(), b.writeLog(t, out, "released\n")
 	case <-ctx.Done():
 		return executor.Ended(ctx)
 	}
 }
 
-func (b *Builds) recite(ctx context.Context, t executor.Task, out io.Writer, text string) (*pb.Outcome, error) {
+func (b *Builds) runTextBuild(ctx context.Context, t executor.Task, out io.Writer, text string) (*pb.Outcome, error) {
 	for line := range strings.Lines(text) {
-		if err := b.write(t, out, line); err != nil {
+		if err := b.writeLog(t, out, line); err != nil {
 			return nil, err
 		}
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hold "); ok {
 			select {
-			case <-b.await(name):
+			case <-b.awaitGate(name):
 			case <-ctx.Done():
 				return executor.Ended(ctx)
 			}
 		}
 	}
-	return succeeded(), nil
+	return successOutcome(), nil
 }
 
-func (b *Builds) write(t executor.Task, out io.Writer, text string) error {
+func (b *Builds) writeLog(t executor.Task, out io.Writer, text string) error {
 	b.mu.Lock()
 	b.payload[t.Lease] += text
 	b.mu.Unlock()
@@ -172,8 +172,8 @@ func (b *Builds) write(t executor.Task, out io.Writer, text string) error {
 	return err
 }
 
-// filler is n bytes of lines that are different for each job.
-func filler(job string, n int) string {
+// fillerLines is n bytes of lines that are different for each job.
+func fillerLines(job string, n int) string {
 	var s strings.Builder
 	for i := 0; s.Len() < n; i++ {
 		fmt.Fprintf(&s, "job %s line %d\n", job, i)

@@ -138,8 +138,8 @@ func (c *Cluster) Wait(what string, cond func() bool) {
 	}
 }
 
-// within measures five times how long something takes: the median is no longer than promised.
-func (c *Cluster) within(most time.Duration, what string, measure func() time.Duration) {
+// checkMedianWithin measures five times how long something takes: the median is no longer than promised.
+func (c *Cluster) checkMedianWithin(most time.Duration, what string, measure func() time.Duration) {
 	c.t.Helper()
 	var took []time.Duration
 	for range 5 {
@@ -158,7 +158,7 @@ func (c *Cluster) Leader() *Node {
 	var leader *Node
 	c.Wait("a leader", func() bool {
 		for _, n := range c.Nodes {
-			if n.Leads() && (leader == nil || n.term() > leader.term()) {
+			if n.Leads() && (leader == nil || n.currentTerm() > leader.currentTerm()) {
 				leader = n
 			}
 		}
@@ -182,12 +182,12 @@ func (c *Cluster) Transfer(by *client.Client, to *Node) {
 
 // Followers returns the running nodes that do not lead.
 func (c *Cluster) Followers() []*Node {
-	_, followers := c.roles()
+	_, followers := c.leaderAndFollowers()
 	return followers
 }
 
-// roles returns the leader and the other running nodes, with no election in between.
-func (c *Cluster) roles() (leader *Node, followers []*Node) {
+// leaderAndFollowers returns the leader and the other running nodes, with no election in between.
+func (c *Cluster) leaderAndFollowers() (leader *Node, followers []*Node) {
 	leader = c.Leader()
 	for _, n := range c.Nodes {
 		if n != leader && n.Runs() {
@@ -197,8 +197,8 @@ func (c *Cluster) roles() (leader *Node, followers []*Node) {
 	return leader, followers
 }
 
-// addresses are those that clients and workers dial.
-func (c *Cluster) addresses(nodes ...*Node) []string {
+// clientAddresses are those that clients and workers dial.
+func (c *Cluster) clientAddresses(nodes ...*Node) []string {
 	if len(nodes) == 0 {
 		nodes = c.Nodes
 	}
@@ -212,7 +212,7 @@ func (c *Cluster) addresses(nodes ...*Node) []string {
 // Client returns a client that uses only the given nodes; all, if none is given.
 func (c *Cluster) Client(with capability.Capability, nodes ...*Node) *client.Client {
 	c.t.Helper()
-	narrowed, err := capability.New(with.Token(), c.addresses(nodes...), with.Pins())
+	narrowed, err := capability.New(with.Token(), c.clientAddresses(nodes...), with.Pins())
 	c.must(err)
 	cl, err := client.New(narrowed, client.Options{RetryFor: Timeout / 2, FixedAddresses: len(nodes) > 0})
 	c.must(err)
@@ -222,14 +222,14 @@ func (c *Cluster) Client(with capability.Capability, nodes ...*Node) *client.Cli
 
 func (c *Cluster) initAdmin() capability.Capability {
 	c.t.Helper()
-	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{RetryFor: Timeout})
+	cl, err := client.NewWithCredentials(c.clientAddresses(), c.Nodes[0].loadIdentity().Dialing(), client.Options{RetryFor: Timeout})
 	c.must(err)
 	defer cl.Close()
 	c.Leader()
 	token, hash := newToken()
 	made, err := cl.Admin().AdminInit(c.Context(), &pb.AdminInitRequest{TokenSha256: hash})
 	c.must(err)
-	return c.assemble(made, token)
+	return c.assembleCapability(made, token)
 }
 
 // NewCapability makes a capability.
@@ -239,13 +239,13 @@ func (c *Cluster) NewCapability(want *pb.CreateCapabilityRequest) (capability.Ca
 	want.TokenSha256 = hash
 	made, err := c.Client(c.Admin).Admin().CreateCapability(c.Context(), want)
 	c.must(err)
-	return c.assemble(made, token), made.Capability.Id
+	return c.assembleCapability(made, token), made.Capability.Id
 }
 
 // NewPool makes a pool and returns its worker capability.
 func (c *Cluster) NewPool(name string, config *pb.PoolConfig) capability.Capability {
 	c.t.Helper()
-	c.make(func(cl *client.Client) error {
+	c.createWithRetry(func(cl *client.Client) error {
 		_, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: name, Config: config})
 		return err
 	})
@@ -256,7 +256,7 @@ func (c *Cluster) NewPool(name string, config *pb.PoolConfig) capability.Capabil
 // NewClient makes a client and returns its submit capability.
 func (c *Cluster) NewClient(name string, pools ...string) capability.Capability {
 	c.t.Helper()
-	c.make(func(cl *client.Client) error {
+	c.createWithRetry(func(cl *client.Client) error {
 		_, err := cl.Admin().AddClient(c.Context(), &pb.AddClientRequest{Name: name})
 		return err
 	})
@@ -264,10 +264,10 @@ func (c *Cluster) NewClient(name string, pools ...string) capability.Capability 
 	return with
 }
 
-// make makes something that can be made once. On a crowded machine the leader may
+// createWithRetry makes something that can be made once. On a crowded machine the leader may
 // lose its leadership in the middle of it: then it is asked for again, and may be
 // there.
-func (c *Cluster) make(ask func(*client.Client) error) {
+func (c *Cluster) createWithRetry(ask func(*client.Client) error) {
 	c.t.Helper()
 	cl, unknown := c.Client(c.Admin), false
 	for {
@@ -293,9 +293,9 @@ func newToken() (capability.Token, []byte) {
 	return token, hash
 }
 
-// assemble makes a capability as the command line does, from what the cluster
+// assembleCapability makes a capability as the command line does, from what the cluster
 // returned.
-func (c *Cluster) assemble(made *pb.NewCapability, token capability.Token) capability.Capability {
+func (c *Cluster) assembleCapability(made *pb.NewCapability, token capability.Token) capability.Capability {
 	c.t.Helper()
 	var pins []mtls.Pin
 	for _, text := range made.CaPins {

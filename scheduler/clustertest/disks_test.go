@@ -13,13 +13,13 @@ import (
 func TestDisksReplacedOneAfterTheOther(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
-	ledger := workload(t, c, 60, func() {})
-	ledger.await() // no worker has a log any more
+	ledger := runWorkload(t, c, 60, func() {})
+	ledger.awaitFinishedJobs() // no worker has a log any more
 	for _, n := range c.Nodes {
 		n.Stop()
 		n.Wipe()
 		n.Start()
-		c.Wait(n.Name+" to vote again", func() bool { return voters(c) == 3 })
+		c.Wait(n.Name+" to vote again", func() bool { return countVoters(c) == 3 })
 		c.awaitReady(n)
 	}
 	ledger.Verify(c.Admin)

@@ -29,8 +29,8 @@ type recording struct {
 	events []*pb.Event
 }
 
-// record follows events from where req says.
-func (c *Cluster) record(with capability.Capability, req *pb.WatchEventsRequest, nodes ...*Node) *recording {
+// recordEvents follows events from where req says.
+func (c *Cluster) recordEvents(with capability.Capability, req *pb.WatchEventsRequest, nodes ...*Node) *recording {
 	ctx, cancel := context.WithCancel(c.Context())
 	r := &recording{cluster: c, cancel: cancel}
 	cl := c.Client(with, nodes...).RetryFor(Timeout)
@@ -48,8 +48,8 @@ func (c *Cluster) record(with capability.Capability, req *pb.WatchEventsRequest,
 	return r
 }
 
-// before waits for all events before an index, ends the recording and returns them.
-func (r *recording) before(index uint64) []*pb.Event {
+// eventsBefore waits for all events before an index, ends the recording and returns them.
+func (r *recording) eventsBefore(index uint64) []*pb.Event {
 	r.cluster.Wait(fmt.Sprintf("the events before %d", index), func() bool {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -60,8 +60,8 @@ func (r *recording) before(index uint64) []*pb.Event {
 	return slices.DeleteFunc(r.events, func(e *pb.Event) bool { return e.Index >= index })
 }
 
-// heard is how many events of a kind have come so far.
-func (r *recording) heard(kind string) (n int) {
+// countEvents is how many events of a kind have come so far.
+func (r *recording) countEvents(kind string) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, e := range r.events {
@@ -72,7 +72,7 @@ func (r *recording) heard(kind string) (n int) {
 	return n
 }
 
-func place(e *pb.Event) string {
+func eventPosition(e *pb.Event) string {
 	return fmt.Sprintf("%d/%d %s job=%d worker=%s %s", e.Index, e.Position, e.Kind, e.Job, e.Worker, e.Outcome)
 }
 
@@ -80,18 +80,18 @@ func place(e *pb.Event) string {
 // everything once, in the order in which every node has it.
 func TestEventsSurviveFailover(t *testing.T) {
 	c := Start(t, Options{})
-	recorded := c.record(c.Admin, &pb.WatchEventsRequest{From: 1})
-	ledger := workload(t, c, 200, func() {
+	recorded := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1})
+	ledger := runWorkload(t, c, 200, func() {
 		for i := range 2 {
 			leader := c.Leader()
 			leader.Crash()
 			// One that dies before it is told of is not told of.
-			c.Wait("the new leader to be told of", func() bool { return recorded.heard("leader-changed") > i })
+			c.Wait("the new leader to be told of", func() bool { return recorded.countEvents("leader-changed") > i })
 			leader.Start()
 		}
 	})
 	end := c.Leader().Server.Store().End().Index
-	heard := recorded.before(end)
+	heard := recorded.eventsBefore(end)
 	ended := map[uint64]int{}
 	kinds := map[string]int{}
 	for i, e := range heard {
@@ -100,7 +100,7 @@ func TestEventsSurviveFailover(t *testing.T) {
 			ended[e.Job]++
 		}
 		if i > 0 && (e.Index < heard[i-1].Index || e.Index == heard[i-1].Index && e.Position <= heard[i-1].Position) {
-			t.Fatalf("%s came after %s", place(e), place(heard[i-1]))
+			t.Fatalf("%s came after %s", eventPosition(e), eventPosition(heard[i-1]))
 		}
 	}
 	for _, id := range ledger.Jobs() {
@@ -112,17 +112,17 @@ func TestEventsSurviveFailover(t *testing.T) {
 		t.Errorf("of each kind: %v", kinds)
 	}
 	for _, n := range c.Nodes {
-		own := c.record(c.Admin, &pb.WatchEventsRequest{From: 1}, n).before(end)
-		if !slices.EqualFunc(own, heard, func(a, b *pb.Event) bool { return place(a) == place(b) }) {
+		own := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1}, n).eventsBefore(end)
+		if !slices.EqualFunc(own, heard, func(a, b *pb.Event) bool { return eventPosition(a) == eventPosition(b) }) {
 			t.Errorf("node %s tells of %d events, and %d were heard", n.Name, len(own), len(heard))
 		}
 	}
 
 	// Resuming in the middle gives the rest, and nothing twice.
 	middle := heard[len(heard)/2]
-	rest := c.record(c.Admin, &pb.WatchEventsRequest{From: middle.Index, Skip: middle.Position + 1}, c.Followers()[0]).before(end)
-	if want := heard[len(heard)/2+1:]; len(rest) != len(want) || place(rest[0]) != place(want[0]) {
-		t.Errorf("resumed at %s: %d events, want %d", place(middle), len(rest), len(want))
+	rest := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: middle.Index, Skip: middle.Position + 1}, c.Followers()[0]).eventsBefore(end)
+	if want := heard[len(heard)/2+1:]; len(rest) != len(want) || eventPosition(rest[0]) != eventPosition(want[0]) {
+		t.Errorf("resumed at %s: %d events, want %d", eventPosition(middle), len(rest), len(want))
 	}
 	cl := c.Client(c.Admin, c.Leader())
 	err := cl.Events(c.Context(), &pb.WatchEventsRequest{From: end + 100_000}, func(*pb.Events) error { return nil })
@@ -149,7 +149,7 @@ func TestEventsThatANodeHasForgotten(t *testing.T) {
 		t.Fatalf("the node alone says %v", err)
 	}
 	others := slices.DeleteFunc(slices.Clone(c.Nodes), func(n *Node) bool { return n == forgetful })
-	made := c.record(c.Admin, &pb.WatchEventsRequest{From: 1}, append([]*Node{forgetful}, others...)...).before(end)
+	made := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1}, append([]*Node{forgetful}, others...)...).eventsBefore(end)
 	if !slices.ContainsFunc(made, func(e *pb.Event) bool { return e.Kind == "pool-changed" && e.Pool == "p" }) {
 		t.Errorf("heard of %d events, and not of the pool", len(made))
 	}
@@ -162,8 +162,8 @@ func TestEventsForOthers(t *testing.T) {
 	c.NewPool("linux", nil)
 	c.NewPool("other", nil)
 	mine, yours := c.NewClient("mine"), c.NewClient("yours")
-	own := c.record(mine, &pb.WatchEventsRequest{From: 1})
-	all := c.record(c.Admin, &pb.WatchEventsRequest{From: 1, Pool: "linux", Kinds: []string{"job-queued"}})
+	own := c.recordEvents(mine, &pb.WatchEventsRequest{From: 1})
+	all := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1, Pool: "linux", Kinds: []string{"job-queued"}})
 	for with, pool := range map[*capability.Capability]string{&mine: "linux", &yours: "other"} {
 		if _, err := c.Client(*with).Submit(c.Context(), &pb.SubmitRequest{Pool: pool, Spec: Job("true")}); err != nil {
 			t.Fatal(err)
@@ -171,20 +171,20 @@ func TestEventsForOthers(t *testing.T) {
 	}
 	end := c.Leader().Server.Store().End().Index
 	jobs := 0
-	for _, e := range own.before(end) {
+	for _, e := range own.eventsBefore(end) {
 		if e.Kind == "job-queued" {
 			jobs++
 		}
 		if e.Client == "yours" || e.Worker != "" || strings.HasPrefix(e.Kind, "capability") {
-			t.Errorf("client mine heard of %s", place(e))
+			t.Errorf("client mine heard of %s", eventPosition(e))
 		}
 	}
 	if jobs != 1 {
 		t.Errorf("client mine heard of %d of its jobs", jobs)
 	}
-	for _, e := range all.before(end) {
+	for _, e := range all.eventsBefore(end) {
 		if e.Kind != "job-queued" || e.Pool != "linux" {
-			t.Errorf("not asked for: %s", place(e))
+			t.Errorf("not asked for: %s", eventPosition(e))
 		}
 	}
 	err := c.Client(c.Admin).Events(c.Context(), &pb.WatchEventsRequest{Kinds: []string{"nonsense"}}, func(*pb.Events) error { return nil })

@@ -22,9 +22,9 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// workload submits jobs from some goroutines, each repeated until acknowledged,
+// runWorkload submits jobs from some goroutines, each repeated until acknowledged,
 // while during does its worst; then everything is verified.
-func workload(t *testing.T, c *Cluster, jobs int, during func()) *Ledger {
+func runWorkload(t *testing.T, c *Cluster, jobs int, during func()) *Ledger {
 	t.Helper()
 	worker := c.NewPool("p", nil)
 	builds := NewBuilds()
@@ -88,7 +88,7 @@ func onEachStore(t *testing.T, test func(*testing.T, *Cluster)) {
 
 func TestLeaderCrashes(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {
-		workload(t, c, 400, func() {
+		runWorkload(t, c, 400, func() {
 			for range 2 {
 				leader := c.Leader()
 				leader.Crash()
@@ -101,7 +101,7 @@ func TestLeaderCrashes(t *testing.T) {
 
 func TestLeaderStops(t *testing.T) {
 	c := Start(t, Options{})
-	workload(t, c, 400, func() {
+	runWorkload(t, c, 400, func() {
 		leader := c.Leader()
 		begun := time.Now()
 		go leader.cancel()
@@ -124,8 +124,8 @@ func TestLeaderStops(t *testing.T) {
 func TestLeaderIsCutOff(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	onEachStore(t, func(t *testing.T, c *Cluster) {
-		workload(t, c, 400, func() {
-			old, followers := c.roles()
+		runWorkload(t, c, 400, func() {
+			old, followers := c.leaderAndFollowers()
 			var rest []string
 			for _, n := range followers {
 				rest = append(rest, n.Name)
@@ -143,7 +143,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 func TestWipedNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
-	ledger := workload(t, c, 100, func() {})
+	ledger := runWorkload(t, c, 100, func() {})
 	first := string(c.Nodes[0].Server.Store().Node().ClusterID())
 
 	one := c.Followers()[0]
@@ -151,7 +151,7 @@ func TestWipedNodes(t *testing.T) {
 	one.Stop()
 	one.Wipe()
 	one.Start()
-	c.Wait("the wiped node to vote again", func() bool { return voters(c) == 3 && one.Server.Store().Node().Status().Ready })
+	c.Wait("the wiped node to vote again", func() bool { return countVoters(c) == 3 && one.Server.Store().Node().Status().Ready })
 	c.awaitReady(one)
 	if id := newestID(c, one.Name); id == old || !strings.Contains(c.Log(), "command=AddNonvoter server-id="+id) {
 		t.Errorf("the wiped node, %s, is %s now: want another id, and that it was taken in without a vote first", old, id)
@@ -159,7 +159,7 @@ func TestWipedNodes(t *testing.T) {
 	ledger.Verify(c.Admin)
 
 	// With two of three wiped there is no quorum, and no second cluster.
-	survivor, lost := c.roles()
+	survivor, lost := c.leaderAndFollowers()
 	for _, n := range lost {
 		n.Stop()
 		n.Wipe()
@@ -183,17 +183,21 @@ func TestWipedNodes(t *testing.T) {
 		}
 		// It cannot tell who asks, and says why.
 		members := pb.NewMembershipClient(rawConn(t, c, c.Admin, n))
-		_ = awaitError(t, func() error { return second(members.Status(bearer(c.Context(), c.Admin), &pb.StatusRequest{})) },
+		_ = awaitError(t, func() error {
+			return errorOf(members.Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{}))
+		},
 			"node "+n.Name+" is empty", "which has no leader", "restore the data directories of those that are empty")
 	}
 	jobs := rawJobs(t, c, c.Admin, survivor)
-	err := awaitError(t, func() error { return second(jobs.ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{})) },
+	err := awaitError(t, func() error {
+		return errorOf(jobs.ListJobs(withBearerToken(c.Context(), c.Admin), &pb.ListJobsRequest{}))
+	},
 		"2 of 3 nodes must be up with their data", "These nodes are empty and cannot vote: ", lost[0].Name, lost[1].Name, "restore their data directories")
 	if client.Reason(err) != reason.NoLeader {
 		t.Fatalf("without a quorum: %v", err)
 	}
 	t.Logf("the survivor says: %v", err)
-	known, err := rawJobs(t, c, c.Admin, survivor).ListJobs(bearer(c.Context(), c.Admin), &pb.ListJobsRequest{Stale: true})
+	known, err := rawJobs(t, c, c.Admin, survivor).ListJobs(withBearerToken(c.Context(), c.Admin), &pb.ListJobsRequest{Stale: true})
 	if err != nil || len(known.Jobs) == 0 {
 		t.Errorf("the survivor has forgotten its jobs: %v, %v", known, err)
 	}
@@ -226,7 +230,7 @@ func newestID(c *Cluster, name string) (id string) {
 	return id
 }
 
-func voters(c *Cluster) int { return c.Leader().Server.Store().Node().Status().Voters }
+func countVoters(c *Cluster) int { return c.Leader().Server.Store().Node().Status().Voters }
 
 // Without a quorum every call ends by itself, with what is known and what to do; stale reads work.
 func TestLostQuorum(t *testing.T) {
@@ -282,7 +286,9 @@ func TestLostQuorum(t *testing.T) {
 	t.Run("the node's own answer", func(t *testing.T) {
 		t.Parallel()
 		jobs := rawJobs(t, c, cap, last)
-		err := awaitError(t, func() error { return second(jobs.GetJob(bearer(c.Context(), cap), &pb.GetJobRequest{Id: made.Job})) },
+		err := awaitError(t, func() error {
+			return errorOf(jobs.GetJob(withBearerToken(c.Context(), cap), &pb.GetJobRequest{Id: made.Job}))
+		},
 			append(down, last.Name, "does not answer", "2 of 3 nodes must be up", "--stale")...)
 		if client.Reason(err) != reason.NoLeader {
 			t.Fatalf("have %v", err)
@@ -312,7 +318,7 @@ func TestWorkersReachOnlyFollowers(t *testing.T) {
 	c.must(err)
 	c.Wait("the job to run", func() bool { return len(builds.Started()) == 1 })
 
-	leader, followers := c.roles()
+	leader, followers := c.leaderAndFollowers()
 	c.Net.Cut(Outside, leader.Name) // one way only
 	relayed := func() string {
 		reply, err := c.Client(c.Admin, followers...).Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: "p"})
@@ -328,11 +334,11 @@ func TestWorkersReachOnlyFollowers(t *testing.T) {
 	}
 	other, err := ledger.Submit(ctx, c.Client(cap, followers...), submit("p", "k2", "ok", "100000"))
 	c.must(err)
-	if _, err := settled(ctx, c.Client(cap, followers...), other); err != nil {
+	if _, err := watchUntilFinished(ctx, c.Client(cap, followers...), other); err != nil {
 		t.Fatal(err)
 	}
 	builds.Release("gate")
-	if _, err := settled(ctx, c.Client(cap, followers...), job); err != nil {
+	if _, err := watchUntilFinished(ctx, c.Client(cap, followers...), job); err != nil {
 		t.Fatal(err)
 	}
 	c.Net.Heal()

@@ -23,7 +23,7 @@ func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
 	w := c.StartWorker(with, "p", "w1", 1, NewBuilds())
 	admin := c.Client(c.Admin).Admin()
 	state := func() string {
-		for _, w := range c.workers(admin, "p") {
+		for _, w := range c.listWorkers(admin, "p") {
 			return w.State
 		}
 		return ""
@@ -41,7 +41,7 @@ func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
 	c.Wait("the worker to be gone", func() bool { return state() == "disconnected" })
 	_, err = admin.ForgetWorker(c.Context(), forget)
 	c.must(err)
-	if left := c.workers(admin, "p"); len(left) != 0 {
+	if left := c.listWorkers(admin, "p"); len(left) != 0 {
 		t.Errorf("forgotten, and still there: %v", left)
 	}
 }
@@ -54,7 +54,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	w := c.StartWorker(with, "p", "w1", 1, NewBuilds())
 	cl := c.Client(c.Admin)
 	state := func() string {
-		for _, w := range c.workers(cl.Admin(), "p") {
+		for _, w := range c.listWorkers(cl.Admin(), "p") {
 			return w.State
 		}
 		return ""
@@ -75,11 +75,11 @@ func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: 10_000}) // it is silent after 5 s, and its session over after 10 s
-	session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, c.Nodes[0])).Session(bearer(c.Context(), with))
+	session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, c.Nodes[0])).Session(withBearerToken(c.Context(), with))
 	c.must(err)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "w1", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))
 	admin := c.Client(c.Admin).Admin()
-	c.Wait("its silence", func() bool { all := c.workers(admin, "p"); return len(all) == 1 && all[0].State == leader.Silent })
+	c.Wait("its silence", func() bool { all := c.listWorkers(admin, "p"); return len(all) == 1 && all[0].State == leader.Silent })
 	_, err = admin.ForgetWorker(c.Context(), &pb.ForgetWorkerRequest{Pool: "p", Name: "w1"})
 	c.must(err)
 	for err = nil; err == nil; {
@@ -90,8 +90,8 @@ func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	}
 }
 
-// workers lists the workers of a pool as the leader knows them.
-func (c *Cluster) workers(admin pb.AdminServiceClient, pool string) []*pb.Worker {
+// listWorkers lists the workers of a pool as the leader knows them.
+func (c *Cluster) listWorkers(admin pb.AdminServiceClient, pool string) []*pb.Worker {
 	c.t.Helper()
 	list, err := admin.ListWorkers(c.Context(), &pb.ListWorkersRequest{Pool: pool})
 	c.must(err)

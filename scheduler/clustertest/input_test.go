@@ -59,7 +59,7 @@ func TestBrokenMessages(t *testing.T) {
 			"nothing at all": {nil, codes.InvalidArgument},
 		} {
 			var reply []byte
-			err := conn.Invoke(bearer(c.Context(), ci), pb.JobService_Submit_FullMethodName, &try.data, &reply, grpc.ForceCodec(bytesCodec{}))
+			err := conn.Invoke(withBearerToken(c.Context(), ci), pb.JobService_Submit_FullMethodName, &try.data, &reply, grpc.ForceCodec(bytesCodec{}))
 			if status.Code(err) != try.code {
 				t.Errorf("%s to %s: %v, want %v", name, n.Name, err, try.code)
 			}
@@ -91,17 +91,17 @@ func TestBadRequests(t *testing.T) {
 		"bad key":         {send(func(r *pb.SubmitRequest) { r.Key.Id = "a b" }), reason.Invalid, "request key"},
 		"old key":         {send(func(r *pb.SubmitRequest) { r.Key.CreatedMs = 1 }), reason.TooOld, ""},
 		"large spec":      {send(func(r *pb.SubmitRequest) { r.Spec.GetCommand().Argv[1] = strings.Repeat("x", 200<<10) }), reason.Invalid, "131072"},
-		"zero rate":       {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(0)})), reason.Invalid, "rate"},
-		"negative rate":   {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
-		"no number rate":  {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
-		"pools, no cap":   {second(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
-		"negative limit":  {second(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})), reason.Invalid, "keep_jobs"},
-		"same pool":       {second(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "p", Config: &pb.PoolConfig{Attempts: 9}})), reason.Conflict, "p"},
-		"short hash":      {second(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, TokenSha256: hash[:9]})), reason.Invalid, "SHA-256"},
-		"no kind":         {second(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{TokenSha256: hash})), reason.Invalid, "kind"},
-		"jobs of no pool": {second(ci.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: "nowhere"})), reason.NotFound, "weir pool list"},
-		"unknown cap":     {second(admin.RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: "cap-77"})), reason.NotFound, "weir cap list"},
-		"last admin":      {second(admin.RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: "cap-1"})), reason.Refused, "last admin"},
+		"zero rate":       {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(0)})), reason.Invalid, "rate"},
+		"negative rate":   {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(-1)})), reason.Invalid, "rate"},
+		"no number rate":  {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Rate: proto.Float64(math.NaN())})), reason.Invalid, "rate"},
+		"pools, no cap":   {errorOf(admin.AddClient(ctx, &pb.AddClientRequest{Name: "x", Pools: []string{"p"}})), reason.Invalid, "pools"},
+		"negative limit":  {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "q", Config: &pb.PoolConfig{KeepJobs: -1}})), reason.Invalid, "keep_jobs"},
+		"same pool":       {errorOf(admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: "p", Config: &pb.PoolConfig{Attempts: 9}})), reason.Conflict, "p"},
+		"short hash":      {errorOf(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ, TokenSha256: hash[:9]})), reason.Invalid, "SHA-256"},
+		"no kind":         {errorOf(admin.CreateCapability(ctx, &pb.CreateCapabilityRequest{TokenSha256: hash})), reason.Invalid, "kind"},
+		"jobs of no pool": {errorOf(ci.Jobs().ListJobs(ctx, &pb.ListJobsRequest{Pool: "nowhere"})), reason.NotFound, "weir pool list"},
+		"unknown cap":     {errorOf(admin.RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: "cap-77"})), reason.NotFound, "weir cap list"},
+		"last admin":      {errorOf(admin.RevokeCapability(ctx, &pb.RevokeCapabilityRequest{Id: "cap-1"})), reason.Refused, "last admin"},
 	} {
 		if client.Reason(try.err) != try.reason || !strings.Contains(try.err.Error(), try.says) {
 			t.Errorf("%s: %v; want %s and %q", name, try.err, try.reason, try.says)
@@ -142,4 +142,4 @@ func TestPoolSettingsAreReset(t *testing.T) {
 	}
 }
 
-func second[T any](_ T, err error) error { return err }
+func errorOf[T any](_ T, err error) error { return err }

@@ -36,10 +36,10 @@ func (l *Ledger) Submit(ctx context.Context, cl *client.Client, req *pb.SubmitRe
 	if err != nil {
 		return 0, err
 	}
-	return reply.Job, l.note(req.Key.Id, reply.Job)
+	return reply.Job, l.recordSubmit(req.Key.Id, reply.Job)
 }
 
-func (l *Ledger) note(key string, job uint64) error {
+func (l *Ledger) recordSubmit(key string, job uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if before, ok := l.jobs[key]; ok && before != job {
@@ -67,7 +67,7 @@ func (l *Ledger) Jobs() []uint64 {
 func (l *Ledger) Verify(with capability.Capability) {
 	c := l.cluster
 	c.t.Helper()
-	jobs := l.await()
+	jobs := l.awaitFinishedJobs()
 	l.checkJobs(jobs)
 	for lease, n := range l.builds.Started() {
 		if n != 1 {
@@ -82,8 +82,8 @@ func (l *Ledger) Verify(with capability.Capability) {
 	c.CheckStates()
 }
 
-// await returns the acknowledged jobs once all have settled and are sealed.
-func (l *Ledger) await() []*fsm.Job {
+// awaitFinishedJobs returns the acknowledged jobs once all have settled and are sealed.
+func (l *Ledger) awaitFinishedJobs() []*fsm.Job {
 	c := l.cluster
 	var jobs []*fsm.Job
 	c.Wait("every job settled and every log sealed", func() bool {

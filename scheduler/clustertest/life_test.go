@@ -22,17 +22,17 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// key is a request key that a test can repeat.
-func key(id string) *pb.RequestKey {
+// requestKey is a request key that a test can repeat.
+func requestKey(id string) *pb.RequestKey {
 	return &pb.RequestKey{Id: id, CreatedMs: time.Now().UnixMilli()}
 }
 
 func submit(pool, id string, args ...string) *pb.SubmitRequest {
-	return &pb.SubmitRequest{Pool: pool, Spec: Job(args...), Key: key(id)}
+	return &pb.SubmitRequest{Pool: pool, Spec: Job(args...), Key: requestKey(id)}
 }
 
-// settled watches a job to its end.
-func settled(ctx context.Context, cl *client.Client, job uint64) (*pb.Job, error) {
+// watchUntilFinished watches a job to its end.
+func watchUntilFinished(ctx context.Context, cl *client.Client, job uint64) (*pb.Job, error) {
 	var last *pb.Job
 	err := cl.Watch(ctx, &pb.WatchRequest{Id: job}, func(e *pb.JobEvent) error { last = e.Job; return nil })
 	return last, err
@@ -49,14 +49,14 @@ func TestOneNode(t *testing.T) {
 
 	ok, err := ledger.Submit(ctx, ci, submit("p", "k1", "ok", "3000"))
 	c.must(err)
-	job, err := settled(ctx, ci, ok)
+	job, err := watchUntilFinished(ctx, ci, ok)
 	c.must(err)
 	if job.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(job.Attempts) != 1 {
 		t.Errorf("job %d: %v", ok, job)
 	}
 	bad, err := ledger.Submit(ctx, ci, submit("p", "k2", "fail", "7"))
 	c.must(err)
-	if job, err = settled(ctx, ci, bad); err != nil || job.Outcome.ExitCode != 7 {
+	if job, err = watchUntilFinished(ctx, ci, bad); err != nil || job.Outcome.ExitCode != 7 {
 		t.Errorf("job %d: %v, %v", bad, job, err)
 	}
 	again, err := ledger.Submit(ctx, ci, submit("p", "k1", "ok", "3000"))
@@ -139,7 +139,7 @@ func TestFollowersAnswerEverything(t *testing.T) {
 	if !strings.Contains(text, "released\n") {
 		t.Errorf("the log is %q", text)
 	}
-	job, err := settled(ctx, ci, waiting)
+	job, err := watchUntilFinished(ctx, ci, waiting)
 	c.must(err)
 	if job.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("job %v", job)
@@ -171,7 +171,7 @@ func TestCancelInEveryState(t *testing.T) {
 	}
 	isCancelled := func(what string, id uint64, attempts int) {
 		t.Helper()
-		j, err := settled(ctx, ci, id)
+		j, err := watchUntilFinished(ctx, ci, id)
 		c.must(err)
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || len(j.Attempts) != attempts {
 			t.Errorf("%s that was cancelled: %v", what, j)
@@ -195,7 +195,7 @@ func TestCancelInEveryState(t *testing.T) {
 	isCancelled("a job in back-off", resting, 1)
 
 	over := begin("k4", "ok", "1")
-	before, err := settled(ctx, ci, over)
+	before, err := watchUntilFinished(ctx, ci, over)
 	c.must(err)
 	if err := cancel(over); client.Reason(err) != reason.Refused || !strings.Contains(err.Error(), "has already ended: succeeded") {
 		t.Errorf("a settled job that is cancelled: %v", err)

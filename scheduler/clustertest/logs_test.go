@@ -100,7 +100,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 	}
 	leader := c.Leader()
 	cut := time.Now()
-	c.Net.Split([]string{leader.Name}, leader.others())
+	c.Net.Split([]string{leader.Name}, leader.otherParties())
 	c.Wait("another leader", func() bool {
 		return slices.ContainsFunc(c.Nodes, func(n *Node) bool { return n != leader && n.Leads() })
 	})
@@ -147,7 +147,7 @@ func TestALaggingNodeSendsNoEarlierLog(t *testing.T) {
 		return all
 	}
 	c.Wait("the first log", func() bool { a := attempts(late); return len(a) > 0 && a[0].Log != nil })
-	c.Net.Split([]string{late.Name}, slices.DeleteFunc(late.others(), func(name string) bool { return name == Outside }))
+	c.Net.Split([]string{late.Name}, slices.DeleteFunc(late.otherParties(), func(name string) bool { return name == Outside }))
 	_, err = admin.PausePool(ctx, &pb.PausePoolRequest{Name: "p", Resume: true})
 	c.must(err)
 	_, text, err := readAll(ctx, c.Client(ci, late).RetryFor(time.Second), reply.Job)
@@ -177,12 +177,12 @@ func readAll(ctx context.Context, cl *client.Client, job uint64) (attempt uint32
 func TestReplacedNodesGetTheLogs(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
-	ledger := workload(t, c, 40, func() {})
+	ledger := runWorkload(t, c, 40, func() {})
 	for _, n := range c.Followers() {
 		n.Stop()
 		n.Wipe()
 		n.Start()
-		c.Wait(n.Name+" to vote again", func() bool { return voters(c) == 3 && n.Server.Store().Node().Status().Ready })
+		c.Wait(n.Name+" to vote again", func() bool { return countVoters(c) == 3 && n.Server.Store().Node().Status().Ready })
 		c.Wait("every log to be on a majority of the members", func() bool { return allHeld(c, ledger) })
 	}
 	ledger.Verify(c.Admin)

@@ -21,7 +21,7 @@ import (
 func TestRestartFromDisk(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
-	ledger := workload(t, c, 100, func() {})
+	ledger := runWorkload(t, c, 100, func() {})
 	for _, n := range c.Nodes {
 		n.Stop()
 	}
@@ -43,10 +43,10 @@ func TestMembershipByOperators(t *testing.T) {
 	// A fourth node joins by itself, and is removed again.
 	fourth := c.AddNode("n4")
 	fourth.Start()
-	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })
+	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })
 	_, err := cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n4"})
 	c.must(err)
-	c.Wait("n4 to be gone", func() bool { return voters(c) == 3 })
+	c.Wait("n4 to be gone", func() bool { return countVoters(c) == 3 })
 	fourth.Stop()
 
 	down := c.Followers()[0]
@@ -75,7 +75,7 @@ func TestTheLeaderIsRemoved(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	c.AddNode("n4").Start()
-	c.Wait("n4 to vote", func() bool { return voters(c) == 4 })
+	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })
 	for _, ask := range []func() *Node{c.Leader, func() *Node { return c.Followers()[0] }} {
 		leader := c.Leader()
 		_, err := c.Client(c.Admin, ask()).Members().RemoveMember(c.Context(), &pb.RemoveMemberRequest{Member: leader.Name, Force: true})
@@ -87,7 +87,7 @@ func TestTheLeaderIsRemoved(t *testing.T) {
 			t.Errorf("the last change is %v", last)
 		}
 	}
-	c.Wait("two voters", func() bool { return voters(c) == 2 })
+	c.Wait("two voters", func() bool { return countVoters(c) == 2 })
 }
 
 // Who speaks Raft without a node's certificate is refused in the handshake, and

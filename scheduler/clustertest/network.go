@@ -40,23 +40,23 @@ func (n *Network) lookUp(address string) (*proxy, bool) {
 }
 
 // Cut stops packets from one party to another; those of the other way pass.
-func (n *Network) Cut(from, to string) { n.set(true, direction{from, to}) }
+func (n *Network) Cut(from, to string) { n.setCut(true, direction{from, to}) }
 
 // Split stops packets between every party of a and every one of b.
-func (n *Network) Split(a, b []string) { n.set(true, between(a, b)...) }
+func (n *Network) Split(a, b []string) { n.setCut(true, directionsBetween(a, b)...) }
 
 // Join lets packets pass again between every party of a and every one of b.
-func (n *Network) Join(a, b []string) { n.set(false, between(a, b)...) }
+func (n *Network) Join(a, b []string) { n.setCut(false, directionsBetween(a, b)...) }
 
 // Heal lets everything pass again.
 func (n *Network) Heal() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	clear(n.cut)
-	n.change()
+	n.notifyChange()
 }
 
-func between(a, b []string) []direction {
+func directionsBetween(a, b []string) []direction {
 	var all []direction
 	for _, x := range a {
 		for _, y := range b {
@@ -66,31 +66,31 @@ func between(a, b []string) []direction {
 	return all
 }
 
-func (n *Network) set(cut bool, all ...direction) {
+func (n *Network) setCut(cut bool, all ...direction) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, d := range all {
 		n.cut[d] = cut
 	}
-	n.change()
+	n.notifyChange()
 }
 
-func (n *Network) change() {
+func (n *Network) notifyChange() {
 	close(n.changed)
 	n.changed = make(chan struct{})
 }
 
-// blocked says whether packets vanish, and when to ask again.
-func (n *Network) blocked(from, to string) (bool, <-chan struct{}) {
+// isBlocked says whether packets vanish, and when to ask again.
+func (n *Network) isBlocked(from, to string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cut[direction{from, to}], n.changed
 }
 
-// await returns when packets pass, or with the cause why it does not matter.
-func (n *Network) await(ctx context.Context, from, to string) error {
+// awaitUnblocked returns when packets pass, or with the cause why it does not matter.
+func (n *Network) awaitUnblocked(ctx context.Context, from, to string) error {
 	for {
-		blocked, changed := n.blocked(from, to)
+		blocked, changed := n.isBlocked(from, to)
 		if !blocked {
 			return nil
 		}
@@ -104,8 +104,8 @@ func (n *Network) await(ctx context.Context, from, to string) error {
 
 // dial opens a connection of one party to another.
 func (n *Network) dial(ctx context.Context, from, to, address string) (net.Conn, error) {
-	for _, d := range between([]string{from}, []string{to}) {
-		if err := n.await(ctx, d.from, d.to); err != nil {
+	for _, d := range directionsBetween([]string{from}, []string{to}) {
+		if err := n.awaitUnblocked(ctx, d.from, d.to); err != nil {
 			return nil, err
 		}
 	}
@@ -134,7 +134,7 @@ type conn struct {
 // Read returns what has come once packets pass from the other end.
 func (c *conn) Read(p []byte) (int, error) {
 	read, err := c.Conn.Read(p)
-	if e := c.pass(c.to, c.from, &c.read); e != nil {
+	if e := c.awaitOpenPath(c.to, c.from, &c.read); e != nil {
 		return 0, e
 	}
 	return read, err
@@ -142,13 +142,13 @@ func (c *conn) Read(p []byte) (int, error) {
 
 // Write sends once packets pass to the other end.
 func (c *conn) Write(p []byte) (int, error) {
-	if err := c.pass(c.from, c.to, &c.write); err != nil {
+	if err := c.awaitOpenPath(c.from, c.to, &c.write); err != nil {
 		return 0, err
 	}
 	return c.Conn.Write(p)
 }
 
-func (c *conn) pass(from, to string, deadline *time.Time) error {
+func (c *conn) awaitOpenPath(from, to string, deadline *time.Time) error {
 	c.mu.Lock()
 	until := *deadline
 	c.mu.Unlock()
@@ -158,7 +158,7 @@ func (c *conn) pass(from, to string, deadline *time.Time) error {
 		ctx, cancel = context.WithDeadlineCause(ctx, until, os.ErrDeadlineExceeded)
 		defer cancel()
 	}
-	return c.net.await(ctx, from, to)
+	return c.net.awaitUnblocked(ctx, from, to)
 }
 
 func (c *conn) SetDeadline(t time.Time) error {

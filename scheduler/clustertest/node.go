@@ -62,7 +62,7 @@ func (n *Node) tlsDir() string { return filepath.Join(n.dir, "tls") }
 // DataDir is where the node keeps its state.
 func (n *Node) DataDir() string { return filepath.Join(n.dir, "data") }
 
-func (n *Node) identity() *mtls.Node {
+func (n *Node) loadIdentity() *mtls.Node {
 	n.cluster.t.Helper()
 	id, err := mtls.LoadNode(mtls.Files{
 		Cert: filepath.Join(n.tlsDir(), "node.pem"), Key: filepath.Join(n.tlsDir(), "node-key.pem"), CA: filepath.Join(n.tlsDir(), "ca.pem"),
@@ -71,7 +71,7 @@ func (n *Node) identity() *mtls.Node {
 	return id
 }
 
-func (n *Node) config() scheduler.Config {
+func (n *Node) serverConfig() scheduler.Config {
 	c := scheduler.Default()
 	c.DataDir, c.TLSDir, c.Name = n.DataDir(), n.tlsDir(), n.Name
 	c.Listen, c.Advertise, c.HTTPListen = n.direct, n.Address, "127.0.0.1:0"
@@ -102,8 +102,8 @@ func (n *Node) Start() {
 // TryStart is Start for a node that may not be able to.
 func (n *Node) TryStart() error {
 	ahead := n.Ahead
-	server, err := scheduler.Open(n.config(), n.cluster.log.Named(n.Name), scheduler.Hooks{
-		Dial: n.dial, Faults: n.Faults, Level: n.Level, Wall: func() time.Time { return time.Now().Add(ahead) },
+	server, err := scheduler.Open(n.serverConfig(), n.cluster.log.Named(n.Name), scheduler.Hooks{
+		Dial: n.dialPeer, Faults: n.Faults, Level: n.Level, Wall: func() time.Time { return time.Now().Add(ahead) },
 		Now: func() time.Time { return time.Now().Add(time.Duration(n.later.Load())) }, HashEvery: n.cluster.options.HashEvery,
 	})
 	if err != nil {
@@ -119,8 +119,8 @@ func (n *Node) TryStart() error {
 	return nil
 }
 
-// dial reaches the other nodes past their proxies, which are for outsiders.
-func (n *Node) dial(ctx context.Context, _, address string) (net.Conn, error) {
+// dialPeer reaches the other nodes past their proxies, which are for outsiders.
+func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error) {
 	to, ok := n.cluster.Net.lookUp(address)
 	if !ok {
 		return nil, fmt.Errorf("dial %s: it is no node's address", address)
@@ -137,7 +137,7 @@ func (n *Node) Runs() bool { return n.Server != nil }
 // Leads reports whether the node is the leader.
 func (n *Node) Leads() bool { return n.Server != nil && n.Server.Leads() }
 
-func (n *Node) term() uint64 { return n.Server.Store().Node().Status().Term }
+func (n *Node) currentTerm() uint64 { return n.Server.Store().Node().Status().Term }
 
 // Stop stops the node as SIGTERM does.
 func (n *Node) Stop() {
@@ -157,16 +157,16 @@ func (n *Node) Stop() {
 // nobody; the network is whole again afterwards.
 func (n *Node) Crash() {
 	n.cluster.t.Helper()
-	n.cluster.Net.Split([]string{n.Name}, n.others())
+	n.cluster.Net.Split([]string{n.Name}, n.otherParties())
 	n.proxy.breakAll()
 	n.cancel()
 	n.cluster.Wait("the Raft of "+n.Name+" to end", func() bool { return n.Server.Store().Node().Status().State == "shutdown" })
-	n.cluster.Net.Join([]string{n.Name}, n.others())
+	n.cluster.Net.Join([]string{n.Name}, n.otherParties())
 	n.Stop()
 }
 
-// others are all that the network connects the node with.
-func (n *Node) others() []string {
+// otherParties are all that the network connects the node with.
+func (n *Node) otherParties() []string {
 	others := []string{Outside}
 	for _, o := range n.cluster.Nodes {
 		if o != n {

@@ -33,7 +33,7 @@ func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 		var code int
 		var body string
 		c.Wait("the worker's metrics through "+n.Name, func() bool {
-			code, body = c.page(n, "/pool/p/worker/w1/metrics")
+			code, body = c.fetchPage(n, "/pool/p/worker/w1/metrics")
 			return code == http.StatusOK
 		})
 		if !strings.Contains(body, "\nweir_worker_slots 1\n") {
@@ -49,18 +49,18 @@ func TestWorkerMetricsThroughAnyNode(t *testing.T) {
 			"/pool/p/worker/w2/metrics":      {http.StatusNotFound, `no worker "w2"`},
 			"/pool/q/worker/w1/metrics":      {http.StatusNotFound, `no pool "q"`},
 		} {
-			if code, body := c.page(n, path); code != want.code || !strings.Contains(body, want.body) || strings.Contains(body, "rpc error") {
+			if code, body := c.fetchPage(n, path); code != want.code || !strings.Contains(body, want.body) || strings.Contains(body, "rpc error") {
 				t.Errorf("%s of %s: %d %s", path, n.Name, code, body)
 			}
 		}
 		want := []string{"weir-nodes/n1", "weir-nodes/n2", "weir-nodes/n3", "weir-worker/w1/pool/p/worker/w1/metrics"}
-		c.Wait(n.Name+" to list the targets", func() bool { return slices.Equal(c.targets(n), want) })
+		c.Wait(n.Name+" to list the targets", func() bool { return slices.Equal(c.scrapeTargets(n), want) })
 	}
 }
 
-// targets are what a node tells Prometheus to scrape: job/instance and path.
-func (c *Cluster) targets(n *Node) (all []string) {
-	_, body := c.page(n, "/sd")
+// scrapeTargets are what a node tells Prometheus to scrape: job/instance and path.
+func (c *Cluster) scrapeTargets(n *Node) (all []string) {
+	_, body := c.fetchPage(n, "/sd")
 	var groups []struct{ Labels map[string]string }
 	if err := json.Unmarshal([]byte(body), &groups); err != nil {
 		c.t.Fatalf("/sd of %s: %v: %s", n.Name, err, body)

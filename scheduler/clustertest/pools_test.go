@@ -110,7 +110,7 @@ func TestAJobAsksForNoMoreThanItsPoolAllows(t *testing.T) {
 	ci, admin := c.Client(c.NewClient("ci")), c.Client(c.Admin).Admin()
 	asks := func(id string, spec *pb.JobSpec) error {
 		spec.Kind = Job("ok", "1").Kind
-		_, err := ci.Submit(c.Context(), &pb.SubmitRequest{Pool: "p", Key: key(id), Spec: spec})
+		_, err := ci.Submit(c.Context(), &pb.SubmitRequest{Pool: "p", Key: requestKey(id), Spec: spec})
 		return err
 	}
 	const minute, hour, day = 60_000, 3_600_000, 24 * 3_600_000

@@ -44,7 +44,7 @@ func (p *proxy) accept() {
 		if err != nil {
 			return
 		}
-		if p.refuse.Load() || !p.add(c) {
+		if p.refuse.Load() || !p.trackConn(c) {
 			c.Close()
 			continue
 		}
@@ -54,7 +54,7 @@ func (p *proxy) accept() {
 
 // serve connects the caller to the node; while they are cut off, it stands still.
 func (p *proxy) serve(caller net.Conn) {
-	defer p.remove(caller)
+	defer p.untrackConn(caller)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	first := make([]byte, 32<<10)
@@ -63,10 +63,10 @@ func (p *proxy) serve(caller net.Conn) {
 		return
 	}
 	node, err := p.net.dial(ctx, Outside, p.node, p.address)
-	if err != nil || !p.add(node) {
+	if err != nil || !p.trackConn(node) {
 		return
 	}
-	defer p.remove(node)
+	defer p.untrackConn(node)
 	var up sync.WaitGroup
 	up.Go(func() {
 		if _, err := node.Write(first[:n]); err == nil {
@@ -79,7 +79,7 @@ func (p *proxy) serve(caller net.Conn) {
 	up.Wait()
 }
 
-func (p *proxy) add(c net.Conn) bool {
+func (p *proxy) trackConn(c net.Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.ended {
@@ -88,7 +88,7 @@ func (p *proxy) add(c net.Conn) bool {
 	return !p.ended
 }
 
-func (p *proxy) remove(c net.Conn) {
+func (p *proxy) untrackConn(c net.Conn) {
 	c.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// page gets one of the pages that a node serves for monitoring.
-func (c *Cluster) page(n *Node, path string) (int, string) {
+// fetchPage gets one of the pages that a node serves for monitoring.
+func (c *Cluster) fetchPage(n *Node, path string) (int, string) {
 	c.t.Helper()
 	address := n.Server.HTTPAddress()
 	web := &http.Client{Transport: &http.Transport{TLSClientConfig: mtls.PinnedConfig(c.Admin.Pins(), address, "http/1.1")}, Timeout: Timeout}
@@ -31,7 +31,7 @@ func (c *Cluster) page(n *Node, path string) (int, string) {
 func (c *Cluster) awaitReady(n *Node) {
 	c.t.Helper()
 	c.Wait(n.Name+" to be ready", func() bool {
-		code, body := c.page(n, "/readyz")
+		code, body := c.fetchPage(n, "/readyz")
 		return code == http.StatusOK && body == "ready\n"
 	})
 }
@@ -40,10 +40,10 @@ func (c *Cluster) awaitReady(n *Node) {
 func (c *Cluster) awaitUnready(n *Node, why string) {
 	c.t.Helper()
 	c.Wait(n.Name+" to be unready: "+why, func() bool {
-		code, body := c.page(n, "/readyz")
+		code, body := c.fetchPage(n, "/readyz")
 		return code == http.StatusServiceUnavailable && strings.HasPrefix(body, "not ready: ") && strings.Contains(body, why)
 	})
-	if code, body := c.page(n, "/healthz"); code != http.StatusOK {
+	if code, body := c.fetchPage(n, "/healthz"); code != http.StatusOK {
 		c.t.Errorf("%s is not ready, and not alive either: %d %s", n.Name, code, body)
 	}
 }
@@ -51,7 +51,7 @@ func (c *Cluster) awaitUnready(n *Node, why string) {
 func TestANodeWithoutAQuorumIsNotReady(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
-	left, others := c.roles()
+	left, others := c.leaderAndFollowers()
 	c.awaitReady(left)
 	for _, n := range others {
 		n.Stop()

@@ -34,8 +34,8 @@ func crashLeader(c *Cluster) {
 	old.Start()
 }
 
-// newest returns the job that was submitted last.
-func newest(c *Cluster) (id uint64) {
+// newestJob returns the job that was submitted last.
+func newestJob(c *Cluster) (id uint64) {
 	c.Leader().Server.Store().View(func(st *fsm.State) { id = uint64(st.LastJob()) })
 	return id
 }
@@ -57,11 +57,11 @@ func TestLeaderDiesBetweenSubmitAndReply(t *testing.T) {
 		reply, err = cl.Submit(ctx, submit("p", "lost", "ok", "1"))
 		return err
 	})
-	c.Wait("the job to be made", func() bool { return newest(c) == first.Job+1 })
+	c.Wait("the job to be made", func() bool { return newestJob(c) == first.Job+1 })
 	crashLeader(c)
 	c.must(g.Wait())
-	if reply.Job != first.Job+1 || newest(c) != reply.Job {
-		t.Errorf("the submit was answered with job %d, the newest is %d, the one before was %d", reply.Job, newest(c), first.Job)
+	if reply.Job != first.Job+1 || newestJob(c) != reply.Job {
+		t.Errorf("the submit was answered with job %d, the newest is %d, the one before was %d", reply.Job, newestJob(c), first.Job)
 	}
 	if got := jobAt(c, reply.Job).State; got != pb.JobState_JOB_STATE_QUEUED {
 		t.Errorf("the job is %v", got)
@@ -88,7 +88,7 @@ func TestLeaderDiesBetweenFinishAndReply(t *testing.T) {
 	crashLeader(c)
 	ledger.Verify(c.Admin)
 	w.Drain()
-	c.must(drained(c.Context(), w)) // only once each end is acknowledged
+	c.must(awaitDrained(c.Context(), w)) // only once each end is acknowledged
 	after := jobAt(c, job)
 	if len(after.Attempts) != 1 || after.Settled != before.Settled || after.Attempts[0].Ended != before.Attempts[0].Ended ||
 		after.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -96,8 +96,8 @@ func TestLeaderDiesBetweenFinishAndReply(t *testing.T) {
 	}
 }
 
-// drained waits for a worker that drains.
-func drained(ctx context.Context, w *Worker) error {
+// awaitDrained waits for a worker that drains.
+func awaitDrained(ctx context.Context, w *Worker) error {
 	ended := make(chan error, 1)
 	go func() { ended <- w.Wait() }()
 	select {

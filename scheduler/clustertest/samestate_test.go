@@ -44,7 +44,7 @@ func TestANodeThatDiffersDoesNotServe(t *testing.T) {
 	})
 
 	odd.Stop()
-	if _, err := scheduler.Reset(odd.config(), time.Now()); err != nil {
+	if _, err := scheduler.Reset(odd.serverConfig(), time.Now()); err != nil {
 		t.Fatal(err)
 	}
 	odd.Start()

@@ -34,7 +34,7 @@ func rawJobs(t *testing.T, c *Cluster, with capability.Capability, n *Node) pb.J
 	return pb.NewJobServiceClient(rawConn(t, c, with, n))
 }
 
-func bearer(ctx context.Context, with capability.Capability) context.Context {
+func withBearerToken(ctx context.Context, with capability.Capability) context.Context {
 	return metadata.AppendToOutgoingContext(ctx, reason.MetaAuthorization, "Bearer "+with.Token().Reveal())
 }
 
@@ -50,7 +50,7 @@ func TestRevocationEndsStreamsEverywhere(t *testing.T) {
 	job, err := c.Client(c.NewClient("ci")).Submit(c.Context(), submit("p", "k1", "hold", "for ever"))
 	c.must(err)
 	c.Wait("the job to run", func() bool { return len(builds.Started()) == 1 })
-	c.within(time.Second, "the end of all streams", func() time.Duration { return revokeEverywhere(t, c, job) })
+	c.checkMedianWithin(time.Second, "the end of all streams", func() time.Duration { return revokeEverywhere(t, c, job) })
 }
 
 // revokeEverywhere revokes a capability of the client ci with streams through every
@@ -78,13 +78,13 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 	}
 	for _, n := range c.Nodes {
 		jobs := rawJobs(t, c, cap, n)
-		log, err := jobs.ReadLog(bearer(ctx, cap), &pb.ReadLogRequest{Job: job.Job, Follow: true})
+		log, err := jobs.ReadLog(withBearerToken(ctx, cap), &pb.ReadLogRequest{Job: job.Job, Follow: true})
 		c.must(err)
 		follow("log through "+n.Name, func() error { _, err := log.Recv(); return err }, func() error { _, err := log.Recv(); return err })
-		watch, err := jobs.Watch(bearer(ctx, cap), &pb.WatchRequest{Id: job.Job})
+		watch, err := jobs.Watch(withBearerToken(ctx, cap), &pb.WatchRequest{Id: job.Job})
 		c.must(err)
 		follow("watch through "+n.Name, func() error { _, err := watch.Recv(); return err }, func() error { _, err := watch.Recv(); return err })
-		settled, err := jobs.WatchSettled(bearer(ctx, cap), &pb.WatchSettledRequest{})
+		settled, err := jobs.WatchSettled(withBearerToken(ctx, cap), &pb.WatchSettledRequest{})
 		c.must(err)
 		follow("settled through "+n.Name, func() error { _, err := settled.Header(); return err }, func() error { _, err := settled.Recv(); return err })
 	}
@@ -98,7 +98,7 @@ func revokeEverywhere(t *testing.T, c *Cluster, job *pb.SubmitReply) (took time.
 		}
 		took = max(took, e.at.Sub(begun))
 	}
-	if _, err := rawJobs(t, c, cap, c.Nodes[0]).ListJobs(bearer(ctx, cap), &pb.ListJobsRequest{}); client.Reason(err) != reason.Unauthenticated {
+	if _, err := rawJobs(t, c, cap, c.Nodes[0]).ListJobs(withBearerToken(ctx, cap), &pb.ListJobsRequest{}); client.Reason(err) != reason.Unauthenticated {
 		t.Errorf("a revoked capability lists: %v", err)
 	}
 	return took
@@ -124,7 +124,7 @@ func TestRevokedWorker(t *testing.T) {
 	c.must(err)
 	c.Wait("the job to run elsewhere", func() bool { return len(builds.Started()) == 2 })
 	builds.Release("gate")
-	done, err := settled(ctx, ci, job.Job)
+	done, err := watchUntilFinished(ctx, ci, job.Job)
 	c.must(err)
 	if done.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(done.Attempts) != 2 ||
 		done.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_REVOKED || done.Attempts[1].Worker != "good" {
@@ -203,7 +203,7 @@ func TestWhoSeesWhat(t *testing.T) {
 
 func TestAdminInitWorksOnce(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
-	cl, err := client.NewWithCredentials(c.addresses(), c.Nodes[0].identity().Dialing(), client.Options{RetryFor: Timeout})
+	cl, err := client.NewWithCredentials(c.clientAddresses(), c.Nodes[0].loadIdentity().Dialing(), client.Options{RetryFor: Timeout})
 	c.must(err)
 	defer cl.Close()
 	_, hash := newToken()
@@ -233,16 +233,16 @@ func TestMonitoringPages(t *testing.T) {
 		"/healthz": {"ok"}, "/readyz": {"ready"},
 		"/metrics": {"go_goroutines", "weir_api_calls_total{code=\"OK\",method=\"/weir.v1.AdminService/CreatePool\"} 1", "weir_clock_skew_seconds 0", "weir_certificate_expiry_seconds "},
 	} {
-		code, body := c.page(c.Nodes[0], path)
+		code, body := c.fetchPage(c.Nodes[0], path)
 		for _, w := range want {
 			if code != http.StatusOK || !strings.Contains(body, w) {
 				t.Errorf("%s: %d, it lacks %q", path, code, w)
 			}
 		}
 	}
-	status, err := pb.NewMembershipClient(rawConn(t, c, c.Admin, c.Nodes[0])).Status(bearer(c.Context(), c.Admin), &pb.StatusRequest{})
+	status, err := pb.NewMembershipClient(rawConn(t, c, c.Admin, c.Nodes[0])).Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{})
 	c.must(err)
-	if end := c.Nodes[0].identity().Certificate().NotAfter; status.CertificateExpiresMs != end.UnixMilli() || status.Warning != "" {
+	if end := c.Nodes[0].loadIdentity().Certificate().NotAfter; status.CertificateExpiresMs != end.UnixMilli() || status.Warning != "" {
 		t.Errorf("the certificate ends at %v, and the node says %v, %q", end, time.UnixMilli(status.CertificateExpiresMs), status.Warning)
 	}
 }
@@ -259,11 +259,11 @@ func TestAnOperatorOfOnePool(t *testing.T) {
 		t.Errorf("its own pool: %v", err)
 	}
 	for what, err := range map[string]error{
-		"another pool": second(cl.Admin().UpdatePool(ctx, &pb.UpdatePoolRequest{Name: "other", Config: &pb.PoolConfig{Attempts: 2}})),
-		"a client":     second(cl.Admin().AddClient(ctx, &pb.AddClientRequest{Name: "x"})),
-		"a new member": second(cl.Members().AddMember(ctx, &pb.AddMemberRequest{NodeId: "x", Name: "n9", Address: "127.0.0.1:1"})),
-		"a member":     second(cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})),
-		"leadership":   second(cl.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{})),
+		"another pool": errorOf(cl.Admin().UpdatePool(ctx, &pb.UpdatePoolRequest{Name: "other", Config: &pb.PoolConfig{Attempts: 2}})),
+		"a client":     errorOf(cl.Admin().AddClient(ctx, &pb.AddClientRequest{Name: "x"})),
+		"a new member": errorOf(cl.Members().AddMember(ctx, &pb.AddMemberRequest{NodeId: "x", Name: "n9", Address: "127.0.0.1:1"})),
+		"a member":     errorOf(cl.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})),
+		"leadership":   errorOf(cl.Members().TransferLeadership(ctx, &pb.TransferLeadershipRequest{})),
 	} {
 		if client.Reason(err) != reason.Denied {
 			t.Errorf("%s: %v; want a refusal", what, err)

@@ -23,13 +23,13 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 	c := Start(t, Options{})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
-	leader, followers := c.roles()
+	leader, followers := c.leaderAndFollowers()
 	follower := followers[0]
 	own := c.Client(ci, leader, follower).RetryFor(client.DefaultRetryFor)
 	passing := c.Client(ci, follower).RetryFor(client.DefaultRetryFor)
 	raw := rawJobs(t, c, ci, follower)
 	list := func(ctx context.Context) error {
-		_, err := raw.ListJobs(bearer(ctx, ci), &pb.ListJobsRequest{})
+		_, err := raw.ListJobs(withBearerToken(ctx, ci), &pb.ListJobsRequest{})
 		return err
 	}
 	submitTo := func(cl *client.Client, key string) func(context.Context) error {
@@ -40,7 +40,7 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 		c.must(connect(ctx))
 	}
 
-	c.Net.Split([]string{leader.Name}, leader.others())
+	c.Net.Split([]string{leader.Name}, leader.otherParties())
 	var g errgroup.Group
 	for name, call := range map[string]func(context.Context) error{
 		"a read that a follower passed on":  list,
@@ -68,7 +68,7 @@ func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
 	c := Start(t, Options{Change: func(cfg *scheduler.Config) { cfg.Profile = "default" }})
 	c.NewPool("p", nil)
 	ci := c.NewClient("ci")
-	leader, followers := c.roles()
+	leader, followers := c.leaderAndFollowers()
 	follower := followers[0]
 	ctx := c.Context()
 	job, err := c.Client(ci, leader).Submit(ctx, submit("p", "a", "ok", "1"))
@@ -79,7 +79,7 @@ func TestAStreamOutlivesALeaderOutOfReach(t *testing.T) {
 		return err == nil
 	})
 
-	c.Net.Split([]string{leader.Name}, leader.others())
+	c.Net.Split([]string{leader.Name}, leader.otherParties())
 	seen := errors.New("seen")
 	if err := cl.Watch(ctx, &pb.WatchRequest{Id: job.Job}, func(*pb.JobEvent) error { return seen }); !errors.Is(err, seen) {
 		t.Error(err)

@@ -19,7 +19,7 @@ func TestStaleAnswersSayHowOldTheyMayBe(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
 	node := c.Followers()[0]
-	near, err := c.Admin.At(c.addresses(node), c.Admin.Pins())
+	near, err := c.Admin.At(c.clientAddresses(node), c.Admin.Pins())
 	c.must(err)
 	var warning string
 	cl, err := client.New(near, client.Options{RetryFor: Timeout, Behind: func(line string) { warning = line }})

@@ -40,7 +40,7 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	c.must(err)
 	logs, err := pb.NewWorkerServiceClient(conn).ShipLogs(unknown)
 	c.must(err)
-	_, err = pb.NewMembershipClient(conn).Status(bearer(c.Context(), c.Admin), &pb.StatusRequest{})
+	_, err = pb.NewMembershipClient(conn).Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{})
 	c.must(err) // and the streams came before this call
 
 	c.Transfer(c.Client(c.Admin), next)
@@ -67,7 +67,7 @@ func TestRevocationEndsRelayedStreams(t *testing.T) {
 	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
 	workers := 0
-	c.within(time.Second, "the end of both streams", func() time.Duration {
+	c.checkMedianWithin(time.Second, "the end of both streams", func() time.Duration {
 		workers++
 		return revokeRelayed(t, c, fmt.Sprint("far", workers))
 	})
@@ -79,14 +79,14 @@ func revokeRelayed(t *testing.T, c *Cluster, name string) (took time.Duration) {
 	cap, id := c.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"p"}})
 	key := bytes.Repeat([]byte("k"), 32)
 	service := pb.NewWorkerServiceClient(rawConn(t, c, cap, c.Followers()[0]))
-	session, err := service.Session(bearer(c.Context(), cap))
+	session, err := service.Session(withBearerToken(c.Context(), cap))
 	c.must(err)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: name, InstanceKey: key, Slots: 1, BootId: "b", Relay: true}}))
 	first, err := session.Recv()
 	if err != nil || first.Welcome == nil {
 		t.Fatalf("the session began with %v, %v", first, err)
 	}
-	logs, err := service.ShipLogs(bearer(c.Context(), cap))
+	logs, err := service.ShipLogs(withBearerToken(c.Context(), cap))
 	c.must(err)
 	c.must(logs.Send(&pb.LogUp{Hello: &pb.LogHello{Pool: "p", Name: name, InstanceKey: key, Relay: true}}))
 	c.must(logs.Send(&pb.LogUp{Offers: []*pb.LogOffer{{Lease: 1, Job: 1, Attempt: 1}}}))
@@ -151,7 +151,7 @@ func TestASilentWorkersSessionIsInterrupted(t *testing.T) {
 	with := c.NewPool("p", &pb.PoolConfig{LeaseTtlMs: fsm.MinLeaseTTL})
 	sessions := map[string]pb.WorkerService_SessionClient{}
 	for name, n := range map[string]*Node{"direct": c.Leader(), "relayed": c.Followers()[0]} {
-		session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, n)).Session(bearer(c.Context(), with))
+		session, err := pb.NewWorkerServiceClient(rawConn(t, c, with, n)).Session(withBearerToken(c.Context(), with))
 		c.must(err)
 		c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{
 			Pool: "p", Name: name, InstanceKey: bytes.Repeat([]byte(name[:1]), 32), Slots: 1, BootId: "b", Relay: true,

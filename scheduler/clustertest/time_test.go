@@ -39,7 +39,7 @@ func TestAClockThatIsAheadDoesNotCount(t *testing.T) {
 	ctx := c.Context()
 	old, err := ci.Submit(ctx, submit("p", "old", "ok", "1"))
 	c.must(err)
-	_, err = settled(ctx, ci, old.Job)
+	_, err = watchUntilFinished(ctx, ci, old.Job)
 	c.must(err)
 	waits := submit("idle", "waits", "ok", "1")
 	waits.Spec.WaitLimitMs = time.Hour.Milliseconds()
@@ -128,7 +128,7 @@ func TestSetTime(t *testing.T) {
 		t.Errorf("a job was submitted %v from now", off)
 	}
 	c.StartWorker(worker, "p", "w1", 1, NewBuilds())
-	job, err := settled(ctx, ci, waiting.Job)
+	job, err := watchUntilFinished(ctx, ci, waiting.Job)
 	c.must(err)
 	if off := time.Until(time.UnixMilli(job.SubmittedMs)).Abs(); off > near || job.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job of before was submitted %v from now: %v", off, job.Outcome)

@@ -34,19 +34,19 @@ func TestTransferToUnreachableNode(t *testing.T) {
 		c.must(err)
 	}
 
-	leader, followers := c.roles()
+	leader, followers := c.leaderAndFollowers()
 	away := followers[0]
-	term, silences := leader.Server.Store().Node().Status().Term, c.silences(away)
-	workload(t, c, 400, func() { c.offerInVain(leader, away, func() { begin() }) }).onlyAttempts()
+	term, silences := leader.Server.Store().Node().Status().Term, c.countSilences(away)
+	runWorkload(t, c, 400, func() { c.offerInVain(leader, away, func() { begin() }) }).onlyAttempts()
 	waiting.Verify(c.Admin)
-	if now := leader.Server.Store().Node().Status().Term; now != term && c.silences(away) == silences {
+	if now := leader.Server.Store().Node().Status().Term; now != term && c.countSilences(away) == silences {
 		t.Errorf("the leader was in term %d and is in term %d, though no node that it could reach had missed it", term, now)
 	}
 }
 
-// silences counts how often the leader and its followers have missed each other, as they do on a
+// countSilences counts how often the leader and its followers have missed each other, as they do on a
 // busy machine. One node is left out.
-func (c *Cluster) silences(but *Node) (n int) {
+func (c *Cluster) countSilences(but *Node) (n int) {
 	for line := range strings.Lines(c.Log()) {
 		if !strings.Contains(line, but.Name+".raft") && (strings.Contains(line, "heartbeat timeout reached") || strings.Contains(line, "failed to contact quorum")) {
 			n++

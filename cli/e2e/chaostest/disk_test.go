@@ -30,7 +30,7 @@ func (w *world) mountTmpfs(dir string) {
 // mountExt4 mounts a new file system over a directory, which also holds its image, and opens it. Disks are
 // frozen only through this file, because a path could end up on one of the machine's real disks.
 func (w *world) mountExt4(dir string) *os.File {
-	w.shell("mkfs.ext4 -q -m 0 '%[1]s/image' 4g; mount -o loop,noatime,noinit_itable '%[1]s/image' '%[1]s'; chmod 700 '%[1]s'", dir)
+	w.runShell("mkfs.ext4 -q -m 0 '%[1]s/image' 4g; mount -o loop,noatime,noinit_itable '%[1]s/image' '%[1]s'; chmod 700 '%[1]s'", dir)
 	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 	disk, err := os.Open(dir)
 	w.must(err)

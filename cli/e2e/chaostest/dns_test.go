@@ -22,7 +22,7 @@ func goodAnswer() dialtest.Answer { return dialtest.Answer{Hosts: address} }
 func (w *world) startNameServers(dir string) {
 	config := ""
 	for _, ip := range nameServers {
-		w.shell("ip address add %s/24 dev lan", ip)
+		w.runShell("ip address add %s/24 dev lan", ip)
 		server := dialtest.StartNameServer(w.t, ip+":53")
 		server.Set(goodAnswer())
 		w.nameServers, config = append(w.nameServers, server), config+"nameserver "+ip+"\n"
@@ -50,7 +50,7 @@ func (s injection) silenceFirstNameServer() {
 	defer s.nameServers[0].Set(goodAnswer())
 	s.killNodes(s.leader)
 	s.waitUntilHealthy()
-	s.weir("pool list")
+	s.runWeirUntilDone("pool list")
 }
 
 // failNameServers forces an election, so nodes and workers must find the new leader with cached addresses.

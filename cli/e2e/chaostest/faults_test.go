@@ -53,17 +53,17 @@ var faults = []fault{
 	{"wipe a node", func(s injection) { s.waitForLogCopies(); s.wipeNode() }},
 	{"remove a node and add it again", func(s injection) {
 		s.waitForLogCopies()
-		s.weir("raft remove --force "+s.node.Name, "shows the members")
+		s.runWeirUntilDone("raft remove --force "+s.node.Name, "shows the members")
 		s.wipeNode()
 	}},
 	{"demote a node", func(s injection) {
-		s.weir("raft demote --force " + s.node.Name)
+		s.runWeirUntilDone("raft demote --force " + s.node.Name)
 		s.holdFault()
-		s.weir("raft promote " + s.node.Name)
+		s.runWeirUntilDone("raft promote " + s.node.Name)
 	}},
-	{"transfer leadership", func(s injection) { s.weir("raft transfer") }},
+	{"transfer leadership", func(s injection) { s.runWeirUntilDone("raft transfer") }},
 	{"replace a certificate", injection.replaceCertificate},
-	{"save a snapshot", func(s injection) { s.weir("snapshot save weir.snap") }},
+	{"save a snapshot", func(s injection) { s.runWeirUntilDone("snapshot save weir.snap") }},
 }
 
 // moreFaults take too long to prepare for a short run.
@@ -140,10 +140,10 @@ func (s injection) dropPackets(host string, rules []string, meanwhile func(), ot
 		}
 	}
 	for _, rule := range rules {
-		s.shell("%s -A %s %s -j DROP", iptables, rule, strings.Join(addresses, ","))
+		s.runShell("%s -A %s %s -j DROP", iptables, rule, strings.Join(addresses, ","))
 	}
 	meanwhile()
-	s.shell("%s -F", iptables)
+	s.runShell("%s -F", iptables)
 }
 
 func (s injection) flapLink() {
@@ -168,7 +168,7 @@ func (w *world) waitForLogCopies() {
 
 func (s injection) wipeNode() {
 	s.node.Process.Kill()
-	s.shell("find '%s' -mindepth 1 -delete", s.node.DataDir())
+	s.runShell("find '%s' -mindepth 1 -delete", s.node.DataDir())
 	s.startNode(s.node)
 }
 
@@ -193,10 +193,10 @@ func (s injection) killWorker() {
 func (s injection) rollBackWorker() {
 	defer s.recordDeath(time.Now(), true)
 	dir := s.WorkerDir(s.worker)
-	s.freezeProcess(s.workers[s.worker], func() { s.shell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been in flight
+	s.freezeProcess(s.workers[s.worker], func() { s.runShell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been in flight
 	s.holdFault()
 	s.workers[s.worker].Kill()
-	s.shell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
+	s.runShell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
 	s.startWorker(s.worker)
 }
 

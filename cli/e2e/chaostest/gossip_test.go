@@ -26,16 +26,16 @@ func (w *world) newGossipKey(dir string) string {
 
 func (w *world) copyGossipKey(dir string) {
 	for _, n := range nodes {
-		w.shell("cd '%s'; install -D -m 600 gossip.key %s/tls/gossip.key", dir, n)
+		w.runShell("cd '%s'; install -D -m 600 gossip.key %s/tls/gossip.key", dir, n)
 	}
 }
 
 func (s injection) rotateGossipKey() {
 	old := s.gossipKey
 	s.gossipKey = s.newGossipKey(s.Dir)
-	s.weir("gossip keys add gossip.key")
-	s.weir("gossip keys use " + s.gossipKey)
-	s.weir("gossip keys remove "+old, "no node has a gossip key with that id")
+	s.runWeirUntilDone("gossip keys add gossip.key")
+	s.runWeirUntilDone("gossip keys use " + s.gossipKey)
+	s.runWeirUntilDone("gossip keys remove "+old, "no node has a gossip key with that id")
 	s.copyGossipKey(s.Dir)
 	for _, n := range nodes {
 		s.waitFor(func() error {

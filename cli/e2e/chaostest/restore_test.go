@@ -30,7 +30,7 @@ func (s injection) restoreSnapshot() {
 		s.stopped[id] = true
 	}
 	l.submitAndFollow("restore") // waits for the key
-	s.weir("snapshot save restore.snap")
+	s.runWeirUntilDone("snapshot save restore.snap")
 	later, err := s.admin.Submit(s.t.Context(), l.submitRequest(0, ""))
 	s.must(err)
 	s.waitUntilAtGate(later.Job)

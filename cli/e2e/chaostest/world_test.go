@@ -91,8 +91,8 @@ func startWorld(t *testing.T) *world {
 	for _, n := range w.Nodes {
 		w.direct[n.Name] = w.dial(testTimeout, n.Address)
 	}
-	w.weir("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
-	w.weir("client add ci --rate 10 --file ci.cap")
+	w.runWeirUntilDone("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
+	w.runWeirUntilDone("client add ci --rate 10 --file ci.cap")
 	w.Binary = os.Getenv(programEnv)
 	for _, name := range workers {
 		w.startWorker(name)
@@ -115,9 +115,9 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 func (w *world) makeNetwork() {
 	w.must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
 	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to probe the nodes' ports from here
-	w.shell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
+	w.runShell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
 	for _, host := range slices.Concat(nodes, workers) {
-		w.shell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
+		w.runShell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
 			ip -n %[1]s address add %[2]s/24 dev eth0; ip -n %[1]s link set eth0 up; ip -n %[1]s link set lo up`, host, address[host])
 	}
 }
@@ -141,7 +141,7 @@ func (w *world) fail(format string, args ...any) {
 
 func (w *world) shouldAbort() bool { return w.failures.Load() >= 50 || isShortRun() && w.t.Failed() }
 
-func (w *world) shell(format string, args ...any) {
+func (w *world) runShell(format string, args ...any) {
 	w.t.Helper()
 	script := fmt.Sprintf(format, args...)
 	if said, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
@@ -149,8 +149,8 @@ func (w *world) shell(format string, args ...any) {
 	}
 }
 
-// weir repeats an operator's command until it succeeds or prints one of the texts in done.
-func (w *world) weir(line string, done ...string) {
+// runWeirUntilDone repeats an operator's command until it succeeds or prints one of the texts in done.
+func (w *world) runWeirUntilDone(line string, done ...string) {
 	w.t.Helper()
 	w.waitFor(func() error { return w.tryWeir(line, done...) })
 }

@@ -24,29 +24,29 @@ func TestAccess(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
-	w.client("tests")
-	t.Run("revoked-reader", func(t *testing.T) { testRevokedReader(w.in(t)) })
-	t.Run("revoked-worker", func(t *testing.T) { testRevokedWorker(w.in(t)) })
-	t.Run("secrets", func(t *testing.T) { testSecrets(w.in(t)) })
-	t.Run("wrong", func(t *testing.T) { testWrongCapability(w.in(t)) })
-	t.Run("expired", func(t *testing.T) { testExpiredCertificate(w.in(t)) })
+	w.createClient("tests")
+	t.Run("revoked-reader", func(t *testing.T) { testRevokedReader(w.forSubtest(t)) })
+	t.Run("revoked-worker", func(t *testing.T) { testRevokedWorker(w.forSubtest(t)) })
+	t.Run("secrets", func(t *testing.T) { testSecrets(w.forSubtest(t)) })
+	t.Run("wrong", func(t *testing.T) { testWrongCapability(w.forSubtest(t)) })
+	t.Run("expired", func(t *testing.T) { testExpiredCertificate(w.forSubtest(t)) })
 }
 
 // A capability is revoked while its holder follows a log through a follower.
 func testRevokedReader(w *world) {
-	capFile := w.pool("read", nil)
+	capFile := w.createPool("read", nil)
 	worker := w.worker("read", "r1", capFile, 1)
 	job := w.gatedJob("read", "job")
-	w.until("the build", func() bool { return w.isJobAlive("job") })
-	reader, id := w.capability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
+	reader, id := w.createCapability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	_, followers := w.leader()
-	c := w.begin(w.capabilityFor(reader, followers[0]), "logs", "-f", fmt.Sprint(job))
-	w.until("the first line", func() bool { return c.out.has("Building on r1\n") })
+	c := w.startWeir(w.capabilityFor(reader, followers[0]), "logs", "-f", fmt.Sprint(job))
+	w.waitUntil("the first line", func() bool { return c.out.has("Building on r1\n") })
 	_, err := w.admin.Admin().RevokeCapability(w.ctx, &pb.RevokeCapabilityRequest{Id: id})
 	w.must(err)
 	a := c.wait()
-	w.refused(a, 4, "capability "+id+" was revoked", "weir cap create")
-	w.refused(w.weir(reader, "jobs"), 4, "capability "+id+" was revoked", "weir cap create")
+	w.checkRefused(a, 4, "capability "+id+" was revoked", "weir cap create")
+	w.checkRefused(w.weir(reader, "jobs"), 4, "capability "+id+" was revoked", "weir cap create")
 	if !w.isJobAlive("job") {
 		w.t.Error("the build has ended: its reader may have ended with it")
 	}
@@ -58,15 +58,15 @@ func testRevokedReader(w *world) {
 // A worker's capability is revoked: its leases end at once and its jobs run elsewhere. That does not count as
 // a failed attempt, although the pool allows only one.
 func testRevokedWorker(w *world) {
-	good := w.pool("work", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 120_000})
-	bad, id := w.capability("bad", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"work"}})
+	good := w.createPool("work", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 120_000})
+	bad, id := w.createCapability("bad", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"work"}})
 	first := w.worker("work", "bad", bad, 1)
 	job := w.gatedJob("work", "moved")
-	w.until("the build", func() bool { return w.isJobAlive("moved") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("moved") })
 	second := w.worker("work", "good", good, 1)
 	w.ok(w.adminAt, "cap", "revoke", id)
 	revoked := time.Now()
-	a := w.attempt(job, 2)
+	a := w.awaitAttempt(job, 2)
 	w.t.Logf("the job ran elsewhere %v after the revocation", time.Since(revoked).Round(time.Millisecond))
 	if code := w.waitForExit(first); code != 4 {
 		w.t.Errorf("the revoked worker ended with exit code %d", code)
@@ -83,8 +83,8 @@ func testRevokedWorker(w *world) {
 
 // Capabilities of the wrong kind: each refusal names the remedy, has its own exit code, and is audited.
 func testWrongCapability(w *world) {
-	w.pool("wrong", nil)
-	reader, _ := w.capability("only-read", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
+	w.createPool("wrong", nil)
+	reader, _ := w.createCapability("only-read", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	unknown := w.alteredAdminCap("unknown", func(c capability.Capability) (capability.Capability, error) {
 		return capability.New(capability.NewToken(), c.Addrs(), c.Pins())
 	})
@@ -99,13 +99,13 @@ func testWrongCapability(w *world) {
 	w.must(os.WriteFile(public, []byte(w.cluster.Admin.Reveal()), 0o644))
 
 	submit := []string{"submit", "--pool", "wrong", "--", "true"}
-	w.refused(w.weir(unknown, submit...), 4, "does not know the capability's token", "weir cap create")
-	w.refused(w.weir(reader, submit...), 4, "Submit is not allowed with a read-only capability", "weir cap create")
-	w.refused(w.weir(reader, "pool", "create", "x"), 4, "CreatePool is not allowed with a read-only capability")
-	w.refused(w.weir(otherCA, "submit", "--pool", "wrong", "--retry-for", "3s", "--", "true"), 3, "is not the pinned one", "weir cap create")
-	w.refused(w.weir(cutOff, submit...), 2, cutOff)
-	w.refused(w.weir(public, submit...), 2, "chmod 600")
-	w.refused(w.weir("", submit...), 2, "no capability", "--connect", "WEIR_CAPABILITY")
+	w.checkRefused(w.weir(unknown, submit...), 4, "does not know the capability's token", "weir cap create")
+	w.checkRefused(w.weir(reader, submit...), 4, "Submit is not allowed with a read-only capability", "weir cap create")
+	w.checkRefused(w.weir(reader, "pool", "create", "x"), 4, "CreatePool is not allowed with a read-only capability")
+	w.checkRefused(w.weir(otherCA, "submit", "--pool", "wrong", "--retry-for", "3s", "--", "true"), 3, "is not the pinned one", "weir cap create")
+	w.checkRefused(w.weir(cutOff, submit...), 2, cutOff)
+	w.checkRefused(w.weir(public, submit...), 2, "chmod 600")
+	w.checkRefused(w.weir("", submit...), 2, "no capability", "--connect", "WEIR_CAPABILITY")
 
 	// A worker exits on a permanent refusal, with the same message.
 	for file, says := range map[string]string{unknown: "does not know the capability's token", reader: "read-only capability"} {
@@ -159,21 +159,21 @@ func testExpiredCertificate(w *world) {
 		pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "old", Hosts: []string{"127.0.0.1"}, NotBefore: end.Add(-time.Hour), Valid: time.Hour})
 		w.must(err)
 		w.must(pair.Save(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")))
-		server = w.begin("", flags...)
-		w.until("the node to serve", func() bool { return server.err.has("leading") || server.hasExited() })
+		server = w.startWeir("", flags...)
+		w.waitUntil("the node to serve", func() bool { return server.err.has("leading") || server.hasExited() })
 	}
-	w.until("the certificate to expire", func() bool { return time.Now().After(end.Add(time.Second)) })
+	w.waitUntil("the certificate to expire", func() bool { return time.Now().After(end.Add(time.Second)) })
 
 	c, err := capability.New(capability.NewToken(), []string{address}, []mtls.Pin{mtls.Fingerprint(ca.Cert)})
 	w.must(err)
 	file := filepath.Join(dir, "old.cap")
 	w.must(c.Save(file))
-	w.refused(w.weir(file, "submit", "--pool", "p", "--retry-for", "2s", "--", "true"), 3, "the certificate of old has expired", "weir tls cert create")
-	w.refused(w.weir("", "admin", "init", "--tls-dir", dir, "--node", address, "--file", filepath.Join(dir, "admin.cap")),
+	w.checkRefused(w.weir(file, "submit", "--pool", "p", "--retry-for", "2s", "--", "true"), 3, "the certificate of old has expired", "weir tls cert create")
+	w.checkRefused(w.weir("", "admin", "init", "--tls-dir", dir, "--node", address, "--file", filepath.Join(dir, "admin.cap")),
 		2, "the certificate of old has expired", "weir tls cert create")
 	server.signal(syscall.SIGTERM)
 	if a := server.wait(); a.code != 0 {
 		w.t.Errorf("the node ended with exit code %d: %s", a.code, a.err)
 	}
-	w.refused(w.weir("", flags...), 7, "the certificate of old has expired", "weir tls cert create")
+	w.checkRefused(w.weir("", flags...), 7, "the certificate of old has expired", "weir tls cert create")
 }

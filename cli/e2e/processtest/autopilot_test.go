@@ -15,7 +15,7 @@ import (
 // untilMembers waits for these members; those without a vote are in brackets.
 func (w *world) untilMembers(want string) {
 	w.t.Helper()
-	w.until("the members "+want, func() bool {
+	w.waitUntil("the members "+want, func() bool {
 		list, _ := w.admin.Members().ListMembers(w.ctx, &pb.ListMembersRequest{})
 		members := slices.SortedFunc(slices.Values(list.GetMembers()), func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
 		var names []string
@@ -39,42 +39,42 @@ func TestAutopilot(t *testing.T) {
 	}})
 	raft := func(args string) string { return w.ok(w.adminAt, strings.Fields("raft "+args)...) }
 	n1, n2, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[4]
-	w.client("tests")
-	w.worker("p", "w", w.pool("p", nil), 1)
+	w.createClient("tests")
+	w.worker("p", "w", w.createPool("p", nil), 1)
 	build := w.gatedJob("p", "build")
-	w.attempt(build, 1)
-	w.until("the newest feature level", func() bool { s := w.status(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
-	w.refused(w.weir(w.adminAt, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
+	w.awaitAttempt(build, 1)
+	w.waitUntil("the newest feature level", func() bool { s := w.status(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
+	w.checkRefused(w.weir(w.adminAt, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
 	raft("autopilot set --stable-after 1s --leader-zone a")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
-	w.until("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
+	w.waitUntil("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
 	for zone, warns := range map[string]bool{"a": false, "nowhere": true} {
 		// The leader learns the zones a moment after its election.
 		wrong := func(a answer) bool { return a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns }
-		if a := w.repeat(w.adminAt, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
+		if a := w.repeatWhile(w.adminAt, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
 			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
 		}
 	}
 	raft("autopilot set --leader-zone=")
 
-	w.shows("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
-	w.kill(n1)
+	w.awaitOutput("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
+	w.killNode(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
-	w.until("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
+	w.waitUntil("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
 	w.restartNode(n1)
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 
-	w.until("the demotion", func() bool { // refused while a voter is late
+	w.waitUntil("the demotion", func() bool { // refused while a voter is late
 		return w.weir(w.adminAt, "raft", "demote", "n2", "--force").code == 0
 	})
 	w.untilMembers("n1 (n2) n3 (n4) n5")
-	w.kill(n2)
+	w.killNode(n2)
 	w.restartNode(n2)
-	w.shows("raft autopilot health", "demoted")
+	w.awaitOutput("raft autopilot health", "demoted")
 	raft("promote n2")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 
-	w.kill(n5)
+	w.killNode(n5)
 	raft("autopilot set --remove-dead-after 5s")
 	w.untilMembers("n1 n2 n3 (n4)")
 	if out := strings.Join(strings.Fields(raft("autopilot get")), " "); out != "stable-after 1s remove-dead-after 5s min-voters 3 leader-zone -" {

@@ -19,8 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// forward listens on a host, and joins each connection to the address that choose returns.
-func (w *world) forward(host string, choose func(net.Conn) string) (address string) {
+// forwardConnections listens on a host, and joins each connection to the address that choose returns.
+func (w *world) forwardConnections(host string, choose func(net.Conn) string) (address string) {
 	l, err := net.Listen("tcp", host+":0")
 	w.must(err)
 	ctx, stop := context.WithCancel(context.Background())
@@ -50,7 +50,7 @@ func (w *world) forward(host string, choose func(net.Conn) string) (address stri
 
 // allowOnly returns the URL of an HTTP proxy that reaches one address.
 func (w *world) allowOnly(address string) string {
-	return "http://" + w.forward("127.0.0.1", func(c net.Conn) string {
+	return "http://" + w.forwardConnections("127.0.0.1", func(c net.Conn) string {
 		if r, err := http.ReadRequest(bufio.NewReader(c)); err != nil || r.Host != address {
 			io.WriteString(c, "HTTP/1.1 403 Forbidden\r\n\r\n")
 			return ""
@@ -78,15 +78,15 @@ func TestLoadBalancer(t *testing.T) {
 	_, followers := w.leader()
 	var backend atomic.Pointer[local.Node]
 	backend.Store(followers[0])
-	balancer := w.forward(host, func(net.Conn) string { return backend.Load().Address })
+	balancer := w.forwardConnections(host, func(net.Conn) string { return backend.Load().Address })
 	only := "--http-proxy=" + w.allowOnly(balancer)
 	file := func(name string) string { return filepath.Join(w.cluster.Dir, name) }
-	ci, workerCap, old := file("lb-ci.cap"), file("lb-worker.cap"), w.client("old")
+	ci, workerCap, old := file("lb-ci.cap"), file("lb-worker.cap"), w.createClient("old")
 
-	w.refused(w.weir(w.adminAt, "client", "add", "ci", "--balancer", host), 2, "want host:port")
+	w.checkRefused(w.weir(w.adminAt, "client", "add", "ci", "--balancer", host), 2, "want host:port")
 	w.ok(w.adminAt, "client", "add", "ci", "--file", ci, "--balancer", balancer)
 	w.ok(w.adminAt, "pool", "create", "p", "--worker-cap", workerCap, "--balancer", balancer)
-	w.refused(w.weir("", "cap", "refresh", old, "--balancer", balancer), 3, "needs a --host for the balancer")
+	w.checkRefused(w.weir("", "cap", "refresh", old, "--balancer", balancer), 3, "needs a --host for the balancer")
 	w.checkAddresses(old, w.cluster.Addresses()...)
 
 	dir := t.TempDir()
@@ -94,17 +94,17 @@ func TestLoadBalancer(t *testing.T) {
 	for _, n := range w.cluster.Nodes {
 		w.ok("", "tls", "cert", "create", "--dir", dir, "--name", n.Name, "--host", "127.0.0.1", "--host", host, "--out", n.TLSDir())
 	}
-	w.until("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).code == 0 })
+	w.waitUntil("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).code == 0 })
 	w.worker("p", "w", workerCap, 1, only)
-	w.says(w.weir(ci, "submit", only, "--pool", "p", "--", "echo", "built"), "built\n")
+	w.checkOutputHas(w.weir(ci, "submit", only, "--pool", "p", "--", "echo", "built"), "built\n")
 	for _, c := range []string{ci, workerCap, old} {
 		w.ok("", "cap", "refresh", c)
 		w.checkAddresses(c, balancer)
 	}
 
 	backend.Store(followers[1])
-	w.kill(followers[0])
-	w.says(w.weir(old, "submit", only, "--pool", "p", "--", "echo", "again"), "again\n")
+	w.killNode(followers[0])
+	w.checkOutputHas(w.weir(old, "submit", only, "--pool", "p", "--", "echo", "again"), "again\n")
 
 	byHand := w.capabilityFor(old, &local.Node{Name: "by-hand", Address: balancer})
 	w.ok("", "cap", "refresh", byHand, old)
@@ -117,7 +117,7 @@ func TestLoadBalancer(t *testing.T) {
 // changed by hand.
 func (r *runbook) usesBalancerAndSync() {
 	r.here["lb.example.org"] = "127.0.0.1"
-	r.here["lb.example.org:7000"] = r.forward("127.0.0.1", func(net.Conn) string { return r.cluster.Nodes[0].Address })
+	r.here["lb.example.org:7000"] = r.forwardConnections("127.0.0.1", func(net.Conn) string { return r.cluster.Nodes[0].Address })
 	r.run("weir tls cert create --name n1 --host n1.example.org --host lb.example.org", "wrote")
 	r.run("weir cap create read --file read.cap --balancer lb.example.org:7000", "read.cap")
 	r.run("weir cap refresh ci.cap worker.cap --balancer lb.example.org:7000", r.here["lb.example.org:7000"])

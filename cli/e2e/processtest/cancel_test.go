@@ -20,10 +20,10 @@ func testCancelledWithDeadWorker(w *world) {
 		{"orphaned", 8_000, false},
 		{"returned", 120_000, true},
 	} {
-		capFile := w.pool(c.pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: c.ttl})
+		capFile := w.createPool(c.pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: c.ttl})
 		first := w.worker(c.pool, c.pool+"-1", capFile, 1)
 		id := w.gatedJob(c.pool, c.pool)
-		w.until("the build", func() bool { return w.isJobAlive(c.pool) })
+		w.waitUntil("the build", func() bool { return w.isJobAlive(c.pool) })
 		second := w.worker(c.pool, c.pool+"-2", capFile, 1) // would run it at once
 		first.Kill()
 		w.ok(w.adminAt, "job", "cancel", fmt.Sprint(id))
@@ -49,14 +49,14 @@ func testCancelledWithDeadWorker(w *world) {
 
 // One command cancels several jobs. An unknown job does not stop it from cancelling the others.
 func testCancelledTogether(w *world) {
-	w.pool("together", &pb.PoolConfig{})
+	w.createPool("together", &pb.PoolConfig{})
 	first, second := w.gatedJob("together", "first"), w.gatedJob("together", "second")
 	a := w.weir(w.adminAt, "job", "cancel", fmt.Sprint(first), "999999", fmt.Sprint(second), "--reason", "not needed")
-	w.refused(a, 4, "999999")
+	w.checkRefused(a, 4, "999999")
 	for _, id := range []uint64{first, second} {
 		if o := w.job(id).GetOutcome(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED || !strings.Contains(o.GetMessage(), "not needed") {
 			w.t.Errorf("job %d: %v", id, o)
 		}
 	}
-	w.refused(w.weir(w.adminAt, "job", "cancel", "1", "x"), 2, "x")
+	w.checkRefused(w.weir(w.adminAt, "job", "cancel", "1", "x"), 2, "x")
 }

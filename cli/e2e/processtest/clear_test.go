@@ -89,7 +89,7 @@ type leakCheck struct {
 func (p *leakCheck) forSubtest(t *testing.T) *leakCheck {
 	own := *p
 	v := *p.vault
-	v.world = p.world.in(t)
+	v.world = p.world.forSubtest(t)
 	own.vault = &v
 	return &own
 }
@@ -153,9 +153,9 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 		i := 0
 		for range 2 { // the first may have been begun before
 			before := newest(n)
-			p.until("a new snapshot of "+n.Name, func() bool {
+			p.waitUntil("a new snapshot of "+n.Name, func() bool {
 				i++
-				p.client(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i)) // one more entry
+				p.createClient(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i)) // one more entry
 				return newest(n) != before
 			})
 		}
@@ -172,15 +172,15 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 // runCommandJob prints its secret in two pieces, and searches everywhere in between.
 func (p *leakCheck) runCommandJob() {
 	token, file := p.newSecret("token")
-	job := p.begin(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
+	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
 		`v=$(cat "$WEIR_SECRETS/token"); echo %s; echo "it has ${#v} bytes"; printf %%s "say ${v%%??????????}"; echo . > "%s/half"
 		while ! test -e "%s/go"; do sleep 0.05; done; echo "${v#"${v%%??????????}"} said"; cat "$WEIR_SECRETS/token"`, p.mark, p.shared, p.shared))
-	p.until("half of the value to be written", func() bool { return p.exists("half") })
+	p.waitUntil("half of the value to be written", func() bool { return p.exists("half") })
 	p.waitForSnapshots(true)
 	p.searchEverywhere("while a command runs", "snapshots", "log.db")
 	p.touch("go")
 	a := job.wait()
-	p.says(a, fmt.Sprintf("%s\nit has %d bytes\nsay *** said\n***\nJob succeeded\n", p.mark, len(token)))
+	p.checkOutputHas(a, fmt.Sprintf("%s\nit has %d bytes\nsay *** said\n***\nJob succeeded\n", p.mark, len(token)))
 	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.err)[1]
 	shown := p.ok(p.adminAt, "job", "show", id, "-o", "json")
 	p.searchText("weir job show", []byte(shown))
@@ -198,16 +198,16 @@ func (p *leakCheck) runCustomJob() {
 	p.must(os.WriteFile(payload, []byte("deploys with"), 0o600))
 	deploy := []string{"submit", "--pool", "vault", "--kind", "deploy", "--payload", payload, "--secret", "token:" + file}
 	a := p.weir(p.ci, deploy...)
-	p.says(a, fmt.Sprintf("\n%d bytes\ndeploys with ***\n***", len(value)+1))
+	p.checkOutputHas(a, fmt.Sprintf("\n%d bytes\ndeploys with ***\n***", len(value)+1))
 	if !strings.Contains(a.err, "output: ***\n") {
 		p.t.Errorf("the output: %s", a.err)
 	}
 	p.searchText("what weir submit says", []byte(a.out+a.err))
 
 	p.must(os.WriteFile(payload, []byte("holds"), 0o600))
-	job := p.begin(p.ci, deploy...)
-	p.until("the job to hold its secret", func() bool {
-		return job.out.has("\nholds ***\n***\n") && len(processes("sleep\x00100002")) > 0 || job.hasExited()
+	job := p.startWeir(p.ci, deploy...)
+	p.waitUntil("the job to hold its secret", func() bool {
+		return job.out.has("\nholds ***\n***\n") && len(findProcesses("sleep\x00100002")) > 0 || job.hasExited()
 	})
 	dir := regexp.MustCompile(`(?m)^in (/.*)$`).FindStringSubmatch(job.out.String())
 	if dir == nil {
@@ -218,7 +218,7 @@ func (p *leakCheck) runCustomJob() {
 	}
 	p.searchWhileRunning("sleep 100002")
 	job.signal(syscall.SIGINT)
-	p.refused(job.wait(), 5)
+	p.checkRefused(job.wait(), 5)
 	if left, err := os.ReadDir(filepath.Dir(dir[1])); err != nil || len(left) != 0 {
 		p.t.Errorf("of jobs that are over there is left: %v, %v", left, err)
 	}
@@ -241,14 +241,14 @@ func (p *leakCheck) runContainerJob() {
 
 func (p *leakCheck) runHeldJob(program, says string, argv ...string) {
 	p.t.Helper()
-	job := p.begin(p.ci, argv...)
-	p.until("the job to use its secret", func() bool {
-		return job.out.has(says) && len(processes(strings.ReplaceAll(program, " ", "\x00"))) > 0 || job.hasExited()
+	job := p.startWeir(p.ci, argv...)
+	p.waitUntil("the job to use its secret", func() bool {
+		return job.out.has(says) && len(findProcesses(strings.ReplaceAll(program, " ", "\x00"))) > 0 || job.hasExited()
 	})
 	p.searchWhileRunning(program)
 	job.signal(syscall.SIGINT)
 	a := job.wait()
-	p.refused(a, 5)
+	p.checkRefused(a, 5)
 	p.searchText("what weir submit says", []byte(a.out+a.err))
 }
 
@@ -305,7 +305,7 @@ func (p *leakCheck) privateRepository() *privateRepository {
 // searchDuringFetch looks at everything while git fetches with the credentials.
 func (p *leakCheck) searchDuringFetch(r *privateRepository) {
 	defer r.serve()()
-	job := p.begin(p.ci, "submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit, "--", "sh", "-c", "cat README; env; cat .git/config")
+	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit, "--", "sh", "-c", "cat README; env; cat .git/config")
 	for _, program := range []string{"git ls-remote", "git fetch"} {
 		<-r.waits
 		p.searchWhileRunning(program)
@@ -313,7 +313,7 @@ func (p *leakCheck) searchDuringFetch(r *privateRepository) {
 	}
 	close(r.open)
 	a := job.wait()
-	p.says(a, "\nhello from git\n")
+	p.checkOutputHas(a, "\nhello from git\n")
 	p.searchText("what weir submit says", []byte(a.out+a.err))
 }
 
@@ -340,7 +340,7 @@ func (p *leakCheck) searchDuringPush() {
 	p.worker("vault", "pusher", p.workerCap, 4, "--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--allow-push", host+"/team")
 	dockerfile := filepath.Join(p.shared, "Dockerfile")
 	p.must(os.WriteFile(dockerfile, []byte("FROM busybox\nRUN --mount=type=secret,id=token echo \"got $(cat /run/secrets/token)\"\n"), 0o600))
-	job := p.begin(p.ci, "submit", "--pool", "vault", "--dockerfile-from", dockerfile, "--push", host+"/team/app:1",
+	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--dockerfile-from", dockerfile, "--push", host+"/team/app:1",
 		"--secret", "docker-config:"+file, "--secret", "token:"+token)
 	select {
 	case <-g.waits:
@@ -349,7 +349,7 @@ func (p *leakCheck) searchDuringPush() {
 	p.searchWhileRunning("buildctl")
 	close(g.open)
 	a := job.wait()
-	p.says(a, "\ngot ***\n")
+	p.checkOutputHas(a, "\ngot ***\n")
 	engine := newSecretSearch()
 	engine.addValue("registry-password", password)
 	engine.addValue("secret-of-dockerfile", printed)
@@ -371,9 +371,9 @@ func (p *leakCheck) privateBase(image, login string) {
 	p.must(os.WriteFile(spec, []byte("((from "+image+") (shell /bin/sh -c) (run (shell \"echo on private\")))"), 0o600))
 	for _, kind := range [][]string{{"--obuilder", spec}, {"--image", image, "--", "echo", "on private"}} {
 		argv := []string{"submit", "--pool", "vault"}
-		p.refused(p.begin(p.ci, append(argv, kind...)...).wait(), 1, "the registry denied access")
-		a := p.begin(p.ci, append(append(argv, "--secret", "docker-config:"+login), kind...)...).wait()
-		p.says(a, "\non private\n")
+		p.checkRefused(p.startWeir(p.ci, append(argv, kind...)...).wait(), 1, "the registry denied access")
+		a := p.startWeir(p.ci, append(append(argv, "--secret", "docker-config:"+login), kind...)...).wait()
+		p.checkOutputHas(a, "\non private\n")
 		p.searchText("what weir submit says", []byte(a.out+a.err))
 	}
 }

@@ -23,15 +23,15 @@ func TestCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
-	w.client("tests")
-	capFile := w.pool("a-pool-with-a-rather-long-name", &pb.PoolConfig{BackoffMs: 50})
+	w.createClient("tests")
+	capFile := w.createPool("a-pool-with-a-rather-long-name", &pb.PoolConfig{BackoffMs: 50})
 	w.worker("a-pool-with-a-rather-long-name", "a-worker-with-a-rather-long-name", capFile, 4)
-	ci := w.client("a-client-with-a-rather-long-name")
+	ci := w.createClient("a-client-with-a-rather-long-name")
 	for name, test := range map[string]func(*world, string){
 		"exit-codes": testExitCodes, "signals": testSignals, "request-key": testRequestKey,
 		"listings": testListings, "completion": testCompletion, "disconnect": testDisconnect, "top": testTop,
 	} {
-		t.Run(name, func(t *testing.T) { test(w.in(t), ci) })
+		t.Run(name, func(t *testing.T) { test(w.forSubtest(t), ci) })
 	}
 }
 
@@ -47,43 +47,43 @@ func testExitCodes(w *world, ci string) {
 	if a.code != 0 || a.out != "Building on a-worker-with-a-rather-long-name\nhello\nJob succeeded\n" || !strings.Contains(a.err, "succeeded") {
 		w.t.Errorf("a build that succeeds: exit code %d, %q, %s", a.code, a.out, a.err)
 	}
-	w.refused(w.weir(ci, submitArgs("sh", "-c", "exit 42")...), 1, "42")
-	w.refused(w.weir(ci, submitArgs("sh", "-c", "kill -9 $$")...), 1, "SIGKILL")
-	w.refused(w.weir(ci, submitArgs("no-such-program")...), 1, "no-such-program")
-	w.refused(w.weir(ci, "submit", "--pool", longPool, "--timeout", "1s", "--", "sleep", "100"), 1, "time limit of 1s")
-	w.refused(w.weir(ci, "submit", "--pool", "nowhere", "--", "true"), 4, `no pool "nowhere"`)
-	w.refused(w.weir(ci, "pool", "create", "mine"), 4, "weir cap create")
-	w.refused(w.weir(ci, "job", "show", "999999"), 4, "999999")
-	w.refused(w.weir(ci, "logs", "999999"), 4, "999999")
-	w.refused(w.weir(ci, "submit", "--", "true"), 2, "pool")
-	w.refused(w.weir(ci, "submit", "--pool", longPool), 2)
-	w.refused(w.weir(ci, "submit", "--pool", longPool, "--commit", "abc", "--", "true"), 2, "--repo")
-	w.refused(w.weir(ci, "no-such-command"), 2, "no-such-command")
-	w.refused(w.weir(ci, "jobs", "--no-such-flag"), 2, "weir jobs --help")
-	w.refused(w.weir(ci, "jobs", "-o", "xml"), 2, "json")
-	w.refused(w.weir(ci, "job", "show", "abc"), 2, "not a job id")
-	w.refused(w.weir("/no/such/file", "jobs"), 2, "/no/such/file")
+	w.checkRefused(w.weir(ci, submitArgs("sh", "-c", "exit 42")...), 1, "42")
+	w.checkRefused(w.weir(ci, submitArgs("sh", "-c", "kill -9 $$")...), 1, "SIGKILL")
+	w.checkRefused(w.weir(ci, submitArgs("no-such-program")...), 1, "no-such-program")
+	w.checkRefused(w.weir(ci, "submit", "--pool", longPool, "--timeout", "1s", "--", "sleep", "100"), 1, "time limit of 1s")
+	w.checkRefused(w.weir(ci, "submit", "--pool", "nowhere", "--", "true"), 4, `no pool "nowhere"`)
+	w.checkRefused(w.weir(ci, "pool", "create", "mine"), 4, "weir cap create")
+	w.checkRefused(w.weir(ci, "job", "show", "999999"), 4, "999999")
+	w.checkRefused(w.weir(ci, "logs", "999999"), 4, "999999")
+	w.checkRefused(w.weir(ci, "submit", "--", "true"), 2, "pool")
+	w.checkRefused(w.weir(ci, "submit", "--pool", longPool), 2)
+	w.checkRefused(w.weir(ci, "submit", "--pool", longPool, "--commit", "abc", "--", "true"), 2, "--repo")
+	w.checkRefused(w.weir(ci, "no-such-command"), 2, "no-such-command")
+	w.checkRefused(w.weir(ci, "jobs", "--no-such-flag"), 2, "weir jobs --help")
+	w.checkRefused(w.weir(ci, "jobs", "-o", "xml"), 2, "json")
+	w.checkRefused(w.weir(ci, "job", "show", "abc"), 2, "not a job id")
+	w.checkRefused(w.weir("/no/such/file", "jobs"), 2, "/no/such/file")
 }
 
 // testSignals: SIGINT and SIGTERM cancel the build, and wait for its end.
 func testSignals(w *world, ci string) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		mark := fmt.Sprintf("signal-%d;", s)
-		c := w.begin(ci, submitArgs("sh", "-c", ": "+mark+" echo begun; sleep 1000; :")...)
-		w.until("the build", func() bool { return c.out.has("begun") })
+		c := w.startWeir(ci, submitArgs("sh", "-c", ": "+mark+" echo begun; sleep 1000; :")...)
+		w.waitUntil("the build", func() bool { return c.out.has("begun") })
 		w.interruptReader(ci, c, s)
 		c.signal(s)
-		w.until("the cancellation", func() bool { return c.err.has("cancelling job") })
+		w.waitUntil("the cancellation", func() bool { return c.err.has("cancelling job") })
 		_ = c.cmd.Process.Signal(s) // it came twice, as timeout(1) sends it, if the command is not over yet
 		a := c.wait()
-		w.refused(a, 5, "cancelling job", "cancelled")
+		w.checkRefused(a, 5, "cancelling job", "cancelled")
 		if !strings.HasSuffix(a.out, "\nJob cancelled\n") {
 			w.t.Errorf("the log of a build that was cancelled by %v: %q", s, a.out)
 		}
 		if why := w.job(c.job()).Outcome.GetMessage(); why != "interrupted by the submitter" {
 			w.t.Errorf("the job of %v ended because: %q", s, why)
 		}
-		if n := len(processes(mark)); n > 0 {
+		if n := len(findProcesses(mark)); n > 0 {
 			w.t.Errorf("%d processes of the build are left after %v", n, s)
 		}
 	}
@@ -93,8 +93,8 @@ func testSignals(w *world, ci string) {
 func (w *world) interruptReader(ci string, build *command, s syscall.Signal) {
 	w.t.Helper()
 	id := build.job()
-	reader := w.begin(ci, "logs", "-f", fmt.Sprint(id))
-	w.until("the log", func() bool { return reader.out.has("begun") })
+	reader := w.startWeir(ci, "logs", "-f", fmt.Sprint(id))
+	w.waitUntil("the log", func() bool { return reader.out.has("begun") })
 	reader.signal(s)
 	if a := reader.wait(); a.code != 130 || a.err != "" {
 		w.t.Errorf("logs -f that got %v: exit code %d, %q", s, a.code, a.err)
@@ -121,7 +121,7 @@ func testRequestKey(w *world, ci string) {
 	if a.code != 0 || !strings.Contains(a.out, "\nkeyed\n") || !strings.Contains(a.err, "already submitted with this request key") {
 		w.t.Errorf("a repeat that follows: exit code %d, %q, %s", a.code, a.out, a.err)
 	}
-	w.refused(w.weir(ci, "submit", "--pool", longPool, "--request-key", "ci-4711", "--", "echo", "other"), 4, "key")
+	w.checkRefused(w.weir(ci, "submit", "--pool", longPool, "--request-key", "ci-4711", "--", "echo", "other"), 4, "key")
 }
 
 // atTerminal returns what a command prints on a terminal.
@@ -129,7 +129,7 @@ func (w *world) atTerminal(capFile, line string) string {
 	w.t.Helper()
 	var out []byte
 	var err error
-	w.until("the cluster to answer weir "+line, func() bool {
+	w.waitUntil("the cluster to answer weir "+line, func() bool {
 		c := exec.CommandContext(w.ctx, "script", "-qec", binary+" "+line, "/dev/null") // of util-linux
 		c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
 		out, err = c.Output()
@@ -149,9 +149,9 @@ func testListings(w *world, ci string) {
 			w.t.Errorf("weir %s: %q", line, names)
 		}
 	}
-	w.refused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "--quiet needs a pool")
+	w.checkRefused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "--quiet needs a pool")
 	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitArgs("true")[1:]...)...))
-	w.until("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
+	w.waitUntil("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
 	for _, line := range []string{
 		"jobs", "jobs --state settled", "job show " + id, "job explain " + id, "pool list", "pool show " + longPool,
 		"client list", "cap list", "cap list --revoked", "worker list", "raft list", "status",
@@ -202,7 +202,7 @@ func testCompletion(w *world, ci string) {
 		{[]string{"cap", "create", ""}, "operator"},
 	} {
 		// Any node answers, also one that has not heard of the job yet, and nobody waits long.
-		w.until(fmt.Sprintf("the completion of %q to have %q", c.line, c.want), func() bool {
+		w.waitUntil(fmt.Sprintf("the completion of %q to have %q", c.line, c.want), func() bool {
 			return strings.Contains("\n"+w.weir(ci, append([]string{"__complete"}, c.line...)...).out, "\n"+c.want)
 		})
 	}
@@ -218,16 +218,16 @@ func testCompletion(w *world, ci string) {
 func testDisconnect(w *world, ci string) {
 	_, followers := w.leader()
 	submit := func(name, capFile string) *command {
-		return w.begin(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
+		return w.startWeir(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
 	}
 	dies, lives := submit("dies", ci), submit("lives", w.capabilityFor(ci, followers...))
 	var jobs []uint64
 	for _, c := range []*command{dies, lives} {
-		w.until("the build", func() bool { return c.out.has("begun") })
+		w.waitUntil("the build", func() bool { return c.out.has("begun") })
 		jobs = append(jobs, c.job())
 	}
 	for _, n := range followers { // one of them passes the second watch on
-		w.kill(n)
+		w.killNode(n)
 		w.restartNode(n)
 	}
 	dies.signal(syscall.SIGKILL)
@@ -241,5 +241,5 @@ func testDisconnect(w *world, ci string) {
 		w.t.Errorf("the job of the submitter that lives: %v", j)
 	}
 	lives.signal(syscall.SIGINT)
-	w.refused(lives.wait(), 5)
+	w.checkRefused(lives.wait(), 5)
 }

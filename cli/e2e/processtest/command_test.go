@@ -54,8 +54,8 @@ func (t *text) String() string {
 
 func (t *text) has(part string) bool { return strings.Contains(t.String(), part) }
 
-// begin starts a command with a capability's file; its arguments follow.
-func (w *world) begin(capFile string, args ...string) *command {
+// startWeir starts a command with a capability's file; its arguments follow.
+func (w *world) startWeir(capFile string, args ...string) *command {
 	w.t.Helper()
 	return w.beginTo(nil, capFile, args...)
 }
@@ -101,7 +101,7 @@ func (c *command) job() uint64 {
 	c.w.t.Helper()
 	line := regexp.MustCompile(`(?m)^weir: job (\d+)\b`)
 	// Standard error is read apart from the output, and may be behind it.
-	c.w.until("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
+	c.w.waitUntil("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
 	found := line.FindStringSubmatch(c.err.String())
 	if found == nil {
 		c.w.t.Fatalf("no job in %q", c.err)
@@ -136,18 +136,18 @@ func (c *command) wait() answer {
 // waits: then it runs the command again. A submit must wait by itself.
 func (w *world) weir(capFile string, args ...string) answer {
 	w.t.Helper()
-	return w.repeat(capFile, args, func(a answer) bool { return foundNoLeader(args, a) })
+	return w.repeatWhile(capFile, args, func(a answer) bool { return foundNoLeader(args, a) })
 }
 
 func foundNoLeader(args []string, a answer) bool {
 	return a.code == 3 && args[0] != "submit" && strings.Contains(a.err, "no leader") && strings.Contains(a.err, "nothing was changed")
 }
 
-// repeat runs a command while again says so, for at most testTimeout, and returns the last answer.
-func (w *world) repeat(capFile string, args []string, again func(answer) bool) answer {
+// repeatWhile runs a command while again says so, for at most testTimeout, and returns the last answer.
+func (w *world) repeatWhile(capFile string, args []string, again func(answer) bool) answer {
 	w.t.Helper()
 	for begun, tick := time.Now(), time.Tick(50*time.Millisecond); ; <-tick {
-		if a := w.begin(capFile, args...).wait(); !again(a) || time.Since(begun) > testTimeout {
+		if a := w.startWeir(capFile, args...).wait(); !again(a) || time.Since(begun) > testTimeout {
 			return a
 		}
 	}
@@ -157,14 +157,14 @@ func (w *world) repeat(capFile string, args []string, again func(answer) bool) a
 var repeatable = regexp.MustCompile(`^(status|jobs|logs|audit|monitor|\w+ (list|show|explain|pause|unpause)|` +
 	`cap refresh|client set-\S+|raft (autopilot|promote)|snapshot save)( |$)`)
 
-// shows waits until an administrator's command prints all the parts, however it spaces its words.
-func (w *world) shows(line string, parts ...string) {
+// awaitOutput waits until an administrator's command prints all the parts, however it spaces its words.
+func (w *world) awaitOutput(line string, parts ...string) {
 	w.t.Helper()
 	lacks := func(a answer) bool {
 		out := strings.Join(strings.Fields(a.out), " ")
 		return a.code != 0 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) })
 	}
-	if a := w.repeat(w.adminAt, strings.Fields(line), lacks); lacks(a) {
+	if a := w.repeatWhile(w.adminAt, strings.Fields(line), lacks); lacks(a) {
 		w.t.Fatalf("weir %s does not say %q: exit code %d\n%s%s", line, parts, a.code, a.out, a.err)
 	}
 }
@@ -172,14 +172,14 @@ func (w *world) shows(line string, parts ...string) {
 // waitForExplanation waits for the reasons why a job waits. After an election they differ until the workers are back.
 func (w *world) waitForExplanation(job uint64, parts ...string) {
 	w.t.Helper()
-	w.shows("job explain "+strconv.FormatUint(job, 10), parts...)
+	w.awaitOutput("job explain "+strconv.FormatUint(job, 10), parts...)
 }
 
 // ok runs a command that must succeed and returns its output. If the command is repeatable, ok also
 // waits for a cluster that is not ready or has lost its leader during the call.
 func (w *world) ok(capFile string, args ...string) string {
 	w.t.Helper()
-	a := w.repeat(capFile, args, func(a answer) bool {
+	a := w.repeatWhile(capFile, args, func(a answer) bool {
 		return foundNoLeader(args, a) || a.code == 3 && repeatable.MatchString(strings.Join(args, " "))
 	})
 	if a.code != 0 {
@@ -188,8 +188,8 @@ func (w *world) ok(capFile string, args ...string) string {
 	return a.out
 }
 
-// refused checks how a command failed: its exit code, and what it must say.
-func (w *world) refused(a answer, code int, says ...string) {
+// checkRefused checks how a command failed: its exit code, and what it must say.
+func (w *world) checkRefused(a answer, code int, says ...string) {
 	w.t.Helper()
 	if a.code != code {
 		w.t.Errorf("exit code %d, not %d: %s", a.code, code, a.err)

@@ -25,28 +25,28 @@ func TestConcurrencyKeys(t *testing.T) {
 	t.Parallel()
 	wire := newWire(t)
 	w := start(t, local.Config{Host: wire.outer, Profile: "default"}) // a loaded machine keeps its leader
-	w.client("tests")
-	capFile := w.pool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
-	w.startWorker(wire.enter(), "keys", "far", capFile, 2)
-	w.until("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
+	w.createClient("tests")
+	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
+	w.startWorker(wire.nsenterArgs(), "keys", "far", capFile, 2)
+	w.waitUntil("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
 
 	first := w.submitKeyedJob("keys", "first")
-	w.until("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
+	w.waitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 2)
 	second := w.submitKeyedJob("keys", "second")
 	w.waitForExplanation(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
 	free := w.gatedJob("keys", "free")
-	w.until("a job without the key", func() bool { return w.isJobAlive("free") })
+	w.waitUntil("a job without the key", func() bool { return w.isJobAlive("free") })
 
 	cut := time.Now()
 	wire.cut()
-	w.until("the lease to be over", func() bool { return w.job(first).Attempts[0].Outcome != nil })
-	w.until("explain to say why the key is taken", func() bool {
+	w.waitUntil("the lease to be over", func() bool { return w.job(first).Attempts[0].Outcome != nil })
+	w.waitUntil("explain to say why the key is taken", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(second)), "its build may still run there")
 	})
 	w.checkKeyHandover(cut)
 	wire.restore()
-	w.until("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
+	w.waitUntil("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
 	w.touch("free-1")
 	w.touch("free-2") // if it was on the lost worker
 	w.waitForJob(free)
@@ -59,11 +59,11 @@ func TestFrozenWorker(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	w.client("tests")
-	capFile := w.pool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
+	w.createClient("tests")
+	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	frozen := w.worker("keys", "frozen", capFile, 1)
 	first := w.submitKeyedJob("keys", "first")
-	w.until("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
+	w.waitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 1)
 	second := w.submitKeyedJob("keys", "second")
 	stopped := time.Now()
@@ -80,7 +80,7 @@ func TestFrozenWorker(t *testing.T) {
 func (w *world) checkKeyHandover(lost time.Time) {
 	w.t.Helper()
 	next := ""
-	w.until("the next run with the key", func() bool {
+	w.waitUntil("the next run with the key", func() bool {
 		for _, name := range []string{"first-2", "second-1"} {
 			if len(w.tickTimes(name)) > 3 {
 				next = name

@@ -18,7 +18,7 @@ import (
 func TestCustomJobs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	w := start(t, local.Config{Nodes: 1})
-	workerCap, ci := w.pool("jobs", nil), w.client("ci")
+	workerCap, ci := w.createPool("jobs", nil), w.createClient("ci")
 	w.worker("jobs", "plain", workerCap, 4)
 	program := func(name, script string) string {
 		file := filepath.Join(w.shared, name)
@@ -28,25 +28,25 @@ func TestCustomJobs(t *testing.T) {
 	payload := filepath.Join(w.shared, "payload")
 	w.must(os.WriteFile(payload, []byte("to production\n"), 0o600))
 	submit := func(kind string, more ...string) *command {
-		return w.begin(ci, append([]string{"submit", "--pool", "jobs", "--kind", kind, "--payload", payload}, more...)...)
+		return w.startWeir(ci, append([]string{"submit", "--pool", "jobs", "--kind", kind, "--payload", payload}, more...)...)
 	}
 
 	early := submit("deploy")
-	w.until("the job to wait for its kind", func() bool {
+	w.waitUntil("the job to wait for its kind", func() bool {
 		return early.err.has("no connected worker of the pool takes custom:deploy jobs")
 	})
 	w.startWorker(nil, "jobs", "tests", workerCap, 4, "--custom", "test="+program("test", "cat README"))
 	w.worker("jobs", "deployer", workerCap, 4, "--custom", "deploy="+program("deploy", "echo deploying; cat; echo v1.2 >&3"),
 		"--custom", "solve="+program("solve", "printf '%020000d\\n' 0 | tr 0 x >&3"))
 	a := early.wait()
-	w.says(a, "Building on deployer\ndeploying\nto production\nJob succeeded\n")
+	w.checkOutputHas(a, "Building on deployer\ndeploying\nto production\nJob succeeded\n")
 	if a.code != 0 || !strings.Contains(a.err, "output: v1.2\n") {
 		t.Errorf("exit code %d\n%s", a.code, a.err)
 	}
 	r := newRepository(w)
 	defer r.serve()()
 	a = submit("test", "--repo", r.url(), "--commit", r.commit).wait()
-	w.says(a, "\nhello from git\nJob succeeded\n")
+	w.checkOutputHas(a, "\nhello from git\nJob succeeded\n")
 
 	solver := submit("solve")
 	a = solver.wait()
@@ -63,6 +63,6 @@ func TestCustomJobs(t *testing.T) {
 		}
 	}
 
-	w.refused(submit("a/b").wait(), 4, "kind of job")
-	w.refused(submit("deploy", "--", "true").wait(), 2, "takes no command")
+	w.checkRefused(submit("a/b").wait(), 4, "kind of job")
+	w.checkRefused(submit("deploy", "--", "true").wait(), 2, "takes no command")
 }

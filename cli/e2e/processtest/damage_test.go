@@ -30,35 +30,35 @@ func TestDamagedStores(t *testing.T) {
 	t.Parallel()
 	shared := []damage{
 		{"stable store cut off", truncateToThird("stable.db"), "stable.db"},
-		{"stable store overwritten", overwrite("stable.db", 0, 1<<20), "stable.db"},
-		{"stable store gone", remove("stable.db"), "stable.db"},
-		{"node id", overwrite("node-id", 0, 8), "node-id"},
-		{"node id gone", remove("node-id"), "node-id"},
-		{"cluster id", overwrite("cluster-id", 0, 8), "cluster-id"},
+		{"stable store overwritten", overwriteBytes("stable.db", 0, 1<<20), "stable.db"},
+		{"stable store gone", removeFiles("stable.db"), "stable.db"},
+		{"node id", overwriteBytes("node-id", 0, 8), "node-id"},
+		{"node id gone", removeFiles("node-id"), "node-id"},
+		{"cluster id", overwriteBytes("cluster-id", 0, 8), "cluster-id"},
 	}
 	for store, damages := range map[string][]damage{
 		"bolt": append([]damage{
 			{"log cut off", truncateToThird("log.db"), "log.db"},
-			{"both heads of the log", overwrite("log.db", 0, 8192), "log.db"},
-			{"all of the log but its heads", overwrite("log.db", 8192, 1<<30), "log.db"},
-			{"log emptied", truncate("log.db", 0), "log.db"},
-			{"log gone", remove("log.db"), "log.db"},
+			{"both heads of the log", overwriteBytes("log.db", 0, 8192), "log.db"},
+			{"all of the log but its heads", overwriteBytes("log.db", 8192, 1<<30), "log.db"},
+			{"log emptied", truncateFiles("log.db", 0), "log.db"},
+			{"log gone", removeFiles("log.db"), "log.db"},
 		}, shared...),
 		"wal": append([]damage{
-			{"segment overwritten", overwrite("log/*.wal", 0, 1<<20), "log"},
-			{"middle of a segment", overwrite("log/*.wal", 2000, 200), "log"},
-			{"segment cut off", truncate("log/*.wal", 1000), "log"},
-			{"segment gone", remove("log/*.wal"), "log"},
-			{"meta store overwritten", overwrite("log/wal-meta.db", 0, 1<<20), "log"},
+			{"segment overwritten", overwriteBytes("log/*.wal", 0, 1<<20), "log"},
+			{"middle of a segment", overwriteBytes("log/*.wal", 2000, 200), "log"},
+			{"segment cut off", truncateFiles("log/*.wal", 1000), "log"},
+			{"segment gone", removeFiles("log/*.wal"), "log"},
+			{"meta store overwritten", overwriteBytes("log/wal-meta.db", 0, 1<<20), "log"},
 			{"meta store cut off", truncateToThird("log/wal-meta.db"), "log"},
-			{"log gone", remove("log"), "log"},
+			{"log gone", removeFiles("log"), "log"},
 		}, shared...),
 	} {
 		t.Run(store, func(t *testing.T) {
 			w := start(t, local.Config{Nodes: 1, LogStore: store})
 			node := w.cluster.Nodes[0]
 			for i := range 50 {
-				w.pool(fmt.Sprint("pool-", i), nil)
+				w.createPool(fmt.Sprint("pool-", i), nil)
 			}
 			w.must(node.Process.Stop())
 			node.Process = nil
@@ -80,10 +80,10 @@ func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	w.must(os.MkdirAll(filepath.Dir(data), 0o700))
 	w.must(exec.Command("cp", "-a", node.DataDir(), data).Run())
 	d.do(t, data)
-	own := w.in(t)
-	c := own.begin("", "server", "--name", node.Name, "--data-dir", data, "--listen", node.Address, "--http-listen", "",
+	own := w.forSubtest(t)
+	c := own.startWeir("", "server", "--name", node.Name, "--data-dir", data, "--listen", node.Address, "--http-listen", "",
 		"--tls-dir", node.TLSDir(), "--bootstrap-expect", "1", "--profile", "local", "--log-store", w.cluster.LogStore)
-	own.until("the node to end, or to go on", func() bool { return c.hasExited() || c.err.has("entering follower state") })
+	own.waitUntil("the node to end, or to go on", func() bool { return c.hasExited() || c.err.has("entering follower state") })
 	_ = c.cmd.Process.Signal(syscall.SIGTERM) // it should have ended
 	a := c.wait()
 	last := a.err[strings.LastIndex(strings.TrimSpace(a.err), "\n")+1:]
@@ -107,7 +107,7 @@ func globOne(t *testing.T, data, pattern string) string {
 	return found[0]
 }
 
-func truncate(pattern string, size int64) func(*testing.T, string) {
+func truncateFiles(pattern string, size int64) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		if err := os.Truncate(globOne(t, data, pattern), size); err != nil {
 			t.Fatal(err)
@@ -123,12 +123,12 @@ func truncateToThird(pattern string) func(*testing.T, string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		truncate(pattern, info.Size()/3)(t, data)
+		truncateFiles(pattern, info.Size()/3)(t, data)
 	}
 }
 
-// overwrite writes over some bytes of a file, at most to its end.
-func overwrite(pattern string, from, size int) func(*testing.T, string) {
+// overwriteBytes writes over some bytes of a file, at most to its end.
+func overwriteBytes(pattern string, from, size int) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		file := globOne(t, data, pattern)
 		content, err := os.ReadFile(file)
@@ -143,7 +143,7 @@ func overwrite(pattern string, from, size int) func(*testing.T, string) {
 	}
 }
 
-func remove(pattern string) func(*testing.T, string) {
+func removeFiles(pattern string) func(*testing.T, string) {
 	return func(t *testing.T, data string) {
 		if err := os.RemoveAll(globOne(t, data, pattern)); err != nil {
 			t.Fatal(err)

@@ -91,24 +91,24 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 		disks[name] = newSmallDisk(t, filepath.Join(dir, name, "data"), mebibytes)
 	}
 	w := start(t, local.Config{Dir: dir, LogStore: store})
-	capFile := w.pool("p", nil)
-	ci := w.client("ci")
+	capFile := w.createPool("p", nil)
+	ci := w.createClient("ci")
 	w.worker("p", "w1", capFile, 4)
 	load := w.beginLoad(w.clientFromFile(ci))
 	load.waitForBuilds(5)
 
 	leader, _ := w.leader()
 	disks[leader.Name].fill()
-	took := w.until("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
+	took := w.waitUntil("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
 	load.waitForBuilds(5)
 	t.Logf("%s gave up its leadership %v after its disk was full", leader.Name, took.Round(time.Millisecond))
 	// Its log of commands is full, or that of builds, or both.
-	w.until("weir status to say why", func() bool {
+	w.waitUntil("weir status to say why", func() bool {
 		out := w.weir(w.adminAt, "status").out
 		return strings.Contains(out, "\n"+leader.Name+": ") && strings.Contains(out, "no space left on device")
 	})
 	disks[leader.Name].freeSpace()
-	took = w.until("the node to be ready again", func() bool { return w.status(leader).GetReady() })
+	took = w.waitUntil("the node to be ready again", func() bool { return w.status(leader).GetReady() })
 	t.Logf("it was ready again %v after there was room", took.Round(time.Millisecond))
 	load.waitForBuilds(5)
 	load.end()
@@ -119,18 +119,18 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	again := w.submitUntilRefused(ci)
 	a := w.refusedCommand(ci)
 	t.Logf("with all disks full a submit ended after %v with exit code %d: %s", a.took.Round(time.Millisecond), a.code, a.err)
-	w.refused(a, 3, "no space left on device", "Make room on these disks")
+	w.checkRefused(a, 3, "no space left on device", "Make room on these disks")
 	if a.took > 5*time.Second+answerWithin+crowd {
 		t.Errorf("the submit took %v", a.took)
 	}
-	w.until("weir status to say why", func() bool { return strings.Contains(w.weir(w.adminAt, "status").out, "no space left on device") })
+	w.waitUntil("weir status to say why", func() bool { return strings.Contains(w.weir(w.adminAt, "status").out, "no space left on device") })
 	for _, d := range disks {
 		d.freeSpace()
 	}
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	again()
 	for _, n := range w.cluster.Nodes {
-		w.until(n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
+		w.waitUntil(n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
 		w.must(n.Process.Signal(syscall.Signal(0))) // none has died of it
 	}
 	if extra := w.ledger.verify(); extra != 0 {
@@ -143,7 +143,7 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 func (w *world) refusedCommand(ci string) answer {
 	w.t.Helper()
 	var a answer
-	w.until("weir submit to fail", func() bool {
+	w.waitUntil("weir submit to fail", func() bool {
 		a = w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--detach", "--", "true", strings.Repeat("x", 120_000))
 		return a.code != 0
 	})
@@ -200,23 +200,23 @@ func TestFullWorkerDisk(t *testing.T) {
 	dir := publicDir(t)
 	disk := newSmallDisk(t, filepath.Join(dir, "full", "state"), 8)
 	w := start(t, local.Config{Nodes: 1, Dir: dir})
-	w.client("tests")
-	capFile := w.pool("p", nil)
+	w.createClient("tests")
+	capFile := w.createPool("p", nil)
 	worker := w.worker("p", "full", capFile, 2, "--min-free", "1000000")
 	chatty := submit("p", "sh", "-c", fmt.Sprintf(`echo before; : >%[1]s/begun; while ! [ -e %[1]s/filled ]; do sleep 0.05; done
 seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/end ]; do sleep 0.05; done`, w.shared))
 	chatty.Client = "tests"
 	made, err := w.admin.Submit(w.ctx, chatty)
 	w.must(err)
-	w.until("the build", func() bool { return w.exists("begun") })
+	w.waitUntil("the build", func() bool { return w.exists("begun") })
 
 	disk.fill()
 	w.touch("filled")
-	w.until("the cluster to hear so", func() bool {
+	w.waitUntil("the cluster to hear so", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "worker", "show", "p", "full"), "nearly full")
 	})
 	next := w.gatedJob("p", "next")
-	w.until("the next job's wait to be explained", func() bool {
+	w.waitUntil("the next job's wait to be explained", func() bool {
 		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(next)), "nearly full")
 	})
 	w.touch("end")

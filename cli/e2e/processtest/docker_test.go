@@ -25,30 +25,30 @@ func TestDockerJobs(t *testing.T) {
 	daemon := dockertest.StartBuildKit(t, registry)
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
 	w := start(t, local.Config{Nodes: 1})
-	workerCap, ci := w.pool("images", nil), w.client("ci")
+	workerCap, ci := w.createPool("images", nil), w.createClient("ci")
 	w.worker("images", "plain", workerCap, 4)
 	build := func(text string, more ...string) *command {
 		file := filepath.Join(w.shared, "Dockerfile")
 		w.must(os.WriteFile(file, []byte(text), 0o600))
-		return w.begin(ci, append([]string{"submit", "--pool", "images", "--dockerfile-from", file}, more...)...)
+		return w.startWeir(ci, append([]string{"submit", "--pool", "images", "--dockerfile-from", file}, more...)...)
 	}
 
 	early := build("FROM busybox\nARG A\nRUN echo ok $A\n", "--build-arg", "A=b")
-	w.until("the job to wait for a worker with an engine", func() bool { return early.err.has("no connected worker of the pool takes docker jobs") })
+	w.waitUntil("the job to wait for a worker with an engine", func() bool { return early.err.has("no connected worker of the pool takes docker jobs") })
 	engine := []string{"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--buildkit-root", daemon.Root(), "--allow-push", registry + "/team"}
 	short := w.startWorker(nil, "images", "short", workerCap, 4, append(engine, "--dockerfile-min-free", "100")...)
-	w.until("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
+	w.waitUntil("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
 		return strings.Contains(workerLog(w, "short"), "free enough disk space: remove other files")
 	})
 	w.must(short.Stop())
 	w.worker("images", "builder", workerCap, 4, append(engine, "--dockerfile-min-free", "0")...)
 	a := early.wait()
-	w.says(a, "\nok b\nJob succeeded\n")
+	w.checkOutputHas(a, "\nok b\nJob succeeded\n")
 
 	r := newRepository(w)
 	defer r.serve()()
 	a = build("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/README\n", "--repo", r.url(), "--commit", r.commit, "--push", registry+"/team/app:1").wait()
-	w.says(a, "\nREADME\nhello from git\n")
+	w.checkOutputHas(a, "\nREADME\nhello from git\n")
 	pushed := regexp.MustCompile(`output: (` + registry + `/team/app@sha256:[0-9a-f]{64})\n`).FindStringSubmatch(a.err)
 	if a.code != 0 || pushed == nil {
 		t.Fatalf("exit code %d\n%s%s", a.code, a.err, a.out)
@@ -60,26 +60,26 @@ func TestDockerJobs(t *testing.T) {
 
 	a = build("FROM busybox\nARG my-arg\nRUN [\"env\"]\nRUN df -k /dev/shm\n", "--build-arg", "my-arg=1", "--no-cache", "--pull", "--shm-size", "200MiB",
 		"--push", registry+"/team/app:2", "--push", registry+"/team/app:latest").wait()
-	w.says(a, "\nmy-arg=1\n")
-	w.says(a, " 204800 ")
+	w.checkOutputHas(a, "\nmy-arg=1\n")
+	w.checkOutputHas(a, " 204800 ")
 	if !regexp.MustCompile(`output: \S+/app:2@sha256:\w+\n.*output: \S+/app:latest@sha256:\w+\n`).MatchString(a.err) {
 		t.Errorf("two pushes are not reported:\n%s", a.err)
 	}
 
-	w.refused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
-	w.refused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "failed (exit code 9)")
-	w.refused(build(" ").wait(), 4, "Dockerfile is empty")
-	w.refused(w.begin(ci, "submit", "--pool", "images", "--dockerfile", "Dockerfile").wait(), 4, "has no repository")
-	w.refused(build("FROM busybox\n", "--image", "busybox").wait(), 2, "two kinds of job")
-	w.refused(build("FROM busybox\n", "--memory", "1GiB").wait(), 2, "--memory has no effect with --dockerfile-from")
+	w.checkRefused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
+	w.checkRefused(build("FROM busybox\nRUN exit 9\n").wait(), 1, "failed (exit code 9)")
+	w.checkRefused(build(" ").wait(), 4, "Dockerfile is empty")
+	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--dockerfile", "Dockerfile").wait(), 4, "has no repository")
+	w.checkRefused(build("FROM busybox\n", "--image", "busybox").wait(), 2, "two kinds of job")
+	w.checkRefused(build("FROM busybox\n", "--memory", "1GiB").wait(), 2, "--memory has no effect with --dockerfile-from")
 
 	slow := build("FROM busybox\nRUN echo begun; sleep 100000\n")
-	w.until("the build to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.waitUntil("the build to run", func() bool { return slow.out.has("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
-	w.refused(slow.wait(), 5)
+	w.checkRefused(slow.wait(), 5)
 
 	w.worker("images", "small", workerCap, 4, append(engine, "--dockerfile-cache-size", "1MiB")...)
-	w.until("BuildKit's cache to be pruned to its size", func() bool {
+	w.waitUntil("BuildKit's cache to be pruned to its size", func() bool {
 		cache, err := exec.Command("buildctl", "--addr", daemon.Addr, "du").Output()
 		return err == nil && !strings.Contains(string(cache), "MB\n")
 	})

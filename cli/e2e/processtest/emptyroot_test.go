@@ -67,7 +67,7 @@ func TestBinaryRunsInEmptyRoot(t *testing.T) {
 		}
 	}()
 	run(0, "admin.cap", "admin", "init", "--tls-dir", "/tls/n1", "--node", ports[0], "--file", "/admin.cap", "--wait", testTimeout.String())
-	(&world{t: t}).until("weir status to show a ready leader", func() bool {
+	(&world{t: t}).waitUntil("weir status to show a ready leader", func() bool {
 		out, err := weir("status").Output()
 		return err == nil && strings.Contains(string(out), "leader")
 	})

@@ -39,13 +39,13 @@ func TestGossipKeyFilesFollowTheNodes(t *testing.T) {
 				t.Errorf("%s has key %s, want %s", d, got, id)
 			}
 		}
-		w.until("n1 to use "+id, func() bool {
+		w.waitUntil("n1 to use "+id, func() bool {
 			return strings.Contains(strings.Join(strings.Fields(w.weir(w.adminAt, "gossip", "keys", "list").out), " "), fmt.Sprint("n1 ", id))
 		})
 	}
 	first, second := filepath.Join(t.TempDir(), "first.key"), filepath.Join(t.TempDir(), "second.key")
 	keys("add", first)
-	w.kill(node)
+	w.killNode(node)
 	w.restartNode(node)
 	allHave(idIn(first))
 	keys("add", second)

@@ -95,9 +95,9 @@ func TestLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // 80 MB are much for three nodes and their readers on one machine
-	w.client("tests")
-	t.Run("failover", func(t *testing.T) { testLogFailover(w.in(t)) })
-	t.Run("unsealed", func(t *testing.T) { testIncompleteLog(w.in(t)) })
+	w.createClient("tests")
+	t.Run("failover", func(t *testing.T) { testLogFailover(w.forSubtest(t)) })
+	t.Run("unsealed", func(t *testing.T) { testIncompleteLog(w.forSubtest(t)) })
 }
 
 // keepalive is how long a node waits before it probes a silent peer. A process's death must be noticed
@@ -107,7 +107,7 @@ const keepalive = 10 * time.Second
 // The leader dies after a build has written 80 MB of log, which a client is reading through a follower. The
 // build keeps writing. Then the worker dies; the log remains on every node.
 func testLogFailover(w *world) {
-	capFile := w.pool("long", nil)
+	capFile := w.createPool("long", nil)
 	worker := w.worker("long", "writer", capFile, 1)
 	req := submit("long", "sh", "-c", longScript(filepath.Join(w.shared, "written"), filepath.Join(w.shared, "stop")))
 	req.Client = "tests"
@@ -117,12 +117,12 @@ func testLogFailover(w *world) {
 	seen := newReader()
 	id := fmt.Sprint(made.Job)
 	follower := w.beginTo(seen, w.capabilityFor(w.adminAt, followers[0]), "logs", "-f", id)
-	w.until("80 MB to be written", func() bool { return w.exists("written") })
+	w.waitUntil("80 MB to be written", func() bool { return w.exists("written") })
 	leader, late := w.measureLogPause(seen, followers[0])
 	if late > keepalive {
 		w.t.Errorf("new bytes came %v after the failover: something has waited for a keepalive", late)
 	}
-	took := w.until("all that was written", func() bool { n, _ := seen.state(); return n > longLines*lineBytes })
+	took := w.waitUntil("all that was written", func() bool { n, _ := seen.state(); return n > longLines*lineBytes })
 	w.t.Logf("the reader had all of it %v later", took.Round(time.Millisecond))
 	w.touch("stop")
 	if a := follower.wait(); a.code != 0 || seen.err != nil {
@@ -153,10 +153,10 @@ func (w *world) measureLogPause(seen *reader, follower *local.Node) (killed *loc
 	killed = w.leaderOtherThan(follower)
 	had, _ := seen.state()
 	began := time.Now()
-	w.kill(killed)
-	w.until("another leader", func() bool { n, _ := w.leader(); return n != killed })
+	w.killNode(killed)
+	w.waitUntil("another leader", func() bool { n, _ := w.leader(); return n != killed })
 	elected := time.Now()
-	w.until("new bytes after the failover", func() bool { _, last := seen.state(); return last.After(elected) })
+	w.waitUntil("new bytes after the failover", func() bool { _, last := seen.state(); return last.After(elected) })
 	_, last := seen.state()
 	pause = last.Sub(elected)
 	w.t.Logf("%d MB were read when the leader died; there was another after %v, and new bytes reached `weir logs -f` through a follower %v after that",
@@ -170,7 +170,7 @@ func (w *world) leaderOtherThan(not *local.Node) *local.Node {
 	w.t.Helper()
 	n, others := w.leader()
 	if n == not {
-		w.until("another leader", func() bool {
+		w.waitUntil("another leader", func() bool {
 			w.weir(w.adminAt, "raft", "transfer", others[0].Name) // may be refused when that one is busy
 			n, _ = w.leader()
 			return n != not
@@ -182,7 +182,7 @@ func (w *world) leaderOtherThan(not *local.Node) *local.Node {
 // A worker dies in the middle of a build and stays down. The log so far can be read; the reader is told which
 // worker has the rest, and does not mistake the log for complete.
 func testIncompleteLog(w *world) {
-	capFile := w.pool("gone", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 4000})
+	capFile := w.createPool("gone", &pb.PoolConfig{Attempts: 1, LeaseTtlMs: 4000})
 	worker := w.worker("gone", "mortal", capFile, 1)
 	req := submit("gone", "sh", "-c", "echo these lines; echo came before; exec sleep 1000")
 	req.Client = "tests"
@@ -190,26 +190,26 @@ func testIncompleteLog(w *world) {
 	w.must(err)
 	const came = "Building on mortal\nthese lines\ncame before\n"
 	id := fmt.Sprint(made.Job)
-	w.until("the lines", func() bool { return w.weir(w.adminAt, "logs", id).out == came })
-	follower := w.begin(w.adminAt, "logs", "-f", id)
-	w.until("the lines to be followed", func() bool { return follower.out.String() == came })
+	w.waitUntil("the lines", func() bool { return w.weir(w.adminAt, "logs", id).out == came })
+	follower := w.startWeir(w.adminAt, "logs", "-f", id)
+	w.waitUntil("the lines to be followed", func() bool { return follower.out.String() == came })
 	worker.Kill()
 	if j := w.waitForJob(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_LOST {
 		w.t.Errorf("the job: %v", j)
 	}
 	a := follower.wait()
-	w.refused(a, 8, "the log is incomplete", "worker mortal of pool gone holds the rest", "last heard")
+	w.checkRefused(a, 8, "the log is incomplete", "worker mortal of pool gone holds the rest", "last heard")
 	w.t.Logf("who followed the log heard: %s", strings.TrimSpace(a.err))
 	for _, n := range w.cluster.Nodes {
 		a := w.weir(w.capabilityFor(w.adminAt, n), "logs", id)
-		w.refused(a, 8, "worker mortal of pool gone holds the rest")
+		w.checkRefused(a, 8, "worker mortal of pool gone holds the rest")
 		if a.out != came {
 			w.t.Errorf("from %s: %q", n.Name, a.out)
 		}
 	}
 	// The worker comes back, and with it the rest.
 	worker = w.worker("gone", "mortal", capFile, 1)
-	w.until("the log to be complete", func() bool { a = w.weir(w.adminAt, "logs", id); return a.code == 0 })
+	w.waitUntil("the log to be complete", func() bool { a = w.weir(w.adminAt, "logs", id); return a.code == 0 })
 	if a.out != came+"\nJob stopped by its worker: worker restarted\n" {
 		w.t.Errorf("the complete log: %q", a.out)
 	}

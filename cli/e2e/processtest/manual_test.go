@@ -28,7 +28,7 @@ func TestManual(t *testing.T) {
 	t.Parallel()
 	r := startManual(t)
 	r.run("weir pool create --worker-cap worker.cap linux", "worker.cap")
-	r.client("ci")
+	r.createClient("ci")
 	worker := r.worker("linux", "w1", r.path("worker.cap"), 1, "--update-command", "/bin/true")
 	r.runBuild()
 	r.runReadOnlyCommands()
@@ -93,7 +93,7 @@ func (r *runbook) allReady() {
 	var names []string
 	for _, n := range r.cluster.Nodes {
 		names = append(names, n.Name)
-		r.until(n.Name+" to be ready", func() bool { return r.status(n).GetReady() })
+		r.waitUntil(n.Name+" to be ready", func() bool { return r.status(n).GetReady() })
 	}
 	r.untilMembers(strings.Join(names, " "))
 }
@@ -102,7 +102,7 @@ func (r *runbook) allReady() {
 func (r *runbook) runReadOnlyCommands() {
 	r.run("weir status", "CERT ENDS")
 	monitor := r.startCommand("weir monitor -f")
-	r.until("a line of a node's log", func() bool { return monitor.out.has("n1") })
+	r.waitUntil("a line of a node's log", func() bool { return monitor.out.has("n1") })
 	monitor.signal(syscall.SIGINT)
 	r.run("weir monitor n1 --level warn", "")
 	r.run("weir debug", ".tar.gz")
@@ -115,12 +115,12 @@ func (r *runbook) runReadOnlyCommands() {
 	r.run("weir jobs --stale --node n1.example.org:7000", "succeeded")
 	r.run("weir logs -f 1 --stale --node n1.example.org:7000", "built\n")
 	events := r.startCommand("weir events -f --node n1.example.org:7000")
-	r.until("an event", func() bool { r.runBuild(); return events.out.has("job-ended") })
+	r.waitUntil("an event", func() bool { r.runBuild(); return events.out.has("job-ended") })
 	events.signal(syscall.SIGINT)
 	if a := r.startCommand("weir worker check command").wait(); a.code > 1 || !strings.Contains(a.out, "command") { // 1: not on this machine
 		r.t.Errorf("weir worker check: %+v", a)
 	}
-	r.until("the time to be right already", func() bool {
+	r.waitUntil("the time to be right already", func() bool {
 		return strings.Contains(r.startCommand("weir raft set-time").wait().err, "needs no correction")
 	})
 }
@@ -136,17 +136,17 @@ func (r *runbook) rotateGossipKey() {
 func (r *runbook) backUp() {
 	r.here["/mnt/backups/weir"] = r.t.TempDir()
 	r.run("weir cap create backup --file backup.cap", "backup.cap")
-	r.refused(r.weir(r.path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
+	r.checkRefused(r.weir(r.path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
 	r.runBackupAgent("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
 	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
 	r.typed[toS3] = true // or reported as skipped
 	r.t.Run("s3", func(t *testing.T) {
 		own := *r
-		own.world = r.in(t)
+		own.world = r.forSubtest(t)
 		bucket := own.startS3()
 		own.runBackupAgent(toS3, filepath.Join(bucket, "weir"))
 	})
-	r.until("a snapshot on standard output", func() bool {
+	r.waitUntil("a snapshot on standard output", func() bool {
 		a := r.startCommand("weir snapshot save -").wait()
 		r.must(os.WriteFile(r.path("piped.snap"), []byte(a.out), 0o600))
 		return a.code == 0
@@ -163,7 +163,7 @@ func (r runbook) runBackupAgent(line, dir string) {
 	r.env = slices.Concat(r.env, []string{"WEIR_METRICS_LISTEN=" + metrics})
 	agent := r.startCommand(line)
 	var files []string
-	r.until("a snapshot in "+dir, func() bool {
+	r.waitUntil("a snapshot in "+dir, func() bool {
 		if agent.hasExited() {
 			r.t.Fatalf("%s: %s", line, agent.err)
 		}
@@ -176,7 +176,7 @@ func (r runbook) runBackupAgent(line, dir string) {
 		return len(files) > 0
 	})
 	agent.signal(syscall.SIGTERM)
-	r.succeeds(agent.wait())
+	r.checkSucceeded(agent.wait())
 	r.ok("", "snapshot", "inspect", files[0])
 }
 
@@ -194,7 +194,7 @@ func (r *runbook) startS3() (bucket string) {
 		"posix", "--sidecar", r.t.TempDir(), filepath.Dir(bucket))
 	server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}
 	r.launch(server, "")
-	r.until("the S3 server", func() bool {
+	r.waitUntil("the S3 server", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})
@@ -207,7 +207,7 @@ func (r *runbook) startS3() (bucket string) {
 func (r *runbook) restoreBackup() {
 	r.run("weir snapshot restore weir.snap", "restored the state")
 	for _, n := range r.cluster.Nodes {
-		r.kill(n)
+		r.killNode(n)
 		old := n.DataDir() + ".old"
 		r.must(errors.Join(os.Rename(n.DataDir(), old), os.Mkdir(n.DataDir(), 0o700)))
 		r.must(exec.Command("cp", "-a", filepath.Join(old, "logs"), n.DataDir()).Run())
@@ -234,10 +234,10 @@ func (r *runbook) useNodeConfig(n *local.Node) {
 func (r *runbook) repairNodes() {
 	nodes := r.cluster.Nodes
 	r.run("weir job show 1 --stale --connect "+filepath.Base(r.capabilityFor(r.adminAt, nodes[0])), "succeeded") // n1 has the restored state
-	r.kill(nodes[1])
-	r.client("later") // needs n1, whose log is then newer than that of n2
-	r.kill(nodes[0])
-	r.kill(nodes[2])
+	r.killNode(nodes[1])
+	r.createClient("later") // needs n1, whose log is then newer than that of n2
+	r.killNode(nodes[0])
+	r.killNode(nodes[2])
 	r.useNodeConfig(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
@@ -245,7 +245,7 @@ func (r *runbook) repairNodes() {
 	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)              // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))
-	r.until("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
+	r.waitUntil("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
 	r.useNodeConfig(nodes[1])
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
@@ -277,14 +277,14 @@ func (r *runbook) changeNodes() {
 	r.run("weir raft demote n2", "n2 has no vote")
 	r.run("weir raft promote n2", "n2 votes")
 	r.removeNode("weir raft remove n5", n5)
-	r.kill(n5)
+	r.killNode(n5)
 	r.here["n1.new.example.org:7000"] = r.cluster.Nodes[0].Address
 	r.run("weir cap refresh ci.cap --node n1.new.example.org:7000", "ci.cap now names")
 }
 
 // removeNode checks the member list, because a removal whose response was lost cannot be repeated.
 func (r *runbook) removeNode(line string, n *local.Node) {
-	r.until(line, func() bool {
+	r.waitUntil(line, func() bool {
 		r.startCommand(line).wait()
 		return !strings.Contains(r.run("weir raft list", "n1"), n.Address)
 	})
@@ -304,7 +304,7 @@ func (r *runbook) rotateCA(worker *local.Process) {
 		}
 		r.must(worker.Signal(syscall.SIGHUP))
 	}
-	r.kill(r.cluster.Nodes[1])
+	r.killNode(r.cluster.Nodes[1])
 	r.run("weir tls cert revoke tls/n2/node.pem", "revoked 1 certificate of n2")
 	copyCA()
 	r.removeNode("weir raft remove n2 --force", r.cluster.Nodes[1])

@@ -23,9 +23,9 @@ func TestClusterMoves(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	ci := w.client("ci")
+	ci := w.createClient("ci")
 	unused := w.capabilityFor(ci, w.cluster.Nodes[0])
-	w.worker("p", "w", w.pool("p", nil), 1)
+	w.worker("p", "w", w.createPool("p", nil), 1)
 	leader, followers := w.leader()
 	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // as in the manual
 		w.must(n.Process.Stop())
@@ -34,7 +34,7 @@ func TestClusterMoves(t *testing.T) {
 		w.must(err)
 		w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
 		all := w.dial(w.cluster.Admin, w.cluster.Nodes...)
-		w.until("all nodes to know the address of "+n.Name, func() bool {
+		w.waitUntil("all nodes to know the address of "+n.Name, func() bool {
 			for _, r := range all.Survey(w.ctx) {
 				if !r.Status.GetReady() || !slices.ContainsFunc(r.Status.Members, func(m *pb.Member) bool { return m.Address == n.Address }) {
 					return false
@@ -42,15 +42,15 @@ func TestClusterMoves(t *testing.T) {
 			}
 			return true
 		})
-		w.until("the Go client to see a node", func() bool {
+		w.waitUntil("the Go client to see a node", func() bool {
 			return slices.ContainsFunc(w.admin.Survey(w.ctx), func(r client.NodeReport) bool { return r.Status != nil })
 		})
-		w.until("the command line to remember "+n.Name, func() bool {
+		w.waitUntil("the command line to remember "+n.Name, func() bool {
 			w.weir(ci, "jobs")
 			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(filepath.Dir(binary), "cache", "weir", "members")).Run() == nil
 		})
 		if n == followers[0] { // an election before the move must not leave the worker with the last old address
-			w.until(leader.Name+" to lead", func() bool {
+			w.waitUntil(leader.Name+" to lead", func() bool {
 				if w.status(leader).GetState() == "leader" {
 					return true
 				}
@@ -61,10 +61,10 @@ func TestClusterMoves(t *testing.T) {
 		w.ok(ci, "submit", "--pool", "p", "--", "true")
 	}
 	w.waitForJob(3)
-	w.until("a status", func() bool { return w.weir(ci, "status").code == 0 })
-	w.refused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
-	w.until("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
-	w.refused(w.weir(unused, "status"), 3)
+	w.waitUntil("a status", func() bool { return w.weir(ci, "status").code == 0 })
+	w.checkRefused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
+	w.waitUntil("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
+	w.checkRefused(w.weir(unused, "status"), 3)
 }
 
 // Commands on a stopped node find the others, though its log or its join addresses are outdated.
@@ -72,7 +72,7 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	capFile, ci := w.pool("p", nil), w.client("ci")
+	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	worker := w.worker("p", "w", capFile, 1)
 	job := w.runBuild(ci, "echo", "from before")
 	w.nodeWithLog(job)
@@ -87,12 +87,12 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	}
 	w.must(w.cluster.StartNode(1))
 	w.must(w.cluster.StartNode(2))
-	w.until("recover to see the leader", func() bool {
+	w.waitUntil("recover to see the leader", func() bool {
 		return strings.Contains(strings.ReplaceAll(w.onNode(nodes[0], "recover").out, "\n", " "), "the cluster has a leader")
 	})
 
 	w.must(w.cluster.StartNode(0))
-	w.until("a capability with the new addresses", func() bool {
+	w.waitUntil("a capability with the new addresses", func() bool {
 		said := w.weir("", "cap", "refresh", ci, "--node", nodes[0].Address).err
 		return !slices.ContainsFunc(nodes, func(n *local.Node) bool { return !strings.Contains(said, n.Address) })
 	})
@@ -102,9 +102,9 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 
 	w.must(nodes[0].Process.Stop())
 	var a answer
-	w.until("reset to find the leader", func() bool {
+	w.waitUntil("reset to find the leader", func() bool {
 		a = w.weir("", "server", "reset", "--yes", "--data-dir", nodes[0].DataDir(), "--tls-dir", nodes[0].TLSDir(), "--join", oldJoin)
 		return a.code == 0
 	})
-	w.refused(a, 0, nodes[1].Address, "into --join")
+	w.checkRefused(a, 0, nodes[1].Address, "into --join")
 }

@@ -23,9 +23,9 @@ func TestNetwork(t *testing.T) {
 	t.Parallel()
 	wire := newWire(t)
 	w := start(t, local.Config{Host: wire.outer, Profile: steady})
-	w.client("tests")
-	t.Run("cut", func(t *testing.T) { testShortCut(w.in(t), wire) })
-	t.Run("leader", func(t *testing.T) { testLeaderOutOfReach(w.in(t), wire) })
+	w.createClient("tests")
+	t.Run("cut", func(t *testing.T) { testShortCut(w.forSubtest(t), wire) })
+	t.Run("leader", func(t *testing.T) { testLeaderOutOfReach(w.forSubtest(t), wire) })
 }
 
 // defaultLeases is a pool whose leases last as long as with the default profile.
@@ -40,25 +40,25 @@ const cutTime = 5 * time.Second
 // build that ends meanwhile is delivered afterwards, one that is longer never
 // notices, and whoever follows a log misses and repeats nothing.
 func testShortCut(w *world, wire *wire) {
-	capFile := w.pool("cut", defaultLeases())
-	worker := w.startWorker(wire.enter(), "cut", "far", capFile, 4)
-	w.until("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
-	ci := w.clientFromFile(w.client("ci"))
+	capFile := w.createPool("cut", defaultLeases())
+	worker := w.startWorker(wire.nsenterArgs(), "cut", "far", capFile, 4)
+	w.waitUntil("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
+	ci := w.clientFromFile(w.createClient("ci"))
 	short, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "short", lines: 100})
 	w.must(err)
 	long, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "long", lines: 20_000})
 	w.must(err)
 	waiting := w.gatedJob("cut", "waiting")
-	w.until("all builds", func() bool { return w.isJobAlive("waiting") && w.exists("ran") && len(w.ledger.countRuns()) == 2 })
-	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(long))
-	w.until("the log's first half", func() bool { return follower.out.has("long line 10000\n") })
+	w.waitUntil("all builds", func() bool { return w.isJobAlive("waiting") && w.exists("ran") && len(w.ledger.countRuns()) == 2 })
+	follower := w.startWeir(w.adminAt, "logs", "-f", fmt.Sprint(long))
+	w.waitUntil("the log's first half", func() bool { return follower.out.has("long line 10000\n") })
 
 	begun := time.Now()
 	wire.cut()
 	w.touch("short")
-	w.until("the short build to end behind the cut", func() bool { return w.ledger.countRuns()[fmt.Sprint(short, " 1 ends")] == 1 })
-	w.until("five seconds", func() bool { return time.Since(begun) >= cutTime })
-	lost := wire.dropped()
+	w.waitUntil("the short build to end behind the cut", func() bool { return w.ledger.countRuns()[fmt.Sprint(short, " 1 ends")] == 1 })
+	w.waitUntil("five seconds", func() bool { return time.Since(begun) >= cutTime })
+	lost := wire.droppedPackets()
 	if j := w.job(short); lost == 0 || j.State != pb.JobState_JOB_STATE_RUNNING {
 		w.t.Errorf("%d packets were dropped, and the job that ended behind the cut: %v", lost, j)
 	}
@@ -85,18 +85,18 @@ func testShortCut(w *world, wire *wire) {
 // quorum and stays; its workers reach it through a follower, the builds go on,
 // and others come.
 func testLeaderOutOfReach(w *world, wire *wire) {
-	capFile := w.pool("oneway", defaultLeases())
+	capFile := w.createPool("oneway", defaultLeases())
 	var workers []*local.Process
 	names := []string{"east", "west"}
 	for _, name := range names {
-		workers = append(workers, w.startWorker(wire.enter(), "oneway", name, capFile, 2))
-		w.until("worker "+name+" to be ready", func() bool { return w.workerState("oneway", name) == "ready" })
+		workers = append(workers, w.startWorker(wire.nsenterArgs(), "oneway", name, capFile, 2))
+		w.waitUntil("worker "+name+" to be ready", func() bool { return w.workerState("oneway", name) == "ready" })
 	}
-	ci := w.clientFromFile(w.client("oneway-ci"))
+	ci := w.clientFromFile(w.createClient("oneway-ci"))
 	var jobs []uint64
 	for i := range 3 { // the third part of these that must not expire together
 		jobs = append(jobs, w.gatedJob("oneway", fmt.Sprintf("job-%d-", i)))
-		w.until("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
+		w.waitUntil("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
 	leader, _ := w.leader()
 	term := w.term(leader)
@@ -106,7 +106,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	begun := time.Now()
 	wire.cutTo(port)
 	for _, name := range names {
-		w.until(name+" to be relayed", func() bool {
+		w.waitUntil(name+" to be relayed", func() bool {
 			by := w.relayedBy("oneway", name)
 			return by != "" && by != leader.Name && w.workerState("oneway", name) == "ready"
 		})
@@ -125,15 +125,15 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 			w.t.Errorf("a job that ran all the while: %v", j)
 		}
 	}
-	w.until("a time to live to pass", func() bool { return time.Since(begun) > 16*time.Second })
+	w.waitUntil("a time to live to pass", func() bool { return time.Since(begun) > 16*time.Second })
 	if now, _ := w.leader(); now != leader || w.term(leader) != term {
 		w.t.Errorf("%s led in term %d, and now %s in term %d", leader.Name, term, now.Name, w.status(now).GetTerm())
 	}
 	if said := nodeLog(leader); strings.Contains(said, "many workers fell silent") {
 		w.t.Error("the leader suspected itself, although its workers were relayed")
 	}
-	w.shows("worker list", "ready via ")
-	if wire.dropped() == 0 {
+	w.awaitOutput("worker list", "ready via ")
+	if wire.droppedPackets() == 0 {
 		w.t.Error("no packet was dropped")
 	}
 	wire.restore()

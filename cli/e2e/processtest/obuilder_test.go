@@ -20,16 +20,16 @@ func TestOBuilderJobs(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	w := start(t, local.Config{Nodes: 1})
-	workerCap, ci := w.pool("images", nil), w.client("ci")
+	workerCap, ci := w.createPool("images", nil), w.createClient("ci")
 	w.worker("images", "plain", workerCap, 4)
 	build := func(spec string, more ...string) *command {
 		file := filepath.Join(w.shared, "job.spec")
 		w.must(os.WriteFile(file, []byte("((from busybox) (shell /bin/sh -c)\n"+spec+")"), 0o600))
-		return w.begin(ci, append([]string{"submit", "--pool", "images", "--obuilder", file}, more...)...)
+		return w.startWeir(ci, append([]string{"submit", "--pool", "images", "--obuilder", file}, more...)...)
 	}
 
 	early := build(`(run (shell "echo ok"))`)
-	w.until("the job to wait for a worker that knows OBuilder", func() bool { return early.err.has("no connected worker of the pool takes obuilder jobs") })
+	w.waitUntil("the job to wait for a worker that knows OBuilder", func() bool { return early.err.has("no connected worker of the pool takes obuilder jobs") })
 	w.worker("images", "builder", workerCap, 4, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
 	if a := early.wait(); a.code != 0 || !strings.Contains(a.out, "Building on builder\n(from busybox)\n") {
 		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
@@ -50,17 +50,17 @@ func TestOBuilderJobs(t *testing.T) {
 	}
 
 	a := build(`(run (shell "df -k /dev/shm; exit 9"))`, "--shm-size", "256MiB", "--pull").wait()
-	w.refused(a, 1, "failed (exit code 9)", `line 2, column 1: (run (shell "df -k /dev/shm; exit 9"))`)
-	w.says(a, " (resolved just now)\n---> using")
-	w.says(a, " 262144 ")
-	w.refused(build(`(rnu x)`).wait(), 2, "job.spec:2:1: unknown operation rnu")
-	w.refused(build(`(run (secrets (pw (target /pw))) (shell true))`).wait(), 2, "the spec needs secret pw")
-	w.refused(build(`(copy (src f) (dst /f))`).wait(), 1, "the build has no context to copy from")
+	w.checkRefused(a, 1, "failed (exit code 9)", `line 2, column 1: (run (shell "df -k /dev/shm; exit 9"))`)
+	w.checkOutputHas(a, " (resolved just now)\n---> using")
+	w.checkOutputHas(a, " 262144 ")
+	w.checkRefused(build(`(rnu x)`).wait(), 2, "job.spec:2:1: unknown operation rnu")
+	w.checkRefused(build(`(run (secrets (pw (target /pw))) (shell true))`).wait(), 2, "the spec needs secret pw")
+	w.checkRefused(build(`(copy (src f) (dst /f))`).wait(), 1, "the build has no context to copy from")
 
 	slow := build(`(run (shell "echo begun; sleep 100000"))`)
-	w.until("the build to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.waitUntil("the build to run", func() bool { return slow.out.has("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
-	w.refused(slow.wait(), 5)
+	w.checkRefused(slow.wait(), 5)
 	left, err := os.ReadDir(filepath.Join(w.cluster.WorkerDir("builder"), "state", "obuilder", "sandbox", "state"))
 	if err != nil || len(left) != 0 {
 		t.Errorf("containers are left: %v, %v", left, err)

@@ -20,29 +20,29 @@ func TestOperatorCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
-	w.client("tests")
-	t.Run("drain", func(t *testing.T) { testDrainCommand(w.in(t)) })
-	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.in(t)) })
-	t.Run("rerun", func(t *testing.T) { testRerun(w.in(t)) })
-	t.Run("rules", func(t *testing.T) { testRules(w.in(t)) })
-	t.Run("evict", func(t *testing.T) { testEvict(w.in(t)) })
-	t.Run("support", func(t *testing.T) { testSupport(w.in(t)) })
-	t.Run("update", func(t *testing.T) { testUpdate(w.in(t)) })
+	w.createClient("tests")
+	t.Run("drain", func(t *testing.T) { testDrainCommand(w.forSubtest(t)) })
+	t.Run("pool-pause", func(t *testing.T) { testPoolPause(w.forSubtest(t)) })
+	t.Run("rerun", func(t *testing.T) { testRerun(w.forSubtest(t)) })
+	t.Run("rules", func(t *testing.T) { testRules(w.forSubtest(t)) })
+	t.Run("evict", func(t *testing.T) { testEvict(w.forSubtest(t)) })
+	t.Run("support", func(t *testing.T) { testSupport(w.forSubtest(t)) })
+	t.Run("update", func(t *testing.T) { testUpdate(w.forSubtest(t)) })
 }
 
 // testDrainCommand: weir worker drain waits for running jobs, even if the leader dies. The worker stays
 // paused after a restart, until it is unpaused.
 func testDrainCommand(w *world) {
-	capFile := w.pool("drain", &pb.PoolConfig{BackoffMs: 50})
+	capFile := w.createPool("drain", &pb.PoolConfig{BackoffMs: 50})
 	worker := w.worker("drain", "w1", capFile, 2)
 	runs := w.gatedJob("drain", "runs")
-	w.until("the build", func() bool { return w.isJobAlive("runs") })
-	drain := w.begin(w.adminAt, "worker", "drain", "drain", "w1", "--reason", "new disk")
-	w.until("the pause", func() bool { return drain.err.has("1 job is still running on 1 worker: w1") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("runs") })
+	drain := w.startWeir(w.adminAt, "worker", "drain", "drain", "w1", "--reason", "new disk")
+	w.waitUntil("the pause", func() bool { return drain.err.has("1 job is still running on 1 worker: w1") })
 	waits := w.gatedJob("drain", "waits")
 	leader, _ := w.leader()
-	w.kill(leader)
-	w.until("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
+	w.killNode(leader)
+	w.waitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
 	w.restartNode(leader)
 	w.waitForExplanation(waits, `the only suitable worker, "w1", is paused by an operator: new disk`)
 	w.touch("runs-1")
@@ -54,11 +54,11 @@ func testDrainCommand(w *world) {
 	}
 	w.must(worker.Stop())
 	w.startWorker(nil, "drain", "w1", capFile, 2)
-	w.until("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
+	w.waitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
 	for line, part := range map[string]string{
 		"worker list drain": "paused", "worker show drain w1": "new disk", "pool show drain": "new disk",
 	} {
-		w.shows(line, part)
+		w.awaitOutput(line, part)
 	}
 	if j := w.job(waits); j.State != pb.JobState_JOB_STATE_QUEUED {
 		w.t.Errorf("the job that waits: %v", j)
@@ -71,7 +71,7 @@ func testDrainCommand(w *world) {
 	w.waitForJob(waits)
 	w.ok(w.adminAt, "worker", "pause", "drain", "w8", "--auto-create", "--reason", "not yet")
 	w.startWorker(nil, "drain", "w8", capFile, 1)
-	w.until("the new worker to be paused", func() bool { return w.workerState("drain", "w8") == "paused" })
+	w.waitUntil("the new worker to be paused", func() bool { return w.workerState("drain", "w8") == "paused" })
 	w.ok(w.adminAt, "worker", "pause", "drain", "w8")
 	if out := w.ok(w.adminAt, "worker", "show", "drain", "w8"); !strings.Contains(out, "not yet") {
 		w.t.Errorf("paused again without a reason:\n%s", out)
@@ -79,7 +79,7 @@ func testDrainCommand(w *world) {
 	if a := w.weir(w.adminAt, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.code != 0 || !strings.Contains(a.err, "paused 3 workers of pool drain") {
 		w.t.Errorf("pause: exit code %d, %s", a.code, a.err)
 	}
-	w.refused(w.weir(w.adminAt, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
+	w.checkRefused(w.weir(w.adminAt, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
 	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "kept 1 paused worker") {
 		w.t.Errorf("forget --all, with one that is paused: exit code %d, %s", a.code, a.err)
 	}
@@ -87,14 +87,14 @@ func testDrainCommand(w *world) {
 	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "removed worker gone3 of pool drain") || strings.Contains(a.err, "w8") {
 		w.t.Errorf("forget --all: exit code %d, %s", a.code, a.err)
 	}
-	w.refused(w.weir(w.adminAt, "worker", "forget", "drain"), 2, "--all")
-	w.refused(w.weir(w.adminAt, "worker", "pause", "drain"), 2, "--all")
-	w.refused(w.weir(w.adminAt, "worker", "pause", "drain", "w1", "w9"), 4, `no worker "w9"`)
+	w.checkRefused(w.weir(w.adminAt, "worker", "forget", "drain"), 2, "--all")
+	w.checkRefused(w.weir(w.adminAt, "worker", "pause", "drain"), 2, "--all")
+	w.checkRefused(w.weir(w.adminAt, "worker", "pause", "drain", "w1", "w9"), 4, `no worker "w9"`)
 }
 
 // testPoolPause: a paused pool takes jobs and starts none.
 func testPoolPause(w *world) {
-	capFile := w.pool("paused", nil)
+	capFile := w.createPool("paused", nil)
 	w.worker("paused", "p1", capFile, 1)
 	w.ok(w.adminAt, "pool", "pause", "paused", "--reason", "moving house")
 	w.ok(w.adminAt, "pool", "pause", "paused")
@@ -110,30 +110,30 @@ func testPoolPause(w *world) {
 	if out := w.ok(w.adminAt, "client", "list"); !strings.Contains(out, "2.5") {
 		w.t.Error(out)
 	}
-	w.refused(w.weir(w.adminAt, "client", "set-rate", "tests", "0"), 2, "above 0")
-	w.refused(w.weir(w.adminAt, "client", "set-limits", "tests"), 2, "--max-queued")
+	w.checkRefused(w.weir(w.adminAt, "client", "set-rate", "tests", "0"), 2, "above 0")
+	w.checkRefused(w.weir(w.adminAt, "client", "set-limits", "tests"), 2, "--max-queued")
 	w.ok(w.adminAt, "client", "set-limits", "tests", "--max-queued", "70")
 	w.ok(w.adminAt, "client", "set-rate", "tests", "0.5", "--pool", "paused")
 	out := w.ok(w.adminAt, "client", "set-limits", "tests", "--pool", "paused", "--max-running", "8", "--max-urgent-per-hour", "90")
 	if rows := strings.Join(strings.Fields(out), " "); !strings.Contains(rows, "tests 2.5 70 jobs - -") || !strings.Contains(rows, "in paused 0.5 - 8 jobs 90 jobs") {
 		w.t.Errorf("the client is shown as\n%s", out)
 	}
-	w.refused(w.weir(w.adminAt, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
+	w.checkRefused(w.weir(w.adminAt, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
 }
 
 // testEvict: an evicted job runs on another worker, its first build is killed, and no attempt counts as
 // failed. A client that follows its log moves on to the next attempt.
 func testEvict(w *world) {
-	capFile := w.pool("evict", &pb.PoolConfig{Attempts: 1})
+	capFile := w.createPool("evict", &pb.PoolConfig{Attempts: 1})
 	w.worker("evict", "e1", capFile, 2)
 	id := w.gatedJob("evict", "job")
-	w.until("the build", func() bool { return w.isJobAlive("job") })
-	follower := w.begin(w.adminAt, "logs", "-f", fmt.Sprint(id))
-	w.until("the log", func() bool { return follower.out.has("Building on e1\n") })
-	w.refused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
+	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
+	follower := w.startWeir(w.adminAt, "logs", "-f", fmt.Sprint(id))
+	w.waitUntil("the log", func() bool { return follower.out.has("Building on e1\n") })
+	w.checkRefused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
 	w.ok(w.adminAt, "worker", "pause", "evict", "e1")
 	w.ok(w.adminAt, "worker", "evict", "evict", "e1", fmt.Sprint(id), "--reason", "new disk")
-	took := w.until("the build to die", func() bool { return !w.isJobAlive("job") })
+	took := w.waitUntil("the build to die", func() bool { return !w.isJobAlive("job") })
 	w.t.Logf("the build died %v after the eviction", took.Round(time.Millisecond))
 	w.worker("evict", "e2", capFile, 2)
 	w.touch("job-2")
@@ -149,12 +149,12 @@ func testEvict(w *world) {
 
 // testRerun: failed jobs are found and rerun. Only finished jobs can be rerun.
 func testRerun(w *world) {
-	capFile := w.pool("rerun", nil)
+	capFile := w.createPool("rerun", nil)
 	w.worker("rerun", "r1", capFile, 2)
 	run := func(code string, hint string) string {
 		a := w.weir(w.adminAt, "submit", "--client", "tests", "--pool", "rerun", "--cache-hint", hint, "--detach", "--", "sh", "-c", "exit "+code)
 		id := strings.TrimSpace(a.out)
-		w.until("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nsettled ") })
+		w.waitUntil("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nsettled ") })
 		return id
 	}
 	good, bad, killed := run("0", "x"), run("3", "x"), run("137", "y")
@@ -182,7 +182,7 @@ func testRerun(w *world) {
 	// A job that cannot be rerun does not block the others.
 	file := func(name string) string { return filepath.Join(w.shared, name) }
 	w.ok(w.adminAt, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))
-	w.refused(w.weir(file("leaver.cap"), "submit", "--pool", "rerun", "--", "sh", "-c", "exit 5"), 1, "")
+	w.checkRefused(w.weir(file("leaver.cap"), "submit", "--pool", "rerun", "--", "sh", "-c", "exit 5"), 1, "")
 	last := run("5", "z")
 	w.ok(w.adminAt, "client", "remove", "leaver")
 	a := w.weir(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "5")
@@ -200,9 +200,9 @@ func testRerun(w *world) {
 		w.t.Errorf("nothing has failed in the last millisecond, and these run again: %q", out)
 	}
 	waits := w.gatedJob("rerun", "job")
-	w.refused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has ended")
-	w.refused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
-	w.refused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
+	w.checkRefused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has ended")
+	w.checkRefused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
+	w.checkRefused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")
 	w.waitForJob(waits)
 }

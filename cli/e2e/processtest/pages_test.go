@@ -69,7 +69,7 @@ func (r *runbook) run(line, says string) (said string) {
 			r.t.Logf("%s said:\n%s", line, said)
 		}
 	}()
-	r.until(line+" to say "+says, func() bool {
+	r.waitUntil(line+" to say "+says, func() bool {
 		a := r.startCommand(line).wait()
 		said = a.out + a.err
 		done = a.code == 0 && strings.Contains(said, says)

@@ -22,20 +22,20 @@ func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	workerCap := w.pool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache
-	ci := w.client("ci")
+	workerCap := w.createPool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_OFF, Steal: pb.Switch_SWITCH_OFF}) // so that a job waits for its cache
+	ci := w.createClient("ci")
 	w.worker("p", "w1", workerCap, 1, "--git-cache-limit", "1B") // the repository used last stays
 	r := newRepository(w)
 	defer r.serve()()
 	build := func(url, hint string, argv ...string) *command {
-		return w.begin(ci, append([]string{"submit", "--pool", "p", "--repo", url, "--commit", r.commit, "--cache-hint", hint, "--"}, argv...)...)
+		return w.startWeir(ci, append([]string{"submit", "--pool", "p", "--repo", url, "--commit", r.commit, "--cache-hint", hint, "--"}, argv...)...)
 	}
 	if a := build(r.url(), "app", "true").wait(); a.code != 0 {
 		t.Fatalf("exit code %d\n%s%s", a.code, a.err, a.out)
 	}
 	release := filepath.Join(w.shared, "release")
 	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh", "-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
-	w.until("the worker to be busy with another repository", func() bool { return other.out.has("runs") })
+	w.waitUntil("the worker to be busy with another repository", func() bool { return other.out.has("runs") })
 	known := errors.New("the cluster knows that the first is gone")
 	soon, cancel := context.WithTimeout(w.ctx, testTimeout)
 	defer cancel()

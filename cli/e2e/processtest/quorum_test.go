@@ -33,15 +33,15 @@ func TestLostQuorum(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{})
-	capFile := w.pool("p", nil)
-	ci := w.client("ci")
-	w.client("tests")
+	capFile := w.createPool("p", nil)
+	ci := w.createClient("ci")
+	w.createClient("tests")
 	w.worker("p", "w1", capFile, 4)
 	id := strings.TrimSpace(w.ok(ci, "submit", "--pool", "p", "--detach", "--", "echo", "hello"))
 	_, err := w.readLog(w.admin, 1, 1)
 	w.must(err)
 	running := w.gatedJob("p", "job")
-	w.until("the build", func() bool { return w.isJobAlive("job") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
 	var left *local.Node // with a copy of the log, which two nodes have
 	var down []*local.Node
 	for _, n := range w.cluster.Nodes {
@@ -51,23 +51,23 @@ func TestLostQuorum(t *testing.T) {
 			down = append(down, n)
 		}
 	}
-	w.until("the last node to know all", func() bool {
+	w.waitUntil("the last node to know all", func() bool {
 		done, err := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: 1, Stale: true})
 		runs, err2 := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
 		return err == nil && done.State == pb.JobState_JOB_STATE_SETTLED && done.Attempts[0].Log != nil &&
 			err2 == nil && runs.State == pb.JobState_JOB_STATE_RUNNING
 	})
 	wait := fmt.Sprintf("while ! [ -e %s/go-on ]; do sleep 0.05; done", w.shared)
-	build := w.begin(ci, "submit", "--pool", "p", "--", "sh", "-c", wait)
-	brief := w.begin(ci, "submit", "--pool", "p", "--retry-for", "10s", "--", "sh", "-c", wait)
-	log := w.begin(w.adminAt, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
-	events := w.begin(w.adminAt, "events", "-f", "--from", "1")
-	w.until("all to be followed", func() bool {
+	build := w.startWeir(ci, "submit", "--pool", "p", "--", "sh", "-c", wait)
+	brief := w.startWeir(ci, "submit", "--pool", "p", "--retry-for", "10s", "--", "sh", "-c", wait)
+	log := w.startWeir(w.adminAt, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
+	events := w.startWeir(w.adminAt, "events", "-f", "--from", "1")
+	w.waitUntil("all to be followed", func() bool {
 		return events.out.has("job-started") && build.out.has("Building on w1") && brief.out.has("Building on w1") && log.out.has("Building on w1")
 	})
 	w.ok(w.adminAt, "raft", "may-stop", down[0].Name, "--wait", "1m")
 	for _, n := range down {
-		w.kill(n)
+		w.killNode(n)
 	}
 
 	w.checkFollowersReportLostQuorum(left, []*command{build, events}, brief, log)
@@ -89,19 +89,19 @@ func TestLostQuorum(t *testing.T) {
 // checkNoSecondNodeMayStop checks that three commands agree that no second node may be stopped.
 func (w *world) checkNoSecondNodeMayStop(up, down *local.Node) {
 	w.t.Helper()
-	w.until("weir raft may-stop to refuse", func() bool {
+	w.waitUntil("weir raft may-stop to refuse", func() bool {
 		r := w.weir(w.adminAt, "raft", "may-stop", up.Name, "--json")
 		return r.code == 4 && json.Valid([]byte(r.out)) && strings.Contains(r.out, down.Name+" does not answer")
 	})
-	w.until("weir status to agree", func() bool {
+	w.waitUntil("weir status to agree", func() bool {
 		out := w.weir(w.adminAt, "status").out
 		return strings.Contains(out, "Do not stop") && strings.Contains(out, "one at a time: "+down.Name+".")
 	})
-	w.until("weir raft list to agree", func() bool {
+	w.waitUntil("weir raft list to agree", func() bool {
 		out := w.weir(w.adminAt, "raft", "list").out
 		return strings.Count(out, " no\n") == 2 && strings.Count(out, " yes\n") == 1
 	})
-	w.refused(w.weir(w.adminAt, "raft", "may-stop", "n9"), 2, "no node")
+	w.checkRefused(w.weir(w.adminAt, "raft", "may-stop", "n9"), 2, "no node")
 }
 
 // hasLogText reports whether a node's logs contain a text.
@@ -119,7 +119,7 @@ func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*comm
 	w.t.Helper()
 	lost := time.Now()
 	for _, c := range slices.Concat(brief, waiting) {
-		w.until("a follower to say what each node says", func() bool {
+		w.waitUntil("a follower to say what each node says", func() bool {
 			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
 		})
 		if took := time.Since(lost); took > answerWithin+crowd {
@@ -148,7 +148,7 @@ func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running strin
 	worst := make(chan time.Duration, 64)
 	check := func(capFile string, args ...string) func() error {
 		return func() error {
-			a := w.begin(capFile, args...).wait()
+			a := w.startWeir(capFile, args...).wait()
 			worst <- a.took
 			what := strings.Join(args, " ")
 			if a.took > answerWithin+crowd {
@@ -238,9 +238,9 @@ func (w *world) checkStaleReads(ci, id string) {
 func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 	w.t.Helper()
 	args := []string{"submit", "--pool", "p", "--request-key", "step-7", "--detach", "-o", "json", "--", "echo", "once"}
-	first, second := w.begin(ci, args...), w.begin(ci, args...)
+	first, second := w.startWeir(ci, args...), w.startWeir(ci, args...)
 	for _, c := range []*command{first, second} {
-		took := w.until("the submit to say what it waits for", func() bool {
+		took := w.waitUntil("the submit to say what it waits for", func() bool {
 			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
 		})
 		if took > answerWithin+crowd {

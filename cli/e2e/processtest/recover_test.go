@@ -32,24 +32,24 @@ func TestLostMajority(t *testing.T) {
 
 func loseMajority(t *testing.T, nodes int) {
 	w := start(t, local.Config{Nodes: nodes})
-	capFile, ci := w.pool("p", nil), w.client("ci")
-	w.client("tests")
+	capFile, ci := w.createPool("p", nil), w.createClient("ci")
+	w.createClient("tests")
 	w.worker("p", "w1", capFile, 2)
 	first, kept := w.runBuild(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
 	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.nodeWithLog(first)))))
 	running := w.gatedJob("p", "job")
-	w.until("the build", func() bool { return w.isJobAlive("job") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
 	lost, rest := w.cluster.Nodes[:nodes/2+1], w.cluster.Nodes[nodes/2+1:]
 	for _, n := range rest {
-		w.until(n.Name+" to know of it", func() bool {
+		w.waitUntil(n.Name+" to know of it", func() bool {
 			j, err := w.adminFor(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
 			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.status(n).GetAgreedLevel() == fsm.FeatureLevel
 		})
 	}
 	endLoad := w.submitUntilStopped(ci)
-	w.until("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
+	w.waitUntil("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
 	for _, n := range lost {
-		w.kill(n)
+		w.killNode(n)
 		w.must(os.RemoveAll(n.DataDir()))
 	}
 	endLoad()
@@ -60,20 +60,20 @@ func loseMajority(t *testing.T, nodes int) {
 
 	found := map[*local.Node]survivor{}
 	for _, n := range rest {
-		found[n] = w.survivor(n)
+		found[n] = w.inspectSurvivor(n)
 	}
 	rest = slices.SortedFunc(slices.Values(rest), func(a, b *local.Node) int { return found[b].compare(found[a]) })
 	best, names := rest[0], rest[0].Name
 	for _, n := range rest[1:] {
 		names += "," + n.Name
-		w.refused(w.onNode(n, "recover", "--member", names, "--yes"), 4, "run this command there first")
+		w.checkRefused(w.onNode(n, "recover", "--member", names, "--yes"), 4, "run this command there first")
 	}
 	// Only the last survivor has the first build's log.
 	w.must(os.RemoveAll(logsOf(best)))
 	w.must(os.RemoveAll(logsOf(rest[len(rest)-1])))
 	w.must(os.Rename(kept, logsOf(rest[len(rest)-1])))
-	w.refused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
-	w.succeeds(w.onNode(best, "recover", "--member", names, "--yes"))
+	w.checkRefused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
+	w.checkSucceeded(w.onNode(best, "recover", "--member", names, "--yes"))
 	w.restartNode(best)
 	jobs, highest := w.jobsOf("p"), uint64(0)
 	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
@@ -86,8 +86,8 @@ func loseMajority(t *testing.T, nodes int) {
 	}
 	for _, n := range w.cluster.Nodes {
 		if _, survived := found[n]; survived && n != best {
-			w.refused(w.onNode(n, "reset", "--yes"), 4, "waits for this node's build logs")
-			w.succeeds(w.onNode(n, "recover", "--member", names, "--yes"))
+			w.checkRefused(w.onNode(n, "reset", "--yes"), 4, "waits for this node's build logs")
+			w.checkSucceeded(w.onNode(n, "recover", "--member", names, "--yes"))
 		}
 		if n != best {
 			w.restartNode(n)
@@ -105,7 +105,7 @@ func loseMajority(t *testing.T, nodes int) {
 	if a := later.Attempts[0]; a.Lease <= highest {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
-	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
+	w.checkRefused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
 }
 
 func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
@@ -114,7 +114,7 @@ func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
 func (w *world) nodeWithLog(job uint64) *local.Node {
 	w.t.Helper()
 	i := -1
-	w.until("a node with the whole log", func() bool {
+	w.waitUntil("a node with the whole log", func() bool {
 		holders := w.job(job).Attempts[0].GetLog().GetHolders()
 		i = slices.IndexFunc(w.cluster.Nodes, func(n *local.Node) bool { return slices.Contains(holders, w.status(n).GetNodeId()) })
 		return i >= 0
@@ -143,7 +143,7 @@ func (w *world) runBuild(capFile string, argv ...string) uint64 {
 	return w.waitForJob(r.Job).Id
 }
 
-func (w *world) succeeds(a answer) {
+func (w *world) checkSucceeded(a answer) {
 	w.t.Helper()
 	if a.code != 0 {
 		w.t.Fatalf("exit code %d: %s%s", a.code, a.out, a.err)
@@ -168,7 +168,7 @@ type survivor struct {
 	Jobs      []struct{ Jobs int }
 }
 
-func (w *world) survivor(n *local.Node) (s survivor) {
+func (w *world) inspectSurvivor(n *local.Node) (s survivor) {
 	w.t.Helper()
 	a := w.onNode(n, "recover", "-o", "json=v2")
 	if err := json.Unmarshal([]byte(a.out), &s); err != nil || a.code != 0 || s.LastIndex == 0 {

@@ -33,9 +33,9 @@ func TestReleasedData(t *testing.T) {
 			[]string{"ci 20 web", "nightly 2"}, "attempts=5"},
 	} {
 		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
-		unpack(t, "testdata/released-"+r.commit+".tar.zst", dir)
+		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)
 		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
-			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.in(t), store, address, filepath.Join(dir, store)) })
+			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), store, address, filepath.Join(dir, store)) })
 		}
 	}
 }
@@ -53,11 +53,11 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	w.must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
-	node := w.begin("", "server", "--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address,
+	node := w.startWeir("", "server", "--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address,
 		"--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
 	defer func() { node.signal(syscall.SIGTERM); node.wait() }()
 	admin := at("admin.cap")
-	w.until("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
+	w.waitUntil("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
 
 	for _, c := range []struct {
 		args  string
@@ -89,11 +89,11 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	if os.Geteuid() == 0 {
 		flags = append(flags, "--job-user", "nobody")
 	}
-	worker := w.begin("", flags...)
+	worker := w.startWeir("", flags...)
 	defer func() { worker.signal(syscall.SIGKILL); worker.wait() }()
-	w.until("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
+	w.waitUntil("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
 	w.ok(admin, "worker", "unpause", "linux", "w1")
-	w.until("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
+	w.waitUntil("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
 }
 
 // hasLine reports whether some line of text contains all the parts.
@@ -110,7 +110,7 @@ func hasLine(text string, parts []string) bool {
 	return false
 }
 
-func unpack(t *testing.T, archive, dir string) {
+func unpackArchive(t *testing.T, archive, dir string) {
 	t.Helper()
 	f, err := os.Open(archive)
 	if err != nil {
@@ -131,7 +131,7 @@ func unpack(t *testing.T, archive, dir string) {
 			return
 		}
 		if err == nil {
-			err = extract(r, h, filepath.Join(dir, filepath.Clean("/"+h.Name)))
+			err = extractEntry(r, h, filepath.Join(dir, filepath.Clean("/"+h.Name)))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -139,7 +139,7 @@ func unpack(t *testing.T, archive, dir string) {
 	}
 }
 
-func extract(from io.Reader, h *tar.Header, to string) error {
+func extractEntry(from io.Reader, h *tar.Header, to string) error {
 	if h.Typeflag == tar.TypeDir {
 		return os.MkdirAll(to, h.FileInfo().Mode().Perm())
 	}

@@ -16,15 +16,15 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	capFile, ci := w.pool("p", nil), w.client("ci")
+	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	worker := w.worker("p", "w", capFile, 1)
 	holder := w.nodeWithLog(w.runBuild(ci, "echo", "only here"))
 	w.nodeWithLog(w.runBuild(ci, "echo", "and this"))
 	w.must(worker.Stop())
 	a := w.resetOnlyHolder(holder)
-	w.refused(a, 4, "the only copies of some build logs (", "--force")
+	w.checkRefused(a, 4, "the only copies of some build logs (", "--force")
 	a = w.onNode(holder, "reset", "--yes", "--force")
-	w.refused(a, 0, "the only copies of some build logs (", "Do not delete")
+	w.checkRefused(a, 0, "the only copies of some build logs (", "Do not delete")
 }
 
 // The restored state does not know the log, but undoing the restore would need it.
@@ -32,25 +32,25 @@ func TestResetCountsDisplacedLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	capFile, ci := w.pool("p", nil), w.client("ci")
+	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	file := filepath.Join(t.TempDir(), "backup")
 	w.ok(w.adminAt, "snapshot", "save", file)
 	worker := w.worker("p", "w", capFile, 1)
 	holder := w.nodeWithLog(w.runBuild(ci, "echo", "displaced"))
 	w.must(worker.Stop())
 	w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
-	w.refused(w.resetOnlyHolder(holder), 4, "the only copies of some build logs (1, with ", "--force")
-	w.refused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost for good")
+	w.checkRefused(w.resetOnlyHolder(holder), 4, "the only copies of some build logs (1, with ", "--force")
+	w.checkRefused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost for good")
 }
 
 func TestForcedResetCountsJobs(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
-	w.pool("p", nil)
-	w.ok(w.client("ci"), "submit", "--pool", "p", "--detach", "--", "true")
+	w.createPool("p", nil)
+	w.ok(w.createClient("ci"), "submit", "--pool", "p", "--detach", "--", "true")
 	leader, _ := w.leader()
 	w.stopNodes()
-	w.refused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost for good")
+	w.checkRefused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost for good")
 }
 
 func (w *world) stopNodes() {
@@ -70,7 +70,7 @@ func (w *world) resetOnlyHolder(holder *local.Node) (a answer) {
 			w.must(w.cluster.StartNode(i))
 		}
 	}
-	w.until("a leader without the holder", func() bool {
+	w.waitUntil("a leader without the holder", func() bool {
 		a = w.onNode(holder, "reset", "--delete", "--yes")
 		return a.code == 0 || strings.Contains(a.err, "build logs")
 	})

@@ -20,9 +20,9 @@ func TestRestoredClusterKeepsWorkers(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	w.client("tests")
-	ci := w.client("ci")
-	w.worker("linux", "w", w.pool("linux", nil), 4)
+	w.createClient("tests")
+	ci := w.createClient("ci")
+	w.worker("linux", "w", w.createPool("linux", nil), 4)
 	build := func(n int) {
 		t.Helper()
 		for i := range n {
@@ -37,13 +37,13 @@ func TestRestoredClusterKeepsWorkers(t *testing.T) {
 	w.restartNode(node)
 	build(6)
 	w.gatedJob("linux", "lost")
-	w.until("a build that the backup does not know", func() bool { return w.isJobAlive("lost") })
+	w.waitUntil("a build that the backup does not know", func() bool { return w.isJobAlive("lost") })
 
 	w.must(node.Process.Stop())
 	w.must(os.RemoveAll(node.DataDir()))
 	w.must(os.Rename(backup, node.DataDir()))
 	w.restartNode(node)
-	w.until("its end", func() bool { return !w.isJobAlive("lost") })
+	w.waitUntil("its end", func() bool { return !w.isJobAlive("lost") })
 	build(8)
 	jobs := w.jobsOf("linux")
 	if len(jobs) != 10 {

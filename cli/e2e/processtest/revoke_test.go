@@ -42,9 +42,9 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	goodCap, _ := own("good")
 	badCap, badID := own("bad")
 	holds := func(who string, more ...string) *command {
-		c := w.begin(v.ci, append(append([]string{"submit", "--pool", "keys"}, more...), "--secret", "token:"+file, "--",
+		c := w.startWeir(v.ci, append(append([]string{"submit", "--pool", "keys"}, more...), "--secret", "token:"+file, "--",
 			"sh", "-c", fmt.Sprintf(`while ! test -e %s/go; do sleep 0.05; done; wc -c < "$WEIR_SECRETS/token"`, w.shared))...)
-		w.until("a job on "+who, func() bool { return c.out.has("Building on " + who) })
+		w.waitUntil("a job on "+who, func() bool { return c.out.has("Building on " + who) })
 		return c
 	}
 	bad := w.worker("keys", "bad", badCap, 4)
@@ -52,12 +52,12 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	good := w.worker("keys", "good", goodCap, 4, "--label", "who=good")
 	through := holds("good", "--label", "who=good")
 	sealed := func(ci string) *command {
-		return w.begin(ci, "submit", "--pool", "keys", "--secret", "token:"+file, "--", "sh", "-c", `wc -c < "$WEIR_SECRETS/token"`)
+		return w.startWeir(ci, "submit", "--pool", "keys", "--secret", "token:"+file, "--", "sh", "-c", `wc -c < "$WEIR_SECRETS/token"`)
 	}
 
 	w.ok(w.adminAt, "pool", "pause", "keys")
 	older := sealed(v.ci)
-	w.until("the job to be accepted", func() bool { return older.err.has("paused") })
+	w.waitUntil("the job to be accepted", func() bool { return older.err.has("paused") })
 	w.ok(w.adminAt, "cap", "revoke", badID)
 	if code := w.waitForExit(bad); code != 4 || !strings.Contains(workerLog(w, "bad"), "revoked") {
 		t.Errorf("the worker whose capability is revoked: exit code %d: %s", code, workerLog(w, "bad"))
@@ -72,15 +72,15 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	w.ok(v.ci, "cap", "derive", v.ci, "--pool-key", "keys="+key[1], "--file", fresh)
 	newer := sealed(fresh)
 	w.ok(w.adminAt, "pool", "unpause", "keys")
-	w.says(older.wait(), "Building on good\n"+size)
-	w.until("the job to wait for the new key", func() bool { return newer.err.has("has key " + key[1]) })
+	w.checkOutputHas(older.wait(), "Building on good\n"+size)
+	w.waitUntil("the job to wait for the new key", func() bool { return newer.err.has("has key " + key[1]) })
 
 	// The new keys reach the good worker only, while it runs a job.
 	both := filepath.Join(w.cluster.Dir, "good-both.cap")
 	w.ok(goodCap, "cap", "derive", goodCap, "--keys-from", v.workerCap, "--file", both)
 	w.must(os.Rename(both, goodCap))
 	w.must(good.Signal(syscall.SIGHUP))
-	w.says(newer.wait(), "Building on good\n"+size)
+	w.checkOutputHas(newer.wait(), "Building on good\n"+size)
 	w.touch("go")
 	for what, c := range map[string]*command{"that ran on the good worker through it all": through, "that was moved": moved} {
 		a := c.wait()

@@ -26,18 +26,18 @@ func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{LogStore: "wal"}) // in other tests nodes die with bolt
-	capFile := w.pool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})
-	ci := w.client("ci")
+	capFile := w.createPool("p", &pb.PoolConfig{BackoffMs: 50, Attempts: 5})
+	ci := w.createClient("ci")
 	w.worker("p", "w1", capFile, 3)
 	second := w.worker("p", "w2", capFile, 3)
 	load := w.beginLoad(w.clientFromFile(ci))
 
 	leader, followers := w.leader()
-	w.kill(leader)
-	w.until("another leader", func() bool { n, _ := w.leader(); return n != leader })
+	w.killNode(leader)
+	w.waitUntil("another leader", func() bool { n, _ := w.leader(); return n != leader })
 	w.restartNode(leader)
 	for _, n := range followers {
-		w.kill(n)
+		w.killNode(n)
 		load.waitForBuilds(5)
 		w.restartNode(n)
 	}
@@ -61,7 +61,7 @@ func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 // waitUntilBusy waits until a worker runs something, and says how much.
 func (w *world) waitUntilBusy(worker string) (n uint32) {
 	w.t.Helper()
-	w.until(worker+" to run builds", func() bool {
+	w.waitUntil(worker+" to run builds", func() bool {
 		list, err := w.admin.Admin().ListWorkers(w.ctx, &pb.ListWorkersRequest{})
 		w.must(err)
 		for _, k := range list.Workers {
@@ -143,7 +143,7 @@ func (f follower) Log(d *pb.LogData) error {
 func (l *load) waitForBuilds(builds int) {
 	l.w.t.Helper()
 	first := l.count()
-	l.w.until("builds to go on", func() bool { return l.count() >= first+builds })
+	l.w.waitUntil("builds to go on", func() bool { return l.count() >= first+builds })
 }
 
 func (l *load) count() int {
@@ -163,8 +163,8 @@ func (l *load) end() {
 func (w *world) killSubmitter(ci string) {
 	w.t.Helper()
 	b := build{name: "orphan", lines: 100}
-	c := w.begin(ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(w.shared))
-	w.until("the build's first lines", func() bool { return c.out.has("orphan line 50\n") })
+	c := w.startWeir(ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(w.shared))
+	w.waitUntil("the build's first lines", func() bool { return c.out.has("orphan line 50\n") })
 	c.signal(syscall.SIGKILL)
 	if a := c.wait(); strings.Contains(a.out, "orphan line 100") {
 		w.t.Fatal("the build was over before its submitter died")
@@ -186,8 +186,8 @@ func (w *world) submitWithGitServerDown(ci string) {
 	// Another commit, which no worker has a copy of yet.
 	args[6] = repo.nextCommit()
 	stop()
-	c := w.begin(ci, args...)
-	w.until("the attempt to wait", func() bool { return c.out.has("git server " + repo.address + " is unavailable") })
+	c := w.startWeir(ci, args...)
+	w.waitUntil("the attempt to wait", func() bool { return c.out.has("git server " + repo.address + " is unavailable") })
 	defer repo.serve()()
 	if a := c.wait(); a.code != 0 || !strings.Contains(a.out, "\nhello again\n") || strings.Contains(a.err, "worker error") {
 		w.t.Errorf("after the git server came back: exit code %d, %s%s", a.code, a.out, a.err)

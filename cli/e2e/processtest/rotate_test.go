@@ -38,46 +38,46 @@ func TestRevokeAndRotateCA(t *testing.T) {
 			w.must(mtls.CopyTrust(filepath.Join(dir, "ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
 		}
 	}
-	ci, workerCap := w.client("tests"), w.pool("p", nil)
+	ci, workerCap := w.createClient("tests"), w.createPool("p", nil)
 	stale := w.capabilityFor(ci, w.cluster.Nodes...)
 	w.must(os.Chmod(ci, 0o640))
 	worker := w.worker("p", "w", workerCap, 2)
 	build := w.gatedJob("p", "build")
-	w.attempt(build, 1)
+	w.awaitAttempt(build, 1)
 
 	for _, name := range []string{"stolen", "forgotten"} {
 		tls("cert", "create", "--name", name, "--host", "127.0.0.1")
 	}
 	stolen, forgotten := w.callsAsNode(filepath.Join(dir, "stolen")), w.callsAsNode(filepath.Join(dir, "forgotten"))
-	w.until("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
+	w.waitUntil("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
 	w.must(os.Rename(filepath.Join(dir, "stolen"), filepath.Join(t.TempDir(), "taken")))
 	tls("cert", "create", "--name", "stolen", "--host", "127.0.0.1", "--out", filepath.Join(dir, "renewed"))
 	tls("cert", "revoke", filepath.Join(dir, "renewed", "node.pem"))
 	copyCA()
-	w.until("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
+	w.waitUntil("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
 
 	tls("ca", "rotate")
-	w.refused(w.weir("", "tls", "ca", "rotate", "--dir", dir), 2, "has begun")
+	w.checkRefused(w.weir("", "tls", "ca", "rotate", "--dir", dir), 2, "has begun")
 	copyCA()
 	w.refreshCapabilities(2, ci, workerCap, w.adminAt)
 	w.must(worker.Signal(syscall.SIGHUP))
 	w.admin = w.clientFromFile(w.adminAt)
 	for _, n := range w.cluster.Nodes {
 		tls("cert", "create", "--name", n.Name, "--host", "127.0.0.1", "--out", n.TLSDir())
-		w.until(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
+		w.waitUntil(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
 	}
-	w.refused(w.weir("", "tls", "ca", "retire", "--dir", dir), 2, "forgotten/node.pem is still signed by the old CA")
+	w.checkRefused(w.weir("", "tls", "ca", "retire", "--dir", dir), 2, "forgotten/node.pem is still signed by the old CA")
 	w.must(os.RemoveAll(filepath.Join(dir, "forgotten")))
 	tls("ca", "retire")
 	copyCA()
-	w.until("the old CA to be shut out", func() bool { return forgotten() == 0 })
+	w.waitUntil("the old CA to be shut out", func() bool { return forgotten() == 0 })
 	w.refreshCapabilities(1, ci, workerCap, w.adminAt)
 
 	leader, _ := w.leader()
-	w.kill(leader) // the worker needs a new connection
+	w.killNode(leader) // the worker needs a new connection
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	w.finishInFirstAttempt(build)
-	w.refused(w.weir(stale, "jobs"), 3, "is not the pinned one")
+	w.checkRefused(w.weir(stale, "jobs"), 3, "is not the pinned one")
 	if info, err := os.Stat(ci); err != nil || info.Mode() != 0o640 {
 		t.Errorf("the refreshed file: %v, %v", info, err)
 	}
@@ -92,7 +92,7 @@ func TestRevokeAndRotateCA(t *testing.T) {
 func (w *world) refreshCapabilities(cas int, files ...string) {
 	w.t.Helper()
 	for _, file := range files {
-		w.until(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
+		w.waitUntil(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
 			w.ok("", "cap", "refresh", file)
 			c, err := capability.Load(file)
 			w.must(err)
@@ -146,7 +146,7 @@ func TestRotateGossipKey(t *testing.T) {
 	keys := func(args ...string) answer { return w.weir(w.adminAt, append([]string{"gossip", "keys"}, args...)...) }
 	allUse := func(id string) {
 		want := fmt.Sprintf("n1 %s - n2 n3 n2 %[1]s - n1 n3 n3 %[1]s - n1 n2", id)
-		w.until(want, func() bool { return strings.HasSuffix(strings.Join(strings.Fields(keys("list").out), " "), want) })
+		w.waitUntil(want, func() bool { return strings.HasSuffix(strings.Join(strings.Fields(keys("list").out), " "), want) })
 	}
 	idOf := func(file string) string {
 		key, err := raftnode.ReadGossipKey(file)
@@ -154,13 +154,13 @@ func TestRotateGossipKey(t *testing.T) {
 		return gossipkey.ID(key)
 	}
 	allUse(idOf(oldFile))
-	w.refused(keys("use", "0123"), 4, "weir gossip keys add")
+	w.checkRefused(keys("use", "0123"), 4, "weir gossip keys add")
 	w.ok(w.adminAt, "gossip", "keys", "add", newFile)
-	w.refused(keys("add", filepath.Join(dir, "third.key")), 4, "two gossip keys already")
-	w.refused(keys("remove", idOf(oldFile)), 4, "uses gossip key")
+	w.checkRefused(keys("add", filepath.Join(dir, "third.key")), 4, "two gossip keys already")
+	w.checkRefused(keys("remove", idOf(oldFile)), 4, "uses gossip key")
 	w.ok(w.adminAt, "gossip", "keys", "use", idOf(newFile))
 	w.ok(w.adminAt, "gossip", "keys", "remove", idOf(oldFile))
-	w.kill(w.cluster.Nodes[0])
+	w.killNode(w.cluster.Nodes[0])
 	w.restartNode(w.cluster.Nodes[0])
 	allUse(idOf(newFile))
 }

@@ -15,9 +15,9 @@ import (
 // testRules is when builds run, and when again: a client's limit that is older than
 // the pool, its priorities, and exit codes after which a build is tried again.
 func testRules(w *world) {
-	few := w.client("few")
+	few := w.createClient("few")
 	w.ok(w.adminAt, "client", "set-max-running", "few", "1")
-	w.worker("rules", "rules1", w.pool("rules", &pb.PoolConfig{Attempts: 2, BackoffMs: 50}), 4)
+	w.worker("rules", "rules1", w.createPool("rules", &pb.PoolConfig{Attempts: 2, BackoffMs: 50}), 4)
 	begin := func(script string, flags ...string) uint64 {
 		w.t.Helper()
 		args := append([]string{"submit", "--pool", "rules", "--detach"}, flags...)
@@ -29,7 +29,7 @@ func testRules(w *world) {
 	first := begin(fmt.Sprintf("while ! [ -e %s ]; do sleep 0.05; done", filepath.Join(w.shared, "gate")))
 	low := begin("echo low >>" + order)
 	high := begin("echo high >>"+order, "--priority", "9")
-	w.until("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
+	w.waitUntil("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
 	for _, id := range []uint64{low, high} {
 		w.waitForExplanation(id, "client few has reached its limit of 1 running job in this pool")
 	}

@@ -18,51 +18,51 @@ func TestSandboxJobs(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
 	w := start(t, local.Config{Nodes: 1})
-	workerCap, ci := w.pool("images", nil), w.client("ci")
+	workerCap, ci := w.createPool("images", nil), w.createClient("ci")
 	w.worker("images", "plain", workerCap, 4)
 	w.worker("images", "boxes", workerCap, 4, "--allow-sandbox", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
 	const memoryHog = "x=xxxxxxxxxxxxxxxx; while :; do x=$x$x; done"
 	run := func(script string, more ...string) *command {
 		argv := append([]string{"submit", "--pool", "images", "--image", "busybox"}, more...)
-		return w.begin(ci, append(argv, "--", "sh", "-c", script)...)
+		return w.startWeir(ci, append(argv, "--", "sh", "-c", script)...)
 	}
 
 	r := newRepository(w)
 	defer r.serve()()
 	next := r.nextCommit()
-	w.says(run("cat README .git/shallow", "--repo", r.url(), "--commit", next, "--no-history").wait(), "hello again\n"+next+"\nJob succeeded\n")
+	w.checkOutputHas(run("cat README .git/shallow", "--repo", r.url(), "--commit", next, "--no-history").wait(), "hello again\n"+next+"\nJob succeeded\n")
 	a := run(`cat README; cat .git/HEAD; pwd; stat -c %u README; echo "$A"; ls /sys/class/net`, "--repo", r.url(), "--commit", r.commit, "--env", "A=b").wait()
-	w.says(a, "hello from git\n"+r.commit+"\n/workspace\n0\nb\nlo\nJob succeeded\n")
+	w.checkOutputHas(a, "hello from git\n"+r.commit+"\n/workspace\n0\nb\nlo\nJob succeeded\n")
 	a = run("df -k /dev/shm; kill -TERM $$", "--shm-size", "256MiB", "--pull").wait()
-	w.refused(a, 1, "failed (exit code 143)")
-	w.says(a, " (resolved just now)\n---> using")
-	w.says(a, " 262144 ")
-	w.refused(run("exit 9").wait(), 1, "failed (exit code 9)")
-	w.refused(run(memoryHog, "--memory", "32MiB", "--cpu", "0.5").wait(), 1, "exceeded its memory limit")
-	onHost := w.begin(ci, "submit", "--pool", "images", "--memory", "32MiB", "--", "sh", "-c", memoryHog)
-	w.refused(onHost.wait(), 1, "exceeded its memory limit")
-	w.refused(run("true", "--memory", "1KiB").wait(), 4, "is 1KiB of memory")
-	w.refused(run("true", "--network", "bridge").wait(), 4, "use none or host")
-	w.refused(w.begin(ci, "submit", "--pool", "images", "--image", "busybox").wait(), 2, "needs a command")
-	w.refused(w.begin(ci, "submit", "--pool", "images", "--network", "host", "--", "true").wait(), 2, "--network has no effect with a command")
+	w.checkRefused(a, 1, "failed (exit code 143)")
+	w.checkOutputHas(a, " (resolved just now)\n---> using")
+	w.checkOutputHas(a, " 262144 ")
+	w.checkRefused(run("exit 9").wait(), 1, "failed (exit code 9)")
+	w.checkRefused(run(memoryHog, "--memory", "32MiB", "--cpu", "0.5").wait(), 1, "exceeded its memory limit")
+	onHost := w.startWeir(ci, "submit", "--pool", "images", "--memory", "32MiB", "--", "sh", "-c", memoryHog)
+	w.checkRefused(onHost.wait(), 1, "exceeded its memory limit")
+	w.checkRefused(run("true", "--memory", "1KiB").wait(), 4, "is 1KiB of memory")
+	w.checkRefused(run("true", "--network", "bridge").wait(), 4, "use none or host")
+	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--image", "busybox").wait(), 2, "needs a command")
+	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--network", "host", "--", "true").wait(), 2, "--network has no effect with a command")
 
 	// A line of a gigabyte harms nobody: the log is cut off, and the job goes on.
 	a = run("dd if=/dev/zero bs=1048576 count=1024; exit 4", "--log-limit", "1MiB").wait()
-	w.refused(a, 1, "failed (exit code 4)")
+	w.checkRefused(a, 1, "failed (exit code 4)")
 	if len(a.out) > 2<<20 {
 		t.Errorf("%d bytes of a log that is limited to 1 MiB", len(a.out))
 	}
 
 	slow := run("trap 'echo tidied; exit' TERM; echo begun; while :; do sleep 0.1; done")
-	w.until("the command to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.waitUntil("the command to run", func() bool { return slow.out.has("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
 	a = slow.wait()
-	w.refused(a, 5)
-	w.says(a, "\ntidied\n")
+	w.checkRefused(a, 5)
+	w.checkOutputHas(a, "\ntidied\n")
 }
 
-// says checks that a text is in the output of a command.
-func (w *world) says(a answer, part string) {
+// checkOutputHas checks that a text is in the output of a command.
+func (w *world) checkOutputHas(a answer, part string) {
 	w.t.Helper()
 	if !strings.Contains(a.out, part) {
 		w.t.Errorf("exit code %d, and it does not say %q:\n%s%s", a.code, part, a.err, a.out)

@@ -51,18 +51,18 @@ func TestPoolKeys(t *testing.T) {
 	v := newVault(w, "keys")
 	value, file := v.newSecret("token")
 	tell := func(ci string, more ...string) *command {
-		return w.begin(ci, append(append([]string{"submit", "--pool", "keys", "--secret", "token:" + file}, more...),
+		return w.startWeir(ci, append(append([]string{"submit", "--pool", "keys", "--secret", "token:" + file}, more...),
 			"--", "sh", "-c", `wc -c < "$WEIR_SECRETS/token"`)...)
 	}
 	size := fmt.Sprintf("%d\n", len(value)+1)
 
 	// A worker whose capability came without the key.
-	keyless, _ := w.capability("keyless", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"keys"}})
+	keyless, _ := w.createCapability("keyless", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"keys"}})
 	w.worker("keys", "keyless", keyless, 4)
 	waits := tell(v.ci)
-	w.until("the job to say why it waits", func() bool { return waits.err.has("no connected worker of the pool has key ") })
+	w.waitUntil("the job to say why it waits", func() bool { return waits.err.has("no connected worker of the pool has key ") })
 	left := w.worker("keys", "left-out", v.workerCap, 4) // holds the first key, for ever
-	w.says(waits.wait(), size)
+	w.checkOutputHas(waits.wait(), size)
 	_ = left
 
 	// A worker with a capability of its own, which has the pool's key.
@@ -71,8 +71,8 @@ func TestPoolKeys(t *testing.T) {
 	w.ok(own, "cap", "derive", own, "--keys-from", v.workerCap, "--file", both)
 	mine := w.worker("keys", "mine", both, 4)
 
-	before := w.begin(v.ci, "submit", "--pool", "keys", "--", "sh", "-c", fmt.Sprintf("while ! test -e %s/go; do sleep 0.05; done", w.shared))
-	w.until("the job that runs through it all", func() bool { return before.out.has("Building on ") })
+	before := w.startWeir(v.ci, "submit", "--pool", "keys", "--", "sh", "-c", fmt.Sprintf("while ! test -e %s/go; do sleep 0.05; done", w.shared))
+	w.waitUntil("the job that runs through it all", func() bool { return before.out.has("Building on ") })
 	held := filepath.Join(w.cluster.Dir, "rotated.cap")
 	text, err := os.ReadFile(v.workerCap)
 	w.must(err)
@@ -84,11 +84,11 @@ func TestPoolKeys(t *testing.T) {
 	}
 
 	// The submit capability names the old key.
-	w.refused(tell(v.ci).wait(), 2, key[1], "Either the key was rotated or a node is compromised", "weir cap derive", "Nothing was sent")
+	w.checkRefused(tell(v.ci).wait(), 2, key[1], "Either the key was rotated or a node is compromised", "weir cap derive", "Nothing was sent")
 	fresh := filepath.Join(w.cluster.Dir, "ci-new.cap")
 	w.ok(v.ci, "cap", "derive", v.ci, "--pool-key", "keys="+key[1], "--file", fresh)
 	sealed := tell(fresh)
-	w.until("the job to wait for the new key", func() bool { return sealed.err.has("has key " + key[1]) })
+	w.waitUntil("the job to wait for the new key", func() bool { return sealed.err.has("has key " + key[1]) })
 
 	// The new keys reach one worker.
 	newer := filepath.Join(w.cluster.Dir, "own-newer.cap")
@@ -96,7 +96,7 @@ func TestPoolKeys(t *testing.T) {
 	w.must(os.Rename(newer, both))
 	w.must(mine.Signal(syscall.SIGHUP))
 	a := sealed.wait()
-	w.says(a, "Building on mine\n"+size)
+	w.checkOutputHas(a, "Building on mine\n"+size)
 	w.touch("go")
 	if a := before.wait(); a.code != 0 || strings.Count(a.out, "Building on") != 1 {
 		t.Errorf("the job that ran through it all: exit code %d\n%s%s", a.code, a.err, a.out)
@@ -108,6 +108,6 @@ func TestPoolKeys(t *testing.T) {
 	if strings.Contains(fmt.Sprintf("%+v", c), "SECRET-KEY") || len(c.Values(capability.ParamKey)) != 2 {
 		t.Errorf("the rotated capability: %+v", c)
 	}
-	reader, _ := w.capability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "keys-ci"})
-	w.refused(tell(reader).wait(), 2, "has no key id", key[1])
+	reader, _ := w.createCapability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_SUBMIT, Client: "keys-ci"})
+	w.checkRefused(tell(reader).wait(), 2, "has no key id", key[1])
 }

@@ -37,7 +37,7 @@ func testSecrets(w *world) {
 	if os.Geteuid() != 0 {
 		testenv.Missing(w.t, "needs root: another user's worker runs builds as itself, which can read what it can")
 	}
-	capFile := w.pool("secrets", nil)
+	capFile := w.createPool("secrets", nil)
 	line, err := os.ReadFile(capFile)
 	w.must(err)
 	own, err := capability.Load(capFile)
@@ -46,10 +46,10 @@ func testSecrets(w *world) {
 	state := filepath.Join(dir, "state")
 	w.must(os.Mkdir(dir, 0o755))
 	flags := []string{"worker", "--name", "keeper", "--pool", "secrets", "--state-dir", state, "--allow-command"}
-	w.refused(w.weir(capFile, flags...), 2, "--job-user is missing")
+	w.checkRefused(w.weir(capFile, flags...), 2, "--job-user is missing")
 
-	worker := w.begin(strings.TrimSpace(string(line)), append(flags, "--job-user", "nobody")...)
-	w.until("the worker to be ready", func() bool { return w.workerState("secrets", "keeper") == "ready" })
+	worker := w.startWeir(strings.TrimSpace(string(line)), append(flags, "--job-user", "nobody")...)
+	w.waitUntil("the worker to be ready", func() bool { return w.workerState("secrets", "keeper") == "ready" })
 	key, err := os.ReadFile(filepath.Join(state, "instance-key"))
 	w.must(err)
 	if len(key) < 32 || bytes.Contains(key, []byte("\n\n")) {

@@ -249,7 +249,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 			t.Fatal(err)
 		}
 		w := &world{t: t}
-		w.until("the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
+		w.waitUntil("the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
 		stdin.Close()
 		_ = c.Wait() // there is no such file
 	}

@@ -21,13 +21,13 @@ func TestSnapshots(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
-	w.client("tests")
-	ci := w.client("ci")
-	w.worker("linux", "w", w.pool("linux", nil), 4)
+	w.createClient("tests")
+	ci := w.createClient("ci")
+	w.worker("linux", "w", w.createPool("linux", nil), 4)
 	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
 	build()
 	known := w.gatedJob("linux", "known")
-	w.until("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
+	w.waitUntil("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
 
 	file := filepath.Join(w.cluster.Dir, "weir.snap")
 	_, followers := w.leader()
@@ -38,13 +38,13 @@ func TestSnapshots(t *testing.T) {
 
 	build()
 	lost := w.gatedJob("linux", "lost")
-	late := w.client("late")
-	w.until("a build that the snapshot does not know", func() bool { return w.isJobAlive("lost") })
+	late := w.createClient("late")
+	w.waitUntil("a build that the snapshot does not know", func() bool { return w.isJobAlive("lost") })
 	w.ok(w.capabilityFor(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
-	w.until("its end", func() bool { return !w.isJobAlive("lost") })
+	w.waitUntil("its end", func() bool { return !w.isJobAlive("lost") })
 	w.waitForRetryAfterRestore(known, 2)
-	w.refused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
-	w.refused(w.weir(late, "jobs"), 4, "does not know the capability")
+	w.checkRefused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
+	w.checkRefused(w.weir(late, "jobs"), 4, "does not know the capability")
 	build()
 	if log := w.ok(ci, "logs", "1"); !strings.Contains(log, "hello") {
 		t.Errorf("the log of a build before the snapshot is %q", log)
@@ -63,19 +63,19 @@ func TestSnapshots(t *testing.T) {
 	node := w.cluster.Nodes[0]
 	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
 	starting := func(a answer) bool { return a.code == 3 }
-	w.refused(w.repeat("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
+	w.checkRefused(w.repeatWhile("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
 	w.ok("", append(asNode, "--other-cluster")...)
 	w.waitForRetryAfterRestore(known, 3)
 	build()
-	w.refused(w.weir(ci, "logs", "1"), 4, "log not restored")
-	w.refused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
+	w.checkRefused(w.weir(ci, "logs", "1"), 4, "log not restored")
+	w.checkRefused(w.weir(ci, "job", "show", fmt.Sprint(lost)), 4, "lost in a restore") // no new job has its id
 }
 
 // waitForRetryAfterRestore waits until a job's next attempt runs, and finds that the last one ended with the
 // restore.
 func (w *world) waitForRetryAfterRestore(job uint64, attempt int) {
 	w.t.Helper()
-	w.attempt(job, attempt)
+	w.awaitAttempt(job, attempt)
 	before := w.job(job).Attempts[attempt-2].Outcome
 	if before.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(before.GetMessage(), "restored from a snapshot") {
 		w.t.Errorf("attempt %d of job %d ended with %v", attempt-1, job, before)
@@ -87,7 +87,7 @@ func TestRestoreDoesNotJoinTwoLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	capFile, ci, file := w.pool("p", nil), w.clientFromFile(w.client("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
+	capFile, ci, file := w.createPool("p", nil), w.clientFromFile(w.createClient("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
 	job, err := ci.Submit(w.ctx, submit("p", "sh", "-c", "while echo pid $$; do sleep 0.05; done"))
 	w.must(err)
 	w.ok(w.adminAt, "snapshot", "save", file)

@@ -20,7 +20,7 @@ import (
 func testSupport(w *world) {
 	search, planted := newSecretSearch(), capability.NewToken()
 	search.addValue("a token in a reason", planted.Reveal())
-	w.pool("support", nil)
+	w.createPool("support", nil)
 	w.ok(w.adminAt, "pool", "pause", "support", "--reason", "use "+planted.Reveal())
 	for _, file := range []string{w.adminAt, filepath.Join(w.cluster.Dir, "support-worker.cap")} {
 		c, err := capability.Load(file)
@@ -34,10 +34,10 @@ func testSupport(w *world) {
 	}
 
 	leader, followers := w.leader()
-	follow := w.begin(w.adminAt, "monitor", "-f")
-	w.until("the leader's line", func() bool { return follow.out.has(leader.Name + " INFO  weir.raft: leading") })
+	follow := w.startWeir(w.adminAt, "monitor", "-f")
+	w.waitUntil("the leader's line", func() bool { return follow.out.has(leader.Name + " INFO  weir.raft: leading") })
 	dead := followers[0]
-	w.kill(dead)
+	w.killNode(dead)
 	file := filepath.Join(w.shared, "debug.tar.gz")
 	if a := w.weir(w.adminAt, "debug", "--file", file); a.code != 0 || !strings.Contains(a.err, "not in it: node "+dead.Name) {
 		w.t.Errorf("debug: exit code %d, %s", a.code, a.err)
@@ -61,14 +61,14 @@ func testSupport(w *world) {
 
 	seen := strings.Count(follow.out.String(), dead.Name+" INFO  weir: node starting")
 	w.restartNode(dead)
-	w.until("its new lines", func() bool {
+	w.waitUntil("its new lines", func() bool {
 		return strings.Count(follow.out.String(), dead.Name+" INFO  weir: node starting") == seen+1
 	})
 	if out := w.ok(w.adminAt, "monitor", dead.Name, "--level", "info"); strings.Contains(out, " "+leader.Name+" INFO ") || !strings.Contains(out, "node starting") {
 		w.t.Errorf("the log of %s alone:\n%s", dead.Name, out)
 	}
-	w.refused(w.weir(w.client("nosy"), "monitor", "-f"), 4, "operator")
-	w.refused(w.weir(w.adminAt, "monitor", "n9"), 4, "the nodes are n1, n2, n3")
+	w.checkRefused(w.weir(w.createClient("nosy"), "monitor", "-f"), 4, "operator")
+	w.checkRefused(w.weir(w.adminAt, "monitor", "n9"), 4, "the nodes are n1, n2, n3")
 }
 
 // readArchive returns the files of an archive, without the directory that all are in.

@@ -52,12 +52,12 @@ func testTop(w *world, _ string) {
 	go func() { ended <- cmd.Wait() }()
 	defer func() { _ = cmd.Process.Kill(); <-over }()
 
-	w.until("the cluster to be shown", func() bool { return shown.has("WAITING") && shown.has("a-worker") })
+	w.waitUntil("the cluster to be shown", func() bool { return shown.has("WAITING") && shown.has("a-worker") })
 	if !strings.Contains(shown.String(), "\x1b[?1049h") {
 		w.t.Errorf("it writes over what was on the screen: %q", shown)
 	}
 	id := strings.TrimSpace(w.ok(w.adminAt, "submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--detach", "--", "true"))
-	w.until("the new job to be shown", func() bool { return shown.has("no connected worker") })
+	w.waitUntil("the new job to be shown", func() bool { return shown.has("no connected worker") })
 	w.ok(w.adminAt, "job", "cancel", id)
 	_, err = screen.WriteString("q")
 	w.must(err)

@@ -23,16 +23,16 @@ func TestRestoreCanBeUndone(t *testing.T) {
 	t.Parallel()
 	w, other := start(t, local.Config{Nodes: 1}), start(t, local.Config{Nodes: 1})
 	old, foreign := filepath.Join(w.cluster.Dir, "old.snap"), filepath.Join(w.cluster.Dir, "foreign.snap")
-	other.worker("p", "w", other.pool("p", nil), 1)
-	other.nodeWithLog(other.runBuild(other.client("ci"), "echo", "job 1 of another cluster"))
+	other.worker("p", "w", other.createPool("p", nil), 1)
+	other.nodeWithLog(other.runBuild(other.createClient("ci"), "echo", "job 1 of another cluster"))
 	other.ok(other.adminAt, "snapshot", "save", foreign)
 
-	w.until("the feature level", func() bool { return w.status(w.cluster.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
-	capFile, ci := w.pool("p", nil), w.client("ci")
+	w.waitUntil("the feature level", func() bool { return w.status(w.cluster.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
+	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	waiting, err := w.clientFromFile(ci).Submit(w.ctx, submit("p", "sh", "-c", "echo $$"))
 	w.must(err)
 	w.ok(w.adminAt, "snapshot", "save", old)
-	w.refused(w.weir(w.adminAt, "snapshot", "save", foreign), 2, "another cluster", "--force")
+	w.checkRefused(w.weir(w.adminAt, "snapshot", "save", foreign), 2, "another cluster", "--force")
 	w.worker("p", "w", capFile, 1)
 	logs := map[uint64]string{}
 	for _, job := range []uint64{w.waitForJob(waiting.Job).Id, w.runBuild(ci, "echo", "later")} {
@@ -47,7 +47,7 @@ func TestRestoreCanBeUndone(t *testing.T) {
 		}
 		w.ok(w.adminAt, strings.Fields(command[1])...)
 		for job, want := range logs {
-			w.until(fmt.Sprint("the log of job ", job), func() bool { return w.weir(ci, "logs", fmt.Sprint(job)).out == want })
+			w.waitUntil(fmt.Sprint("the log of job ", job), func() bool { return w.weir(ci, "logs", fmt.Sprint(job)).out == want })
 		}
 	}
 
@@ -56,7 +56,7 @@ func TestRestoreCanBeUndone(t *testing.T) {
 	piped := exec.Command(w.program, "snapshot", "restore", "-", "--yes")
 	piped.Stdin = bytes.NewReader(data)
 	a := w.launch(piped, w.adminAt).wait()
-	w.refused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
+	w.checkRefused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
 	w.waitForJob(waiting.Job) // once more, with another log
 	w.nodeWithLog(waiting.Job)
 	w.must(w.cluster.Nodes[0].Process.Stop()) // the displaced logs outlast a restart

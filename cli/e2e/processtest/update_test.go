@@ -14,7 +14,7 @@ import (
 // testUpdate: workers update themselves one at a time, each keeping its process id, while a build runs and
 // the leader dies. A failed canary stops the rollout. A worker without an update command is never asked.
 func testUpdate(w *world) {
-	capFile := w.pool("update", nil)
+	capFile := w.createPool("update", nil)
 	updates := filepath.Join(w.cluster.Dir, "updates")
 	script := filepath.Join(w.cluster.Dir, "update-worker")
 	install := func(body string) {
@@ -28,13 +28,13 @@ func testUpdate(w *world) {
 		pids = append(pids, strconv.Itoa(p.Pid()))
 	}
 	job := w.gatedJob("update", "job")
-	busy := w.attempt(job, 1).Worker
+	busy := w.awaitAttempt(job, 1).Worker
 
-	c := w.begin(w.adminAt, "worker", "update", "update", "--parallel", "1")
-	w.until("the wait for the build", func() bool { return c.err.has(busy + " is waiting for 1 job\n") })
+	c := w.startWeir(w.adminAt, "worker", "update", "update", "--parallel", "1")
+	w.waitUntil("the wait for the build", func() bool { return c.err.has(busy + " is waiting for 1 job\n") })
 	leader, _ := w.leader()
-	w.kill(leader)
-	w.until("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
+	w.killNode(leader)
+	w.waitUntil("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
 	w.restartNode(leader)
 	w.touch("job-1")
 	if a := c.wait(); a.code != 0 || !strings.Contains(a.err, "updated 3 of 3 workers in pool update") ||
@@ -54,7 +54,7 @@ func testUpdate(w *world) {
 
 	install("echo one; echo no such release >&2; exit 3\n")
 	a := w.weir(w.adminAt, "worker", "update", "update", "u2", "u3")
-	w.refused(a, 7, "is back as it was: the update failed", "exit status 3: no such release", "1 other worker was not updated")
+	w.checkRefused(a, 7, "is back as it was: the update failed", "exit status 3: no such release", "1 other worker was not updated")
 	if a.err != "" && strings.Contains(a.err, "u3 ") {
 		w.t.Errorf("the other was begun: %s", a.err)
 	}
@@ -64,6 +64,6 @@ func testUpdate(w *world) {
 		w.t.Errorf("after a good update: %v, %v", k, err)
 	}
 	w.worker("update", "u4", capFile, 1)
-	w.refused(w.weir(w.adminAt, "worker", "update", "update"), 4, "u4 of pool update has no update command", "--update-command")
-	w.refused(w.weir(w.adminAt, "worker", "update", "update", "u9"), 4, `no worker "u9"`)
+	w.checkRefused(w.weir(w.adminAt, "worker", "update", "update"), 4, "u4 of pool update has no update command", "--update-command")
+	w.checkRefused(w.weir(w.adminAt, "worker", "update", "update", "u9"), 4, `no worker "u9"`)
 }

@@ -38,14 +38,14 @@ func TestUpgrade(t *testing.T) {
 			t.Parallel()
 			released := releasedProgram(t, c.version)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
-			u := &upgrade{world: w, old: w.withProgram(released), released: released, capFile: w.pool("p", nil), stop: make(chan struct{})}
-			u.ci = w.client("ci")
+			u := &upgrade{world: w, old: w.withProgram(released), released: released, capFile: w.createPool("p", nil), stop: make(chan struct{})}
+			u.ci = w.createClient("ci")
 			u.running = map[string]*local.Process{}
 			for _, name := range []string{"w1", "w2"} {
 				u.running[name] = w.worker("p", name, u.capFile, 3, "--label", "worker="+name)
 			}
 			w.cluster.Binary = binary
-			load := u.begin()
+			load := u.startClients()
 			c.roll(u)
 			close(u.stop)
 			w.must(load.Wait())
@@ -86,8 +86,8 @@ type upgrade struct {
 	stop     chan struct{}
 }
 
-// begin starts clients that submit and follow one build after another until stop is closed.
-func (u *upgrade) begin() *errgroup.Group {
+// startClients starts clients that submit and follow one build after another until stop is closed.
+func (u *upgrade) startClients() *errgroup.Group {
 	var load errgroup.Group
 	for i := range 3 {
 		load.Go(func() error {
@@ -98,7 +98,7 @@ func (u *upgrade) begin() *errgroup.Group {
 				default:
 				}
 				b := build{name: fmt.Sprintf("client-%d build-%d", i, n), lines: 40 * (1 + n%50), pause: "0.1"}
-				if err := u.check(b, u.submit(b)); err != nil {
+				if err := u.checkBuild(b, u.submit(b)); err != nil {
 					return err
 				}
 				u.done.Add(1)
@@ -111,11 +111,11 @@ func (u *upgrade) begin() *errgroup.Group {
 
 // submit begins a build with the released command line.
 func (u *upgrade) submit(b build, flags ...string) *command {
-	return u.old.begin(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
+	return u.old.startWeir(u.ci, slices.Concat([]string{"submit", "--pool", "p"}, flags, []string{"--", "sh", "-c", b.script(u.shared)})...)
 }
 
-// check waits for a build, and compares what its client saw with its log.
-func (u *upgrade) check(b build, c *command) error {
+// checkBuild waits for a build, and compares what its client saw with its log.
+func (u *upgrade) checkBuild(b build, c *command) error {
 	a := c.wait()
 	first, _, _ := strings.Cut(a.out, "\n")
 	if want := b.log(strings.TrimPrefix(first, "Building on ")); a.code != 0 || a.out != want {
@@ -129,7 +129,7 @@ func (u *upgrade) check(b build, c *command) error {
 func (u *upgrade) waitForProgress() {
 	u.t.Helper()
 	first := u.done.Load()
-	u.until("builds to go on", func() bool { return u.done.Load() >= first+6 })
+	u.waitUntil("builds to go on", func() bool { return u.done.Load() >= first+6 })
 }
 
 // startLongBuild begins a build that runs until its gate is there.
@@ -137,7 +137,7 @@ func (u *upgrade) startLongBuild(name string, flags ...string) (b build, c *comm
 	u.t.Helper()
 	b = build{name: name, lines: 2000}
 	c = u.submit(b, flags...)
-	u.until("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
+	u.waitUntil("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
 	return b, c
 }
 
@@ -168,12 +168,12 @@ func (u *upgrade) checkOldNodesGetNoNewOption() {
 func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	u.t.Helper()
 	var a answer
-	u.until("the nodes to agree on their feature level", func() bool {
+	u.waitUntil("the nodes to agree on their feature level", func() bool {
 		a = u.weir(u.ci, "submit", "--pool", "p", "--detach", "--repo", "git@localhost:app", "--commit", strings.Repeat("a", 40), "--", "true")
 		return a.code == 0
 	})
 	id := strings.TrimSpace(a.out)
-	u.until("the job to wait for newer workers", func() bool {
+	u.waitUntil("the job to wait for newer workers", func() bool {
 		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "supports this form of repository address")
 	})
 	u.ok(u.ci, "job", "cancel", id)
@@ -185,7 +185,7 @@ func (u *upgrade) upgradeNodes() {
 	b, c := u.startLongBuild("over-all-nodes")
 	leader, others := u.leader()
 	for _, n := range append(others, leader) {
-		u.until("a snapshot on "+n.Name, func() bool {
+		u.waitUntil("a snapshot on "+n.Name, func() bool {
 			all, err := filepath.Glob(filepath.Join(n.DataDir(), "snapshots", "*[0-9]"))
 			return err == nil && len(all) > 0
 		})
@@ -197,7 +197,7 @@ func (u *upgrade) upgradeNodes() {
 		u.waitForProgress()
 	}
 	u.touch(b.name)
-	u.must(u.check(b, c))
+	u.must(u.checkBuild(b, c))
 }
 
 // upgradeWorkers replaces the workers. Each ends its builds first.
@@ -207,9 +207,9 @@ func (u *upgrade) upgradeWorkers() {
 		b, c := u.startLongBuild("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
 		p := u.running[name]
 		u.must(p.Signal(syscall.SIGTERM))
-		u.until(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
+		u.waitUntil(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
 		u.touch(b.name)
-		u.must(u.check(b, c))
+		u.must(u.checkBuild(b, c))
 		if code := u.waitForExit(p); code != 0 {
 			u.t.Errorf("worker %s ended with exit code %d", name, code)
 		}

@@ -64,12 +64,14 @@ func newWire(t *testing.T) *wire {
 	return v
 }
 
-// enter is the beginning of a command line that runs the rest in the namespace.
-func (v *wire) enter() []string { return []string{"nsenter", "--net=" + v.proc + "/ns/net", "--"} }
+// nsenterArgs is the beginning of a command line that runs the rest in the namespace.
+func (v *wire) nsenterArgs() []string {
+	return []string{"nsenter", "--net=" + v.proc + "/ns/net", "--"}
+}
 
 func (v *wire) runInside(argv ...string) {
 	v.t.Helper()
-	v.run(append(v.enter(), argv...)...)
+	v.run(append(v.nsenterArgs(), argv...)...)
 }
 
 func (v *wire) run(argv ...string) {
@@ -97,10 +99,10 @@ func (v *wire) restore() {
 	v.runInside("iptables", "-w", "-F")
 }
 
-// dropped is how many packets the rules have dropped.
-func (v *wire) dropped() (packets int) {
+// droppedPackets is how many packets the rules have dropped.
+func (v *wire) droppedPackets() (packets int) {
 	v.t.Helper()
-	argv := append(v.enter(), "iptables", "-w", "-L", "-v", "-x", "-n")
+	argv := append(v.nsenterArgs(), "iptables", "-w", "-L", "-v", "-x", "-n")
 	cmd := exec.Command(argv[0], argv[1:]...)
 	out, err := cmd.Output()
 	if err != nil {

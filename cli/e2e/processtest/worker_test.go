@@ -28,22 +28,22 @@ func TestWorkers(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"}) // fewer elections on a busy machine
-	w.client("tests")
-	t.Run("stopped", func(t *testing.T) { testStoppedWorker(w.in(t)) })
-	t.Run("restarted", func(t *testing.T) { testRestartedWorker(w.in(t)) })
-	t.Run("drained", func(t *testing.T) { testDrainedWorker(w.in(t)) })
-	t.Run("cloned", func(t *testing.T) { testClonedWorker(w.in(t)) })
-	t.Run("displaced", func(t *testing.T) { testDisplacedWorker(w.in(t)) })
-	t.Run("cancelled", func(t *testing.T) { testCancelledWithDeadWorker(w.in(t)) })
-	t.Run("cancelled together", func(t *testing.T) { testCancelledTogether(w.in(t)) })
-	t.Run("dead", func(t *testing.T) { testAllWorkersDead(w.in(t)) })
-	t.Run("labels", func(t *testing.T) { testDetectedLabels(w.in(t)) })
+	w.createClient("tests")
+	t.Run("stopped", func(t *testing.T) { testStoppedWorker(w.forSubtest(t)) })
+	t.Run("restarted", func(t *testing.T) { testRestartedWorker(w.forSubtest(t)) })
+	t.Run("drained", func(t *testing.T) { testDrainedWorker(w.forSubtest(t)) })
+	t.Run("cloned", func(t *testing.T) { testClonedWorker(w.forSubtest(t)) })
+	t.Run("displaced", func(t *testing.T) { testDisplacedWorker(w.forSubtest(t)) })
+	t.Run("cancelled", func(t *testing.T) { testCancelledWithDeadWorker(w.forSubtest(t)) })
+	t.Run("cancelled together", func(t *testing.T) { testCancelledTogether(w.forSubtest(t)) })
+	t.Run("dead", func(t *testing.T) { testAllWorkersDead(w.forSubtest(t)) })
+	t.Run("labels", func(t *testing.T) { testDetectedLabels(w.forSubtest(t)) })
 }
 
 // A worker detects its machine's labels automatically, and reports only true ones.
 func testDetectedLabels(w *world) {
-	ci := w.client("labels")
-	w.worker("labels", "plain", w.pool("labels", &pb.PoolConfig{}), 1)
+	ci := w.createClient("labels")
+	w.worker("labels", "plain", w.createPool("labels", &pb.PoolConfig{}), 1)
 	w.ok(ci, "submit", "--pool", "labels", "--wait-limit", "1m", "--label", "os=linux", "--label", "arch="+runtime.GOARCH, "--", "true")
 	shown := w.ok(w.adminAt, "worker", "show", "labels", "plain")
 	if !regexp.MustCompile(`labels .* kernel=\d+\.\d+`).MatchString(shown) {
@@ -78,13 +78,13 @@ func (w *world) endedAttempts(name string) string {
 
 // isJobAlive reports whether a gatedJob's processes exist.
 func (w *world) isJobAlive(name string) bool {
-	return len(processes(filepath.Join(w.shared, name)+";")) > 0
+	return len(findProcesses(filepath.Join(w.shared, name)+";")) > 0
 }
 
 // isAttemptAlive is isJobAlive for one attempt. Counting processes would not work: a shell that forks appears
 // twice for a moment.
 func (w *world) isAttemptAlive(name string, attempt int) bool {
-	return slices.ContainsFunc(processes(filepath.Join(w.shared, name)+";"), func(pid int) bool {
+	return slices.ContainsFunc(findProcesses(filepath.Join(w.shared, name)+";"), func(pid int) bool {
 		env, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)) // it may have ended
 		return strings.Contains(string(env), fmt.Sprintf("WEIR_ATTEMPT=%d\x00", attempt))
 	})
@@ -94,31 +94,31 @@ func (w *world) isAttemptAlive(name string, attempt int) bool {
 // resumes, the old build is killed before it can finish, and the result of a build that finished in the
 // meantime is rejected.
 func testStoppedWorker(w *world) {
-	capFile := w.pool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
+	capFile := w.createPool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker("stopped", "first", capFile, 2)
 	killed, finished := w.gatedJob("stopped", "killed"), w.gatedJob("stopped", "finished")
-	w.until("both builds", func() bool { return w.isJobAlive("killed") && w.isJobAlive("finished") })
+	w.waitUntil("both builds", func() bool { return w.isJobAlive("killed") && w.isJobAlive("finished") })
 	second := w.worker("stopped", "second", capFile, 2)
 
 	stopped := time.Now()
 	w.must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	w.touch("finished-1")
-	w.until("the first build to end under the stopped worker", func() bool { return w.endedAttempts("finished") == "1" })
-	a := w.attempt(killed, 2)
+	w.waitUntil("the first build to end under the stopped worker", func() bool { return w.endedAttempts("finished") == "1" })
+	a := w.awaitAttempt(killed, 2)
 	w.t.Logf("the job ran elsewhere %v after SIGSTOP (time to live 4.5s)", time.Since(stopped).Round(time.Millisecond))
 	if a.Worker != "second" {
 		w.t.Errorf("attempt 2 runs on %s", a.Worker)
 	}
-	w.attempt(finished, 2)
-	w.until("the second builds", func() bool {
+	w.awaitAttempt(finished, 2)
+	w.waitUntil("the second builds", func() bool {
 		return w.isAttemptAlive("killed", 1) && w.isAttemptAlive("killed", 2) && w.isAttemptAlive("finished", 2)
 	})
 
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
+	took := w.waitUntil("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
-	w.until("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
+	w.waitUntil("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
 	w.touch("killed-1") // nobody is left to see it
 	for _, id := range []uint64{killed, finished} {
 		if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING || len(j.Attempts) != 2 {
@@ -152,27 +152,27 @@ sh -c ': %[1]s; sleep 1000'
 // no process of a job is left.
 func testRestartedWorker(w *world) {
 	// The TTL is very long, so only the worker's own report can end attempts.
-	capFile := w.pool("restarted", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
+	capFile := w.createPool("restarted", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	metrics := freePort(w)
 	flags := []string{"--metrics-listen", metrics}
 	p := w.worker("restarted", "w", capFile, 2, flags...)
 	done := w.gatedJob("restarted", "done")
-	w.until("the first build", func() bool { return w.isJobAlive("done") })
+	w.waitUntil("the first build", func() bool { return w.isJobAlive("done") })
 	name := filepath.Join(w.shared, "unruly")
 	req := submit("restarted", "sh", "-c", fmt.Sprintf(`[ $WEIR_ATTEMPT = 1 ] || exit 0`+escapingScript, name))
 	req.Client = "tests"
 	r, err := w.admin.Submit(w.ctx, req)
 	w.must(err)
-	w.until("the unruly build's three shells", func() bool { return len(processes("sh\x00-c\x00: "+name)) == 3 })
+	w.waitUntil("the unruly build's three shells", func() bool { return len(findProcesses("sh\x00-c\x00: "+name)) == 3 })
 
 	// While no node answers, one build ends; its result stays with the worker.
 	for _, n := range w.cluster.Nodes {
 		w.must(n.Process.Signal(syscall.SIGSTOP))
 	}
 	w.touch("done-1")
-	w.until("a result that is stored", func() bool { return metric(w, metrics, "weir_worker_results_waiting") == "1" })
+	w.waitUntil("a result that is stored", func() bool { return readWorkerMetric(w, metrics, "weir_worker_results_waiting") == "1" })
 	p.Kill()
-	took := w.until("no process to be left", func() bool { return len(processes(name)) == 0 })
+	took := w.waitUntil("no process to be left", func() bool { return len(findProcesses(name)) == 0 })
 	w.t.Logf("the last process of the job was gone %v after its worker", took.Round(time.Millisecond))
 	w.resumeNodes() // only now can anybody start the job again
 
@@ -209,8 +209,8 @@ func freePort(w *world) string {
 	return address
 }
 
-// metric reads one number of a worker.
-func metric(w *world, at, name string) string {
+// readWorkerMetric reads one number of a worker.
+func readWorkerMetric(w *world, at, name string) string {
 	w.t.Helper()
 	r, err := http.Get("http://" + at + "/metrics")
 	w.must(err)
@@ -227,17 +227,17 @@ func metric(w *world, at, name string) string {
 // SIGTERM drains a worker; a second one kills what runs, which then runs
 // elsewhere. SIGUSR2 only drains, and the SIGTERM after it is the first.
 func testDrainedWorker(w *world) {
-	capFile := w.pool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
+	capFile := w.createPool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	first := w.worker("drained", "first", capFile, 2)
 	running := w.gatedJob("drained", "running")
-	w.until("the build", func() bool { return w.isJobAlive("running") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("running") })
 	w.must(first.Signal(syscall.SIGUSR2))
-	w.until("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
+	w.waitUntil("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
 	w.must(first.Signal(syscall.SIGUSR2))
 	later := w.gatedJob("drained", "later")
 	w.waitForExplanation(later, "drain")
 	asked := time.Now()
-	w.until("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
+	w.waitUntil("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
 	w.must(first.Signal(syscall.SIGTERM))
 	w.touch("running-1")
 	if code := w.waitForExit(first); code != 0 {
@@ -251,11 +251,11 @@ func testDrainedWorker(w *world) {
 	}
 
 	second := w.worker("drained", "second", capFile, 2)
-	w.until("the build", func() bool { return w.isJobAlive("later") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("later") })
 	w.must(second.Signal(syscall.SIGTERM))
-	w.until("the worker to drain", func() bool { return w.workerState("drained", "second") == "draining" })
+	w.waitUntil("the worker to drain", func() bool { return w.workerState("drained", "second") == "draining" })
 	drains := time.Now()
-	w.until("another signal to be a second one", func() bool { return time.Since(drains) > 600*time.Millisecond })
+	w.waitUntil("another signal to be a second one", func() bool { return time.Since(drains) > 600*time.Millisecond })
 	w.must(second.Signal(syscall.SIGTERM))
 	if code := w.waitForExit(second); code != 0 {
 		w.t.Errorf("the worker that was told twice ended with exit code %d", code)
@@ -264,7 +264,7 @@ func testDrainedWorker(w *world) {
 		w.t.Error("the build outlives its worker")
 	}
 	third := w.worker("drained", "third", capFile, 2)
-	w.attempt(later, 2)
+	w.awaitAttempt(later, 2)
 	w.touch("later-2")
 	j := w.waitForJob(later)
 	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 2 || j.Attempts[1].Worker != "third" ||
@@ -278,17 +278,17 @@ func testDrainedWorker(w *world) {
 // is still killed.
 func testDisplacedWorker(w *world) {
 	const pool = "displaced"
-	capFile := w.pool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
+	capFile := w.createPool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker(pool, "seat", capFile, 1)
 	id := w.gatedJob(pool, "moved")
-	w.until("the build", func() bool { return w.isJobAlive("moved") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("moved") })
 	w.must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	second := w.startWorker(nil, pool, "taker", capFile, 1, "--name", "seat")
-	w.attempt(id, 2)
-	w.until("both builds", func() bool { return w.isAttemptAlive("moved", 1) && w.isAttemptAlive("moved", 2) })
+	w.awaitAttempt(id, 2)
+	w.waitUntil("both builds", func() bool { return w.isAttemptAlive("moved", 1) && w.isAttemptAlive("moved", 2) })
 	w.must(first.Signal(syscall.SIGCONT))
-	took := w.until("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
+	took := w.waitUntil("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.touch("moved-1") // nobody is left to see it
 	w.touch("moved-2")
@@ -303,10 +303,10 @@ func testDisplacedWorker(w *world) {
 // and so is another one under its name, until an operator says otherwise.
 func testClonedWorker(w *world) {
 	const pool = "cloned"
-	capFile := w.pool(pool, &pb.PoolConfig{LeaseTtlMs: 120_000})
+	capFile := w.createPool(pool, &pb.PoolConfig{LeaseTtlMs: 120_000})
 	first := w.worker(pool, "twin", capFile, 1)
 	running := w.gatedJob(pool, "kept")
-	w.until("the build", func() bool { return w.isJobAlive("kept") })
+	w.waitUntil("the build", func() bool { return w.isJobAlive("kept") })
 
 	// Both have their state below other names, and say that they are "twin".
 	clone := w.cluster.WorkerDir("clone")
@@ -319,12 +319,12 @@ func testClonedWorker(w *world) {
 	}
 	for name, what := range says {
 		impostors[name] = w.startWorker(nil, pool, name, capFile, 1, "--name", "twin")
-		w.until(name+" to be refused", func() bool {
+		w.waitUntil(name+" to be refused", func() bool {
 			text, _ := os.ReadFile(impostors[name].Log)
 			return strings.Contains(string(text), what)
 		})
 	}
-	w.until("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
+	w.waitUntil("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
 	if len(w.job(running).Attempts) != 1 || !w.isJobAlive("kept") {
 		w.t.Errorf("the original worker was disturbed: it is %s", w.workerState(pool, "twin"))
 	}
@@ -338,7 +338,7 @@ func testClonedWorker(w *world) {
 	w.must(first.Stop())
 	hint := regexp.MustCompile(`or at once with: weir (worker forget [^"\n]*)`)
 	var remedy []string
-	w.until("the stranger to hear what can be done", func() bool {
+	w.waitUntil("the stranger to hear what can be done", func() bool {
 		text, _ := os.ReadFile(impostors["stranger"].Log)
 		if found := hint.FindSubmatch(text); found != nil {
 			remedy = strings.Fields(string(found[1]))
@@ -346,7 +346,7 @@ func testClonedWorker(w *world) {
 		return remedy != nil
 	})
 	w.ok(w.adminAt, remedy...)
-	took := w.until("the stranger to be let in", func() bool { return w.workerState(pool, "twin") == "ready" })
+	took := w.waitUntil("the stranger to be let in", func() bool { return w.workerState(pool, "twin") == "ready" })
 	w.t.Logf("the name was free %v after `weir %s`", took.Round(time.Millisecond), strings.Join(remedy, " "))
 	w.must(impostors["stranger"].Stop())
 }
@@ -355,7 +355,7 @@ func testClonedWorker(w *world) {
 // itself first: it transfers its leadership and waits one more time to live. Then the
 // leases expire, and the jobs go on when there are workers again.
 func testAllWorkersDead(w *world) {
-	capFile := w.pool("dead", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
+	capFile := w.createPool("dead", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	var workers []*local.Process
 	for _, name := range []string{"d1", "d2"} {
 		workers = append(workers, w.worker("dead", name, capFile, 2))
@@ -365,7 +365,7 @@ func testAllWorkersDead(w *world) {
 		jobs = append(jobs, w.gatedJob("dead", fmt.Sprintf("job-%d-", i)))
 	}
 	for i := range jobs {
-		w.until("all builds", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
+		w.waitUntil("all builds", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
 	before, _ := w.leader()
 	term := w.term(before)
@@ -373,20 +373,20 @@ func testAllWorkersDead(w *world) {
 	workers[0].Kill()
 	w.must(workers[1].Signal(syscall.SIGSTOP))
 	defer func() { _ = workers[1].Signal(syscall.SIGCONT) }()
-	w.until("the leader to try a transfer", func() bool {
+	w.waitUntil("the leader to try a transfer", func() bool {
 		// On a crowded machine leadership may have moved for other reasons before.
 		return slices.ContainsFunc(w.cluster.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
 	})
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))
-	w.until("another leader", func() bool {
+	w.waitUntil("another leader", func() bool {
 		n, _ := w.leader()
 		return n != before || w.term(n) > term+1 // a further election may have brought it back
 	})
-	w.until("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
+	w.waitUntil("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
 	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
 	// Two times to live, but for a heartbeat that may have been due, and clocks.
 	for _, id := range jobs {
-		w.until("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
+		w.waitUntil("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
 		if held := time.UnixMilli(w.job(id).Attempts[0].EndedMs).Sub(killed); held < 6500*time.Millisecond {
 			w.t.Errorf("job %d was given up %v after the workers' death: the leader waited no second time to live", id, held)
 		}

@@ -73,11 +73,11 @@ func start(t *testing.T, c local.Config) *world {
 	for _, n := range cluster.Nodes {
 		w.nodes[n.Name] = w.dial(cluster.Admin, n)
 	}
-	return w.in(t)
+	return w.forSubtest(t)
 }
 
-// in returns the same cluster for a subtest, with its own ledger and shared directory.
-func (w *world) in(t *testing.T) *world {
+// forSubtest returns the same cluster for a subtest, with its own ledger and shared directory.
+func (w *world) forSubtest(t *testing.T) *world {
 	own := *w
 	own.t, own.shared = t, filepath.Join(w.cluster.Dir, "shared-"+path.Base(t.Name()))
 	own.must(os.Mkdir(own.shared, 0o777))
@@ -152,8 +152,8 @@ func (w *world) must(err error) {
 	}
 }
 
-// until waits for a condition.
-func (w *world) until(what string, holds func() bool) time.Duration {
+// waitUntil waits for a condition.
+func (w *world) waitUntil(what string, holds func() bool) time.Duration {
 	w.t.Helper()
 	begun := time.Now()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -205,35 +205,35 @@ func (w *world) capabilityFor(file string, at ...*local.Node) string {
 	return narrow
 }
 
-// pool makes a pool and returns the file of its worker capability.
-func (w *world) pool(name string, config *pb.PoolConfig) string {
+// createPool makes a pool and returns the file of its worker capability.
+func (w *world) createPool(name string, config *pb.PoolConfig) string {
 	w.t.Helper()
 	token := capability.NewToken()
 	made, err := w.admin.Admin().CreatePool(w.ctx, &pb.CreatePoolRequest{Name: name, Config: config, WorkerTokenSha256: client.TokenHash(token)})
 	w.must(err)
-	return w.save(made.Worker, token, name+"-worker.cap")
+	return w.saveCapability(made.Worker, token, name+"-worker.cap")
 }
 
-// client makes a client and returns the file of its capability.
-func (w *world) client(name string) string {
+// createClient makes a client and returns the file of its capability.
+func (w *world) createClient(name string) string {
 	w.t.Helper()
 	token := capability.NewToken()
 	made, err := w.admin.Admin().AddClient(w.ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(10), TokenSha256: client.TokenHash(token)})
 	w.must(err)
-	return w.save(made, token, name+".cap")
+	return w.saveCapability(made, token, name+".cap")
 }
 
-// capability makes another capability and returns its file and its id.
-func (w *world) capability(name string, req *pb.CreateCapabilityRequest) (file, id string) {
+// createCapability makes another capability and returns its file and its id.
+func (w *world) createCapability(name string, req *pb.CreateCapabilityRequest) (file, id string) {
 	w.t.Helper()
 	token := capability.NewToken()
 	req.TokenSha256 = client.TokenHash(token)
 	made, err := w.admin.Admin().CreateCapability(w.ctx, req)
 	w.must(err)
-	return w.save(made, token, name+".cap"), made.Capability.Id
+	return w.saveCapability(made, token, name+".cap"), made.Capability.Id
 }
 
-func (w *world) save(made *pb.NewCapability, token capability.Token, name string) string {
+func (w *world) saveCapability(made *pb.NewCapability, token capability.Token, name string) string {
 	w.t.Helper()
 	c, err := client.Assemble(made, token)
 	w.must(err)
@@ -254,7 +254,7 @@ func (w *world) clientFromFile(file string) *client.Client {
 func (w *world) worker(pool, name, capFile string, slots int, more ...string) *local.Process {
 	w.t.Helper()
 	p := w.startWorker(nil, pool, name, capFile, slots, more...)
-	w.until("worker "+name+" to be ready", func() bool { return w.workerState(pool, name) == "ready" })
+	w.waitUntil("worker "+name+" to be ready", func() bool { return w.workerState(pool, name) == "ready" })
 	return p
 }
 
@@ -314,8 +314,8 @@ func (w *world) leader() (*local.Node, []*local.Node) {
 	return n, slices.DeleteFunc(slices.Clone(w.cluster.Nodes), func(o *local.Node) bool { return o == n })
 }
 
-// kill ends a node with SIGKILL.
-func (w *world) kill(n *local.Node) {
+// killNode ends a node with SIGKILL.
+func (w *world) killNode(n *local.Node) {
 	n.Process.Kill()
 	n.Process = nil
 }
@@ -324,7 +324,7 @@ func (w *world) kill(n *local.Node) {
 func (w *world) restartNode(n *local.Node) {
 	w.t.Helper()
 	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
-	w.until("node "+n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
+	w.waitUntil("node "+n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
 }
 
 func (w *world) status(n *local.Node) *pb.NodeStatus {
@@ -339,7 +339,7 @@ func (w *world) status(n *local.Node) *pb.NodeStatus {
 // term waits for a node to tell its term: a busy node can miss a survey.
 func (w *world) term(n *local.Node) (term uint64) {
 	w.t.Helper()
-	w.until("the term of "+n.Name, func() bool { term = w.status(n).GetTerm(); return term > 0 })
+	w.waitUntil("the term of "+n.Name, func() bool { term = w.status(n).GetTerm(); return term > 0 })
 	return term
 }
 
@@ -350,11 +350,11 @@ func (w *world) job(id uint64) *pb.Job {
 	return j
 }
 
-// attempt waits until a job's attempt is running.
-func (w *world) attempt(id uint64, number int) *pb.Attempt {
+// awaitAttempt waits until a job's attempt is running.
+func (w *world) awaitAttempt(id uint64, number int) *pb.Attempt {
 	w.t.Helper()
 	var a *pb.Attempt
-	w.until(fmt.Sprintf("attempt %d of job %d", number, id), func() bool {
+	w.waitUntil(fmt.Sprintf("attempt %d of job %d", number, id), func() bool {
 		j := w.job(id)
 		if len(j.Attempts) < number {
 			return false
@@ -369,7 +369,7 @@ func (w *world) attempt(id uint64, number int) *pb.Attempt {
 func (w *world) waitForJob(id uint64) *pb.Job {
 	w.t.Helper()
 	var j *pb.Job
-	w.until(fmt.Sprintf("the end of job %d", id), func() bool {
+	w.waitUntil(fmt.Sprintf("the end of job %d", id), func() bool {
 		j = w.job(id)
 		return j.State == pb.JobState_JOB_STATE_SETTLED
 	})
@@ -387,8 +387,8 @@ func (w *world) exists(name string) bool {
 	return err == nil
 }
 
-// processes are the host's processes whose command line holds a text.
-func processes(text string) []int {
+// findProcesses are the host's processes whose command line holds a text.
+func findProcesses(text string) []int {
 	var pids []int
 	lines, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range lines {

@@ -41,15 +41,15 @@ func TestBuildsItself(t *testing.T) {
 	}
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
-	source := output(t, "git", "rev-parse", "--show-toplevel")
+	source := commandOutput(t, "git", "rev-parse", "--show-toplevel")
 	images := serveGolang(t)
 	daemon := dockertest.StartBuildKit(t, images)
 	t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
 	t.Setenv("GOPROXY", serveModules(t))
 	t.Setenv("GOSUMDB", "off")
-	c := start(t)
+	c := startCluster(t)
 	url := serveHistory(t, source, c.dir)
-	commit := output(t, "git", "-C", source, "rev-parse", "HEAD")
+	commit := commandOutput(t, "git", "-C", source, "rev-parse", "HEAD")
 	for _, name := range []string{"one", "two"} {
 		c.worker(name, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+images,
 			"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--allow-push", images, "--pass-env", "GOPROXY,GOSUMDB")
@@ -64,11 +64,11 @@ func TestBuildsItself(t *testing.T) {
 			"--push", images + "/weir:test"}},
 	} {
 		argv := append([]string{"submit", "--connect", "ci.cap", "--pool", "linux", "--repo", url, "--commit", commit, "--cache-hint", "weir-" + job.name}, job.args...)
-		first, second := c.weir(argv...), c.weir(argv...)
+		first, second := c.runWeir(argv...), c.runWeir(argv...)
 		if _, again, cached := strings.Cut(second, job.cached); !cached || !strings.Contains(first, job.built) || !strings.Contains(again, job.replayed) {
 			t.Errorf("%s: the logs are\n%s\nand\n%s", job.name, first, second)
 		}
-		if a, b := line(first, "Building on "), line(second, "Building on "); a != b {
+		if a, b := lineWithPrefix(first, "Building on "), lineWithPrefix(second, "Building on "); a != b {
 			t.Errorf("%s: first %q, then %q", job.name, a, b)
 		}
 	}
@@ -81,7 +81,7 @@ type cluster struct {
 	dir string
 }
 
-func start(t *testing.T) *cluster {
+func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "weir-selftest-")
 	if err == nil {
@@ -95,7 +95,7 @@ func start(t *testing.T) *cluster {
 		t.Fatal(err)
 	}
 	binary := filepath.Join(dir, "weir")
-	output(t, "go", "build", "-o", binary, "github.com/weirbuild/weir/cli/weir")
+	commandOutput(t, "go", "build", "-o", binary, "github.com/weirbuild/weir/cli/weir")
 	c := &cluster{t: t, dir: dir}
 	if c.Cluster, err = local.Start(t.Context(), local.Config{Binary: binary, Profile: "default", Dir: filepath.Join(dir, "cluster")}); err != nil {
 		t.Fatal(err)
@@ -107,8 +107,8 @@ func start(t *testing.T) *cluster {
 		c.tellLogs()
 	})
 	admin := filepath.Join(c.Dir, "admin.cap")
-	c.weir("pool", "create", "linux", "--connect", admin, "--worker-cap", "worker.cap")
-	c.weir("client", "add", "ci", "--connect", admin, "--file", "ci.cap")
+	c.runWeir("pool", "create", "linux", "--connect", admin, "--worker-cap", "worker.cap")
+	c.runWeir("client", "add", "ci", "--connect", admin, "--file", "ci.cap")
 	return c
 }
 
@@ -137,8 +137,8 @@ func (c *cluster) worker(name string, flags ...string) {
 	}
 }
 
-// weir runs a command that must succeed, and gives its output.
-func (c *cluster) weir(args ...string) string {
+// runWeir runs a command that must succeed, and gives its output.
+func (c *cluster) runWeir(args ...string) string {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
 	defer cancel()
@@ -156,7 +156,7 @@ func (c *cluster) weir(args ...string) string {
 // serveHistory serves a copy of this project's history, and gives its address.
 func serveHistory(t *testing.T, source, dir string) (url string) {
 	t.Helper()
-	output(t, "git", "clone", "--quiet", "--bare", "--no-local", "--", source, filepath.Join(dir, "weir.git"))
+	commandOutput(t, "git", "clone", "--quiet", "--bare", "--no-local", "--", source, filepath.Join(dir, "weir.git"))
 	program, err := exec.LookPath("git")
 	if err != nil {
 		t.Fatal(err)
@@ -168,8 +168,8 @@ func serveHistory(t *testing.T, source, dir string) (url string) {
 	return s.URL + "/weir.git"
 }
 
-// line is the first line of a text that begins with a prefix.
-func line(text, prefix string) string {
+// lineWithPrefix is the first line of a text that begins with a prefix.
+func lineWithPrefix(text, prefix string) string {
 	for l := range strings.Lines(text) {
 		if strings.HasPrefix(l, prefix) {
 			return l
@@ -178,7 +178,7 @@ func line(text, prefix string) string {
 	return ""
 }
 
-func output(t *testing.T, program string, args ...string) string {
+func commandOutput(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	out, err := exec.Command(program, args...).Output()
 	if err != nil {
@@ -232,7 +232,7 @@ func serveGolang(t *testing.T) (host string) {
 // a build of this project needs: a module proxy that needs no internet.
 func serveModules(t *testing.T) (url string) {
 	t.Helper()
-	dir := filepath.Join(output(t, "go", "env", "GOMODCACHE"), "cache", "download")
+	dir := filepath.Join(commandOutput(t, "go", "env", "GOMODCACHE"), "cache", "download")
 	s := httptest.NewServer(http.FileServer(http.Dir(dir)))
 	t.Cleanup(s.Close)
 	return s.URL

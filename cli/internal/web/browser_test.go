@@ -58,8 +58,8 @@ func (c *consoleLog) drain() []string {
 	return lines
 }
 
-// start starts a cluster, the pages and the browser. Without Chromium the test is skipped.
-func start(t testing.TB, nodes int) *world {
+// startWorld starts a cluster, the pages and the browser. Without Chromium the test is skipped.
+func startWorld(t testing.TB, nodes int) *world {
 	t.Helper()
 	testenv.Slow(t, "needs chromium")
 	program, err := exec.LookPath("chromium")
@@ -137,7 +137,7 @@ func (w *world) must(err error) {
 	}
 }
 
-func (w *world) do(steps ...chromedp.Action[chromedp.Void]) {
+func (w *world) runInBrowser(steps ...chromedp.Action[chromedp.Void]) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.browser, clustertest.Timeout)
 	defer cancel()
@@ -150,7 +150,7 @@ func (w *world) open(address string) {
 	if strings.HasPrefix(address, "/") {
 		address = w.baseURL + address
 	}
-	w.do(chromedp.Navigate(address))
+	w.runInBrowser(chromedp.Navigate(address))
 }
 
 // click clicks an element once it is visible. A simulated mouse could miss it, because live pages move.
@@ -235,7 +235,7 @@ func (w *world) checkAccessibility(page string) {
 // emulateDisplay sets the preferred colour scheme and the window width.
 func (w *world) emulateDisplay(colors string, width int64) {
 	w.t.Helper()
-	w.do(chromedp.EmulateViewport(width, 800))
+	w.runInBrowser(chromedp.EmulateViewport(width, 800))
 	_, err := chromedp.Call(w.browser, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
 		Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: colors}},
 	})

@@ -30,7 +30,7 @@ func TestJobPage(t *testing.T) {
 	w.startSolver()
 	ci := w.NewClient("ci")
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
-	v := w.visitor(at)
+	v := w.newVisitor(at)
 	testCommitLinks(w, v, ci)
 	testDownloads(w, v, ci)
 	testStreams(w, v, ci)

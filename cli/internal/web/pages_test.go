@@ -17,7 +17,7 @@ import (
 
 // TestPages tests the pages in a browser.
 func TestPages(t *testing.T) {
-	w := start(t, 1)
+	w := startWorld(t, 1)
 	ci := w.NewClient("ci")
 	for _, c := range []struct {
 		name string
@@ -52,7 +52,7 @@ const logText = `[...document.querySelectorAll("#log .t")].map(e => e.textConten
 
 // A viewer of a running build sees each line exactly once, even if the leader dies.
 func TestLiveLogSurvivesLeaderFailure(t *testing.T) {
-	w := start(t, 3)
+	w := startWorld(t, 3)
 	var text strings.Builder
 	for _, gate := range []string{"before", "during", "after"} {
 		for i := range 100 {
@@ -235,10 +235,10 @@ func testAccessibility(w *world, id uint64) {
 	}
 	w.emulateDisplay("light", 1280)
 	w.open(job)
-	w.do(chromedp.Focus("#log"), chromedp.KeyEvent("/"))                                                        // to the search
+	w.runInBrowser(chromedp.Focus("#log"), chromedp.KeyEvent("/"))                                              // to the search
 	if at := eval[string](w, `document.getElementById("q").value = "", document.activeElement.id`); at != "q" { // the protocol may add the key's character
 		w.t.Errorf("after / the focus is at %q", at)
 	}
-	w.do(chromedp.KeyEvent("red\r"))
+	w.runInBrowser(chromedp.KeyEvent("red\r"))
 	w.waitForValue(`document.getElementById("found").textContent`, "1 line")
 }

@@ -27,7 +27,7 @@ type visitor struct {
 	at   string
 }
 
-func (w *world) visitor(at string) *visitor {
+func (w *world) newVisitor(at string) *visitor {
 	jar, err := cookiejar.New(nil)
 	w.must(err)
 	return &visitor{w: w, at: at, http: http.Client{Jar: jar, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
@@ -78,7 +78,7 @@ func TestVisitors(t *testing.T) {
 // testShared: each visitor can see and change what their own capability allows.
 func testShared(w *world, ci, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org/weir"})
-	v, page := w.visitor(at), fmt.Sprint("/weir/job/", job)
+	v, page := w.newVisitor(at), fmt.Sprint("/weir/job/", job)
 
 	if code, to, _ := v.request(page, nil); code != http.StatusSeeOther || !strings.HasPrefix(to, "/weir/sign-in?next=") {
 		w.t.Errorf("a stranger gets %d %s", code, to)
@@ -122,7 +122,7 @@ func testProxy(w *world, read capability.Capability, job uint64) {
 	o := web.Options{Capability: read, BaseURL: "http://ci.example.org", UserHeader: "X-Forwarded-User", Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}}
 	named := func(r *http.Request) { r.Header.Set("X-Forwarded-User", "anna <b>") }
 	at, _ := w.serve(o)
-	v, page := w.visitor(at), fmt.Sprint("/job/", job)
+	v, page := w.newVisitor(at), fmt.Sprint("/job/", job)
 	if code, _, _ := v.request(page, nil); code != http.StatusSeeOther {
 		w.t.Errorf("whom the proxy does not name gets %d", code)
 	}
@@ -134,7 +134,7 @@ func testProxy(w *world, read capability.Capability, job uint64) {
 	}
 	o.Proxies = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
 	at, _ = w.serve(o)
-	if code, _, _ := w.visitor(at).request(page, nil, named); code != http.StatusSeeOther {
+	if code, _, _ := w.newVisitor(at).request(page, nil, named); code != http.StatusSeeOther {
 		w.t.Errorf("whom somebody else names gets %d", code)
 	}
 }
@@ -145,7 +145,7 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 		Capability: read, BaseURL: "https://CI.example.org:443/ci", UserHeader: "X-Forwarded-User",
 		Proxies: []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")},
 	})
-	v, page := w.visitor(at), fmt.Sprint("/job/", job)
+	v, page := w.newVisitor(at), fmt.Sprint("/job/", job)
 	for _, c := range []struct {
 		name, host, path, token string
 		want                    int
@@ -181,7 +181,7 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 // page reports the result.
 func testBulkActions(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org"})
-	v := w.visitor(at)
+	v := w.newVisitor(at)
 	if code, _, _ := v.request("/sign-in", url.Values{"capability": {ci.Reveal()}}); code != http.StatusSeeOther {
 		w.t.Fatalf("signed in: %d", code)
 	}
@@ -232,7 +232,7 @@ func testBulkActions(w *world, ci capability.Capability) {
 // testHint: a cache hint has a summary once a job with that hint has finished.
 func testHint(w *world, ci capability.Capability) {
 	at, _ := w.serve(web.Options{Capability: ci, BaseURL: "http://ci.example.org", Public: true})
-	v := w.visitor(at)
+	v := w.newVisitor(at)
 	if code, _, _ := v.request("/hint/unknown.json", nil); code != http.StatusNotFound {
 		w.t.Errorf("a hint without jobs: %d", code)
 	}
@@ -254,7 +254,7 @@ func TestPagesWithoutQuorum(t *testing.T) {
 	read, _ := w.NewCapability(&pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	job := w.submit(w.NewClient("ci"), clustertest.Job("hold", "quorum")) // a node that has the job also has the capability
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
-	v := w.visitor(at)
+	v := w.newVisitor(at)
 	last := w.Nodes[2].Server.Store()
 	w.Wait("the last node to have the job", func() bool {
 		var err error
@@ -289,7 +289,7 @@ func TestPagesWithoutQuorum(t *testing.T) {
 // testPublic: visitors without a capability can read, but not change anything.
 func testPublic(w *world, read capability.Capability, job uint64) {
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: "http://ci.example.org", Public: true})
-	v := w.visitor(at)
+	v := w.newVisitor(at)
 	if code, _, text := v.request(fmt.Sprint("/job/", job, ".json"), nil); code != http.StatusOK || !strings.Contains(text, fmt.Sprintf(`"page":"http://ci.example.org/job/%d"`, job)) {
 		w.t.Errorf("the summary: %d %s", code, text)
 	}

@@ -41,7 +41,7 @@ func startWebProcess(b *testing.B, w *world) (v *visitor, reportMemory func()) {
 	w.must(err)
 	_, address, _ := strings.Cut(strings.TrimSpace(line), " on ")
 	b.ReportMetric(0, "ns/op")
-	return w.visitor("http://" + address), func() {
+	return w.newVisitor("http://" + address), func() {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", cmd.Process.Pid))
 		w.must(err)
 		b.ReportMetric(parseNumber(w, status, "VmHWM:")*1024/1e6, "MB-peak")
@@ -105,9 +105,9 @@ func BenchmarkViewers(b *testing.B) {
 	}
 	var g errgroup.Group
 	for range 500 {
-		g.Go(func() error { return follow(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 4000) })
+		g.Go(func() error { return followLogEvents(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 4000) })
 	}
-	w.must(follow(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 2000))                            // half time
+	w.must(followLogEvents(b.Context(), fmt.Sprint(v.at, "/job/", id, "/follow"), 2000))                   // half time
 	own := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}} // the node is this process
 	reply, err := own.Get("https://" + w.Leader().Server.HTTPAddress() + "/metrics")
 	w.must(err)
@@ -119,8 +119,8 @@ func BenchmarkViewers(b *testing.B) {
 	reportMemory()
 }
 
-// follow reads a log's events until the log has grown by the given number of lines.
-func follow(ctx context.Context, address string, lines int) error {
+// followLogEvents reads a log's events until the log has grown by the given number of lines.
+func followLogEvents(ctx context.Context, address string, lines int) error {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return err

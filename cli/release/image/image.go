@@ -41,7 +41,7 @@ const (
 func Index(r Release, programs map[string]string) (v1.ImageIndex, error) {
 	index := mutate.IndexMediaType(empty.Index, types.OCIImageIndex)
 	for _, arch := range slices.Sorted(maps.Keys(programs)) {
-		image, err := build(r, arch, programs[arch])
+		image, err := buildImage(r, arch, programs[arch])
 		if err != nil {
 			return nil, fmt.Errorf("make the image for %s: %w", arch, err)
 		}
@@ -49,15 +49,15 @@ func Index(r Release, programs map[string]string) (v1.ImageIndex, error) {
 			MediaType: types.OCIManifestSchema1, Platform: &v1.Platform{OS: "linux", Architecture: arch},
 		}})
 	}
-	return mutate.Annotations(index, r.labels()).(v1.ImageIndex), nil
+	return mutate.Annotations(index, r.imageLabels()).(v1.ImageIndex), nil
 }
 
-func build(r Release, arch, program string) (v1.Image, error) {
+func buildImage(r Release, arch, program string) (v1.Image, error) {
 	content, err := os.ReadFile(program)
 	if err != nil {
 		return nil, err
 	}
-	files, err := r.files(content)
+	files, err := r.rootFilesystem(content)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +68,7 @@ func build(r Release, arch, program string) (v1.Image, error) {
 	}
 	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
 	image, err := mutate.ConfigFile(base, &v1.ConfigFile{
-		Architecture: arch, OS: "linux", Created: v1.Time{Time: r.Created.UTC()}, RootFS: v1.RootFS{Type: "layers"}, Config: r.config(),
+		Architecture: arch, OS: "linux", Created: v1.Time{Time: r.Created.UTC()}, RootFS: v1.RootFS{Type: "layers"}, Config: r.imageConfig(),
 	})
 	if err != nil {
 		return nil, err
@@ -76,21 +76,21 @@ func build(r Release, arch, program string) (v1.Image, error) {
 	return mutate.Append(image, mutate.Addendum{Layer: layer, History: v1.History{Created: v1.Time{Time: r.Created.UTC()}, CreatedBy: "make release"}})
 }
 
-func (r Release) config() v1.Config {
+func (r Release) imageConfig() v1.Config {
 	return v1.Config{
 		User:         fmt.Sprintf("%d:%[1]d", UserID),
 		Env:          []string{"PATH=/usr/local/bin:/usr/bin:/bin"},
 		Entrypoint:   []string{Program},
 		Cmd:          []string{"--help"},
 		ExposedPorts: map[string]struct{}{"7000/tcp": {}, "7001/tcp": {}},
-		Labels:       r.labels(),
+		Labels:       r.imageLabels(),
 		Healthcheck: &v1.HealthConfig{
 			Test: []string{"CMD", Program, "health", "--container"}, Interval: 10 * time.Second, Timeout: 15 * time.Second, StartPeriod: time.Minute, Retries: 3,
 		},
 	}
 }
 
-func (r Release) labels() map[string]string {
+func (r Release) imageLabels() map[string]string {
 	return map[string]string{
 		"org.opencontainers.image.title":       "weir",
 		"org.opencontainers.image.description": "A highly available build cluster",
@@ -112,8 +112,8 @@ func publicAuthorities() (text []byte) {
 	return text
 }
 
-// files is the image's file system.
-func (r Release) files(program []byte) ([]byte, error) {
+// rootFilesystem is the image's file system.
+func (r Release) rootFilesystem(program []byte) ([]byte, error) {
 	id := strconv.Itoa(UserID)
 	var out bytes.Buffer
 	w := tar.NewWriter(&out)

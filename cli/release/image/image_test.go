@@ -88,7 +88,7 @@ func TestTheImageIsReproducible(t *testing.T) {
 }
 
 func TestTheImageHasPublicAuthorities(t *testing.T) {
-	files, err := released.files(nil)
+	files, err := released.rootFilesystem(nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,19 +29,19 @@ func TestTheImageRunsANode(t *testing.T) {
 	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", b.program, "github.com/weirbuild/weir/cli/weir")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	b.run(build)
-	b.unpack()
+	b.unpackImage()
 	tls := filepath.Join(b.dir, "tls")
 	b.run(exec.Command(b.program, "tls", "ca", "create", "--dir", tls))
 	b.run(exec.Command(b.program, "tls", "cert", "create", "--dir", tls, "--name", "n1", "--host", "127.0.0.1"))
 
 	// Nobody is at the other address: the container has a network of its own.
-	lonely := b.start("lonely", "--bootstrap-expect", "3", "--join", "127.0.0.1:7777")
-	b.until("a node to answer", func() bool { _, err := lonely.exec(Program, "health", "--live"); return err == nil })
+	lonely := b.startContainer("lonely", "--bootstrap-expect", "3", "--join", "127.0.0.1:7777")
+	b.waitUntil("a node to answer", func() bool { _, err := lonely.exec(Program, "health", "--live"); return err == nil })
 	if said, err := lonely.exec(b.config.Healthcheck.Test[1:]...); err == nil || !strings.Contains(said, "not ready: ") {
 		t.Errorf("the health check of a node without a cluster: %v, %q", err, said)
 	}
-	alone := b.start("alone", "--bootstrap-expect", "1")
-	b.until("a node to be healthy", func() bool {
+	alone := b.startContainer("alone", "--bootstrap-expect", "1")
+	b.waitUntil("a node to be healthy", func() bool {
 		said, err := alone.exec(b.config.Healthcheck.Test[1:]...)
 		return err == nil && said == "ready\n"
 	})
@@ -60,7 +60,7 @@ func (b *bench) run(cmd *exec.Cmd) {
 	}
 }
 
-func (b *bench) until(what string, holds func() bool) {
+func (b *bench) waitUntil(what string, holds func() bool) {
 	b.Helper()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
@@ -72,10 +72,10 @@ func (b *bench) until(what string, holds func() bool) {
 	}
 }
 
-// unpack makes the image of the program and puts its files below b.dir/root.
-func (b *bench) unpack() {
+// unpackImage makes the image of the program and puts its files below b.dir/root.
+func (b *bench) unpackImage() {
 	b.Helper()
-	image, err := build(released, runtime.GOARCH, b.program)
+	image, err := buildImage(released, runtime.GOARCH, b.program)
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -102,9 +102,9 @@ type container struct {
 
 type object map[string]any
 
-// start runs a node in a container until the test's end. Its data directory is a new
+// startContainer runs a node in a container until the test's end. Its data directory is a new
 // volume, as container engines make it: with the owner that it has in the image.
-func (b *bench) start(name string, flags ...string) container {
+func (b *bench) startContainer(name string, flags ...string) container {
 	b.Helper()
 	c, dir := container{b, name}, filepath.Join(b.dir, name)
 	data := filepath.Join(dir, "data")

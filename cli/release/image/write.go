@@ -32,16 +32,16 @@ func Save(file, tag string, index v1.ImageIndex) (err error) {
 		return fmt.Errorf("save the image: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	if err := lay(dir, tag, index); err != nil {
+	if err := writeLayout(dir, tag, index); err != nil {
 		return fmt.Errorf("save the image: %w", err)
 	}
-	if err := pack(file, dir); err != nil {
+	if err := tarDirectory(file, dir); err != nil {
 		return fmt.Errorf("save the image: %w", errors.Join(err, os.Remove(file)))
 	}
 	return nil
 }
 
-func lay(dir, tag string, index v1.ImageIndex) error {
+func writeLayout(dir, tag string, index v1.ImageIndex) error {
 	path, err := layout.Write(dir, empty.Index)
 	if err != nil {
 		return err
@@ -80,19 +80,19 @@ func dockerManifest(tag string, index v1.ImageIndex) (all tarball.Manifest, err 
 		if m.Platform.Architecture != "amd64" {
 			own += "-" + m.Platform.Architecture
 		}
-		d := tarball.Descriptor{Config: blob(parts.Config.Digest), RepoTags: []string{own}}
+		d := tarball.Descriptor{Config: blobPath(parts.Config.Digest), RepoTags: []string{own}}
 		for _, l := range parts.Layers {
-			d.Layers = append(d.Layers, blob(l.Digest))
+			d.Layers = append(d.Layers, blobPath(l.Digest))
 		}
 		all = append(all, d)
 	}
 	return all, nil
 }
 
-func blob(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
+func blobPath(h v1.Hash) string { return "blobs/" + h.Algorithm + "/" + h.Hex }
 
-// pack makes a tar file of a directory: the same bytes for the same files.
-func pack(file, dir string) (err error) {
+// tarDirectory makes a tar file of a directory: the same bytes for the same files.
+func tarDirectory(file, dir string) (err error) {
 	out, err := os.Create(file)
 	if err != nil {
 		return err
@@ -114,12 +114,12 @@ func pack(file, dir string) (err error) {
 		if err := w.WriteHeader(header); err != nil {
 			return err
 		}
-		return add(w, path)
+		return appendFile(w, path)
 	})
 	return errors.Join(err, w.Close(), out.Close())
 }
 
-func add(w io.Writer, path string) error {
+func appendFile(w io.Writer, path string) error {
 	f, err := os.Open(path)
 	if err != nil {
 		return err

@@ -37,8 +37,8 @@ func (r Release) copyDocuments(ctx context.Context, dir string) error {
 	return errors.Join(errs...)
 }
 
-// normalize undoes the clock and the umask in a directory: nfpm takes times and modes from the disk.
-func (r Release) normalize(dir string) error {
+// normalizeTimesAndModes undoes the clock and the umask in a directory: nfpm takes times and modes from the disk.
+func (r Release) normalizeTimesAndModes(dir string) error {
 	return filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
 		return errors.Join(err, os.Chmod(path, Mode(path)), os.Chtimes(path, r.Date, r.Date))
 	})

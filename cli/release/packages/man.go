@@ -19,7 +19,7 @@ func ManPages(root *cobra.Command, version string, date time.Time) map[string][]
 	var add func(*cobra.Command)
 	add = func(c *cobra.Command) {
 		pages[pageName(c)+".1"] = manPage(c, version, date)
-		for _, sub := range shown(c) {
+		for _, sub := range visibleCommands(c) {
 			add(sub)
 		}
 	}
@@ -27,7 +27,7 @@ func ManPages(root *cobra.Command, version string, date time.Time) map[string][]
 	return pages
 }
 
-func shown(c *cobra.Command) []*cobra.Command {
+func visibleCommands(c *cobra.Command) []*cobra.Command {
 	return slices.DeleteFunc(slices.Clone(c.Commands()), func(c *cobra.Command) bool { return !c.IsAvailableCommand() })
 }
 
@@ -38,11 +38,11 @@ func manPage(c *cobra.Command, version string, date time.Time) []byte {
 	var b bytes.Buffer
 	line := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	name := pageName(c)
-	line(`.TH %s 1 %s "weir %s" "weir manual"`, roff(strings.ToUpper(name)), date.UTC().Format(time.DateOnly), roff(version))
+	line(`.TH %s 1 %s "weir %s" "weir manual"`, escapeRoff(strings.ToUpper(name)), date.UTC().Format(time.DateOnly), escapeRoff(version))
 	line(".ad l\n.nh") // no justification, no hyphenation
-	line(".SH NAME\n%s \\- %s", roff(name), roff(c.Short))
+	line(".SH NAME\n%s \\- %s", escapeRoff(name), escapeRoff(c.Short))
 	_, rest, _ := strings.Cut(c.UseLine(), c.CommandPath())
-	line(".SH SYNOPSIS\n.B %s\n%s", roff(c.CommandPath()), roff(strings.TrimSpace(rest)))
+	line(".SH SYNOPSIS\n.B %s\n%s", escapeRoff(c.CommandPath()), escapeRoff(strings.TrimSpace(rest)))
 	line(".SH DESCRIPTION")
 	text := c.Long
 	if text == "" {
@@ -51,48 +51,48 @@ func manPage(c *cobra.Command, version string, date time.Time) []byte {
 	for paragraph := range strings.SplitSeq(text, "\n\n") {
 		line(".PP")
 		if strings.Contains(paragraph, "\n ") { // a table
-			line(".nf\n%s\n.fi", roff(paragraph))
+			line(".nf\n%s\n.fi", escapeRoff(paragraph))
 		} else {
-			line("%s", roff(paragraph))
+			line("%s", escapeRoff(paragraph))
 		}
 	}
-	if subs := shown(c); len(subs) > 0 {
+	if subs := visibleCommands(c); len(subs) > 0 {
 		line(".SH COMMANDS")
 		for _, sub := range subs {
-			line(".TP\n.BR %s (1)\n%s", roff(pageName(sub)), roff(sub.Short))
+			line(".TP\n.BR %s (1)\n%s", escapeRoff(pageName(sub)), escapeRoff(sub.Short))
 		}
 	}
 	line(".SH OPTIONS")
 	for _, s := range cli.FlagSections(c) {
-		options(line, s)
+		writeFlagSection(line, s)
 	}
 	if c.Example != "" {
-		line(".SH EXAMPLES\n.nf\n%s\n.fi", roff(strings.ReplaceAll(strings.TrimPrefix(c.Example, "  "), "\n  ", "\n")))
+		line(".SH EXAMPLES\n.nf\n%s\n.fi", escapeRoff(strings.ReplaceAll(strings.TrimPrefix(c.Example, "  "), "\n  ", "\n")))
 	}
 	if c.HasParent() {
-		line(".SH SEE ALSO\n.BR %s (1)", roff(pageName(c.Parent())))
+		line(".SH SEE ALSO\n.BR %s (1)", escapeRoff(pageName(c.Parent())))
 	}
 	return b.Bytes()
 }
 
-// options lists flags under their heading, with the texts of the help.
-func options(line func(string, ...any), s cli.FlagSection) {
+// writeFlagSection lists flags under their heading, with the texts of the help.
+func writeFlagSection(line func(string, ...any), s cli.FlagSection) {
 	if s.Title != "Flags" {
-		line(".SS %s", roff(s.Title))
+		line(".SS %s", escapeRoff(s.Title))
 	}
 	s.Flags.VisitAll(func(f *pflag.Flag) {
 		one := pflag.NewFlagSet("", pflag.ContinueOnError)
 		one.AddFlag(f)
 		if form, usage, ok := strings.Cut(strings.TrimSpace(one.FlagUsages()), "   "); ok {
-			line(".TP\n.B %s\n%s", roff(form), roff(strings.Join(strings.Fields(usage), " ")))
+			line(".TP\n.B %s\n%s", escapeRoff(form), escapeRoff(strings.Join(strings.Fields(usage), " ")))
 		}
 	})
 }
 
 var roffEscapes = strings.NewReplacer(`\`, `\e`, "-", `\-`, "'", `\(aq`, "`", `\(ga`, "^", `\(ha`, "~", `\(ti`, `"`, `\(dq`)
 
-// roff escapes text, including dots that would start a request.
-func roff(text string) string {
+// escapeRoff escapes text, including dots that would start a request.
+func escapeRoff(text string) string {
 	lines := strings.Split(roffEscapes.Replace(text), "\n")
 	for i, l := range lines {
 		if strings.HasPrefix(l, ".") {

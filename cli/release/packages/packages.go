@@ -36,22 +36,22 @@ type Release struct {
 // Make writes the packages of a program into a directory. Arch is Go's name for what the
 // program runs on, such as arm64.
 func (r Release) Make(ctx context.Context, program, arch, dir string) error {
-	return r.pack(ctx, program, arch, dir, "deb", "rpm")
+	return r.buildPackages(ctx, program, arch, dir, "deb", "rpm")
 }
 
-func (r Release) pack(ctx context.Context, program, arch, dir string, packagers ...string) (err error) {
+func (r Release) buildPackages(ctx context.Context, program, arch, dir string, packagers ...string) (err error) {
 	stage, err := os.MkdirTemp("", "weir-packages-")
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(stage)) }()
-	if err := errors.Join(r.fill(stage, program), r.copyDocuments(ctx, filepath.Join(stage, "doc")), r.normalize(stage)); err != nil {
+	if err := errors.Join(r.stageFiles(stage, program), r.copyDocuments(ctx, filepath.Join(stage, "doc")), r.normalizeTimesAndModes(stage)); err != nil {
 		return fmt.Errorf("collect the packages' files: %w", err)
 	}
 	if dir, err = filepath.Abs(dir); err != nil {
 		return err
 	}
-	nfpm, err := r.nfpm(ctx)
+	nfpm, err := r.buildNfpm(ctx)
 	if err != nil {
 		return err
 	}
@@ -66,8 +66,8 @@ func (r Release) pack(ctx context.Context, program, arch, dir string, packagers 
 	return nil
 }
 
-// nfpm builds the nfpm version that the repository names and returns its path.
-func (r Release) nfpm(ctx context.Context) (string, error) {
+// buildNfpm builds the nfpm version that the repository names and returns its path.
+func (r Release) buildNfpm(ctx context.Context) (string, error) {
 	c := exec.CommandContext(ctx, "go", "tool", "-modfile=proto/tools.mod", "-n", "nfpm")
 	c.Dir = r.Checkout
 	c.Stderr = os.Stderr
@@ -78,8 +78,8 @@ func (r Release) nfpm(ctx context.Context) (string, error) {
 	return strings.TrimSpace(string(out)), nil
 }
 
-// fill writes the files that nfpm.yaml names to a directory.
-func (r Release) fill(stage, program string) error {
+// stageFiles writes the files that nfpm.yaml names to a directory.
+func (r Release) stageFiles(stage, program string) error {
 	var errs []error
 	write := func(name string, data []byte, err error) {
 		if err == nil {
@@ -104,7 +104,7 @@ func (r Release) fill(stage, program string) error {
 	root := cli.Commands()
 	errs = append(errs, os.Mkdir(filepath.Join(stage, "man"), 0o755))
 	for name, page := range ManPages(root, r.Version, r.Date) {
-		write("man/"+name+".gz", packed(page), nil)
+		write("man/"+name+".gz", gzipBytes(page), nil)
 	}
 	var bash, zsh, fish bytes.Buffer
 	err = root.GenBashCompletionV2(&bash, true)
@@ -116,7 +116,7 @@ func (r Release) fill(stage, program string) error {
 	return errors.Join(errs...)
 }
 
-func packed(data []byte) []byte {
+func gzipBytes(data []byte) []byte {
 	var b bytes.Buffer
 	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is right
 	_, _ = w.Write(data)                                  // memory takes all

@@ -58,7 +58,7 @@ func TestOnDebian(t *testing.T) {
 	program := filepath.Join(dir, "weir")
 	run(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "github.com/weirbuild/weir/cli/weir"))
 	for name, version := range map[string]string{"old.deb": "1.2.3", "new.deb": "1.3.0"} {
-		err := Release{"../../..", version, date}.pack(t.Context(), program, runtime.GOARCH, dir, "deb")
+		err := Release{"../../..", version, date}.buildPackages(t.Context(), program, runtime.GOARCH, dir, "deb")
 		if err == nil {
 			err = os.Rename(filepath.Join(dir, "weir_"+version+"_"+runtime.GOARCH+".deb"), filepath.Join(dir, name))
 		}

@@ -56,7 +56,7 @@ func TestAbsences(t *testing.T) {
 
 func TestEndsWithClient(t *testing.T) {
 	for _, with := range []bool{true, false} {
-		spec := good()
+		spec := validSpec()
 		spec.CancelOnDisconnect, spec.Limits, spec.Git = with, &pb.Limits{Pids: 1}, &pb.GitContext{Url: "https://example.org/a"}
 		text, err := marshal.Marshal(spec)
 		if err != nil {

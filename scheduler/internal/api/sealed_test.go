@@ -28,12 +28,12 @@ func TestSealedSecrets(t *testing.T) {
 		"no key id": {func(s *pb.SealedSecrets) { s.Key = "" }, "key id"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			spec := good()
+			spec := validSpec()
 			if err := seal.Seal(key.Recipient(), "p", spec, map[string][]byte{"a": []byte("1"), "b": []byte("2")}); err != nil {
 				t.Fatal(err)
 			}
 			c.change(spec.Sealed)
-			check(t, validateSpec(spec), c.want)
+			checkError(t, validateSpec(spec), c.want)
 		})
 	}
 	for text, good := range map[string]bool{"": true, key.Recipient(): true, key.Recipient() + "q": false, strings.ToUpper(key.Recipient()): false} {
@@ -52,7 +52,7 @@ func TestRepeatedSealIsTheSameSubmit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		spec := good()
+		spec := validSpec()
 		if err := seal.Seal(key.Recipient(), "p", spec, secrets); err != nil {
 			t.Fatal(err)
 		}

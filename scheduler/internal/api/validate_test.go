@@ -8,7 +8,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
-func good() *pb.JobSpec {
+func validSpec() *pb.JobSpec {
 	return &pb.JobSpec{
 		Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"make", "-j2", ""}, Env: []*pb.EnvVar{{Name: "A_1", Value: "x=y"}}, Dir: "sub/dir"}},
 		Git:  &pb.GitContext{Url: "https://example.org/r.git", Commits: []string{strings.Repeat("a1", 20), strings.Repeat("b2", 20)}},
@@ -52,28 +52,28 @@ func TestSpecRefusals(t *testing.T) {
 		"too many commits":    {func(s *pb.JobSpec) { s.Git.Commits = strings.Split("a"+strings.Repeat(" a", 16), " ") }, "17 commits"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := good()
+			s := validSpec()
 			c.change(s)
-			check(t, validateSpec(s), c.want)
+			checkError(t, validateSpec(s), c.want)
 		})
 	}
-	check(t, validateSpec(nil), "no description")
+	checkError(t, validateSpec(nil), "no description")
 }
 
 func TestGitAddressesAndCommits(t *testing.T) {
-	s := good()
+	s := validSpec()
 	s.Git.Url, s.Git.Commits[0] = "git@example.org:r.git", strings.Repeat("A1", 20)
-	check(t, validateSpec(s), "")
+	checkError(t, validateSpec(s), "")
 	if want := strings.Repeat("a1", 20); s.Git.Commits[0] != want {
 		t.Errorf("the node would store %s, want %s", s.Git.Commits[0], want)
 	}
 	s.Sealed, s.Git.Commits[0] = &pb.SealedSecrets{}, strings.Repeat("A1", 20)
-	check(t, checkGit(s), "lower case")
+	checkError(t, checkGit(s), "lower case")
 	s.Git.Url = "/srv/r.git"
-	check(t, checkGit(s), "local paths")
+	checkError(t, checkGit(s), "local paths")
 }
 
-func check(t *testing.T, err error, want string) {
+func checkError(t *testing.T, err error, want string) {
 	t.Helper()
 	if want == "" && err != nil {
 		t.Errorf("refused: %v", err)

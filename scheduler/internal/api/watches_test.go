@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-func woken(c chan struct{}) bool {
+func isWoken(c chan struct{}) bool {
 	select {
 	case <-c:
 		return true
@@ -22,16 +22,16 @@ func TestEventsWakeTheirOwnWatchers(t *testing.T) {
 	w := newWatches()
 	one, two := w.watchJob(1), w.watchJob(2)
 	w.dispatchEvents([]fsm.Event{{Kind: fsm.LeaseGranted, Job: 1, Pool: "p"}})
-	if !woken(one.wake) || woken(two.wake) {
+	if !isWoken(one.wake) || isWoken(two.wake) {
 		t.Error("want the watcher of job 1 woken, and no other")
 	}
 	w.forgetJob(one)
 	w.dispatchEvents([]fsm.Event{{Kind: fsm.JobSettled, Job: 1, Pool: "p"}})
-	if woken(one.wake) {
+	if isWoken(one.wake) {
 		t.Error("a forgotten watcher was woken")
 	}
 	w.handleLostEvents()
-	if !woken(two.wake) {
+	if !isWoken(two.wake) {
 		t.Error("lost events do not wake a watcher")
 	}
 }
@@ -41,24 +41,24 @@ func TestWaitingWatchersHearOfTheirPool(t *testing.T) {
 	here, there := w.watchJob(1), w.watchJob(2)
 	w.setWaiting(here, "p", true)
 	w.setWaiting(there, "q", true)
-	if !woken(w.some) {
+	if !isWoken(w.some) {
 		t.Error("the refresher was not told that somebody waits")
 	}
 	w.dispatchEvents([]fsm.Event{{Kind: fsm.LeaseGranted, Job: 9, Pool: "p"}})
-	if woken(here.wake) {
+	if isWoken(here.wake) {
 		t.Error("another job's event woke the watcher at once: it should be paced")
 	}
-	if !w.wakeWaitingWatchers() || !woken(here.wake) || woken(there.wake) {
+	if !w.wakeWaitingWatchers() || !isWoken(here.wake) || isWoken(there.wake) {
 		t.Error("want the watcher in pool p woken by the refresh, and no other")
 	}
 	w.wakeWaitingWatchers()
-	if woken(here.wake) {
+	if isWoken(here.wake) {
 		t.Error("nothing has happened, and the watcher was woken")
 	}
 	for range fullRefresh {
 		w.wakeWaitingWatchers()
 	}
-	if !woken(here.wake) || !woken(there.wake) {
+	if !isWoken(here.wake) || !isWoken(there.wake) {
 		t.Error("the full refresh is missing")
 	}
 	w.setWaiting(here, "p", false)
@@ -96,7 +96,7 @@ func TestSettledWatchersGetTheirOwn(t *testing.T) {
 	}
 	w.forgetFinished(limited)
 	w.handleLostEvents()
-	if _, err := ci.takeFinished(); !full(err) {
+	if _, err := ci.takeFinished(); !isFullError(err) {
 		t.Errorf("lost events: %v, want full", err)
 	}
 	if _, err := limited.takeFinished(); err != nil {
@@ -112,12 +112,12 @@ func TestSlowFinishedWatcherGetsAnError(t *testing.T) {
 		batch[i] = fsm.Event{Kind: fsm.JobSettled, Job: fsm.JobID(i + 1), Client: "ci", Pool: "p"}
 	}
 	w.dispatchEvents(batch)
-	if _, err := slow.takeFinished(); !full(err) {
+	if _, err := slow.takeFinished(); !isFullError(err) {
 		t.Errorf("have %v, want full", err)
 	}
 }
 
-func full(err error) bool {
+func isFullError(err error) bool {
 	r, ok := errors.AsType[*fsm.Refusal](err)
 	return ok && r.Kind == fsm.Full
 }

@@ -79,7 +79,7 @@ func TestUnfitNodeDoesNotServe(t *testing.T) {
 func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 	f := newFixture(t)
 	f.leads = false
-	_, err := f.guard.Confirm(incoming("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
+	_, err := f.guard.Confirm(incomingContext("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
 	if err == nil || !strings.Contains(err.Error(), "node n1 is empty") || !strings.Contains(err.Error(), "capabilities: it waits for n2") {
 		t.Errorf("have %v", err)
 	}
@@ -87,7 +87,7 @@ func TestEmptyNodeDoesNotBlameCapability(t *testing.T) {
 		t.Errorf("audit line %q", line)
 	}
 	f.empty = false // it has a log that nobody has confirmed yet
-	_, err = f.guard.Confirm(incoming("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
+	_, err = f.guard.Confirm(incomingContext("Bearer "+capability.NewToken().Reveal()), pb.Membership_Status_FullMethodName)
 	if err == nil || strings.Contains(err.Error(), "is empty") || !strings.Contains(err.Error(), "node n1 has its data, but no majority has confirmed it") {
 		t.Errorf("have %v", err)
 	}
@@ -100,7 +100,7 @@ func TestFollowerDefersUnknownTokens(t *testing.T) {
 	f.leads = false
 	gone, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	f.state.revoke(t, id)
-	unknown := incoming("Bearer " + capability.NewToken().Reveal())
+	unknown := incomingContext("Bearer " + capability.NewToken().Reveal())
 	got, err := f.guard.admitCall(unknown, pb.JobService_Submit_FullMethodName)
 	if err != nil || got.Kind != Unverified {
 		t.Errorf("an unknown token is %v, %v; want unverified", got.Kind, err)
@@ -111,7 +111,7 @@ func TestFollowerDefersUnknownTokens(t *testing.T) {
 	if _, err := f.guard.admitCall(unknown, pb.NodeService_LogStatus_FullMethodName); err == nil {
 		t.Error("an unknown token was let through to what only nodes may call")
 	}
-	if _, err := f.guard.admitCall(incoming("Bearer "+gone.Reveal()), pb.JobService_GetJob_FullMethodName); err == nil {
+	if _, err := f.guard.admitCall(incomingContext("Bearer "+gone.Reveal()), pb.JobService_GetJob_FullMethodName); err == nil {
 		t.Error("a revoked token was deferred")
 	}
 	if _, err := f.guard.admitCall(context.Background(), pb.JobService_GetJob_FullMethodName); err == nil {
@@ -129,7 +129,7 @@ func TestFollowerWaitsForANewCapability(t *testing.T) {
 		var err error
 		var confirmed sync.WaitGroup
 		confirmed.Go(func() {
-			_, err = f.guard.Confirm(incoming("Bearer "+token.Reveal()), pb.Membership_Status_FullMethodName)
+			_, err = f.guard.Confirm(incomingContext("Bearer "+token.Reveal()), pb.Membership_Status_FullMethodName)
 		})
 		synctest.Wait()
 		f.state.grantToken(t, token, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
@@ -139,7 +139,7 @@ func TestFollowerWaitsForANewCapability(t *testing.T) {
 	})
 }
 
-func incoming(authorization string) context.Context {
+func incomingContext(authorization string) context.Context {
 	return metadata.NewIncomingContext(context.Background(), metadata.Pairs(reason.MetaAuthorization, authorization))
 }
 

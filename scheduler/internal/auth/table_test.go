@@ -100,7 +100,7 @@ func TestTableIsEnforcedForEveryKind(t *testing.T) {
 		}
 		for name, m := range everyMethod() {
 			may, _ := Allowed(name)
-			err := call(contextWithToken(t, tokens[kind]), conn, name, m)
+			err := callMethod(contextWithToken(t, tokens[kind]), conn, name, m)
 			let := status.Code(err) == codes.Unimplemented
 			if let != (may&kind != 0) {
 				t.Errorf("%s by %v: let through %v, the table says %v (%v)", name, kind, let, may, err)
@@ -112,8 +112,8 @@ func TestTableIsEnforcedForEveryKind(t *testing.T) {
 	}
 }
 
-// call makes one call of any shape with an empty request.
-func call(ctx context.Context, conn *grpc.ClientConn, name string, m protoreflect.MethodDescriptor) error {
+// callMethod makes one call of any shape with an empty request.
+func callMethod(ctx context.Context, conn *grpc.ClientConn, name string, m protoreflect.MethodDescriptor) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ClientStreams: m.IsStreamingClient(), ServerStreams: m.IsStreamingServer()}, name)

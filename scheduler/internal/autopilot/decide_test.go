@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// parse reads members such as "a1:voter:silent". A name's first letter is its zone; n is none.
-func parse(text string) cluster {
+// parseMembers reads members such as "a1:voter:silent". A name's first letter is its zone; n is none.
+func parseMembers(text string) cluster {
 	c := cluster{led: time.Hour, stableAfter: 5 * time.Second, removeDeadAfter: time.Hour, minVoters: 3}
 	for word := range strings.FieldsSeq(text) {
 		parts := strings.Split(word, ":")
@@ -37,8 +37,8 @@ func parse(text string) cluster {
 	return c
 }
 
-// settle takes steps until there are none, and checks that none costs too many working voters.
-func settle(t *testing.T, c *cluster) string {
+// stepUntilStable takes steps until there are none, and checks that none costs too many working voters.
+func stepUntilStable(t *testing.T, c *cluster) string {
 	t.Helper()
 	working := func() int {
 		return c.countMembers(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
@@ -93,7 +93,7 @@ func TestSteps(t *testing.T) {
 		{"a preferred zone", "a1:leader b1:voter:preferred c1:voter", "transfer leadership b1"},
 		{"whose node does not serve", "a1:leader b1:voter:preferred:unready c1:voter", ""},
 	} {
-		if got := settle(t, new(parse(c.members))); got != c.want {
+		if got := stepUntilStable(t, new(parseMembers(c.members))); got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
 		}
 	}
@@ -112,8 +112,8 @@ func TestComesToRest(t *testing.T) {
 				}
 			}
 		}
-		c := parse(text)
-		steps := settle(t, &c)
+		c := parseMembers(text)
+		steps := stepUntilStable(t, &c)
 		for _, m := range c.rankCandidates() {
 			if c.isStable(m) && c.countMembers(func(o member) bool { return o.zone == m.zone && o.Voter && c.isWorking(o) }) == 0 {
 				t.Fatalf("%s: after %q zone %s has no voter", text, steps, m.zone)

@@ -32,7 +32,7 @@ func (c *cluster) saveState() []byte {
 func (c *cluster) restoreState(state []byte) {
 	c.propose(&pb.Command{Op: &pb.Command_StageSnapshot{StageSnapshot: &pb.StageSnapshot{Upload: 1, Data: state}}})
 	c.propose(&pb.Command{Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{Upload: 1, Parts: 1, Undoable: true}}})
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		n.dropForeignLogs(true)
 	}
 }
@@ -42,8 +42,8 @@ func (c *cluster) restoreState(state []byte) {
 func displaceOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 	c = newCluster(t, "n1")
 	c.propose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.UndoLevel}}})
-	c.prepare(nil)
-	job := c.waiting()
+	c.createPoolAndWorker(nil)
+	job := c.submitWaitingJob()
 	before := c.saveState()
 	granted := c.propose(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{Job: job, Worker: "w"}}})
 	id := spool.ID{Lease: uint64(granted.Lease), Job: job, Attempt: 1}
@@ -52,7 +52,7 @@ func displaceOnFullDisk(t *testing.T) (c *cluster, key store.Key, undo []byte) {
 	if w := n.disk.Put([]store.Piece{{Key: key, Data: []byte(onlyCopy), End: &store.End{Bytes: int64(len(onlyCopy)), Digest: digest}}}); w[0].Err != nil {
 		t.Fatal(w[0].Err)
 	}
-	c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	c.propose(&pb.Command{Op: &pb.Command_SealLog{SealLog: &pb.SealLog{
 		Lease: id.Lease, Holder: &pb.Holder{Pool: "p", Worker: "w", KeySha256: instance[:]},
 		Bytes: int64(len(onlyCopy)), Sha256: digest[:], Holders: []string{"n1"},

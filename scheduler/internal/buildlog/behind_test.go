@@ -10,10 +10,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// earlier returns a node whose state has only what history does to a cluster without jobs.
-func earlier(t *testing.T, history func(*cluster)) *Service {
+// serviceWithHistory returns a node whose state has only what history does to a cluster without jobs.
+func serviceWithHistory(t *testing.T, history func(*cluster)) *Service {
 	c := newCluster(t, "old")
-	c.prepare(nil)
+	c.createPoolAndWorker(nil)
 	history(c)
 	return c.node("old").Service
 }
@@ -22,21 +22,21 @@ func earlier(t *testing.T, history func(*cluster)) *Service {
 func TestReadPassesALaggingHolderOver(t *testing.T) {
 	for name, history := range map[string]func(*cluster){
 		"before the submit": func(*cluster) {},
-		"before the lease":  func(c *cluster) { c.waiting() },
-		"before the seal":   func(c *cluster) { c.job() },
-		"a deposed leader":  func(c *cluster) { c.lead("old"); c.job() },
+		"before the lease":  func(c *cluster) { c.submitWaitingJob() },
+		"before the seal":   func(c *cluster) { c.startJob() },
+		"a deposed leader":  func(c *cluster) { c.makeLeader("old"); c.startJob() },
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, w := start(t, "n1", "n2", "n3")
-			l, id := w.log()
-			write(t, l, "kept\n")
-			end(t, l)
+			c, w := startCluster(t, "n1", "n2", "n3")
+			l, id := w.beginLog()
+			writeLog(t, l, "kept\n")
+			endLog(t, l)
 			log := c.awaitCompleteLog(id)
 			var got string
 			var last *pb.LogData
 			r := &reader{Service: c.start("n4", t.TempDir()).Service, job: fsm.JobID(id.Job), attempt: 1, lease: id.Lease}
 			r.to = func(d *pb.LogData) error { got, last = got+string(d.Data), d; return nil }
-			c.node(r.orderSources(log)[0]).behind.Store(earlier(t, history))
+			c.node(r.orderSources(log)[0]).behind.Store(serviceWithHistory(t, history))
 			if _, err := r.readFromHolders(t.Context(), log); err != nil || got != "kept\n" || !last.GetComplete() {
 				t.Errorf("the reader got %q, then %v and %v", got, last, err)
 			}
@@ -47,10 +47,10 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 // A new leader may apply a lease later than its follower does. It must not say that the job waits.
 func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
-	c.node("n1").behind.Store(earlier(t, func(c *cluster) { c.waiting() }))
-	if _, last, err := c.node("n2").read(t.Context(), request(id)); last != nil || kind(err) != "unavailable" {
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
+	c.node("n1").behind.Store(serviceWithHistory(t, func(c *cluster) { c.submitWaitingJob() }))
+	if _, last, err := c.node("n2").read(t.Context(), readRequest(id)); last != nil || refusalKind(err) != "unavailable" {
 		t.Errorf("the reader got %v and %v, want an error after which it tries again", last, err)
 	}
 }

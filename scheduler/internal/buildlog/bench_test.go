@@ -17,14 +17,14 @@ import (
 // BenchmarkSmallLogs is the whole life of logs of 1 KiB, many at once: spooled,
 // shipped, stored on three disks, completed by a committed command, dropped.
 func BenchmarkSmallLogs(b *testing.B) {
-	c, w := start(b, "n1", "n2", "n3")
+	c, w := startCluster(b, "n1", "n2", "n3")
 	line := []byte(strings.Repeat("x", 1023) + "\n")
 	const group = 900
 	b.SetBytes(int64(len(line)))
 	for done := 0; done < b.N; {
 		n := min(group, b.N-done)
 		b.StopTimer()
-		ids := c.jobs(n)
+		ids := c.startJobs(n)
 		b.StartTimer()
 		for _, id := range ids {
 			l, err := w.spool.Create(id)
@@ -34,7 +34,7 @@ func BenchmarkSmallLogs(b *testing.B) {
 			if _, err := l.Write(line); err != nil {
 				b.Fatal(err)
 			}
-			end(b, l)
+			endLog(b, l)
 		}
 		if err := w.spool.WaitEmpty(b.Context()); err != nil {
 			b.Fatal(err)
@@ -50,10 +50,10 @@ func BenchmarkSmallLogs(b *testing.B) {
 // BenchmarkTail is one log from its worker through the leader to a follower.
 func BenchmarkTail(b *testing.B) {
 	c := newCluster(b, "n1", "n2", "n3")
-	c.prepare(&pb.PoolConfig{LogLimitBytes: room})
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
-	l, id := w.log()
+	c.createPoolAndWorker(&pb.PoolConfig{LogLimitBytes: room})
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
+	l, id := w.beginLog()
 	part := []byte(strings.Repeat(strings.Repeat("x", 79)+"\n", 400))
 	b.SetBytes(int64(len(part)))
 	x := &tail{done: make(chan error, 1)}
@@ -70,7 +70,7 @@ func BenchmarkTail(b *testing.B) {
 			b.Fatal(err)
 		}
 	}
-	end(b, l)
+	endLog(b, l)
 	if err := <-x.done; err != nil || !x.message().Complete {
 		b.Fatal(err, x.message())
 	}
@@ -81,21 +81,21 @@ func BenchmarkTail(b *testing.B) {
 func BenchmarkFailover(b *testing.B) {
 	for range b.N {
 		b.StopTimer()
-		c, w := start(b, "n1", "n2", "n3")
-		l, id := w.log()
-		x := follow(b.Context(), id, func() []*node { return []*node{c.node("n3")} })
+		c, w := startCluster(b, "n1", "n2", "n3")
+		l, id := w.beginLog()
+		x := followLog(b.Context(), id, func() []*node { return []*node{c.node("n3")} })
 		part := strings.Repeat("0123456789abcde\n", 1<<16)
 		for range 200 {
-			write(b, l, part)
+			writeLog(b, l, part)
 		}
 		eventually(b, "the reader has most of it", func() bool { return x.size() > 150<<20 })
 		b.StartTimer()
 		c.kill(c.node("n1"))
-		write(b, l, "new\n")
-		c.lead("n2")
+		writeLog(b, l, "new\n")
+		c.makeLeader("n2")
 		eventually(b, "the reader has all of it", func() bool { return x.size() == 200<<20+4 })
 		b.StopTimer()
-		end(b, l)
+		endLog(b, l)
 		if err := <-x.done; err != nil {
 			b.Fatal(err)
 		}
@@ -103,11 +103,11 @@ func BenchmarkFailover(b *testing.B) {
 	}
 }
 
-// jobs makes n running jobs.
-func (c *cluster) jobs(n int) []spool.ID {
+// startJobs makes n running jobs.
+func (c *cluster) startJobs(n int) []spool.ID {
 	ids := make([]spool.ID, n)
 	sum := sha256.Sum256(nil)
-	c.many(n, func(i int) *pb.Command {
+	c.proposeMany(n, func(i int) *pb.Command {
 		return &pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{Client: "c", Pool: "p", SpecSha256: sum[:], Slots: 1, GrantTo: "w"}}}
 	}, func(i int, r fsm.Result) {
 		ids[i] = spool.ID{Lease: uint64(r.Lease), Job: uint64(r.Job), Attempt: uint32(r.Attempt)}
@@ -117,7 +117,7 @@ func (c *cluster) jobs(n int) []spool.ID {
 
 func (c *cluster) finishAll(ids []spool.ID) {
 	key := sha256.Sum256([]byte(instanceKey))
-	c.many(len(ids), func(i int) *pb.Command {
+	c.proposeMany(len(ids), func(i int) *pb.Command {
 		return &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 			Lease: ids[i].Lease, Holder: &pb.Holder{Pool: "p", Worker: "w", KeySha256: key[:]},
 			Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED},
@@ -125,7 +125,7 @@ func (c *cluster) finishAll(ids []spool.ID) {
 	}, func(int, fsm.Result) {})
 }
 
-func (c *cluster) many(n int, make func(int) *pb.Command, done func(int, fsm.Result)) {
+func (c *cluster) proposeMany(n int, make func(int) *pb.Command, done func(int, fsm.Result)) {
 	var wg sync.WaitGroup
 	wg.Add(n)
 	for i := range n {
@@ -143,18 +143,18 @@ func (c *cluster) many(n int, make func(int) *pb.Command, done func(int, fsm.Res
 // BenchmarkCompleteLog is the way of one log when nothing else is under way: from its
 // last byte to its completion.
 func BenchmarkCompleteLog(b *testing.B) {
-	c, w := start(b, "n1", "n2", "n3")
+	c, w := startCluster(b, "n1", "n2", "n3")
 	for b.Loop() {
 		b.StopTimer()
-		l, id := w.log()
-		write(b, l, "x")
+		l, id := w.beginLog()
+		writeLog(b, l, "x")
 		b.StartTimer()
-		end(b, l)
+		endLog(b, l)
 		if err := w.spool.WaitEmpty(b.Context()); err != nil {
 			b.Fatal(err)
 		}
 		b.StopTimer()
-		c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+		c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 		b.StartTimer()
 	}
 }

@@ -82,14 +82,14 @@ func newCluster(t testing.TB, names ...raftnode.NodeID) *cluster {
 		c.start(id, t.TempDir())
 	}
 	t.Cleanup(func() {
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			c.kill(n)
 		}
 	})
 	return c
 }
 
-func (c *cluster) running() (all []*node) {
+func (c *cluster) runningNodes() (all []*node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, n := range c.nodes {
@@ -184,8 +184,8 @@ func (c *cluster) remove(id raftnode.NodeID) {
 	c.members = slices.DeleteFunc(c.members, func(m raftnode.Member) bool { return m.ID == id })
 }
 
-// lead makes a node the leader, in place of the present one.
-func (c *cluster) lead(id raftnode.NodeID) *node {
+// makeLeader makes a node the leader, in place of the present one.
+func (c *cluster) makeLeader(id raftnode.NodeID) *node {
 	if old := c.node(c.leaderID()); old != nil && old.resign != nil {
 		old.resign()
 	}
@@ -324,7 +324,7 @@ func (n *node) read(ctx context.Context, req *pb.ReadLogRequest) (data string, l
 		if at >= 0 && d.Offset != at {
 			return fmt.Errorf("data at %d, want %d", d.Offset, at)
 		}
-		piece, err := plain(d)
+		piece, err := unpackedData(d)
 		if err != nil {
 			return err
 		}
@@ -336,8 +336,8 @@ func (n *node) read(ctx context.Context, req *pb.ReadLogRequest) (data string, l
 	return data, last, err
 }
 
-// plain is what a message has of the log.
-func plain(d *pb.LogData) ([]byte, error) {
+// unpackedData is what a message has of the log.
+func unpackedData(d *pb.LogData) ([]byte, error) {
 	if len(d.Packed) == 0 {
 		return d.Data, nil
 	}
@@ -379,8 +379,8 @@ func (w testWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// stored is what a node has of a log.
-func (n *node) stored(k store.Key) string {
+// storedLog is what a node has of a log.
+func (n *node) storedLog(k store.Key) string {
 	data, err := io.ReadAll(io.NewSectionReader(readerAt(func(p []byte, off int64) (int, error) {
 		return n.disk.ReadAt(k, p, off)
 	}), 0, 1<<40))
@@ -394,8 +394,8 @@ type readerAt func(p []byte, off int64) (int, error)
 
 func (f readerAt) ReadAt(p []byte, off int64) (int, error) { return f(p, off) }
 
-// value is what a counter has counted.
-func value(c prometheus.Counter) float64 {
+// counterValue is what a counter has counted.
+func counterValue(c prometheus.Counter) float64 {
 	var m dto.Metric
 	if err := c.Write(&m); err != nil {
 		panic(err)
@@ -403,5 +403,5 @@ func value(c prometheus.Counter) float64 {
 	return m.GetCounter().GetValue()
 }
 
-// find is the node if it runs.
-func (c *cluster) find(id string) *node { return c.node(raftnode.NodeID(id)) }
+// findRunningNode is the node if it runs.
+func (c *cluster) findRunningNode(id string) *node { return c.node(raftnode.NodeID(id)) }

@@ -15,21 +15,21 @@ import (
 
 const room = 1 << 30
 
-func start(t testing.TB, names ...raftnode.NodeID) (*cluster, *worker) {
+func startCluster(t testing.TB, names ...raftnode.NodeID) (*cluster, *worker) {
 	c := newCluster(t, names...)
-	c.prepare(nil)
-	c.lead(names[0])
-	return c, c.work(spool.Memory(room))
+	c.createPoolAndWorker(nil)
+	c.makeLeader(names[0])
+	return c, c.startShipping(spool.Memory(room))
 }
 
 func TestLogIsCompletedOnAMajority(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	want := map[spool.ID]string{}
 	for i := range 100 {
-		l, id := w.log()
+		l, id := w.beginLog()
 		want[id] = strings.Repeat(fmt.Sprintf("line %d\n", i), i*i)
-		write(t, l, want[id])
-		end(t, l)
+		writeLog(t, l, want[id])
+		endLog(t, l)
 	}
 	if err := w.spool.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
@@ -40,11 +40,11 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 			t.Fatalf("job %d is sealed as %v", id.Job, log)
 		}
 		for _, holder := range log.Holders {
-			if got := c.node(raftnode.NodeID(holder)).stored(keyFor(id)); got != text {
+			if got := c.node(raftnode.NodeID(holder)).storedLog(keyFor(id)); got != text {
 				t.Errorf("%s holds other bytes of job %d", holder, id.Job)
 			}
 		}
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
 		}
 	}
@@ -53,10 +53,10 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 // Of three nodes one is not needed for a majority: it gets a log that grows a little
 // later, and none of one that is over by then.
 func TestThirdCopyTrails(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	have := func(id spool.ID, text string) (n int) {
-		for _, node := range c.running() {
-			if node.stored(keyFor(id)) == text {
+		for _, node := range c.runningNodes() {
+			if node.storedLog(keyFor(id)) == text {
 				n++
 			}
 		}
@@ -68,30 +68,30 @@ func TestThirdCopyTrails(t *testing.T) {
 		defer t.mu.Unlock()
 		return len(t.peers) == 2 && t.peers[0].down.IsZero() && t.peers[1].down.IsZero()
 	})
-	long, id := w.log()
+	long, id := w.beginLog()
 	text := strings.Repeat("grows\n", 100_000)
-	write(t, long, text)
+	writeLog(t, long, text)
 	eventually(t, "two nodes have what there is", func() bool { return have(id, text) >= 2 })
 	eventually(t, "a log that is over soon has two copies", func() bool { // on a busy machine it may not be over soon
-		short, over := w.log()
-		write(t, short, text)
-		end(t, short)
+		short, over := w.beginLog()
+		writeLog(t, short, text)
+		endLog(t, short)
 		c.awaitCompleteLog(over)
 		text += "more\n"
-		write(t, long, "more\n")
+		writeLog(t, long, "more\n")
 		eventually(t, "the third has what there is", func() bool { return have(id, text) == 3 })
 		return have(over, "") == 1
 	})
-	write(t, long, "and ends\n")
-	end(t, long)
+	writeLog(t, long, "and ends\n")
+	endLog(t, long)
 	eventually(t, "all have the end of what all have begun", func() bool { return have(id, text+"and ends\n") == 3 })
 }
 
 func TestOneNode(t *testing.T) {
-	c, w := start(t, "n1")
-	l, id := w.log()
-	write(t, l, "alone\n")
-	end(t, l)
+	c, w := startCluster(t, "n1")
+	l, id := w.beginLog()
+	writeLog(t, l, "alone\n")
+	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1"}) {
 		t.Fatalf("sealed as %v", log)
 	}
@@ -99,21 +99,21 @@ func TestOneNode(t *testing.T) {
 }
 
 func TestEmptyLog(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	end(t, l)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	endLog(t, l)
 	c.awaitCompleteLog(id)
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		n.readComplete(fsm.JobID(id.Job), 1, "")
 	}
 }
 
 func TestDeadPeer(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
-	l, id := w.log()
-	write(t, l, "x")
-	end(t, l)
+	l, id := w.beginLog()
+	writeLog(t, l, "x")
+	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n2"}) {
 		t.Fatalf("sealed as %v", log)
 	}
@@ -121,31 +121,31 @@ func TestDeadPeer(t *testing.T) {
 
 func TestSlowPeer(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
-	c.prepare(nil)
+	c.createPoolAndWorker(nil)
 	c.node("n2").hang = make(chan struct{})
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
-	l, id := w.log()
-	write(t, l, strings.Repeat("x", 10<<20))
-	end(t, l)
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
+	l, id := w.beginLog()
+	writeLog(t, l, strings.Repeat("x", 10<<20))
+	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n3"}) {
 		t.Fatalf("sealed as %v", log)
 	}
 	close(c.node("n2").hang)
-	l, id2 := w.log()
-	end(t, l)
+	l, id2 := w.beginLog()
+	endLog(t, l)
 	c.awaitCompleteLog(id2)
 	c.node("n2").readComplete(fsm.JobID(id.Job), 1, strings.Repeat("x", 10<<20))
 }
 
 func TestCompletionNeedsAMajority(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n2"))
 	n3 := c.node("n3")
 	c.kill(n3)
-	l, id := w.log()
-	write(t, l, "x")
-	end(t, l)
+	l, id := w.beginLog()
+	writeLog(t, l, "x")
+	endLog(t, l)
 	eventually(t, "the leader has it on disk", func() bool {
 		info, _ := c.node("n1").disk.Stat(keyFor(id))
 		return info.Durable == 1

@@ -12,11 +12,11 @@ import (
 	"github.com/weirbuild/weir/raftnode"
 )
 
-// dependent returns the logs that depend on a member, as a node counts them.
-func (n *node) dependent(member raftnode.NodeID) *pb.LogCounts {
+// dependentLogs returns the logs that depend on a member, as a node counts them.
+func (n *node) dependentLogs(member raftnode.NodeID) *pb.LogCounts {
 	n.c.t.Helper()
 	running := map[raftnode.NodeID]bool{}
-	for _, other := range n.c.running() {
+	for _, other := range n.c.runningNodes() {
 		running[other.id] = true
 	}
 	counts, err := n.CountDependentLogs(n.c.t.Context(), running)
@@ -27,11 +27,11 @@ func (n *node) dependent(member raftnode.NodeID) *pb.LogCounts {
 }
 
 func TestDependentLogsAreOnlyCopies(t *testing.T) {
-	c, w := selfish(t)
+	c, w := startWithoutRecopy(t)
 	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
 	holders := c.logInfo(id).Holders
-	leader, second := c.node("n1"), c.find(holders[slices.IndexFunc(holders, func(id string) bool { return id != "n1" })])
-	if got := leader.dependent("n1"); proto.Size(got) != 0 {
+	leader, second := c.node("n1"), c.findRunningNode(holders[slices.IndexFunc(holders, func(id string) bool { return id != "n1" })])
+	if got := leader.dependentLogs("n1"); proto.Size(got) != 0 {
 		t.Errorf("with two copies: %v", got)
 	}
 	c.kill(second)
@@ -40,33 +40,33 @@ func TestDependentLogsAreOnlyCopies(t *testing.T) {
 		t.Fatal(err)
 	}
 	for member, want := range map[raftnode.NodeID]uint32{"n1": 1, second.id: 0, third.id: 0} {
-		if got := leader.dependent(member); got.OnlyCopies != want {
+		if got := leader.dependentLogs(member); got.OnlyCopies != want {
 			t.Errorf("with %s down, %s has %v", second.id, member, got)
 		}
 	}
 	c.kill(leader)
-	if got := third.dependent(second.id); got.OnlyCopies != 1 {
+	if got := third.dependentLogs(second.id); got.OnlyCopies != 1 {
 		t.Errorf("with all holders down, one of them has %v", got)
 	}
 }
 
 func TestDependentLogsAreSafeOnAConnectedWorker(t *testing.T) {
-	c, _ := selfish(t)
-	key, leader := keyFor(c.job()), c.node("n1")
+	c, _ := startWithoutRecopy(t)
+	key, leader := keyFor(c.startJob()), c.node("n1")
 	if _, err := leader.disk.Append(key, 0, []byte("so far")); err != nil {
 		t.Fatal(err)
 	}
-	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{BeingWritten: 1}) {
+	if got := leader.dependentLogs("n1"); !proto.Equal(got, &pb.LogCounts{BeingWritten: 1}) {
 		t.Errorf("with its worker: %v", got)
 	}
 	c.setLiveness(Liveness{Known: true})
-	if got := leader.dependent("n1"); !proto.Equal(got, &pb.LogCounts{OnlyUnfinished: 1}) {
+	if got := leader.dependentLogs("n1"); !proto.Equal(got, &pb.LogCounts{OnlyUnfinished: 1}) {
 		t.Errorf("without its worker: %v", got)
 	}
 	if _, err := c.node("n2").disk.Append(key, 0, []byte("so far")); err != nil {
 		t.Fatal(err)
 	}
-	if got := leader.dependent("n1"); proto.Size(got) != 0 {
+	if got := leader.dependentLogs("n1"); proto.Size(got) != 0 {
 		t.Errorf("with a second copy: %v", got)
 	}
 }

@@ -15,14 +15,14 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// lonely is a log of a cluster of five that only the nodes away have: two that
+// startWithHoldersDown is a log of a cluster of five that only the nodes away have: two that
 // hold it, and are down.
-func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs []string) {
+func startWithHoldersDown(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs []string) {
 	t.Helper()
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "kept\n")
-	end(t, l)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "kept\n")
+	endLog(t, l)
 	for _, holder := range c.awaitCompleteLog(id).Holders {
 		away = append(away, raftnode.NodeID(holder))
 	}
@@ -46,10 +46,10 @@ func lonely(t *testing.T) (c *cluster, id spool.ID, away []raftnode.NodeID, dirs
 // those who follow it are not kept waiting; it reads when one is back.
 func TestHoldersThatAreDown(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c, id, away, dirs := lonely(t)
+	c, id, away, dirs := startWithHoldersDown(t)
 	want := []string{string(away[0]), string(away[1]), "had it but do not answer", "weir status"}
 	begun := time.Now()
-	got, last, err := c.node("n4").read(t.Context(), request(id))
+	got, last, err := c.node("n4").read(t.Context(), readRequest(id))
 	if err != nil || got != "" || last.GetComplete() {
 		t.Fatalf("%q, %v, %v", got, last, err)
 	}
@@ -60,7 +60,7 @@ func TestHoldersThatAreDown(t *testing.T) {
 	}
 	t.Logf("after %v: %s", time.Since(begun), last.IncompleteWhy)
 
-	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n5")} })
+	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n5")} })
 	begun = time.Now()
 	if err := <-x.done; err != nil || !strings.Contains(x.message().GetIncompleteWhy(), "do not answer") || time.Since(begun) > 15*time.Second {
 		t.Errorf("who follows it hears, after %v: %v, %v", time.Since(begun), x.message(), err)
@@ -72,11 +72,11 @@ func TestHoldersThatAreDown(t *testing.T) {
 // Two nodes of three are down, or the third is cut off: another node may know
 // better, so the answer is one that makes a client ask it.
 func TestHoldersThatAreOutOfReach(t *testing.T) {
-	c, id, away, _ := lonely(t)
+	c, id, away, _ := startWithHoldersDown(t)
 	c.kill(c.node("n5"))
 	c.kill(c.node("n6"))
-	_, last, err := c.node("n4").read(t.Context(), request(id))
-	if kind(err) != "unavailable" || !strings.Contains(err.Error(), string(away[0])) {
+	_, last, err := c.node("n4").read(t.Context(), readRequest(id))
+	if refusalKind(err) != "unavailable" || !strings.Contains(err.Error(), string(away[0])) {
 		t.Errorf("%v, %v", last, err)
 	}
 }

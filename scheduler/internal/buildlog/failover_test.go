@@ -18,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// lines is a log whose every byte tells where it is.
-func lines(n int) string {
+// numberedLines is a log whose every byte tells where it is.
+func numberedLines(n int) string {
 	var b strings.Builder
 	for i := range n {
 		fmt.Fprintf(&b, "%07d\n", i)
@@ -36,8 +36,8 @@ type tail struct {
 	done chan error
 }
 
-// follow tails a log from the nodes, in turn, each until it fails.
-func follow(ctx context.Context, id spool.ID, nodes func() []*node) *tail {
+// followLog tails a log from the nodes, in turn, each until it fails.
+func followLog(ctx context.Context, id spool.ID, nodes func() []*node) *tail {
 	t := &tail{done: make(chan error, 1)}
 	go func() { t.done <- t.run(ctx, id, nodes) }()
 	return t
@@ -47,7 +47,7 @@ func (t *tail) run(ctx context.Context, id spool.ID, nodes func() []*node) error
 	var err error
 	for range 200 {
 		for _, n := range nodes() {
-			err = n.Read(ctx, &pb.ReadLogRequest{Job: id.Job, Attempt: id.Attempt, Offset: int64(t.size()), Follow: true, Packed: true}, t.take)
+			err = n.Read(ctx, &pb.ReadLogRequest{Job: id.Job, Attempt: id.Attempt, Offset: int64(t.size()), Follow: true, Packed: true}, t.appendData)
 			if t.ended() || ctx.Err() != nil {
 				return err
 			}
@@ -56,13 +56,13 @@ func (t *tail) run(ctx context.Context, id spool.ID, nodes func() []*node) error
 	return fmt.Errorf("no node sends the end: %w", err)
 }
 
-func (t *tail) take(d *pb.LogData) error {
+func (t *tail) appendData(d *pb.LogData) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if d.Offset != int64(t.data.Len()) {
 		return fmt.Errorf("data at %d, want %d", d.Offset, t.data.Len())
 	}
-	piece, err := plain(d)
+	piece, err := unpackedData(d)
 	if err != nil {
 		return err
 	}
@@ -95,20 +95,20 @@ func (t *tail) ended() bool {
 }
 
 func TestFollowAcrossCompletion(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
 	var tails []*tail
-	for _, n := range c.running() {
-		tails = append(tails, follow(t.Context(), id, func() []*node { return []*node{n} }))
+	for _, n := range c.runningNodes() {
+		tails = append(tails, followLog(t.Context(), id, func() []*node { return []*node{n} }))
 	}
-	want := lines(1000)
+	want := numberedLines(1000)
 	for part := range slices.Chunk([]byte(want), 1000) {
-		write(t, l, string(part))
+		writeLog(t, l, string(part))
 		eventually(t, "every reader has what is written", func() bool {
 			return !slices.ContainsFunc(tails, func(x *tail) bool { return x.size() < int(l.Size()) })
 		})
 	}
-	end(t, l)
+	endLog(t, l)
 	for _, x := range tails {
 		if err := <-x.done; err != nil || x.text() != want || !x.message().GetComplete() {
 			t.Errorf("a follower got %d bytes of %d, %v, %v", x.size(), len(want), x.message(), err)
@@ -119,24 +119,24 @@ func TestFollowAcrossCompletion(t *testing.T) {
 // The leader dies in the middle of a log. Readers on every node that is left see
 // it continue, with no byte lost or repeated.
 func TestFailoverWithAHalfShippedLog(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
 	n1, n2, n3 := c.node("n1"), c.node("n2"), c.node("n3")
 	tails := []*tail{
-		follow(t.Context(), id, func() []*node { return []*node{n2} }),
-		follow(t.Context(), id, func() []*node { return []*node{n3} }),
-		follow(t.Context(), id, c.running),
+		followLog(t.Context(), id, func() []*node { return []*node{n2} }),
+		followLog(t.Context(), id, func() []*node { return []*node{n3} }),
+		followLog(t.Context(), id, c.runningNodes),
 	}
-	want := lines(600_000)
+	want := numberedLines(600_000)
 	half := len(want) / 2
-	write(t, l, want[:half])
+	writeLog(t, l, want[:half])
 	eventually(t, "half of the log is read", func() bool { return tails[0].size() > half/2 })
 	c.kill(n1)
-	write(t, l, want[half:half+1000])
-	c.lead("n2")
+	writeLog(t, l, want[half:half+1000])
+	c.makeLeader("n2")
 	eventually(t, "readers have what was written meanwhile", func() bool { return tails[1].size() >= half+1000 })
-	write(t, l, want[half+1000:])
-	end(t, l)
+	writeLog(t, l, want[half+1000:])
+	endLog(t, l)
 	for i, x := range tails {
 		if err := <-x.done; err != nil || x.text() != want || !x.message().GetComplete() {
 			t.Errorf("follower %d got %d bytes of %d, %v, %v", i, x.size(), len(want), x.message(), err)
@@ -151,14 +151,14 @@ func TestFailoverWithAHalfShippedLog(t *testing.T) {
 // the worker.
 func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
-	c.prepare(nil)
+	c.createPoolAndWorker(nil)
 	n2, n3 := c.node("n2"), c.node("n3")
 	n2.hang = make(chan struct{})
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
-	l, id := w.log()
-	want := lines(1_000_000)
-	write(t, l, want)
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
+	l, id := w.beginLog()
+	want := numberedLines(1_000_000)
+	writeLog(t, l, want)
 	eventually(t, "n3 has the log", func() bool { return n3.statLog(keyFor(id)).Size == int64(len(want)) })
 	c.kill(c.node("n1"))
 	close(n2.hang)
@@ -168,24 +168,24 @@ func TestNewLeaderFetchesFromAPeer(t *testing.T) {
 	eventually(t, "n2 reaches n3", func() bool { // which it asks only once
 		return len(n2.queryLogStatuses(t.Context(), []raftnode.NodeID{"n3"}, []store.Key{keyFor(id)})) == 1
 	})
-	c.lead("n2")
-	write(t, l, "the end\n")
-	end(t, l)
+	c.makeLeader("n2")
+	writeLog(t, l, "the end\n")
+	endLog(t, l)
 	c.awaitCompleteLog(id)
 	n2.readComplete(fsm.JobID(id.Job), 1, want+"the end\n")
-	if n := value(n2.metrics.pulled); n != float64(len(want)) {
+	if n := counterValue(n2.metrics.pulled); n != float64(len(want)) {
 		t.Errorf("n2 fetched %v bytes, want %d", n, len(want))
 	}
-	if n := value(n2.metrics.in); n > 1000 {
+	if n := counterValue(n2.metrics.in); n > 1000 {
 		t.Errorf("the worker sent %v bytes again", n)
 	}
 }
 
 // The worker is gone permanently; what its last leader's peers have can be read.
 func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, lines(1000))
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, numberedLines(1000))
 	n2 := c.node("n2")
 	eventually(t, "n2 has the log", func() bool { return n2.statLog(keyFor(id)).Size == 8000 })
 	w.stop()
@@ -193,25 +193,25 @@ func TestNewLeaderReadsWhatAPeerHas(t *testing.T) {
 	if err := c.node("n3").disk.Drop(keyFor(id)); err != nil {
 		t.Fatal(err)
 	}
-	c.lead("n3")
+	c.makeLeader("n3")
 	got, last, err := c.node("n3").read(t.Context(), &pb.ReadLogRequest{Job: id.Job})
-	if err != nil || got != lines(1000) || last.GetIncompleteWhy() == "" {
+	if err != nil || got != numberedLines(1000) || last.GetIncompleteWhy() == "" {
 		t.Errorf("read %d bytes, %v, %v", len(got), last, err)
 	}
 }
 
 func TestLeadershipGoesRound(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3"), c.node("n1")} })
-	want := lines(100_000)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n3"), c.node("n1")} })
+	want := numberedLines(100_000)
 	i := 0
 	for part := range slices.Chunk([]byte(want), len(want)/20) {
-		write(t, l, string(part))
-		c.lead([]raftnode.NodeID{"n2", "n3", "n1"}[i%3])
+		writeLog(t, l, string(part))
+		c.makeLeader([]raftnode.NodeID{"n2", "n3", "n1"}[i%3])
 		i++
 	}
-	end(t, l)
+	endLog(t, l)
 	if err := <-x.done; err != nil || x.text() != want {
 		t.Errorf("the follower got %d bytes of %d, %v, %v", x.size(), len(want), x.message(), err)
 	}

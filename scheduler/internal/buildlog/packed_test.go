@@ -27,19 +27,19 @@ func TestPackedOnce(t *testing.T) {
 		share int // of the bytes, on the wire to a reader; 1: all
 	}{"text": {strings.Repeat("ok  github.com/example/package 0.1s\n--- PASS: TestReader (0.25s)\n", 8000), 5}, "noise": {string(noise), 1}} {
 		t.Run(name, func(t *testing.T) {
-			c2, w := start(t, "n1", "n2", "n3")
-			l, id := w.log()
-			write(t, l, c.text)
-			end(t, l)
+			c2, w := startCluster(t, "n1", "n2", "n3")
+			l, id := w.beginLog()
+			writeLog(t, l, c.text)
+			endLog(t, l)
 			c2.awaitCompleteLog(id)
-			for _, n := range c2.running() {
+			for _, n := range c2.runningNodes() {
 				n.readComplete(fsm.JobID(id.Job), 1, c.text)
 				for _, packs := range []bool{false, true} {
-					req, got, wire := request(id), "", 0
+					req, got, wire := readRequest(id), "", 0
 					req.Packed = packs
 					err := n.Read(t.Context(), req, func(d *pb.LogData) error {
 						wire += len(d.Data) + len(d.Packed)
-						piece, err := plain(d)
+						piece, err := unpackedData(d)
 						got += string(piece)
 						return err
 					})
@@ -62,10 +62,10 @@ func TestBadPackedPieces(t *testing.T) {
 		"damaged": []byte("\x80\x20damaged"), "too long": s2.Encode(nil, make([]byte, logpack.MaxBytes+1)),
 	} {
 		t.Run(name, func(t *testing.T) {
-			c, w := start(t, "n1", "n2", "n3")
-			id := c.job()
-			s := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
-			ask(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
+			c, w := startCluster(t, "n1", "n2", "n3")
+			id := c.startJob()
+			s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+			offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
 			all := &pb.LogChunk{Lease: id.Lease, Packed: packed, End: &pb.LogEnd{Bytes: 4096, Sha256: make([]byte, sha256.Size)}}
 			for again := true; again; {
 				if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{all}}); err != nil {

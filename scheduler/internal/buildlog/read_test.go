@@ -19,12 +19,12 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-func request(id spool.ID) *pb.ReadLogRequest {
+func readRequest(id spool.ID) *pb.ReadLogRequest {
 	return &pb.ReadLogRequest{Job: id.Job, Attempt: id.Attempt}
 }
 
-// kind is the kind of refusal that an error is, here or from another node.
-func kind(err error) string {
+// refusalKind is the kind of refusal that an error is, here or from another node.
+func refusalKind(err error) string {
 	if r, ok := errors.AsType[*fsm.Refusal](err); ok {
 		return string(r.Kind)
 	}
@@ -36,13 +36,13 @@ func kind(err error) string {
 
 // An incomplete log never ends as if it were complete, on any node.
 func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "so far\n")
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "so far\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 7 })
 	c.setLiveness(Liveness{Known: true, Ago: 12 * time.Second})
-	for _, n := range c.running() {
-		got, last, err := n.read(t.Context(), request(id))
+	for _, n := range c.runningNodes() {
+		got, last, err := n.read(t.Context(), readRequest(id))
 		if err != nil || got != "so far\n" || last.GetComplete() {
 			t.Fatalf("%s: %q, %v, %v", n.id, got, last, err)
 		}
@@ -57,10 +57,10 @@ func TestIncompleteLogSaysWhoHasTheRest(t *testing.T) {
 // worker comes back.
 func TestFollowNotesAPause(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "one\n")
-	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n2")} })
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "one\n")
+	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n2")} })
 	eventually(t, "the follower has the first line", func() bool { return x.size() == 4 })
 	w.stop()
 	c.setLiveness(Liveness{Known: true, Ago: 5 * time.Second})
@@ -69,9 +69,9 @@ func TestFollowNotesAPause(t *testing.T) {
 		t.Errorf("note %q", note)
 	}
 	c.setLiveness(Liveness{Known: true, Connected: true})
-	c.work(w.spool)
-	write(t, l, "two\n")
-	end(t, l)
+	c.startShipping(w.spool)
+	writeLog(t, l, "two\n")
+	endLog(t, l)
 	if err := <-x.done; err != nil || x.text() != "one\ntwo\n" || !x.message().Complete {
 		t.Errorf("%q, %v, %v", x.text(), x.message(), err)
 	}
@@ -80,13 +80,13 @@ func TestFollowNotesAPause(t *testing.T) {
 // The attempt was lost with its worker, permanently: the log stays readable, and
 // followers are told that it is not complete.
 func TestLogOfALostWorker(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "last words\n")
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "last words\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
 	c.setLiveness(Liveness{Known: true, Ago: time.Minute})
-	x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
+	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	if err := <-x.done; err != nil || x.text() != "last words\n" || x.message().Complete {
 		t.Fatalf("%q, %v, %v", x.text(), x.message(), err)
@@ -99,16 +99,16 @@ func TestLogOfALostWorker(t *testing.T) {
 // Once a worker is forgotten, or its name is another machine's, its incomplete logs
 // are final: readers need not wait for it, whoever is connected under its name.
 func TestLogOfAForgottenWorker(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "last words\n")
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "last words\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 11 })
 	w.stop()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_REVOKED}}})
 	c.setLiveness(Liveness{Known: true, Ago: 12 * time.Second})
 	says := func(want string) {
 		t.Helper()
-		x := follow(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
+		x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n3")} })
 		if err := <-x.done; err != nil || x.text() != "last words\n" || !strings.Contains(x.message().IncompleteWhy, want) {
 			t.Errorf("%q, %v, %v; want it to say %q", x.text(), x.message(), err, want)
 		}
@@ -127,13 +127,13 @@ func TestLogOfAForgottenWorker(t *testing.T) {
 // A worker is connected, and has nothing of the log of an attempt that is over:
 // its disk had no room to begin one.
 func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
-	c, _ := start(t, "n1", "n2", "n3")
-	id := c.job()
-	c.finish(id, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
+	c, _ := startCluster(t, "n1", "n2", "n3")
+	id := c.startJob()
+	c.finishAttempt(id, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
 	c.setLiveness(Liveness{Known: true, Connected: true})
 	n := c.node("n1")
 	n.intervals.offer = 50 * time.Millisecond
-	x := follow(t.Context(), id, func() []*node { return []*node{n} })
+	x := followLog(t.Context(), id, func() []*node { return []*node{n} })
 	if err := <-x.done; err != nil || !strings.Contains(x.message().IncompleteWhy, "it is connected but does not send it") {
 		t.Errorf("%v, %v", x.message(), err)
 	}
@@ -141,25 +141,25 @@ func TestLogThatItsWorkerDoesNotOffer(t *testing.T) {
 
 // A worker that comes back delivers the log of an attempt that is over.
 func TestLateLogIsCompleted(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "before\n")
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "before\n")
 	eventually(t, "the leader has it", func() bool { return c.node("n1").statLog(keyFor(id)).Size == 7 })
 	w.stop()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
-	write(t, l, "after\n")
-	end(t, l)
-	c.work(w.spool)
+	writeLog(t, l, "after\n")
+	endLog(t, l)
+	c.startShipping(w.spool)
 	c.awaitCompleteLog(id)
 	c.node("n2").readComplete(fsm.JobID(id.Job), 1, "before\nafter\n")
 }
 
 func TestOffsets(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "0123456789")
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "0123456789")
 	read := func(offset int64) (string, *pb.LogData, error) {
-		req := request(id)
+		req := readRequest(id)
 		req.Offset = offset
 		return c.node("n2").read(t.Context(), req)
 	}
@@ -172,29 +172,29 @@ func TestOffsets(t *testing.T) {
 		}
 	}
 	check("growing")
-	end(t, l)
+	endLog(t, l)
 	c.awaitCompleteLog(id)
 	check("sealed")
-	if _, _, err := read(11); kind(err) != "invalid" {
+	if _, _, err := read(11); refusalKind(err) != "invalid" {
 		t.Errorf("beyond the end: %v", err)
 	}
 }
 
 func TestJobsWithoutALog(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
 	n := c.node("n1")
-	if _, _, err := n.read(t.Context(), &pb.ReadLogRequest{Job: 99}); kind(err) != "not_found" {
+	if _, _, err := n.read(t.Context(), &pb.ReadLogRequest{Job: 99}); refusalKind(err) != "not_found" {
 		t.Errorf("a job that never was: %v", err)
 	}
-	if _, _, err := n.read(t.Context(), &pb.ReadLogRequest{Job: id.Job, Attempt: 2}); kind(err) != "not_found" {
+	if _, _, err := n.read(t.Context(), &pb.ReadLogRequest{Job: id.Job, Attempt: 2}); refusalKind(err) != "not_found" {
 		t.Errorf("an attempt that never was: %v", err)
 	}
-	waiting := c.waiting()
+	waiting := c.submitWaitingJob()
 	if _, last, err := n.read(t.Context(), &pb.ReadLogRequest{Job: waiting}); err != nil || !strings.Contains(last.GetIncompleteWhy(), "has not started") {
 		t.Errorf("a waiting job: %v, %v", last, err)
 	}
-	x := follow(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
+	x := followLog(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
 	c.propose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: waiting}}})
 	if err := <-x.done; err != nil || !strings.Contains(x.message().GetIncompleteWhy(), "never ran") {
 		t.Errorf("a cancelled job: %v, %v", x.message(), err)
@@ -202,54 +202,54 @@ func TestJobsWithoutALog(t *testing.T) {
 }
 
 func TestFollowBeforeTheStart(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	waiting := c.waiting()
-	x := follow(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
+	c, w := startCluster(t, "n1", "n2", "n3")
+	waiting := c.submitWaitingJob()
+	x := followLog(t.Context(), spool.ID{Job: waiting}, func() []*node { return []*node{c.node("n2")} })
 	r := c.propose(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{Job: waiting, Worker: "w"}}})
 	l, err := w.spool.Create(spool.ID{Lease: uint64(r.Lease), Job: waiting, Attempt: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
-	write(t, l, "begun\n")
-	end(t, l)
+	writeLog(t, l, "begun\n")
+	endLog(t, l)
 	if err := <-x.done; err != nil || x.text() != "begun\n" || !x.message().Complete {
 		t.Errorf("%q, %v, %v", x.text(), x.message(), err)
 	}
 }
 
 func TestNoLeader(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
 	c.kill(c.node("n1"))
 	begun := time.Now()
-	_, _, err := c.node("n2").read(t.Context(), request(id))
-	if took := time.Since(begun); kind(err) != "unavailable" || took < readWait || took > followWait {
+	_, _, err := c.node("n2").read(t.Context(), readRequest(id))
+	if took := time.Since(begun); refusalKind(err) != "unavailable" || took < readWait || took > followWait {
 		t.Errorf("without a leader, after %v: %v", took, err)
 	}
 }
 
 func TestPassedOnReadGoesNoFurther(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
-	req := request(id)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
+	req := readRequest(id)
 	req.PassedOn = true
-	if _, _, err := c.node("n2").read(t.Context(), req); kind(err) != "unavailable" {
+	if _, _, err := c.node("n2").read(t.Context(), req); refusalKind(err) != "unavailable" {
 		t.Errorf("passed on to a node that does not lead: %v", err)
 	}
 }
 
 // A holder goes away in the middle of a read: another continues at the next byte.
 func TestReadFromTheHolderThatIsLeft(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	want := lines(200_000)
-	write(t, l, want)
-	end(t, l)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	want := numberedLines(200_000)
+	writeLog(t, l, want)
+	endLog(t, l)
 	log := c.awaitCompleteLog(id)
 	n4, got := c.start("n4", t.TempDir()), ""
-	err := n4.Read(t.Context(), request(id), func(d *pb.LogData) error {
+	err := n4.Read(t.Context(), readRequest(id), func(d *pb.LogData) error {
 		if got += string(d.Data); len(got) > 300_000 {
-			if n := c.find(log.Holders[0]); n != nil {
+			if n := c.findRunningNode(log.Holders[0]); n != nil {
 				c.kill(n)
 			}
 		}
@@ -263,14 +263,14 @@ func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 
 // A holder that hangs, with its connection alive, is passed over.
 func TestReadPassesASilentHolderOver(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	want := lines(1000)
-	write(t, l, want)
-	end(t, l)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	want := numberedLines(1000)
+	writeLog(t, l, want)
+	endLog(t, l)
 	log := c.awaitCompleteLog(id)
 	n4 := c.start("n4", t.TempDir())
-	c.find(log.Holders[0]).mute.Store(true)
+	c.findRunningNode(log.Holders[0]).mute.Store(true)
 	began := time.Now()
 	n4.readComplete(fsm.JobID(id.Job), 1, want)
 	if took := time.Since(began); took < readStallTimeout {
@@ -281,8 +281,8 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 // A node whose term has just ended does not say that a worker was not heard: it
 // does not hear workers any more.
 func TestTermEndIsNotWorkerSilence(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	n := c.node("n1")
 	term := n.currentTerm()

@@ -14,17 +14,17 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// selfish is a cluster of three whose leaders copy no logs again.
-func selfish(t *testing.T) (*cluster, *worker) {
+// startWithoutRecopy is a cluster of three whose leaders copy no logs again.
+func startWithoutRecopy(t *testing.T) (*cluster, *worker) {
 	t.Helper()
 	c := newCluster(t)
 	c.alone = true
 	for _, id := range []raftnode.NodeID{"n1", "n2", "n3"} {
 		c.start(id, t.TempDir())
 	}
-	c.prepare(nil)
-	c.lead("n1")
-	return c, c.work(spool.Memory(room))
+	c.createPoolAndWorker(nil)
+	c.makeLeader("n1")
+	return c, c.startShipping(spool.Memory(room))
 }
 
 func (c *cluster) awaitRefill(id raftnode.NodeID) {
@@ -35,10 +35,10 @@ func (c *cluster) awaitRefill(id raftnode.NodeID) {
 // Three disks are replaced one after the other, each as soon as the last node says
 // that it has its logs: none is lost, nor what a lost worker had sent of one.
 func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
-	c, w := selfish(t)
+	c, w := startWithoutRecopy(t)
 	all := c.shipCompleteLogs(w, 60, 3000)
-	l, lost := w.log()
-	write(t, l, "last words\n")
+	l, lost := w.beginLog()
+	writeLog(t, l, "last words\n")
 	eventually(t, "a second node has them", func() bool {
 		return c.node("n2").statLog(keyFor(lost)).Size+c.node("n3").statLog(keyFor(lost)).Size >= 11
 	})
@@ -46,16 +46,16 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	c.setLiveness(Liveness{Known: true, Ago: time.Minute})
 	c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: lost.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
 	for _, r := range [][2]raftnode.NodeID{{"n1", "n4"}, {"n2", "n5"}, {"n3", "n6"}} {
-		c.replace(r[0], r[1])
+		c.replaceNode(r[0], r[1])
 		c.awaitRefill(r[1])
 		// If a peer did not answer, the node is ready but warns of the logs that it could not get.
 		eventually(t, string(r[1])+" to lack no log", func() bool { return c.node(r[1]).Missing() == Missing{Counted: true} })
 	}
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		for id, text := range all {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
 		}
-		if got, _, err := n.read(t.Context(), request(lost)); err != nil || got != "last words\n" {
+		if got, _, err := n.read(t.Context(), readRequest(lost)); err != nil || got != "last words\n" {
 			t.Errorf("%s has %q of the lost worker's log, %v", n.id, got, err)
 		}
 	}
@@ -63,14 +63,14 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 
 // A node that kept its disk has its logs at once, and copies none that two others have.
 func TestRestartedNodeIsComplete(t *testing.T) {
-	c, w := selfish(t)
+	c, w := startWithoutRecopy(t)
 	c.shipCompleteLogs(w, 20, 1000)
 	n3 := c.node("n3")
 	c.kill(n3)
 	c.shipCompleteLogs(w, 20, 1000)
 	c.start("n3", n3.dir)
 	c.awaitRefill("n3")
-	if n := value(c.node("n3").metrics.refilled); n != 0 {
+	if n := counterValue(c.node("n3").metrics.refilled); n != 0 {
 		t.Errorf("it copied %v logs", n)
 	}
 }
@@ -78,16 +78,16 @@ func TestRestartedNodeIsComplete(t *testing.T) {
 // A log that no node has any more keeps none from being complete; one that a node
 // which is down has does not either, is told of, and copied when that one is back.
 func TestLogsThatCannotBeHad(t *testing.T) {
-	c, w := selfish(t)
+	c, w := startWithoutRecopy(t)
 	gone, away := firstOf(c.shipCompleteLogs(w, 1, 1000)), firstOf(c.shipCompleteLogs(w, 1, 1000))
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		if err := n.disk.Drop(keyFor(gone)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	holders := c.logInfo(away).Holders
-	left := c.find(holders[0])
-	for _, n := range c.running() {
+	left := c.findRunningNode(holders[0])
+	for _, n := range c.runningNodes() {
 		if n != left {
 			c.kill(n)
 			c.remove(n.id)
@@ -109,11 +109,11 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 }
 
 func TestOnlyOn(t *testing.T) {
-	c, w := selfish(t)
+	c, w := startWithoutRecopy(t)
 	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
 	holders := c.logInfo(id).Holders
-	keeps, goes := c.find(holders[0]), c.find(holders[1])
-	for _, n := range c.running() {
+	keeps, goes := c.findRunningNode(holders[0]), c.findRunningNode(holders[1])
+	for _, n := range c.runningNodes() {
 		if !slices.Contains(holders, string(n.id)) {
 			if err := n.disk.Drop(keyFor(id)); err != nil {
 				t.Fatal(err)
@@ -125,7 +125,7 @@ func TestOnlyOn(t *testing.T) {
 	}
 	c.kill(goes)
 	c.remove(goes.id)
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 1 {
 			t.Errorf("%s finds %d that are only on %s", n.id, lost, keeps.id)
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// stream opens a log stream to the leader by hand.
-func (c *cluster) stream(hello *pb.LogHello) logship.Stream {
+// openLogStream opens a log stream to the leader by hand.
+func (c *cluster) openLogStream(hello *pb.LogHello) logship.Stream {
 	c.t.Helper()
 	s, _, err := c.dial(c.t.Context())
 	if err != nil {
@@ -28,8 +28,8 @@ func (c *cluster) stream(hello *pb.LogHello) logship.Stream {
 	return s
 }
 
-// ask offers a log and returns the first answer.
-func ask(t *testing.T, s logship.Stream, o *pb.LogOffer) *pb.LogAck {
+// offerLog offers a log and returns the first answer.
+func offerLog(t *testing.T, s logship.Stream, o *pb.LogOffer) *pb.LogAck {
 	t.Helper()
 	if err := s.Send(&pb.LogUp{Offers: []*pb.LogOffer{o}}); err != nil {
 		t.Fatal(err)
@@ -42,8 +42,8 @@ func ask(t *testing.T, s logship.Stream, o *pb.LogOffer) *pb.LogAck {
 }
 
 func TestOnlyTheHolderShips(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	_, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3")
+	_, id := w.beginLog()
 	offer := &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}
 	hellos := map[string]*pb.LogHello{
 		"another name": {Pool: "p", Name: "v", InstanceKey: []byte(instanceKey)},
@@ -51,59 +51,59 @@ func TestOnlyTheHolderShips(t *testing.T) {
 		"another key":  {Pool: "p", Name: "w", InstanceKey: []byte("guessed")},
 	}
 	for name, hello := range hellos {
-		if a := ask(t, c.stream(hello), offer); !a.Refused || !strings.Contains(a.Why, "belongs to worker w of pool p") {
+		if a := offerLog(t, c.openLogStream(hello), offer); !a.Refused || !strings.Contains(a.Why, "belongs to worker w of pool p") {
 			t.Errorf("%s: %v", name, a)
 		}
 	}
-	own := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+	own := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
 	for name, o := range map[string]*pb.LogOffer{
 		"another job":     {Lease: id.Lease, Job: id.Job + 1, Attempt: 1},
 		"another attempt": {Lease: id.Lease, Job: id.Job, Attempt: 2},
 		"no such lease":   {Lease: id.Lease + 1, Job: id.Job, Attempt: 1},
 	} {
-		if a := ask(t, own, o); !a.Refused {
+		if a := offerLog(t, own, o); !a.Refused {
 			t.Errorf("%s: %v", name, a)
 		}
 	}
-	if a := ask(t, own, offer); a.Refused || a.Want != 0 {
+	if a := offerLog(t, own, offer); a.Refused || a.Want != 0 {
 		t.Errorf("its own log: %v", a)
 	}
 }
 
 func TestCompleteLogIsNeverOverwritten(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
-	l, id := w.log()
-	write(t, l, "the truth\n")
-	end(t, l)
+	c, w := startCluster(t, "n1", "n2", "n3")
+	l, id := w.beginLog()
+	writeLog(t, l, "the truth\n")
+	endLog(t, l)
 	c.awaitCompleteLog(id)
-	s := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
-	if a := ask(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}); !a.Sealed {
+	s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+	if a := offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}); !a.Sealed {
 		t.Errorf("offered again: %v", a)
 	}
 	if err := s.Send(&pb.LogUp{Chunks: []*pb.LogChunk{{Lease: id.Lease, Data: []byte("a lie"), End: &pb.LogEnd{Bytes: 5}}}}); err != nil {
 		t.Fatal(err)
 	}
 	c.shipCompleteLogs(w, 1, 100) // passes the leader after that
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		n.readComplete(fsm.JobID(id.Job), 1, "the truth\n")
 	}
 }
 
 func TestLogOverItsLimitIsRefused(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
-	c.prepare(&pb.PoolConfig{LogLimitBytes: 1 << 20})
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
-	within, id := w.log()
-	write(t, within, strings.Repeat("x", 1<<20+100)) // with the line that says it was cut
-	end(t, within)
+	c.createPoolAndWorker(&pb.PoolConfig{LogLimitBytes: 1 << 20})
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
+	within, id := w.beginLog()
+	writeLog(t, within, strings.Repeat("x", 1<<20+100)) // with the line that says it was cut
+	endLog(t, within)
 	c.awaitCompleteLog(id)
-	over, id := w.log()
-	write(t, over, strings.Repeat("x", 1<<20+limitSlack+1))
+	over, id := w.beginLog()
+	writeLog(t, over, strings.Repeat("x", 1<<20+limitSlack+1))
 	if err := w.spool.WaitEmpty(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	got, last, err := c.node("n2").read(t.Context(), request(id))
+	got, last, err := c.node("n2").read(t.Context(), readRequest(id))
 	if err != nil || len(got) > 1<<20+limitSlack || last.GetIncompleteWhy() == "" {
 		t.Errorf("read %d bytes, %v, %v", len(got), last, err)
 	}
@@ -115,26 +115,26 @@ func TestDifferingCopies(t *testing.T) {
 	for _, wrong := range [][]string{{"n1"}, {"n2"}, {"n2", "n3"}, {"n1", "n2", "n3"}} {
 		t.Run(strings.Join(wrong, "+"), func(t *testing.T) {
 			c := newCluster(t, "n1", "n2", "n3")
-			c.prepare(nil)
+			c.createPoolAndWorker(nil)
 			w := &worker{c: c, spool: spool.Memory(room)}
-			l, id := w.log()
+			l, id := w.beginLog()
 			for _, n := range wrong {
-				if _, err := c.find(n).disk.Append(keyFor(id), 0, []byte("other bytes")); err != nil {
+				if _, err := c.findRunningNode(n).disk.Append(keyFor(id), 0, []byte("other bytes")); err != nil {
 					t.Fatal(err)
 				}
 			}
-			c.lead("n1")
-			c.work(w.spool)
-			want := lines(50_000)
-			write(t, l, want)
-			end(t, l)
+			c.makeLeader("n1")
+			c.startShipping(w.spool)
+			want := numberedLines(50_000)
+			writeLog(t, l, want)
+			endLog(t, l)
 			log := c.awaitCompleteLog(id)
 			for _, holder := range log.Holders {
-				if got := c.find(holder).stored(keyFor(id)); got != want {
+				if got := c.findRunningNode(holder).storedLog(keyFor(id)); got != want {
 					t.Errorf("%s holds other bytes", holder)
 				}
 			}
-			for _, n := range c.running() {
+			for _, n := range c.runningNodes() {
 				n.readComplete(fsm.JobID(id.Job), 1, want)
 			}
 		})
@@ -144,10 +144,10 @@ func TestDifferingCopies(t *testing.T) {
 // A leader whose disk takes bytes back may get others instead. Its peers, which complete it on
 // its word, must not keep the first ones.
 func TestBytesThatWereTakenBack(t *testing.T) {
-	c, _ := start(t, "n1", "n2", "n3")
-	id := c.job()
-	s := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
-	ask(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
+	c, _ := startCluster(t, "n1", "n2", "n3")
+	id := c.startJob()
+	s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+	offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
 	send := func(chunk *pb.LogChunk) {
 		t.Helper()
 		chunk.Lease = id.Lease
@@ -156,10 +156,10 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 		}
 	}
 	send(&pb.LogChunk{Data: []byte("first, then")})
-	for _, n := range c.running() {
-		eventually(t, "bytes on "+string(n.id), func() bool { return n.stored(keyFor(id)) == "first, then" })
+	for _, n := range c.runningNodes() {
+		eventually(t, "bytes on "+string(n.id), func() bool { return n.storedLog(keyFor(id)) == "first, then" })
 	}
-	if err := c.find(string(c.leaderID())).disk.Drop(keyFor(id)); err != nil {
+	if err := c.findRunningNode(string(c.leaderID())).disk.Drop(keyFor(id)); err != nil {
 		t.Fatal(err)
 	}
 	send(&pb.LogChunk{Offset: 11, Data: []byte(" more")})
@@ -174,7 +174,7 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 	sum := sha256.Sum256([]byte(want))
 	send(&pb.LogChunk{Data: []byte(want), End: &pb.LogEnd{Bytes: int64(len(want)), Sha256: sum[:]}})
 	for _, holder := range c.awaitCompleteLog(id).Holders {
-		if got := c.find(holder).stored(keyFor(id)); got != want {
+		if got := c.findRunningNode(holder).storedLog(keyFor(id)); got != want {
 			t.Errorf("%s holds %q", holder, got)
 		}
 	}
@@ -184,11 +184,11 @@ func TestBytesThatWereTakenBack(t *testing.T) {
 // brought, which does not fit. That must not touch what the new stream has brought since.
 func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
-	c.prepare(nil)
+	c.createPoolAndWorker(nil)
 	hang, n := make(chan struct{}), c.node("n1")
 	c.node("n2").hang, c.node("n3").hang = hang, hang // nothing is complete until then
-	c.lead("n1")
-	id := c.job()
+	c.makeLeader("n1")
+	id := c.startJob()
 	hello := &pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)}
 	offer := &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt}
 	send := func(s logship.Stream, chunk *pb.LogChunk) {
@@ -199,20 +199,20 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	}
 	slow, goOn := make(chan struct{}), make(chan struct{})
 	wait := func() { close(slow); <-goOn }
-	old := c.stream(hello)
-	ask(t, old, offer)
+	old := c.openLogStream(hello)
+	offerLog(t, old, offer)
 	n.put.Store(&wait)
 	send(old, &pb.LogChunk{Lease: id.Lease, Offset: 100, Data: []byte("behind a gap")})
 	<-slow
 
 	const text = "all of it"
 	sum := sha256.Sum256([]byte(text))
-	young := c.stream(hello)
-	ask(t, young, offer)
+	young := c.openLogStream(hello)
+	offerLog(t, young, offer)
 	send(young, &pb.LogChunk{Lease: id.Lease, Data: []byte(text), End: &pb.LogEnd{Bytes: int64(len(text)), Sha256: sum[:]}})
 	eventually(t, "the leader has it", func() bool { return n.statLog(keyFor(id)).Complete })
 	close(goOn)
-	ask(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
+	offerLog(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
 	close(hang)
 	if log := c.awaitCompleteLog(id); log.GetBytes() != int64(len(text)) {
 		t.Errorf("sealed as %v", log)
@@ -221,10 +221,10 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 
 // A worker whose end marker never fits is refused, and the log is not complete.
 func TestWrongDigest(t *testing.T) {
-	c, _ := start(t, "n1", "n2", "n3")
-	id := c.job()
-	s := c.stream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
-	ask(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
+	c, _ := startCluster(t, "n1", "n2", "n3")
+	id := c.startJob()
+	s := c.openLogStream(&pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)})
+	offerLog(t, s, &pb.LogOffer{Lease: id.Lease, Job: id.Job, Attempt: id.Attempt})
 	resends := 0
 	for refused := false; !refused; {
 		chunk := &pb.LogChunk{Lease: id.Lease, Data: []byte("abc"), End: &pb.LogEnd{Bytes: 3, Sha256: make([]byte, 32)}}
@@ -249,7 +249,7 @@ func TestWrongDigest(t *testing.T) {
 }
 
 func TestShipNeedsTheLeader(t *testing.T) {
-	c, _ := start(t, "n1", "n2", "n3")
+	c, _ := startCluster(t, "n1", "n2", "n3")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	s, hello, err := c.dial(ctx)
@@ -259,8 +259,8 @@ func TestShipNeedsTheLeader(t *testing.T) {
 	if err := s.Send(&pb.LogUp{Hello: hello}); err != nil {
 		t.Fatal(err)
 	}
-	c.lead("n2")
-	if _, err := s.Recv(); kind(err) != "unavailable" {
+	c.makeLeader("n2")
+	if _, err := s.Recv(); refusalKind(err) != "unavailable" {
 		t.Errorf("after the term: %v", err)
 	}
 }

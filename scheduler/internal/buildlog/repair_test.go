@@ -25,11 +25,11 @@ func (c *cluster) shipCompleteLogs(w *worker, n, size int) map[spool.ID]string {
 	c.t.Helper()
 	all := make(map[spool.ID]string)
 	for range n {
-		l, id := w.log()
+		l, id := w.beginLog()
 		all[id] = hexText(uint64(id.Job), size)
-		write(c.t, l, all[id])
-		end(c.t, l)
-		c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+		writeLog(c.t, l, all[id])
+		endLog(c.t, l)
+		c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	}
 	if err := w.spool.WaitEmpty(c.t.Context()); err != nil {
 		c.t.Fatal(err)
@@ -46,17 +46,17 @@ func hexText(seed uint64, size int) string {
 	return b.String()[:size]
 }
 
-// replace removes a node with its disk and starts an empty one, under a new id.
-func (c *cluster) replace(old, with raftnode.NodeID) {
+// replaceNode removes a node with its disk and starts an empty one, under a new id.
+func (c *cluster) replaceNode(old, with raftnode.NodeID) {
 	c.t.Helper()
 	led := c.leaderID() == old
 	c.kill(c.node(old))
 	c.remove(old)
 	c.start(with, c.t.TempDir())
 	if led {
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			if n.id != with {
-				c.lead(n.id)
+				c.makeLeader(n.id)
 				return
 			}
 		}
@@ -65,14 +65,14 @@ func (c *cluster) replace(old, with raftnode.NodeID) {
 
 // All holders of a log lose their votes at once: the new voters copy it from them.
 func TestLogsFollowTheVotes(t *testing.T) {
-	c, w := start(t, "n1")
+	c, w := startCluster(t, "n1")
 	all := c.shipCompleteLogs(w, 3, 2_000)
 	c.node("n1").resign()
 	c.mu.Lock()
 	c.members[0].Voter = false
 	c.mu.Unlock()
 	c.start("n2", t.TempDir())
-	n2 := c.lead("n2")
+	n2 := c.makeLeader("n2")
 	for id, text := range all {
 		eventually(t, "the log's new place", func() bool { log := c.logInfo(id); return log.Expired || countHolders(log, []string{"n2"}) == 1 })
 		n2.readComplete(fsm.JobID(id.Job), 1, text)
@@ -82,15 +82,15 @@ func TestLogsFollowTheVotes(t *testing.T) {
 // Two nodes are replaced one after the other, and then the third: every log
 // still reads, from the new ones alone.
 func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	all := c.shipCompleteLogs(w, 30, 20_000)
-	l, id := w.log()
-	all[id] = lines(300_000)
-	write(t, l, all[id])
-	end(t, l)
+	l, id := w.beginLog()
+	all[id] = numberedLines(300_000)
+	writeLog(t, l, all[id])
+	endLog(t, l)
 	c.awaitCompleteLog(id)
 	for old, with := range map[raftnode.NodeID]raftnode.NodeID{"n1": "n4", "n2": "n5", "n3": "n6"} {
-		c.replace(old, with)
+		c.replaceNode(old, with)
 		eventually(t, "every log has two members again", func() bool {
 			members := c.node(c.leaderID()).currentTerm().memberIDs()
 			for id := range all {
@@ -101,7 +101,7 @@ func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 			return true
 		})
 	}
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		for id, text := range all {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
 		}
@@ -109,15 +109,15 @@ func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 }
 
 func TestDamagedCopyIsMadeAgain(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	all := c.shipCompleteLogs(w, 3, 1000)
 	for id := range all {
 		for _, holder := range c.logInfo(id).Holders[:1] { // as if its disk had lost it
-			if err := c.find(holder).disk.Drop(keyFor(id)); err != nil {
+			if err := c.findRunningNode(holder).disk.Drop(keyFor(id)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			if !slices.Contains(c.logInfo(id).Holders, string(n.id)) {
 				n.disk.Drop(keyFor(id))
 			}
@@ -126,8 +126,8 @@ func TestDamagedCopyIsMadeAgain(t *testing.T) {
 	for id, text := range all {
 		eventually(t, "two nodes have it again", func() bool {
 			have := 0
-			for _, n := range c.running() {
-				if n.hasWholeLog(keyFor(id), c.logInfo(id)) && n.stored(keyFor(id)) == text {
+			for _, n := range c.runningNodes() {
+				if n.hasWholeLog(keyFor(id), c.logInfo(id)) && n.storedLog(keyFor(id)) == text {
 					have++
 				}
 			}
@@ -143,24 +143,24 @@ func TestEvictedLogsExpire(t *testing.T) {
 	for _, id := range []raftnode.NodeID{"n1", "n2", "n3"} {
 		c.start(id, t.TempDir())
 	}
-	c.prepare(nil)
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
+	c.createPoolAndWorker(nil)
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
 	first := c.shipCompleteLogs(w, 1, 10_000)
 	for range 30 { // more than the budget of each, whichever peer gets a log
 		c.shipCompleteLogs(w, 10, 10_000)
 	}
 	for id := range first {
 		eventually(t, "the oldest log is expired", func() bool { return c.logInfo(id).GetExpired() })
-		for _, n := range c.running() {
-			if _, _, err := n.read(t.Context(), request(id)); kind(err) != "expired" {
+		for _, n := range c.runningNodes() {
+			if _, _, err := n.read(t.Context(), readRequest(id)); refusalKind(err) != "expired" {
 				t.Errorf("%s reads an expired log: %v", n.id, err)
 			}
 		}
 	}
 	last := c.shipCompleteLogs(w, 1, 10_000)
 	for id, text := range last {
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
 		}
 	}
@@ -168,9 +168,9 @@ func TestEvictedLogsExpire(t *testing.T) {
 
 func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
-	c.prepare(&pb.PoolConfig{KeepJobs: 1})
-	c.lead("n1")
-	w := c.work(spool.Memory(room))
+	c.createPoolAndWorker(&pb.PoolConfig{KeepJobs: 1})
+	c.makeLeader("n1")
+	w := c.startShipping(spool.Memory(room))
 	all := c.shipCompleteLogs(w, 20, 1000)
 	ahead := c.store.Now() + 20*60*1000 // jobs are kept ten minutes at least
 	tick, err := proto.Marshal(&pb.Command{IssuedAtMs: ahead, Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
@@ -190,12 +190,12 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 		t.Fatalf("%d jobs can be trimmed", len(old))
 	}
 	c.propose(&pb.Command{Op: &pb.Command_Trim{Trim: &pb.Trim{Jobs: old}}})
-	for _, n := range c.running() {
+	for _, n := range c.runningNodes() {
 		eventually(t, "the logs are dropped", func() bool { return n.disk.Usage().Logs <= len(all)-len(old) })
 	}
 	for id := range all {
 		if slices.Contains(old, id.Job) {
-			if _, _, err := c.node("n2").read(t.Context(), request(id)); kind(err) != "expired" {
+			if _, _, err := c.node("n2").read(t.Context(), readRequest(id)); refusalKind(err) != "expired" {
 				t.Errorf("a trimmed job: %v", err)
 			}
 		}
@@ -204,7 +204,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 
 // What a node keeps of logs that nobody counts on goes away by itself.
 func TestSweep(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
 	all := c.shipCompleteLogs(w, 2, 1000)
 	c.remove("n3") // two of three have them: the new node needs none

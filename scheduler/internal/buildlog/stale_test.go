@@ -18,8 +18,8 @@ func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	const each = 10
 	followers := []raftnode.NodeID{"n2", "n3", "n4", "n5"}
-	c, w := start(t, "n1", "n2", "n3", "n4", "n5")
-	l, id := w.log()
+	c, w := startCluster(t, "n1", "n2", "n3", "n4", "n5")
+	l, id := w.beginLog()
 	var read atomic.Int64
 	var readers sync.WaitGroup
 	t.Cleanup(readers.Wait)
@@ -41,15 +41,15 @@ func TestStaleReadersDoNotReachTheLeader(t *testing.T) {
 	}
 	size := 0
 	for _, line := range []string{"one\n", "two\n"} {
-		write(t, l, line)
+		writeLog(t, l, line)
 		size += len(line)
 		eventually(t, "all readers have "+line, func() bool { return int(read.Load()) == size*each*len(followers) })
 	}
 	leader := c.node("n1")
-	if open, sent := leader.hub.countReaders(), int(value(leader.metrics.out)); open > 0 || sent > size*len(followers) {
+	if open, sent := leader.hub.countReaders(), int(counterValue(leader.metrics.out)); open > 0 || sent > size*len(followers) {
 		t.Errorf("the leader has %d readers, and has sent %d bytes of a log of %d", open, sent, size)
 	}
-	write(t, l, "end\n")
-	end(t, l)
+	writeLog(t, l, "end\n")
+	endLog(t, l)
 	readers.Wait()
 }

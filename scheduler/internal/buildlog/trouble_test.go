@@ -17,13 +17,13 @@ import (
 // A leader whose disk is full wants to transfer its leadership, once. The next one
 // completes the logs. When there is room again, its warning goes.
 func TestFullLeaderYields(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	n1 := c.node("n1")
 	n1.full.Store(true)
-	l, id := w.log()
-	want := lines(1000)
-	write(t, l, want)
-	end(t, l)
+	l, id := w.beginLog()
+	want := numberedLines(1000)
+	writeLog(t, l, want)
+	endLog(t, l)
 	eventually(t, "the leader wants to transfer its leadership", func() bool { return n1.yielded.Load() > 0 })
 	if why := n1.Trouble(); !strings.Contains(why, "the log store's disk is full") {
 		t.Errorf("it says %q", why)
@@ -42,7 +42,7 @@ func TestFullLeaderYields(t *testing.T) {
 	if stop(); !strings.Contains(told, "node n1 cannot store it") || !strings.Contains(told, "is full") {
 		t.Errorf("who follows the log hears %q", told)
 	}
-	c.lead("n2")
+	c.makeLeader("n2")
 	c.awaitCompleteLog(id)
 	if n := n1.yielded.Load(); n != 1 {
 		t.Errorf("it wanted to transfer its leadership %d times", n)
@@ -50,10 +50,10 @@ func TestFullLeaderYields(t *testing.T) {
 	c.node("n3").readComplete(fsm.JobID(id.Job), 1, want)
 
 	n1.full.Store(false)
-	l, id = w.log()
-	write(t, l, want) // one that grows goes to all
+	l, id = w.beginLog()
+	writeLog(t, l, want) // one that grows goes to all
 	eventually(t, "the node takes logs again", func() bool { return n1.Trouble() == "" })
-	end(t, l)
+	endLog(t, l)
 	c.awaitCompleteLog(id)
 }
 

@@ -14,15 +14,15 @@ import (
 
 // endedJob is an attempt that has ended this way, without a log.
 func (c *cluster) endedJob(kind pb.OutcomeKind) spool.ID {
-	id := c.job()
-	c.finish(id, kind)
+	id := c.startJob()
+	c.finishAttempt(id, kind)
 	return id
 }
 
 func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
-	c, _ := start(t, "n1", "n2", "n3")
+	c, _ := startCluster(t, "n1", "n2", "n3")
 	seen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
-	ran, running, disowned := c.endedJob(pb.OutcomeKind_OUTCOME_SUCCEEDED), c.job(), c.job()
+	ran, running, disowned := c.endedJob(pb.OutcomeKind_OUTCOME_SUCCEEDED), c.startJob(), c.startJob()
 	unseen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	key := sha256.Sum256([]byte(instanceKey))
 	arrival := leader.Arrival{
@@ -33,7 +33,7 @@ func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
 	c.node(c.leaderID()).NoteArrival(arrival)
 	for _, id := range []spool.ID{disowned, unseen} {
 		c.awaitCompleteLog(id)
-		for _, n := range c.running() {
+		for _, n := range c.runningNodes() {
 			n.readComplete(fsm.JobID(id.Job), 1, "")
 		}
 	}
@@ -46,15 +46,15 @@ func TestArrivalEndsOnlyTheLogsOfUnseenLeases(t *testing.T) {
 
 // The leader to which the worker came back is gone. The next one learns it from the worker's offers.
 func TestOffersEndTheLogOfAnUnseenLease(t *testing.T) {
-	c, w := start(t, "n1", "n2", "n3")
+	c, w := startCluster(t, "n1", "n2", "n3")
 	w.stop()
-	spooled, kept := w.log()
-	write(t, spooled, "kept\n")
-	end(t, spooled)
-	c.finish(kept, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
+	spooled, kept := w.beginLog()
+	writeLog(t, spooled, "kept\n")
+	endLog(t, spooled)
+	c.finishAttempt(kept, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
 	unseen := c.endedJob(pb.OutcomeKind_OUTCOME_WORKER_RESTARTED)
-	w.log()
-	c.work(w.spool)
+	w.beginLog()
+	c.startShipping(w.spool)
 	for id, want := range map[spool.ID]string{kept: "kept\n", unseen: ""} {
 		c.awaitCompleteLog(id)
 		c.node("n2").readComplete(fsm.JobID(id.Job), 1, want)

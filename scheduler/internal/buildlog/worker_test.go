@@ -40,8 +40,8 @@ func (c *cluster) propose(cmd *pb.Command) fsm.Result {
 	return r
 }
 
-// prepare makes a pool and its worker.
-func (c *cluster) prepare(pool *pb.PoolConfig) {
+// createPoolAndWorker makes a pool and its worker.
+func (c *cluster) createPoolAndWorker(pool *pb.PoolConfig) {
 	key := sha256.Sum256([]byte(instanceKey))
 	c.propose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "p", Config: pool}}})
 	c.propose(&pb.Command{Op: &pb.Command_AddClient{AddClient: &pb.AddClient{Name: "c", Rate: 1}}})
@@ -50,8 +50,8 @@ func (c *cluster) prepare(pool *pb.PoolConfig) {
 	}}})
 }
 
-// job submits a job that worker w runs at once.
-func (c *cluster) job() (id spool.ID) {
+// startJob submits a job that worker w runs at once.
+func (c *cluster) startJob() (id spool.ID) {
 	c.t.Helper()
 	spec, err := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}})
 	if err != nil {
@@ -67,8 +67,8 @@ func (c *cluster) job() (id spool.ID) {
 	return spool.ID{Lease: uint64(r.Lease), Job: uint64(r.Job), Attempt: uint32(r.Attempt)}
 }
 
-// finish ends an attempt.
-func (c *cluster) finish(id spool.ID, kind pb.OutcomeKind) {
+// finishAttempt ends an attempt.
+func (c *cluster) finishAttempt(id spool.ID, kind pb.OutcomeKind) {
 	c.t.Helper()
 	key := sha256.Sum256([]byte(instanceKey))
 	c.propose(&pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
@@ -76,8 +76,8 @@ func (c *cluster) finish(id spool.ID, kind pb.OutcomeKind) {
 	}}})
 }
 
-// work starts the worker's log shipping over a spool.
-func (c *cluster) work(s *spool.Spool) *worker {
+// startShipping starts the worker's log shipping over a spool.
+func (c *cluster) startShipping(s *spool.Spool) *worker {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
 	wg.Go(func() {
@@ -108,10 +108,10 @@ func (c *cluster) dial(ctx context.Context) (logship.Stream, *pb.LogHello, error
 	return stream, &pb.LogHello{Pool: "p", Name: "w", InstanceKey: []byte(instanceKey)}, err
 }
 
-// log begins the log of a new job.
-func (w *worker) log() (*spool.Log, spool.ID) {
+// beginLog begins the log of a new job.
+func (w *worker) beginLog() (*spool.Log, spool.ID) {
 	w.c.t.Helper()
-	id := w.c.job()
+	id := w.c.startJob()
 	l, err := w.spool.Create(id)
 	if err != nil {
 		w.c.t.Fatal(err)
@@ -119,14 +119,14 @@ func (w *worker) log() (*spool.Log, spool.ID) {
 	return l, id
 }
 
-func write(t testing.TB, l *spool.Log, text string) {
+func writeLog(t testing.TB, l *spool.Log, text string) {
 	t.Helper()
 	if _, err := l.Write([]byte(text)); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func end(t testing.TB, l *spool.Log) {
+func endLog(t testing.TB, l *spool.Log) {
 	t.Helper()
 	if _, err := l.Finish(); err != nil {
 		t.Fatal(err)
@@ -157,8 +157,8 @@ func (c *cluster) logInfo(id spool.ID) (log *pb.LogInfo) {
 
 func keyFor(id spool.ID) store.Key { return store.Key{Job: id.Job, Attempt: id.Attempt} }
 
-// waiting submits a job that is not granted.
-func (c *cluster) waiting() (job uint64) {
+// submitWaitingJob submits a job that is not granted.
+func (c *cluster) submitWaitingJob() (job uint64) {
 	c.t.Helper()
 	spec := []byte(nil)
 	sum := sha256.Sum256(spec)

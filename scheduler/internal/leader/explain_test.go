@@ -71,7 +71,7 @@ func TestWhySharesOneWorkerScan(t *testing.T) {
 	const before, after = "no worker of the pool is connected", `the only suitable worker, "w", is not ready: no room`
 	first := time.Now()
 	expect(first, before)
-	h := hello("w", 1)
+	h := workerHello("w", 1)
 	h.Status = &pb.WorkerStatus{Why: "no room"}
 	c.connect(h)
 	c.awaitLoopRound()

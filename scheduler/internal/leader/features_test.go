@@ -9,7 +9,7 @@ import (
 
 func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	old := c.connect(hello("old", 4))
+	old := c.connect(workerHello("old", 4))
 	pulling := &pb.JobSpec{Pull: true}
 	worker, _, release := c.leader.Suggest("p", "ci", pulling)
 	if release(false); worker != "" {
@@ -22,7 +22,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	if _, why, _, err := c.leader.Explain(waits); err != nil || why != "no connected worker of the pool supports --pull: upgrade the workers" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
-	h := hello("new", 4)
+	h := workerHello("new", 4)
 	h.Features = jobkind.Pull.Names()
 	upgraded := c.connect(h)
 	if g := upgraded.awaitGrant(); g.Job != uint64(waits) {
@@ -31,12 +31,12 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 
 	// It returns as an older release, and has never seen the lease.
 	upgraded.hangUp()
-	c.connect(hello("new", 4)).expectNothingSent()
+	c.connect(workerHello("new", 4)).expectNothingSent()
 }
 
 func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	h := hello("w", 4)
+	h := workerHello("w", 4)
 	h.Status.MaxJobs = new(uint32(1))
 	w := c.connect(h)
 	c.submit(&pb.JobSpec{Slots: 2})
@@ -53,7 +53,7 @@ func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
 
 func TestReturnedJobLosesNoAttempt(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	for range 4 { // more than the pool's attempts
 		if ack := w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_EVICTED); !ack.Recorded {
@@ -61,7 +61,7 @@ func TestReturnedJobLosesNoAttempt(t *testing.T) {
 		}
 	}
 	lease := w.awaitGrant().Lease
-	if ack := c.connect(hello("other", 1)).finish(lease, pb.OutcomeKind_OUTCOME_EVICTED); ack.Recorded {
+	if ack := c.connect(workerHello("other", 1)).finish(lease, pb.OutcomeKind_OUTCOME_EVICTED); ack.Recorded {
 		t.Error("a worker gave back the job of another one")
 	}
 	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)

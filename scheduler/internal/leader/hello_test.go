@@ -12,13 +12,13 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 	arrivals, config := make(chan Arrival, 3), noExpiry
 	config.Arrived = func(a Arrival) { arrivals <- a }
 	c := newCluster(t, config)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	<-arrivals
 	job := c.submit(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}})
 	lease := w.awaitGrant().Lease
 	w.hangUp()
 
-	back := hello("w", 1)
+	back := workerHello("w", 1)
 	back.HighestLease, back.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 	started := c.job(job).Last().Started
 	w = c.connect(back)
@@ -27,7 +27,7 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 	}
 	w.hangUp()
 
-	c.connect(hello("w", 1))
+	c.connect(workerHello("w", 1))
 	if a := <-arrivals; a.HighestLease != 0 || len(a.Disowned) != 1 || a.Disowned[0] != fsm.LeaseID(lease) {
 		t.Errorf("without it: %+v", a)
 	}
@@ -36,8 +36,8 @@ func TestArrivalListsMissingLeases(t *testing.T) {
 // A worker's record may vanish between its registration and the start of its session.
 func TestRefusedReconnectLeavesThePlan(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	old := c.connect(hello("w", 1))
-	next := c.newWorker(hello("w", 1), Caller{})
+	old := c.connect(workerHello("w", 1))
+	next := c.newWorker(workerHello("w", 1), Caller{})
 	defer next.cancel()
 	term := c.term()
 	if _, err := term.attachSession(next, registration{hello: next.hello}); !isRefusal(err, fsm.Refused) { // no record has its key

@@ -15,9 +15,9 @@ import (
 // The same process comes back before its old stream is known to be dead.
 func TestReconnectSupersedes(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	old := c.connect(hello("w", 1))
+	old := c.connect(workerHello("w", 1))
 	old.freeze(true) // would not answer a probe, and is not asked
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	if err := old.awaitEnd(); !errors.Is(err, errSuperseded) {
 		t.Errorf("the old session ended: %v", err)
 	}
@@ -36,7 +36,7 @@ func TestReconnectSupersedes(t *testing.T) {
 // copy if the old one answers.
 func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	old := c.connect(hello("w", 1))
+	old := c.connect(workerHello("w", 1))
 	answering := make(chan struct{})
 	go func() {
 		defer close(answering)
@@ -49,7 +49,7 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 			}
 		}
 	}()
-	h := hello("w", 1)
+	h := workerHello("w", 1)
 	h.BootId = "boot-2"
 	err := c.dial(h, Caller{Remote: "clone"}).awaitEnd()
 	if !isRefusal(err, fsm.Conflict) || !strings.Contains(err.Error(), "copy of this worker's state directory") {
@@ -70,8 +70,8 @@ func TestInstanceKeyReusedByAnotherProcess(t *testing.T) {
 func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
-	old := c.connect(hello("w", 1))
-	thief := hello("w", 1)
+	old := c.connect(workerHello("w", 1))
+	thief := workerHello("w", 1)
 	thief.InstanceKey = []byte("quite another instance key")
 	refused := func(want string) {
 		t.Helper()
@@ -96,18 +96,18 @@ func TestInstanceKeyChangeWaitsForTTL(t *testing.T) {
 			return false
 		}
 	})
-	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
+	if err := c.dial(workerHello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
 		t.Errorf("the old key was told: %v", err)
 	}
 }
 
 func TestInstanceKeyChangeWaitsForLeases(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
-	old := c.connect(hello("w", 1))
+	old := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
 	old.awaitGrant()
 	old.hangUp()
-	thief := hello("w", 1)
+	thief := workerHello("w", 1)
 	thief.InstanceKey = []byte("quite another instance key")
 	if err := c.dial(thief, Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) || !strings.Contains(err.Error(), "which still has leases (1)") {
 		t.Errorf("another key was told: %v", err)
@@ -129,14 +129,14 @@ func TestHelloRefusals(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			h := hello("w", 1)
+			h := workerHello("w", 1)
 			tt.change(h)
 			if err := c.dial(h, Caller{}).awaitEnd(); !isRefusal(err, tt.kind) {
 				t.Errorf("told: %v", err)
 			}
 		})
 	}
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	w.sendToLeader(&pb.WorkerMessage{Hello: w.hello})
 	if err := w.awaitEnd(); !isRefusal(err, fsm.Invalid) {
 		t.Errorf("a second hello: %v", err)
@@ -146,12 +146,12 @@ func TestHelloRefusals(t *testing.T) {
 // A worker's slots and labels may change from one session to the next.
 func TestHelloChangesSlotsAndLabels(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	first := c.connect(hello("w", 1))
+	first := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
 	first.awaitGrant()
 	wide := c.submit(&pb.JobSpec{Slots: 2})
 	first.expectNothingSent()
-	h := hello("w", 3)
+	h := workerHello("w", 3)
 	h.HighestLease, h.Running = uint64(c.job(1).Lease), []*pb.RunningAttempt{{Lease: uint64(c.job(1).Lease)}}
 	w := c.connect(h)
 	if g := w.awaitGrant(); g.Job != uint64(wide) {
@@ -161,19 +161,19 @@ func TestHelloChangesSlotsAndLabels(t *testing.T) {
 
 func TestForgetWorker(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	c.mustPropose(&pb.Command{Op: &pb.Command_ForgetWorker{ForgetWorker: &pb.ForgetWorker{Pool: "p", Name: "w"}}})
 	if err := w.awaitEnd(); !isRefusal(err, fsm.Refused) {
 		t.Errorf("a forgotten worker was told: %v", err)
 	}
-	other := hello("w", 1)
+	other := workerHello("w", 1)
 	other.InstanceKey = []byte("quite another instance key")
 	c.connect(other) // the name is free at once
 }
 
 func TestPoolDeleted(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	c.mustPropose(&pb.Command{Op: &pb.Command_DeletePool{DeletePool: &pb.DeletePool{Name: "p"}}})
 	if err := w.awaitEnd(); !isRefusal(err, fsm.NotFound) {
 		t.Errorf("a worker of a deleted pool was told: %v", err)
@@ -182,12 +182,12 @@ func TestPoolDeleted(t *testing.T) {
 
 func TestWorkersList(t *testing.T) {
 	c := newCluster(t, mediumTTL)
-	c.connectBy(hello("relayed", 2), Caller{RelayedBy: "n2"})
-	draining := hello("draining", 1)
+	c.connectBy(workerHello("relayed", 2), Caller{RelayedBy: "n2"})
+	draining := workerHello("draining", 1)
 	draining.Status = &pb.WorkerStatus{Ready: true, Draining: true}
 	c.connect(draining)
-	frozen := c.connect(hello("frozen", 1))
-	c.connect(hello("gone", 1)).hangUp()
+	frozen := c.connect(workerHello("frozen", 1))
+	c.connect(workerHello("gone", 1)).hangUp()
 	frozen.freeze(true)
 	want := map[string]string{"relayed": "ready", "draining": "draining", "frozen": "silent", "gone": "disconnected"}
 	var list []*pb.Worker
@@ -209,13 +209,13 @@ func TestWorkersList(t *testing.T) {
 // builds, because their jobs were given to other workers.
 func TestDisplacedWorkerIsFenced(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	old := c.connect(hello("w", 1))
+	old := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
 	lease := old.awaitGrant().Lease
 	old.hangUp()
-	back := hello("w", 1)
+	back := workerHello("w", 1)
 	back.Running, back.HighestLease = []*pb.RunningAttempt{{Lease: lease}}, lease
-	other := hello("w", 1)
+	other := workerHello("w", 1)
 	other.InstanceKey = []byte("quite another instance key")
 	c.eventually("the name goes to another", func() bool {
 		w := c.dial(other, Caller{})
@@ -231,7 +231,7 @@ func TestDisplacedWorkerIsFenced(t *testing.T) {
 	if err := c.dial(back, Caller{}).awaitEnd(); !isRefusal(err, fsm.Fenced) || !strings.Contains(err.Error(), "the builds that it still runs are over") {
 		t.Errorf("the old key, with a build, was told: %v", err)
 	}
-	if err := c.dial(hello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
+	if err := c.dial(workerHello("w", 1), Caller{}).awaitEnd(); !isRefusal(err, fsm.Conflict) {
 		t.Errorf("the old key, without a build, was told: %v", err)
 	}
 }
@@ -240,7 +240,7 @@ func TestDisplacedWorkerIsFenced(t *testing.T) {
 // because the build's log and side effects already exist.
 func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	old := c.dial(hello("w", 1), Caller{})
+	old := c.dial(workerHello("w", 1), Caller{})
 	id := c.submit(&pb.JobSpec{})
 	lease := old.awaitGrant().Lease
 	old.sendToLeader(&pb.WorkerMessage{Started: []uint64{lease}})
@@ -251,7 +251,7 @@ func TestLeaseIsNotRegrantedAfterStateDirRestore(t *testing.T) {
 		return t.pools["p"].roster.workers["w"].leases[fsm.LeaseID(lease)]
 	})
 	old.hangUp()
-	restored := hello("w", 1)
+	restored := workerHello("w", 1)
 	restored.BootId = "boot-2"
 	if g := c.connect(restored).awaitGrant(); g.Lease == lease || g.Job != uint64(id) {
 		t.Errorf("after lease %d the worker got %v", lease, g)

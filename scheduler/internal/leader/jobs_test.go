@@ -17,7 +17,7 @@ func TestLifecycle(t *testing.T) {
 		TimeLimitMs: 5000, CacheHint: "h",
 	}
 	id := c.submit(spec)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	if w.welcome.LeaseTtlMs != 3_600_000 || w.welcome.HeartbeatMs != 3000 || w.welcome.ReconnectMaxMs != 100 ||
 		w.welcome.Leader != "n1" || len(w.welcome.Addresses) != 1 || w.welcome.ClusterId == "" || w.welcome.Session == "" {
 		t.Errorf("welcome: %v", w.welcome)
@@ -44,7 +44,7 @@ func TestLifecycle(t *testing.T) {
 // An outcome that workers may not report does not leave the job running forever.
 func TestFinishWithInvalidOutcome(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	if a := w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_WORKER_LOST); !a.Recorded || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_ERROR {
 		t.Errorf("acknowledgement: %v", a)
@@ -58,7 +58,7 @@ func TestFinishWithInvalidOutcome(t *testing.T) {
 // never given out twice.
 func TestSuggestion(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	suggest := func() (string, func(bool)) {
 		worker, _, release := c.leader.Suggest("p", "ci", new(pb.JobSpec))
 		return worker, release
@@ -93,7 +93,7 @@ func TestSuggestion(t *testing.T) {
 // A worker gets jobs only while it reports being ready, and gets them as soon as it does.
 func TestStatus(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	h := hello("w", 1)
+	h := workerHello("w", 1)
 	h.Status = nil
 	w := c.connect(h)
 	id := c.submit(&pb.JobSpec{})
@@ -109,7 +109,7 @@ func TestStatus(t *testing.T) {
 	why("is not ready: the disk is full")
 	w.sendToLeader(&pb.WorkerMessage{Status: &pb.WorkerStatus{Ready: true, Draining: true}})
 	why("is draining")
-	w.sendToLeader(&pb.WorkerMessage{Status: ready()})
+	w.sendToLeader(&pb.WorkerMessage{Status: readyStatus()})
 	if g := w.awaitGrant(); g.Job != uint64(id) {
 		t.Errorf("grant: %v", g)
 	}
@@ -117,7 +117,7 @@ func TestStatus(t *testing.T) {
 
 func TestCancel(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	running, queued := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	cancel := func(id fsm.JobID) {
@@ -137,8 +137,8 @@ func TestCancel(t *testing.T) {
 // Jobs that need several slots or labels go to workers that have them.
 func TestNeeds(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	small := c.connect(hello("small", 1))
-	h := hello("large", 4)
+	small := c.connect(workerHello("small", 1))
+	h := workerHello("large", 4)
 	h.Labels = []*pb.Label{{Name: "os", Value: "linux"}, {Name: "arch", Value: "arm64"}}
 	large := c.connect(h)
 	wide := c.submit(&pb.JobSpec{Slots: 4})
@@ -173,7 +173,7 @@ func TestExplain(t *testing.T) {
 	if got := explain(next); got != "1: no worker of the pool is connected [] <nil>" {
 		t.Error(got)
 	}
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	g := w.awaitGrant()
 	if got := explain(id); got != "0: attempt 1 runs on worker w [] <nil>" {
 		t.Error(got)
@@ -197,7 +197,7 @@ func TestExplain(t *testing.T) {
 func TestBackoffEnds(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 300}}}})
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	first := w.awaitGrant()
 	w.finish(first.Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
@@ -223,7 +223,7 @@ func TestNewPoolLoadsClientLimits(t *testing.T) {
 		cmd.GetSubmitJob().Pool = "new"
 		jobs = append(jobs, c.mustPropose(cmd).Job)
 	}
-	h := hello("w", 2)
+	h := workerHello("w", 2)
 	h.Pool = "new"
 	c.connect(h).awaitGrant()
 	c.awaitLoopRound()
@@ -239,7 +239,7 @@ func TestLimitsAreLoweredForWaitingJobs(t *testing.T) {
 	limit := func(config *pb.PoolConfig) {
 		c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: config}}})
 	}
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	expect := func(timeLimit, logLimit int64) uint64 {
 		t.Helper()
 		g := w.awaitGrant()

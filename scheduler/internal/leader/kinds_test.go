@@ -16,7 +16,7 @@ func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 	command := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
 	boxed := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "(from a)"}}}
 	takes := func(name, kind string) *worker {
-		h := hello(name, 4)
+		h := workerHello(name, 4)
 		h.Kinds = []string{kind}
 		return c.connect(h)
 	}
@@ -51,13 +51,13 @@ func TestHelloLimitsKindsAndKeys(t *testing.T) {
 		"long kinds": {func(h *pb.WorkerHello) { h.Kinds = []string{strings.Repeat("k", 71)} }, "71 bytes"},
 		"keys":       {func(h *pb.WorkerHello) { h.Keys = slices.Repeat([]string{"k"}, 65) }, "65 keys"},
 	} {
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		c2.change(h)
 		if err := c.dial(h, Caller{Remote: "test"}).awaitEnd(); !isRefusal(err, fsm.Invalid) || !strings.Contains(err.Error(), c2.says) {
 			t.Errorf("too many %s: %v", what, err)
 		}
 	}
-	h := hello("w", 1)
+	h := workerHello("w", 1)
 	h.Kinds = []string{"command", "docker"}
 	c.connect(h)
 	list := c.leader.Workers("p")

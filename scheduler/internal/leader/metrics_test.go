@@ -15,7 +15,7 @@ import (
 // The metrics show one finished job and one waiting job.
 func TestMetrics(t *testing.T) {
 	c, reg := newClusterWithMetrics(t, noExpiry)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	c.submit(&pb.JobSpec{})
 	w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED)
 	c.submit(&pb.JobSpec{Slots: 3})
@@ -55,7 +55,7 @@ func newClusterWithMetrics(t *testing.T, cfg Config) (*cluster, *prometheus.Regi
 // and neither does an evicted job.
 func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	c, reg := newClusterWithMetrics(t, shortTTL)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{})
 	lease := fsm.LeaseID(w.awaitGrant().Lease)
 	c.pauseWorker("w", "new disk")
@@ -76,7 +76,7 @@ func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	expect("an evicted job that is not lost", map[string]float64{"weir_attempts_total evicted": 1, "weir_leases_expired_total": 0})
 	w.hangUp()
 	expect("a paused worker that is not lost", map[string]float64{"weir_workers_connected p": 0, "weir_workers p disconnected": 1, "weir_workers_lost p": 0})
-	other := c.connect(hello("other", 1))
+	other := c.connect(workerHello("other", 1))
 	other.awaitGrant()
 	other.hangUp()
 	expect("a lost worker", map[string]float64{"weir_workers_connected p": 0, "weir_workers_lost p": 1})

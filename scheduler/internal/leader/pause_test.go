@@ -27,7 +27,7 @@ func (c *cluster) pausePool(resume bool) {
 // leader.
 func TestPausedWorkerStaysPaused(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	runs := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	c.pauseWorker("w", "new disk")
@@ -55,12 +55,12 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 	c.awaitFinished(runs, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	idle(w, "when it has nothing to do")
 	w.hangUp()
-	w = c.connect(hello("w", 2))
+	w = c.connect(workerHello("w", 2))
 	idle(w, "after it connected again")
 	c.stepDown()
 	<-c.over
 	c.becomeLeader()
-	w = c.connect(hello("w", 2))
+	w = c.connect(workerHello("w", 2))
 	idle(w, "under the next leader")
 	c.resumeWorker("w")
 	if g := w.awaitGrant(); g.Job != uint64(waits) {
@@ -72,7 +72,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 func TestPausedPoolStartsNothing(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.pausePool(false)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	var jobs []fsm.JobID
 	for range 2 {
 		jobs = append(jobs, c.submit(&pb.JobSpec{}))
@@ -96,7 +96,7 @@ func TestPausedPoolStartsNothing(t *testing.T) {
 // kill it.
 func TestEvictedJobStartsElsewhere(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	c.pauseWorker("w", "")
@@ -104,7 +104,7 @@ func TestEvictedJobStartsElsewhere(t *testing.T) {
 	if stop := w.awaitStop(); stop.Lease != g.Lease || stop.Reason != pb.StopReason_STOP_FENCED {
 		t.Errorf("the worker was told %v", stop)
 	}
-	other := c.connect(hello("other", 1))
+	other := c.connect(workerHello("other", 1))
 	if g := other.awaitGrant(); g.Job != uint64(id) || g.Attempt != 2 {
 		t.Errorf("granted %v", g)
 	}

@@ -12,7 +12,7 @@ import (
 // acknowledged, and the worker repeats them.
 func TestPrunedHintsAreForgotten(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	c.submit(&pb.JobSpec{CacheHint: "h"})
 	lease := w.awaitGrant().Lease
 	w.finish(lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)

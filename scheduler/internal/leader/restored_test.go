@@ -19,7 +19,7 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 	for _, level := range []uint32{fsm.FeatureLevel, fsm.BegunLevel - 1} {
 		c := newCluster(t, noExpiry)
 		c.setLevel(level)
-		h := hello("w", 2)
+		h := workerHello("w", 2)
 		h.HighestLease, h.Running = 1234, []*pb.RunningAttempt{{Lease: 1200}}
 		w := c.connect(h)
 		if s := w.awaitStop(); s.Lease != 1200 || s.Reason != pb.StopReason_STOP_FENCED {
@@ -30,7 +30,7 @@ func TestLeaseNumbersAreNewAfterRestore(t *testing.T) {
 		if g.Lease <= h.HighestLease {
 			t.Errorf("level %d: lease %d was given to a worker that knows %d", level, g.Lease, h.HighestLease)
 		}
-		other := hello("x", 1)
+		other := workerHello("x", 1)
 		other.HighestLease = 1300 // from the same lost history
 		other.Labels = []*pb.Label{{Name: "x", Value: "yes"}}
 		x := c.connect(other)
@@ -47,7 +47,7 @@ func TestHelloRejectsImplausibleLease(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
 	for _, highest := range []uint64{1 << 63, 1<<64 - 1} {
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		h.HighestLease = highest
 		if err := c.dial(h, Caller{}).awaitEnd(); !isRefusal(err, fsm.Refused) {
 			t.Errorf("lease %d: %v", highest, err)
@@ -65,7 +65,7 @@ func TestHelloRejectsImplausibleLease(t *testing.T) {
 func TestBegunLeasesSurviveFailover(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.setLevel(fsm.FeatureLevel)
-	w := c.connect(hello("w", 3))
+	w := c.connect(workerHello("w", 3))
 	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	one, two := w.awaitGrant(), w.awaitGrant()
 	w.sendToLeader(&pb.WorkerMessage{Started: []uint64{one.Lease}})
@@ -81,7 +81,7 @@ func TestBegunLeasesSurviveFailover(t *testing.T) {
 		t.Error("the session goes on")
 	}
 	c.becomeLeader()
-	back := hello("w", 3)
+	back := workerHello("w", 3)
 	back.BootId = "boot-2"
 	w = c.connect(back)
 	if g := w.awaitGrant(); g.Lease != two.Lease || g.Job != uint64(second) {

@@ -40,8 +40,8 @@ func (c *cluster) awaitRequeued(id fsm.JobID) {
 func TestRevocation(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
-	revoked := c.connectBy(hello("revoked", 1), Caller{CapabilityID: id})
-	other := c.connectBy(hello("other", 1), Caller{CapabilityID: c.createCapability("another")})
+	revoked := c.connectBy(workerHello("revoked", 1), Caller{CapabilityID: id})
+	other := c.connectBy(workerHello("other", 1), Caller{CapabilityID: c.createCapability("another")})
 	first, second := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	g := revoked.awaitGrant()
 	kept := other.awaitGrant()
@@ -67,7 +67,7 @@ func TestRevocation(t *testing.T) {
 func TestRevocationOfDisconnectedWorker(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
-	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
+	w := c.connectBy(workerHello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	w.awaitGrant()
 	c.stepDown()
@@ -85,7 +85,7 @@ func TestRevocationOfDisconnectedWorker(t *testing.T) {
 func TestRevocationBeforeElection(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	id := c.createCapability("one")
-	w := c.connectBy(hello("w", 1), Caller{CapabilityID: id})
+	w := c.connectBy(workerHello("w", 1), Caller{CapabilityID: id})
 	job := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	c.stepDown()
@@ -93,7 +93,7 @@ func TestRevocationBeforeElection(t *testing.T) {
 	c.becomeLeader()
 	c.awaitRequeued(job)
 
-	h := hello("w", 1)
+	h := workerHello("w", 1)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
 	if err := c.dial(h, Caller{CapabilityID: id}).awaitEnd(); !isRefusal(err, reason.Unauthenticated) {
 		t.Errorf("the worker came again with its revoked capability: %v", err)

@@ -15,7 +15,7 @@ func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 		Sealed: &pb.SealedSecrets{Key: "k2", Ids: []string{"token"}},
 	}
 	holds := func(name string, keys ...string) *worker {
-		h := hello(name, 4)
+		h := workerHello(name, 4)
 		h.Keys = keys
 		return c.connect(h)
 	}

@@ -11,7 +11,7 @@ import (
 // Jobs in back-off are listed behind the backlog, with the reason and the time.
 func TestBackoffIsListed(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	slow := &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: slow}}})
 	c.mustPropose(&pb.Command{Op: &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: "other", Config: slow}}})

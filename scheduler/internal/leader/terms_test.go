@@ -14,7 +14,7 @@ import (
 // A new leader recognises running attempts, and the job finishes normally.
 func TestFailoverKeepsLeases(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	id := c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	c.stepDown()
@@ -24,12 +24,12 @@ func TestFailoverKeepsLeases(t *testing.T) {
 	if worker, _, _ := c.leader.Suggest("p", "ci", new(pb.JobSpec)); worker != "" {
 		t.Errorf("without a leader, %q was suggested", worker)
 	}
-	if err := c.dial(hello("w", 2), Caller{}).awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {
+	if err := c.dial(workerHello("w", 2), Caller{}).awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("a session with a former leader: %v", err)
 	}
 
 	c.becomeLeader()
-	h := hello("w", 2)
+	h := workerHello("w", 2)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
 	w = c.connect(h)
 	second := c.submit(&pb.JobSpec{})
@@ -50,7 +50,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := newCluster(t, mediumTTL)
-	c.connect(hello("w", 1)).hangUp()
+	c.connect(workerHello("w", 1)).hangUp()
 	state := func() string { return c.leader.Workers("p")[0].State }
 	c.eventually("the worker is disconnected", func() bool { return state() == "disconnected" })
 	c.stepDown()
@@ -66,7 +66,7 @@ func TestWorkersAreAwaitedAfterAnElection(t *testing.T) {
 func TestReconcile(t *testing.T) {
 	t.Run("it never got the grant", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
-		w := c.connect(hello("w", 1))
+		w := c.connect(workerHello("w", 1))
 		if g := w.awaitGrant(); g.Lease != lease {
 			t.Errorf("grant: %v", g)
 		}
@@ -74,7 +74,7 @@ func TestReconcile(t *testing.T) {
 	})
 	t.Run("it recorded the lease and lost the process", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		h.HighestLease, h.BootId = lease, "boot-2"
 		w := c.connect(h)
 		w.expectNothingSent()
@@ -85,7 +85,7 @@ func TestReconcile(t *testing.T) {
 	})
 	t.Run("it runs what it may", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 		c.connect(h).expectNothingSent()
 	})
@@ -95,7 +95,7 @@ func TestReconcileStops(t *testing.T) {
 	t.Run("it runs what was cancelled", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
 		c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: 1, Reason: "no"}}})
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 		if s := c.connect(h).awaitStop(); s.Lease != lease || s.Reason != pb.StopReason_STOP_CANCELLED {
 			t.Errorf("stop: %v", s)
@@ -104,7 +104,7 @@ func TestReconcileStops(t *testing.T) {
 	t.Run("it runs what is over", func(t *testing.T) {
 		c, lease := newClusterWithLease(t)
 		c.mustPropose(expireLeaseCommand(fsm.LeaseID(lease), pb.OutcomeKind_OUTCOME_WORKER_LOST, "gone"))
-		h := hello("w", 1)
+		h := workerHello("w", 1)
 		h.HighestLease, h.Running = lease, []*pb.RunningAttempt{{Lease: lease}}
 		w := c.connect(h)
 		if s := w.awaitStop(); s.Lease != lease || s.Reason != pb.StopReason_STOP_FENCED {
@@ -120,7 +120,7 @@ func TestReconcileStops(t *testing.T) {
 // The lease lasts for an hour.
 func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 	c = newCluster(t, Config{LeaseTTL: time.Hour, Election: time.Millisecond, ReconnectMax: time.Millisecond})
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	lease = w.awaitGrant().Lease
 	w.hangUp()
@@ -134,7 +134,7 @@ func newClusterWithLease(t *testing.T) (c *cluster, lease uint64) {
 // later reports are refused.
 func TestSilentWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	frozen := c.connect(hello("frozen", 2))
+	frozen := c.connect(workerHello("frozen", 2))
 	id := c.submit(&pb.JobSpec{})
 	g := frozen.awaitGrant()
 	frozen.freeze(true)
@@ -147,7 +147,7 @@ func TestSilentWorker(t *testing.T) {
 	if err := frozen.awaitEnd(); err == nil || errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("the session of a silent worker ended: %v", err)
 	}
-	other := c.connect(hello("other", 2))
+	other := c.connect(workerHello("other", 2))
 	got := []uint64{other.awaitGrant().Job, other.awaitGrant().Job}
 	if got[0]+got[1] != uint64(id+waiting) {
 		t.Errorf("the other worker got %v", got)
@@ -156,7 +156,7 @@ func TestSilentWorker(t *testing.T) {
 	if held := time.Duration(first.Ended-first.Started) * time.Millisecond; held < shortTTL.LeaseTTL {
 		t.Errorf("the lease was over after %v, it holds for %v", held, shortTTL.LeaseTTL)
 	}
-	h := hello("frozen", 2)
+	h := workerHello("frozen", 2)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
 	back := c.connect(h)
 	if s := back.awaitStop(); s.Lease != g.Lease || s.Reason != pb.StopReason_STOP_FENCED {
@@ -167,7 +167,7 @@ func TestSilentWorker(t *testing.T) {
 // A live worker that has forgotten a lease does not keep the job forever.
 func TestOrphanedLease(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	id := c.submit(&pb.JobSpec{})
 	lost := w.awaitGrant()
 	w.updateRunning(func([]uint64) []uint64 { return nil })
@@ -182,7 +182,7 @@ func TestOrphanedLease(t *testing.T) {
 // A worker that sends but does not read is disconnected.
 func TestSlowWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	w := c.newWorker(hello("w", 1), Caller{})
+	w := c.newWorker(workerHello("w", 1), Caller{})
 	w.down = make(chan *pb.NodeMessage) // nobody reads
 	w.start()
 	go w.sendHeartbeats()
@@ -194,7 +194,7 @@ func TestSlowWorker(t *testing.T) {
 // A short silence costs nothing.
 func TestSilenceEnds(t *testing.T) {
 	c := newCluster(t, Config{LeaseTTL: 3 * time.Second, Election: time.Millisecond, ReconnectMax: time.Millisecond})
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	w.freeze(true)
 	c.eventually("the worker is silent", func() bool { return c.leader.Workers("p")[0].State == "silent" })
 	w.freeze(false)
@@ -209,14 +209,14 @@ func TestSilenceEnds(t *testing.T) {
 // finishes as cancelled.
 func TestDeadWorker(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	kept, cancelled := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
 	w.awaitGrant()
 	w.awaitGrant()
 	c.mustPropose(&pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: uint64(cancelled)}}})
 	w.hangUp()
 	c.awaitFinished(cancelled, pb.OutcomeKind_OUTCOME_CANCELLED)
-	other := c.connect(hello("other", 1))
+	other := c.connect(workerHello("other", 1))
 	if g := other.awaitGrant(); g.Job != uint64(kept) || g.Attempt != 2 {
 		t.Errorf("grant: %v", g)
 	}
@@ -226,7 +226,7 @@ func TestDeadWorker(t *testing.T) {
 // here, so it waits for one more TTL and then expires them.
 func TestAllWorkersDead(t *testing.T) {
 	c := newCluster(t, shortTTL)
-	w := c.connect(hello("w", 3))
+	w := c.connect(workerHello("w", 3))
 	for range 3 {
 		c.submit(&pb.JobSpec{})
 		w.awaitGrant()
@@ -244,7 +244,7 @@ func TestAllWorkersDead(t *testing.T) {
 // A leader that lost events makes every worker reconnect, which restores what it missed.
 func TestReload(t *testing.T) {
 	c := newCluster(t, noExpiry)
-	w := c.connect(hello("w", 2))
+	w := c.connect(workerHello("w", 2))
 	c.submit(&pb.JobSpec{})
 	g := w.awaitGrant()
 	c.awaitLoopRound()
@@ -252,7 +252,7 @@ func TestReload(t *testing.T) {
 	if err := w.awaitEnd(); err == nil {
 		t.Error("the session goes on")
 	}
-	h := hello("w", 2)
+	h := workerHello("w", 2)
 	h.HighestLease, h.Running = g.Lease, []*pb.RunningAttempt{{Lease: g.Lease}}
 	w = c.connect(h)
 	second, third := c.submit(&pb.JobSpec{}), c.submit(&pb.JobSpec{})
@@ -269,7 +269,7 @@ func TestReload(t *testing.T) {
 func TestRetention(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepJobs: 2}}}})
-	w := c.connect(hello("w", 8))
+	w := c.connect(workerHello("w", 8))
 	for range 5 {
 		c.submit(&pb.JobSpec{})
 		w.finish(w.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_SUCCEEDED)

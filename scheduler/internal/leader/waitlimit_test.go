@@ -18,7 +18,7 @@ func TestWaitLimitSurvivesFailover(t *testing.T) {
 		return c.mustPropose(cmd).Job
 	}
 	c.awaitFinished(limited(100), pb.OutcomeKind_OUTCOME_TIMED_OUT)
-	w := c.connect(hello("w", 1))
+	w := c.connect(workerHello("w", 1))
 	runs := limited(60_000)
 	g := w.awaitGrant()
 	waits := limited(60_000)

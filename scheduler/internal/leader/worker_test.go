@@ -57,12 +57,12 @@ func (w *worker) Recv() (*pb.WorkerMessage, error) {
 	}
 }
 
-func ready() *pb.WorkerStatus { return &pb.WorkerStatus{Ready: true} }
+func readyStatus() *pb.WorkerStatus { return &pb.WorkerStatus{Ready: true} }
 
-func hello(name string, slots uint32) *pb.WorkerHello {
+func workerHello(name string, slots uint32) *pb.WorkerHello {
 	return &pb.WorkerHello{
 		Pool: "p", Name: name, InstanceKey: []byte("the instance key of worker " + name), Slots: slots,
-		BootId: "boot-1", Status: ready(),
+		BootId: "boot-1", Status: readyStatus(),
 	}
 }
 

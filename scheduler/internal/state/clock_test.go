@@ -7,12 +7,12 @@ import (
 
 const start = 1_700_000_000_000 // ms
 
-func read(c *clock, mono time.Duration) int64 {
+func readClock(c *clock, mono time.Duration) int64 {
 	ms, _ := c.read(mono)
 	return ms
 }
 
-func at(ms int64) time.Time { return time.UnixMilli(start + ms) }
+func timeAt(ms int64) time.Time { return time.UnixMilli(start + ms) }
 
 // Each case gives the voters' clocks at the start of a term, and the cluster's time after each second.
 func TestClock(t *testing.T) {
@@ -36,10 +36,10 @@ func TestClock(t *testing.T) {
 		t.Run(tt.name, func(t *testing.T) {
 			c := &clock{}
 			c.observeStateTime(start, 0, 0)
-			c.setVoterRange(at(tt.from), at(tt.to), 0)
-			c.startTerm(0, at(7*day)) // this machine's own clock is wrong
+			c.setVoterRange(timeAt(tt.from), timeAt(tt.to), 0)
+			c.startTerm(0, timeAt(7*day)) // this machine's own clock is wrong
 			for i, want := range tt.after {
-				if got := read(c, time.Duration(i+1)*time.Second) - start; got != want {
+				if got := readClock(c, time.Duration(i+1)*time.Second) - start; got != want {
 					t.Errorf("after %ds: %d ms, want %d", i+1, got, want)
 				}
 			}
@@ -51,22 +51,22 @@ func TestClock(t *testing.T) {
 func TestClockWithoutAMajority(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 10*time.Second)
-	c.startTerm(15*time.Second, at(3_600_000))
-	if got := read(c, 20*time.Second) - start; got != 10_000 {
+	c.startTerm(15*time.Second, timeAt(3_600_000))
+	if got := readClock(c, 20*time.Second) - start; got != 10_000 {
 		t.Errorf("10 s after the state's time the clock shows %d ms more", got)
 	}
 }
 
 func TestClockOfAnEmptyState(t *testing.T) {
 	alone := &clock{}
-	alone.startTerm(time.Second, at(0))
-	if got := read(alone, 2*time.Second) - start; got != 1000 {
+	alone.startTerm(time.Second, timeAt(0))
+	if got := readClock(alone, 2*time.Second) - start; got != 1000 {
 		t.Errorf("a second after this machine's clock: %d ms", got)
 	}
 	agreed := &clock{}
-	agreed.setVoterRange(at(0), at(5), time.Second)
-	agreed.startTerm(2*time.Second, at(9_000_000))
-	if got := read(agreed, 2*time.Second) - start; got != 1000 {
+	agreed.setVoterRange(timeAt(0), timeAt(5), time.Second)
+	agreed.startTerm(2*time.Second, timeAt(9_000_000))
+	if got := readClock(agreed, 2*time.Second) - start; got != 1000 {
 		t.Errorf("a second after the voters' clocks: %d ms", got)
 	}
 }
@@ -76,16 +76,16 @@ func TestClockNeverGoesBack(t *testing.T) {
 	c.observeStateTime(start, 0, 0)
 	var last int64
 	for i, mono := range []time.Duration{0, time.Second, time.Second, 2 * time.Second, 3 * time.Second} {
-		back := at(-int64(i) * 3_600_000)
+		back := timeAt(-int64(i) * 3_600_000)
 		c.setVoterRange(back, back, mono)
-		got := read(c, mono)
+		got := readClock(c, mono)
 		if got < last {
 			t.Errorf("reading %d is %d ms before the one before it", i, last-got)
 		}
 		last = got
 	}
 	c.observeStateTime(last+500, 0, 3*time.Second)
-	if got := read(c, 3*time.Second); got != last+500 {
+	if got := readClock(c, 3*time.Second); got != last+500 {
 		t.Errorf("the state reached %d, the clock shows %d", last+500, got)
 	}
 }
@@ -94,14 +94,14 @@ func TestClockNeverGoesBack(t *testing.T) {
 func TestClockOfANewLeader(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 10*time.Second)
-	read(c, 40*time.Second) // somebody asks the follower
-	c.startTerm(60*time.Second, at(0))
-	if got := read(c, 60*time.Second) - start; got != 50_000 {
+	readClock(c, 40*time.Second) // somebody asks the follower
+	c.startTerm(60*time.Second, timeAt(0))
+	if got := readClock(c, 60*time.Second) - start; got != 50_000 {
 		t.Errorf("50 s after the state's latest time the clock shows %d ms", got)
 	}
 	c.observeStateTime(start+1, 0, 60*time.Second)
-	c.startTerm(61*time.Second, at(0))
-	if got := read(c, 61*time.Second) - start; got != 1001 {
+	c.startTerm(61*time.Second, timeAt(0))
+	if got := readClock(c, 61*time.Second) - start; got != 1001 {
 		t.Errorf("a second after the next time the clock shows %d ms", got)
 	}
 }
@@ -112,7 +112,7 @@ func TestClockOfAFollower(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start, 0, 0)
 	c.observeStateTime(start+40_000, 0, 40*time.Second)
-	if got := read(c, 41*time.Second) - start; got != 41_000 {
+	if got := readClock(c, 41*time.Second) - start; got != 41_000 {
 		t.Errorf("after 41 s the clock shows %d ms", got)
 	}
 }
@@ -121,12 +121,12 @@ func TestClockOfAFollower(t *testing.T) {
 func TestClockIsSetBack(t *testing.T) {
 	c := &clock{}
 	c.observeStateTime(start+7_200_000, 0, time.Second)
-	c.setVoterRange(at(1000), at(2000), time.Second)
+	c.setVoterRange(timeAt(1000), timeAt(2000), time.Second)
 	if ahead, doubt := c.aheadOfVoters(time.Second); ahead != 7_198*time.Second || doubt != time.Second {
 		t.Errorf("the time is %v ahead, and the clocks differ by %v", ahead, doubt)
 	}
 	c.observeStateTime(start+2000, 1, 2*time.Second)
-	c.startTerm(3*time.Second, at(0))
+	c.startTerm(3*time.Second, timeAt(0))
 	if ms, epoch := c.read(3 * time.Second); ms != start+3000 || epoch != 1 {
 		t.Errorf("the clock shows %d ms in epoch %d", ms-start, epoch)
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-func entry(events ...int) (pieces [][]fsm.Event) {
+func entryEvents(events ...int) (pieces [][]fsm.Event) {
 	for _, n := range events {
 		pieces = append(pieces, make([]fsm.Event, n))
 	}
@@ -22,14 +22,14 @@ func TestHistory(t *testing.T) {
 	if err != nil || wait == nil || at != (Position{Index: 1}) {
 		t.Fatalf("of an empty history: %v, %v, %v", at, wait, err)
 	}
-	h.addEntry(5, entry(2, 3), st)
+	h.addEntry(5, entryEvents(2, 3), st)
 	select {
 	case <-wait:
 	default:
 		t.Error("the reader was not woken")
 	}
-	h.addEntry(6, entry(), st)
-	h.addEntry(9, entry(4), st)
+	h.addEntry(6, entryEvents(), st)
+	h.addEntry(9, entryEvents(4), st)
 	for most := 1; most < 11; most++ {
 		at, got := Position{Index: 1}, []Past(nil)
 		for {
@@ -50,7 +50,7 @@ func TestHistory(t *testing.T) {
 	}
 
 	for i := range uint64(maxHistory/4 + 10) {
-		h.addEntry(10+i, entry(4), st)
+		h.addEntry(10+i, entryEvents(4), st)
 	}
 	var gone *GoneError
 	if _, _, _, err := h.readEvents(Position{Index: 5}, 10); !errors.As(err, &gone) || gone.First != 20 {

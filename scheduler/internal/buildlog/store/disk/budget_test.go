@@ -35,7 +35,7 @@ func TestBudgetExpiresOldestCompleteLogs(t *testing.T) {
 		logstoretest.Put(t, s, k, logstoretest.Text(k, 600))
 		appendAll(t, s, live, text[:30*(job+1)]) // in every segment
 		if job%10 == 9 {
-			tidy(t, s)
+			tidyStore(t, s)
 			if u := s.Usage(); u.DiskBytes > u.BudgetBytes {
 				t.Fatalf("after job %d: %+v", job, u)
 			}
@@ -99,7 +99,7 @@ func TestExpiredLogsCanBeDroppedAndCopiedAgain(t *testing.T) {
 	for job := range uint64(300) {
 		logstoretest.Put(t, s, logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), 600))
 	}
-	tidy(t, s)
+	tidyStore(t, s)
 	k := logstoretest.Key(0)
 	if info, _ := s.Stat(k); !info.Expired {
 		t.Fatalf("%+v", info)
@@ -109,7 +109,7 @@ func TestExpiredLogsCanBeDroppedAndCopiedAgain(t *testing.T) {
 	}
 	logstoretest.Put(t, s, k, []byte("again"))
 	for range 3 {
-		tidy(t, s)
+		tidyStore(t, s)
 		logstoretest.Want(t, s, k, []byte("again"))
 		if info, ok := s.Stat(logstoretest.Key(1)); ok {
 			t.Errorf("a dropped log: %+v", info)
@@ -126,7 +126,7 @@ func TestBudgetKeepsIncompleteLogs(t *testing.T) {
 	for job := range uint64(40) {
 		appendAll(t, s, logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), 5000))
 	}
-	tidy(t, s)
+	tidyStore(t, s)
 	if u := s.Usage(); u.DiskBytes <= u.BudgetBytes || u.Expired != 0 || u.Incomplete != 40 {
 		t.Errorf("usage %+v", u)
 	}
@@ -143,7 +143,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 		logstoretest.Put(t, s, logstoretest.Key(job), text(job))
 	}
 	logstoretest.Sync(t, s)
-	tidy(t, s)
+	tidyStore(t, s)
 	full := s.Usage()
 	for job := range uint64(400) {
 		if job%8 != 0 { // some remain in every segment
@@ -152,7 +152,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 			}
 		}
 	}
-	tidy(t, s)
+	tidyStore(t, s)
 	if u := s.Usage(); u.DiskBytes > full.DiskBytes/3 {
 		t.Errorf("%d bytes of %d remain, an eighth is needed", u.DiskBytes, full.DiskBytes)
 	}
@@ -171,7 +171,7 @@ func TestSpaceOfDroppedLogsIsReclaimed(t *testing.T) {
 	}
 	logstoretest.Put(t, s, logstoretest.Key(1), text(1)) // so that there is an active segment
 	for range 3 {
-		tidy(t, s)
+		tidyStore(t, s)
 	}
 	if u := s.Usage(); u.DiskBytes > 3*minSegmentBytes || u.Logs != 1 {
 		t.Errorf("at the end: %+v", u)
@@ -201,7 +201,7 @@ func TestDroppedLogsNeverComeBack(t *testing.T) {
 				}
 				delete(logs, k)
 			case n < 18:
-				tidy(t, s)
+				tidyStore(t, s)
 			case n == 18:
 				s.Tidy(endsAfter(r.IntN(60)))
 			default:
@@ -278,7 +278,7 @@ func TestSidecarEqualsScan(t *testing.T) {
 		logstoretest.Put(t, s, logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), int(job*20)))
 	}
 	logstoretest.Sync(t, s)
-	tidy(t, s)
+	tidyStore(t, s)
 	for _, g := range s.closedSegments() {
 		res, err := scanSegment(g, g.size)
 		if err != nil {

@@ -125,8 +125,8 @@ func checkTornTail(t *testing.T, what string, o Options, synced map[store.Key][]
 	}
 }
 
-// image returns the files as a power failure leaves them: only the synced part of each segment.
-func (d *faults) image(t testing.TB, dir string) image {
+// powerFailureImage returns the files as a power failure leaves them: only the synced part of each segment.
+func (d *faults) powerFailureImage(t testing.TB, dir string) image {
 	t.Helper()
 	img := readImage(t, dir)
 	d.mu.Lock()
@@ -166,7 +166,7 @@ func TestCopyAtRandomPoints(t *testing.T) {
 				}
 				delete(now, k)
 			case n == 5:
-				tidy(t, s)
+				tidyStore(t, s)
 			default:
 				logstoretest.Sync(t, s)
 				durable = maps.Clone(now)
@@ -175,7 +175,7 @@ func TestCopyAtRandomPoints(t *testing.T) {
 			if step%20 == 0 {
 				what := fmt.Sprintf("seed %d, step %d", seed, step)
 				checkCopy(t, "killed, "+what, readImage(t, o.Dir).restore(t), durable, touched)
-				checkCopy(t, "power lost, "+what, disk.image(t, o.Dir).restore(t), durable, touched)
+				checkCopy(t, "power lost, "+what, disk.powerFailureImage(t, o.Dir).restore(t), durable, touched)
 			}
 		}
 		closeStore(t, s)

@@ -34,7 +34,7 @@ func damagedStore(t *testing.T, sidecars, complete bool) (s *Store, text []byte,
 	logstoretest.Put(t, s, logstoretest.Key(3), []byte("the third"))
 	logstoretest.Sync(t, s)
 	if sidecars {
-		tidy(t, s)
+		tidyStore(t, s)
 	}
 	closeStore(t, s)
 	flipBit(t, segmentPath(o.Dir, 1), text[2100:2132])
@@ -103,7 +103,7 @@ func repairByCopy(t *testing.T, s *Store, k store.Key, text []byte) {
 	logstoretest.Put(t, s, k, text)
 	logstoretest.Want(t, s, k, text)
 	for range 3 {
-		tidy(t, s)
+		tidyStore(t, s)
 	}
 	logstoretest.Want(t, s, k, text)
 }
@@ -167,7 +167,7 @@ func TestDamagedFilesOfEveryKind(t *testing.T) {
 		logstoretest.Put(t, s, logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), 1000))
 	}
 	logstoretest.Sync(t, s)
-	tidy(t, s)
+	tidyStore(t, s)
 	closeStore(t, s)
 	good := readImage(t, o.Dir)
 	first, index := filepath.Base(segmentPath("", 1)), filepath.Base(sidecarPath(segmentPath("", 1)))
@@ -207,7 +207,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 		logstoretest.Put(t, s, logstoretest.Key(job), text(job))
 	}
 	logstoretest.Sync(t, s)
-	tidy(t, s)
+	tidyStore(t, s)
 	closeStore(t, s)
 	flipBit(t, segmentPath(o.Dir, 1), text(0))
 	s = openStore(t, o)
@@ -219,7 +219,7 @@ func TestDamagedSegmentRevivesNothing(t *testing.T) {
 			}
 		}
 		for range 3 {
-			tidy(t, s)
+			tidyStore(t, s)
 		}
 	}
 	drop(2, 40) // log 1 is copied forward, out of the segment that log 0 keeps
@@ -301,7 +301,7 @@ func TestFileModes(t *testing.T) {
 	logstoretest.Put(t, s, logstoretest.Key(1), logstoretest.Text(logstoretest.Key(1), 10_000))
 	logstoretest.Put(t, s, logstoretest.Key(2), []byte("x"))
 	logstoretest.Sync(t, s)
-	tidy(t, s)
+	tidyStore(t, s)
 	closeStore(t, s)
 	if info, err := os.Stat(o.Dir); err != nil || info.Mode().Perm() != 0o700 {
 		t.Errorf("directory: %v, %v", info.Mode(), err)

@@ -39,7 +39,7 @@ func FuzzDamage(f *testing.F) {
 		logstoretest.Put(f, s, k, logs[k])
 	}
 	logstoretest.Sync(f, s)
-	tidy(f, s)
+	tidyStore(f, s)
 	for _, gone := range []uint64{2, 3, 4, 9} {
 		if err := s.Drop(logstoretest.Key(gone)); err != nil {
 			f.Fatal(err)
@@ -49,7 +49,7 @@ func FuzzDamage(f *testing.F) {
 	open := logstoretest.Key(20)
 	logs[open] = logstoretest.Text(open, 900)
 	appendAll(f, s, open, logs[open])
-	tidy(f, s)
+	tidyStore(f, s)
 	closeStore(f, s)
 	whole := readImage(f, o.Dir)
 	names := slices.Sorted(maps.Keys(whole))

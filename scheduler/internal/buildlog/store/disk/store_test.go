@@ -28,7 +28,7 @@ func closeStore(t testing.TB, s *Store) {
 	}
 }
 
-func tidy(t testing.TB, s store.Store) {
+func tidyStore(t testing.TB, s store.Store) {
 	t.Helper()
 	if err := s.(*Store).Tidy(t.Context()); err != nil {
 		t.Fatal(err)
@@ -45,7 +45,7 @@ func TestSuite(t *testing.T) {
 					o.SegmentBytes = segment
 					return openStore(t, o)
 				},
-				Tidy: tidy,
+				Tidy: tidyStore,
 			})
 		})
 	}
