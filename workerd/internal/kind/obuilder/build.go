@@ -24,6 +24,8 @@ type build struct {
 	Request
 	out    *buildLog
 	pinned []string
+
+	fingerprints map[string]string // of the sources of copies from a lazy context, by selectionID
 }
 
 // buildState is the state that steps change and later steps see. Each spec has its own.

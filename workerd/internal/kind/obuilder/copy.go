@@ -25,7 +25,28 @@ type copyInput struct {
 	Items      []item
 }
 
+// applyCopy finds a copy's result by its key if it can, and otherwise by its files.
 func (b *build) applyCopy(ctx context.Context, c *buildState, op spec.Copy) error {
+	input := copyInput{Base: c.base, Dest: resolvePath(c.workdir, op.Dest), User: c.user}
+	key, ok := b.copyKeyOf(op, input)
+	if !ok {
+		return b.scanAndCopy(ctx, c, op, input)
+	}
+	if id := b.pinCopy(key); id != "" {
+		defer b.unpinResult(id)
+		return b.applyStep(ctx, c, step{id: id}) // it is pinned, so there is nothing to produce
+	}
+	if err := b.checkOutContext(ctx); err != nil {
+		return err
+	}
+	if err := b.scanAndCopy(ctx, c, op, input); err != nil {
+		return err
+	}
+	return b.rememberCopyKey(c.base, key)
+}
+
+// scanAndCopy adds the sources' files to input, and makes or finds the result.
+func (b *build) scanAndCopy(ctx context.Context, c *buildState, op spec.Copy, input copyInput) error {
 	dir, done, err := b.openCopySource(c, op)
 	if err != nil {
 		return err
@@ -36,7 +57,6 @@ func (b *build) applyCopy(ctx context.Context, c *buildState, op spec.Copy) erro
 		return fmt.Errorf("open the source of a copy: %w", err)
 	}
 	defer root.Close()
-	input := copyInput{Base: c.base, Dest: resolvePath(c.workdir, op.Dest), User: c.user}
 	for _, src := range op.Sources {
 		it, err := scanSource(root, src, op.Exclude)
 		if err != nil {

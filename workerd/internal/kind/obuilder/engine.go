@@ -51,6 +51,8 @@ type Engine struct {
 type Request struct {
 	Spec    *spec.Spec
 	Context string // the directory that copies read; "": none
+	// Lazy replaces Context. The build returns its errors, possibly wrapped.
+	Lazy    LazyContext
 	Secrets map[string][]byte
 	Logins  *logins.Set // for base images, in addition to the machine's own
 	// Scope selects the caches that the build uses. Results that depend on caches, secrets or the network
@@ -105,6 +107,9 @@ func (e *Engine) Build(ctx context.Context, r Request, out io.Writer) (string, e
 	b := &build{Engine: e, Request: r, out: &buildLog{to: out, atStart: true}}
 	defer b.unpinAll()
 	if err := b.checkSecrets(r.Spec); err != nil {
+		return "", err
+	}
+	if err := b.fingerprintContext(ctx); err != nil {
 		return "", err
 	}
 	return b.buildSpec(ctx, r.Spec, nil)

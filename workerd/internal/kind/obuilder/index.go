@@ -24,6 +24,8 @@ type result struct {
 	Resolved time.Time `json:"resolved,omitzero"`  // when the tag last resolved to this image; zero: Created
 	Outdated bool      `json:"outdated,omitempty"` // the tag has since resolved to another image
 
+	CopyKeys []copyKey `json:"copyKeys,omitempty"` // of a copy, oldest first; releases up to 0.2.0 wrote none
+
 	log string // replaces the step's log in the cache; "": the whole log is kept
 }
 

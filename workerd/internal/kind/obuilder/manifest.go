@@ -3,6 +3,7 @@
 package obuilder
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -35,15 +36,17 @@ func (e rawString) MarshalJSON() ([]byte, error) { return json.Marshal([]byte(e)
 
 // scanSource describes the file or tree at a source path, without excluded files.
 func scanSource(root *os.Root, source string, exclude []string) (item, error) {
-	clean := strings.TrimPrefix(path.Clean("/"+source), "/")
-	if clean == "" {
-		clean = "."
-	}
+	clean := cleanSource(source)
 	if err := checkSourcePath(root, clean, source); err != nil {
 		return item{}, err
 	}
 	s := &scanner{root, exclude}
 	return s.scanItem(clean)
+}
+
+// cleanSource returns a source as a path below the root; ".": the root itself.
+func cleanSource(source string) string {
+	return cmp.Or(strings.TrimPrefix(path.Clean("/"+source), "/"), ".")
 }
 
 // checkSourcePath refuses a path that leads through a link, because the link may change.

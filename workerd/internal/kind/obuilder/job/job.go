@@ -99,24 +99,16 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 
 func (e *Executor) checkoutAndBuild(ctx context.Context, a *source.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
 	if repo := t.Spec.GetGit(); repo != nil {
-		err := a.Fill(ctx, repo, false, out)
-		var fault *git.Failure
-		if errors.As(err, &fault) {
-			return executor.Failed("%s", fault.Reason), nil
-		}
-		if err == nil {
-			err = a.DropGit()
-		}
-		if err != nil {
-			return nil, err
-		}
-		r.Context = a.Dir()
+		r.Lazy = repository{a, repo}
 	}
 	var bases []string
 	r.OnBaseImage = func(image string) { bases = append(bases, image) }
 	id, err := e.builder.Build(ctx, r, out)
 	if id != "" {
 		t.LeaveCache(id)
+	}
+	if fault, ok := errors.AsType[*git.Failure](err); ok {
+		return executor.Failed("%s", fault.Reason), nil
 	}
 	var failure *obuilder.Failure
 	if errors.As(err, &failure) {
@@ -128,4 +120,26 @@ func (e *Executor) checkoutAndBuild(ctx context.Context, a *source.Attempt, t ex
 		return nil, err
 	}
 	return executor.Succeeded(id, bases), nil
+}
+
+// repository is a job's repository as the context of its build.
+type repository struct {
+	attempt *source.Attempt
+	repo    *pb.GitContext
+}
+
+// Fingerprint implements obuilder.LazyContext.
+func (r repository) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error) {
+	if len(selections) == 0 && len(r.repo.GetCommits()) > 1 {
+		return nil, nil // no cached copy can show that the commits merge, and a conflict must fail the job
+	}
+	return r.attempt.Fingerprint(ctx, r.repo, selections, out)
+}
+
+// Checkout implements obuilder.LazyContext.
+func (r repository) Checkout(ctx context.Context, out io.Writer) (string, error) {
+	if err := r.attempt.Fill(ctx, r.repo, false, out); err != nil {
+		return "", err
+	}
+	return r.attempt.Dir(), r.attempt.DropGit()
 }
