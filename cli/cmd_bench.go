@@ -90,7 +90,7 @@ func newBenchClients() *cobra.Command {
 	c.Flags().StringVar(&o.Pool, "pool", "", "pool")
 	c.Flags().IntVar(&o.Jobs, "jobs", 0, "jobs to submit")
 	c.Flags().IntVar(&o.InFlight, "in-flight", 1, "jobs in flight")
-	c.Flags().BoolVar(&o.Queue, "queue", false, "do not wait for the jobs to settle")
+	c.Flags().BoolVar(&o.Queue, "queue", false, "do not wait for the jobs to finish")
 	return c
 }
 

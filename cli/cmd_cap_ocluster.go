@@ -19,7 +19,7 @@ func newCapOCluster(e *env) *cobra.Command {
 			"FROM. It has the same rights, and revoking one revokes both. The programs connect to the gateway, which " +
 			"weir ocluster serve runs.\n\n" +
 			"Without --digest, the gateway is asked for its key. Compare the digest that is printed with the one in the gateway's " +
-			"log unless the way to it is safe.",
+			"log, unless you trust the network in between.",
 		Example: "  weir cap ocluster ci.cap --gateway ci.example.org:9000 --file submission.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const outdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If that is so for every admin capability, " +
+const outdatedAdminAdvice = "A capability that missed a rotation of the CA cannot be refreshed. If every admin capability missed it, " +
 	"'weir admin init --again' makes a new one from a node's TLS files."
 
 // isUntrustedCA reports whether an error's text says that the capability does not trust a node's CA.
@@ -33,8 +33,8 @@ type refreshOptions struct {
 func newCapRefresh(e *env) *cobra.Command {
 	var o refreshOptions
 	c := &cobra.Command{
-		Use: "refresh FILE...", Short: "Write today's addresses and CAs into capability files",
-		Long: "Write the addresses of today's nodes, and the CAs that they trust, into capability files. Each capability asks " +
+		Use: "refresh FILE...", Short: "Write the current addresses and CAs into capability files",
+		Long: "Write the addresses of the current nodes, and the CAs that they trust, into capability files. Each capability asks " +
 			"the cluster itself and keeps its rights. Each file keeps its owner and mode. A capability that was given a load balancer with --balancer keeps naming it.",
 		Example: "  weir cap refresh ci.cap worker.cap\n  weir cap refresh ci.cap --node n4.example.org:7000",
 		Args:    cobra.MinimumNArgs(1),
@@ -47,10 +47,10 @@ func newCapRefresh(e *env) *cobra.Command {
 			return nil
 		},
 	}
-	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if the capability names none that is left")
+	c.Flags().StringSliceVar(&o.nodes, "node", nil, "ask the node at this `host:port`, if none of the capability's nodes still exists")
 	c.Flags().BoolVar(&o.keepAddresses, "keep-addresses", false, "change only the CAs")
 	o.balancer.addTo(c)
-	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, also if the capability names a load balancer")
+	c.Flags().BoolVar(&o.noBalancer, "no-balancer", false, "name only the nodes, even if the capability names a load balancer")
 	c.MarkFlagsMutuallyExclusive("keep-addresses", "balancer", "no-balancer")
 	return c
 }

@@ -119,7 +119,7 @@ func newClientLimits(e *env) *cobra.Command {
 		Use: "set-limits NAME", Short: "Limit how many of a client's jobs may wait, run or be urgent",
 		Long: "Limit how many of a client's jobs may wait, run at a time, or be urgent in an hour. The limits apply to each " +
 			"pool, or only to the pool in --pool. Limits that are not given stay as they are.\n\n" +
-			"0 removes a limit. A client without a limit for a pool has its limit for all pools there, and without that the " +
+			"0 removes a limit. A client's limit for one pool overrides its limit for all pools, which overrides the " +
 			"pool's own limit (see `weir pool set`).",
 		Example: "  weir client set-limits ci --max-queued 5000 --max-running 40\n" +
 			"  weir client set-limits ci --pool arm --max-running 4 --max-urgent-per-hour 10",
@@ -148,9 +148,9 @@ func newClientLimits(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&pool, "pool", "", "limits for this `pool` only")
-	c.Flags().Int64Var(&queued, "max-queued", 0, "most `jobs` that may wait")
-	c.Flags().Int64Var(&running, "max-running", 0, "most `jobs` that run at a time")
-	c.Flags().Int64Var(&urgent, "max-urgent-per-hour", 0, "most urgent `jobs` in an hour")
+	c.Flags().Int64Var(&queued, "max-queued", 0, "maximum number of waiting `jobs`")
+	c.Flags().Int64Var(&running, "max-running", 0, "maximum number of running `jobs`")
+	c.Flags().Int64Var(&urgent, "max-urgent-per-hour", 0, "maximum number of urgent `jobs` in an hour")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }

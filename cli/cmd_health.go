@@ -32,7 +32,7 @@ func newHealth(e *env) *cobra.Command {
 		Long: "Check whether the node or worker on this machine is ready, for example as a container's health check. This " +
 			"needs no capability. ADDRESS is the node's --http-listen or the worker's --metrics-listen. Without ADDRESS, weir " +
 			"tries the default address of a node, then that of a worker. With --container, it checks the container's main process " +
-			"at the address in its arguments, also a backup agent or weir web.\n\n" +
+			"at the address in its arguments, which may also be a backup agent or weir web.\n\n" +
 			"Exit codes:\n" +
 			"  0  ready\n" +
 			"  1  not ready, or no answer; the message says why\n" +

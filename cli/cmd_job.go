@@ -53,7 +53,7 @@ func newJobExplain(e *env) *cobra.Command {
 			}
 			return out.Print(r, func(t *ui.Table) {
 				if r.Job.State == pb.JobState_JOB_STATE_SETTLED {
-					t.Line("job %d has ended: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
+					t.Line("job %d has finished: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
 					return
 				}
 				t.Line("job %d is %s: %s", id, ui.State(r.Job), r.Why)

@@ -29,8 +29,8 @@ type rerunOptions struct {
 func newJobRerun(e *env) *cobra.Command {
 	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
 	c := &cobra.Command{
-		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit ended jobs again",
-		Long: "Submit ended jobs again, with the same description, pool and client: the named jobs, or with --failed those " +
+		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
+		Long: "Submit finished jobs again, with the same spec, pool and client: the named jobs, or with --failed those " +
 			"that failed, timed out or were lost. The output pairs each job with its new job. Jobs with secrets are skipped, " +
 			"because the cluster does not keep the secrets.\n\n" +
 			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
@@ -43,7 +43,7 @@ func newJobRerun(e *env) *cobra.Command {
 	}
 	f := c.Flags()
 	f.BoolVar(&o.failed, "failed", false, "all jobs that neither succeeded nor were cancelled; needs --since")
-	f.DurationVar(&o.since, "since", 0, "with --failed: only jobs that ended within this `time`, e.g. 1h")
+	f.DurationVar(&o.since, "since", 0, "with --failed: only jobs that finished within this `time`, e.g. 1h")
 	f.BoolVar(&o.infrastructure, "infrastructure", false, "with --failed: only jobs that were lost or failed because of a worker, not because of the build")
 	f.IntSliceVar(&o.exitCodes, "exit-code", nil, "with --failed: only builds that failed with one of these `codes`; adds them to --infrastructure")
 	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")

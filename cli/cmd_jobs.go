@@ -42,7 +42,7 @@ func newJobs(e *env) *cobra.Command {
 	e.addStaleFlag(c)
 	c.Flags().StringVar(&o.pool, "pool", "", "only jobs of this `pool`")
 	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`")
-	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: queued, running, settled (ended) or failed (ended, but neither succeeded nor cancelled)")
+	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: queued, running, settled (finished) or failed (finished, but neither succeeded nor cancelled)")
 	c.Flags().StringVar(&o.hint, "cache-hint", "", "only jobs with this cache `hint`")
 	c.Flags().StringVar(&o.repo, "repo", "", "only jobs of the repository with this `URL`")
 	c.Flags().StringVar(&o.commit, "commit", "", "only jobs of the commit with this `hash`, or beginning of a hash")

@@ -35,7 +35,7 @@ func newLogs(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
 	e.addClientFlags(c)
-	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job ends, or with --attempt until that log is complete")
+	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job finishes, or with --attempt until that log is complete")
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
 	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")

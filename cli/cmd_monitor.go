@@ -32,7 +32,7 @@ func newMonitor(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "monitor [NODE...]", Short: "Show the logs of the nodes themselves",
 		Long: "Show recent lines of the nodes' own logs, in the order of their times. Name nodes to see only theirs. With -f, weir " +
-			"keeps running and shows new lines; with --level debug also those that a node does not write to its own log. " +
+			"keeps running and shows new lines; --level debug includes lines that a node does not write to its own log. " +
 			"Each node keeps its last lines in memory, up to 1 MiB; earlier ones are in the log of its service manager.\n\n" +
 			"This needs an admin or operator capability, and works without a quorum. For the log of a build, use `weir logs`.",
 		Example: "  weir monitor -f\n  weir monitor n2 --level warn\n  weir monitor -f n1 n3 --level debug",

@@ -34,7 +34,7 @@ func newOClusterCheck(e *env) *cobra.Command {
 	var o takeoverOptions
 	c := &cobra.Command{
 		Use: "check --database FILE", Short: "Check whether weir can take over an OCluster scheduler",
-		Long: "Read the database of an OCluster scheduler, which may be running, and say what weir ocluster import would do and " +
+		Long: "Read the database of an OCluster scheduler, which may be running, and report what weir ocluster import would do and " +
 			"what does not fit (exit code 2). It does not need a cluster.",
 		Example: "  weir ocluster check --database /var/lib/ocluster-scheduler/scheduler.db",
 		Args:    cobra.NoArgs,
@@ -59,7 +59,7 @@ func newOClusterImport(e *env) *cobra.Command {
 			"first, then start weir ocluster serve with this file, with the scheduler's key and at its address.\n\n" +
 			"Beside that file, worker-POOL.cap is written for weir's own workers, with the pool's key for secrets. If a pool " +
 			"exists already, copy its worker capability there first.\n\n" +
-			"If the command is interrupted, run it again: it continues. It does not change anything of OCluster's.",
+			"If the command is interrupted, run it again: it continues. It does not change OCluster's files.",
 		Example: "  weir ocluster import --connect admin.cap --ids /etc/weir/ocluster-ids.json \\\n" +
 			"    --database /var/lib/ocluster-scheduler/scheduler.db \\\n" +
 			"    --scheduler-key /var/lib/ocluster-scheduler/capnp-secrets/key.pem",

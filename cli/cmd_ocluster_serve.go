@@ -46,7 +46,7 @@ func newOClusterServe(e *env) *cobra.Command {
 		Use: "serve --connect CAP --key FILE", Short: "Run the gateway that OCluster's programs connect to",
 		Long: "Run the gateway that OCluster's programs connect to. It passes their calls on to the cluster, each with the " +
 			"rights of the capability that the program uses. It stores no jobs.\n\n" +
-			"If the gateway stops, builds go on for 45 seconds: a client that submits them again by then finds them.\n\n" +
+			"If the gateway stops, builds continue for 45 seconds: a client that submits them again in that time reattaches to them.\n\n" +
 			"Each flag is also a key of the --config file and an environment variable: --time-limit is time-limit in the file " +
 			"and WEIR_TIME_LIMIT in the environment.",
 		Example: "  weir ocluster serve --connect read.cap --key /etc/weir/ocluster.pem \\\n" +

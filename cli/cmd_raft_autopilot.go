@@ -14,7 +14,7 @@ import (
 )
 
 func newAutopilot(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "autopilot", Short: "Show and change how the cluster cares for its nodes", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "autopilot", Short: "Show and change how the cluster manages its nodes", Args: cobra.NoArgs,
 		Long: "The leader's autopilot gives new nodes a vote once they are stable, keeps one working voter in each zone, " +
 			"and removes dead nodes.",
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}

@@ -22,8 +22,8 @@ const (
 )
 
 const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority, " +
-	"and if other running nodes have all its build logs. Logs that are still being written do not stand in the way while " +
-	"their workers are connected, since these keep them. The answer holds for one node: ask again before the next." + `
+	"and if other running nodes have all its build logs. Logs that are still being written do not count while " +
+	"their workers are connected, since the workers keep a copy. The answer holds for one node: ask again before the next." + `
 
 Exit codes:
   0  yes
@@ -67,7 +67,7 @@ func newRaftMayStop(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&o.wait, "wait", 0, "wait up to this `time` for the answer to become yes")
-	c.Flags().BoolVar(&o.votesOnly, "votes-only", false, "leave build logs out: enough for a restart, after which the node has its logs again")
+	c.Flags().BoolVar(&o.votesOnly, "votes-only", false, "ignore build logs: enough for a restart, after which the node has its logs again")
 	c.Flags().BoolVar(&o.json, "json", false, "the same as -o json=v2")
 	e.addOutputFlag(c, &pb.StopCheck{})
 	c.MarkFlagsMutuallyExclusive("json", "output")
@@ -179,7 +179,7 @@ func showStopCheck(t *ui.Table, c *pb.StopCheck) {
 	case c.Answer == stopcheck.StopYes && c.Logs == nil:
 		t.Line("  build logs were not counted")
 	case n > 0:
-		t.Line("  %s still being written; the workers send the other nodes what these lack", ui.Count(n, "build log is", "build logs are"))
+		t.Line("  %s still being written; the workers will send the missing parts to the other nodes", ui.Count(n, "build log is", "build logs are"))
 	}
 }
 

@@ -29,12 +29,12 @@ type recoverOptions struct {
 func newServerRecover(e *env) *cobra.Command {
 	var o recoverOptions
 	c := &cobra.Command{
-		Use: "recover", Short: "Recover a cluster that has lost most of its nodes for good",
-		Long: "Recover a cluster that has lost the data of most of its nodes for good. Stop this node first.\n\n" +
+		Use: "recover", Short: "Recover a cluster that has permanently lost most of its nodes",
+		Long: "Recover a cluster that has permanently lost the data of most of its nodes. Stop this node first.\n\n" +
 			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes, and list " +
 			"them in --member, the one with the newest log first. In that order, run the same command on each node and start the node. " +
-			"The cluster goes on with the state of the first node and the build logs of all.\n\n" +
-			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds go on. What only the lost nodes had is " +
+			"The cluster continues with the state of the first node and the build logs of all.\n\n" +
+			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds continue. Data that only the lost nodes had is " +
 			"gone. A lost node that comes back with its old data stops once it reaches a recovered node: keep it off until one runs.",
 		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
 		Args:    cobra.NoArgs,
@@ -94,7 +94,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 			return err
 		}
 	}
-	if err := e.askConfirmation(o.yes, fmt.Sprintf("Go on with the state of %s?", s.Name)); err != nil {
+	if err := e.askConfirmation(o.yes, fmt.Sprintf("Continue with the state of %s?", s.Name)); err != nil {
 		return err
 	}
 	if err := s.Recover(ctx, o.members[1:]); err != nil {
@@ -164,7 +164,7 @@ func describeRecoveryLoss(s *pb.Survivor, members []string) string {
 		}
 	}
 	if len(members) > 0 && len(dropped) > 0 {
-		loss += " Build logs that are only on " + strings.Join(dropped, ", ") + " will be lost for good: add every node that still has its data to --member now."
+		loss += " Build logs that are only on " + strings.Join(dropped, ", ") + " will be lost permanently: add every node that still has its data to --member now."
 	}
 	return loss
 }

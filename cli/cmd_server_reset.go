@@ -58,7 +58,7 @@ func newServerReset(e *env) *cobra.Command {
 			e.printStatus("%s", risk)
 		}
 		if remove && (risk != "" || refusal != nil) {
-			e.printStatus("--delete keeps no copy: what only this node has will be lost for good")
+			e.printStatus("--delete keeps no copy: data that only this node has will be lost permanently")
 		}
 		if err := e.askConfirmation(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
@@ -115,7 +115,7 @@ func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
 	case err != nil:
 		return fmt.Sprintf("this node may have the only copies of some build logs (%v)", err)
 	case only.Logs > 0:
-		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), as far as the nodes that answer know", only.Logs, ui.Size(only.Bytes))
+		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), according to the nodes that answer", only.Logs, ui.Size(only.Bytes))
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func newSnapshotSave(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "save FILE|-", Short: "Save the cluster's state to a file, or to standard output",
 		Long: "Save the cluster's state, as it is at one moment, to a file or to standard output (-). The cluster keeps working. " +
-			"FILE gets its name only when it is complete. It needs an admin or backup capability.\n\n" +
+			"FILE appears only when it is complete. This needs an admin or backup capability.\n\n" +
 			"If FILE exists, it must be empty or an older snapshot of the same cluster. Any other file needs --force, and is kept as FILE.replaced-TIME.",
 		Example: "  weir snapshot save weir.snap\n  weir snapshot save - | ssh backup 'cat > weir.snap'",
 		Args:    cobra.ExactArgs(1),
@@ -105,7 +105,7 @@ func writeFileAtomically(file string, write func(*os.File) error) (size int64, e
 
 func newSnapshotInspect(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is whole",
+		Use: "inspect FILE|-", Short: "Show what is in a snapshot, and whether it is intact",
 		Long: "Read a whole snapshot, from a file or from standard input (-), and show where and when it was saved and what is in it. " +
 			"This needs no cluster. The exit code is 2 if the file is damaged, incomplete or not a snapshot.",
 		Args: cobra.ExactArgs(1),

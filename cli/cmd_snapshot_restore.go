@@ -43,7 +43,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 			"To replace a lost cluster, start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +
 			"--tls-dir and --node: that needs no capability. If the nodes also have their old addresses, workers and clients " +
 			"continue with the capabilities they have. Stop the nodes of the old cluster first.\n\n" +
-			"The cluster's own admin and backup capabilities keep working; those of another cluster go when its snapshot is undone. " +
+			"The cluster's own admin and backup capabilities keep working; those of another cluster are removed when its snapshot is undone. " +
 			"Capabilities that were revoked since the snapshot stay revoked, unless their client or pool was removed.",
 		Example: "  weir snapshot restore weir.snap\n" +
 			"  weir snapshot restore weir.snap --yes --other-cluster \\\n    --tls-dir /etc/weir/tls --node n1.example.org:7000",

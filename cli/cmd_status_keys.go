@@ -17,7 +17,7 @@ var keyAspects = []struct {
 }{
 	{
 		func(k *pb.NodeKeys) string { return sortedText(k.CaPins) }, describeCAs,
-		"it trusts other CAs than %s (%s instead of %s): copy the current tls/ca.pem to every node",
+		"it trusts different CAs from %s (%s instead of %s): copy the current tls/ca.pem to every node",
 	},
 	{
 		(*pb.NodeKeys).GetRevokedFingerprint, describeRevoked,
@@ -25,7 +25,7 @@ var keyAspects = []struct {
 	},
 	{
 		describeGossipKeys, describeGossipKeys,
-		"it has other gossip keys than %s (%s instead of %s): if a change of keys is under way, finish it; otherwise copy the current " +
+		"it has different gossip keys from %s (%s instead of %s): if a change of keys is under way, finish it; otherwise copy the current " +
 			"tls/gossip.key to the node that lacks it, delete gossip-keys.json in its data directory, and restart it",
 	},
 }

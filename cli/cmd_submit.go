@@ -54,8 +54,8 @@ func newSubmit(e *env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
 		Use:   "submit --pool POOL [flags] [-- COMMAND [ARG...]]",
-		Short: "Submit a build and follow it until it ends",
-		Long: "Submit a build and follow it until it ends. The build is a command after --, or what --obuilder, " +
+		Short: "Submit a build and follow it until it finishes",
+		Long: "Submit a build and follow it until it finishes. The build is a command after --, or what --obuilder, " +
 			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
 			"the checkout of --repo, if given, with a minimal environment (see docs/jobs.md).\n\n" +
 			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
@@ -218,7 +218,7 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 		return usageError("-o %s: want --detach; without it, the output is the build's log", e.output)
 	}
 	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
-		return usageError("%q stands before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
+		return usageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
 		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")

@@ -35,7 +35,7 @@ func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitR
 		}
 		replace, err := e.needsReplacing(ctx, cl, reply.Job)
 		if err != nil {
-			return nil, fmt.Errorf("look at job %d, this step's earlier build: %w", reply.Job, err)
+			return nil, fmt.Errorf("read job %d, this step's earlier build: %w", reply.Job, err)
 		}
 		if !replace {
 			return reply, nil

@@ -134,7 +134,7 @@ func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 func newCertRevoke(e *env) *cobra.Command {
 	dir := ""
 	c := &cobra.Command{
-		Use: "revoke FILE", Short: "Shut out a node's certificate, because its key was stolen",
+		Use: "revoke FILE", Short: "Revoke a node's certificate, for example after its key was stolen",
 		Long: "Add the certificate in FILE, and all others that were issued for its node, to the revocation list in " + caFile + ". " +
 			"Within seconds of getting that file, a node refuses " +
 			"them and closes the connections that were made to it with them. This needs no leader and no restart.",

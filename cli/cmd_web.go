@@ -33,10 +33,10 @@ func newWeb(e *env) *cobra.Command {
 			"Without --base-url, it serves only you: it prints a link that works once, opens it in your browser, and what you " +
 			"do there is done with your capability.\n\n" +
 			"With --base-url, it serves others at that address, usually behind a proxy with TLS. Visitors sign in with their own " +
-			"capability, which decides what they see and may change. People whom --public or --user-header lets in use the " +
+			"capability, which decides what they see and may change. Visitors admitted by --public or --user-header use the " +
 			"capability of --connect, and cannot change anything: give it a read capability.\n\n" +
 			"For scripts: /job/ID/log is a log as text, and /job/ID/log?follow=1 follows it. /job/ID.json and /job/ID/badge.svg " +
-			"show the state of a job, /hint/HINT.json and /hint/HINT/badge.svg that of the last ended job with a cache hint. " +
+			"show the state of a job, /hint/HINT.json and /hint/HINT/badge.svg that of the last finished job with a cache hint. " +
 			"Scripts sign in with the header \"Authorization: Bearer CAPABILITY\".",
 		Example: "  weir web\n" +
 			"  weir web --connect read.cap --base-url https://ci.example.org --public",
@@ -68,7 +68,7 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 	case err != nil:
 		return usageError("--listen %q: want host:port", o.listen)
 	case (o.cert == "") != (o.key == ""):
-		return usageError("--tls-cert and --tls-key belong together")
+		return usageError("--tls-cert and --tls-key must be given together")
 	case o.BaseURL == "" && (!local || o.Public || o.UserHeader != "" || o.cert != ""):
 		return usageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":

@@ -27,7 +27,7 @@ func TestWebServesTLS(t *testing.T) {
 	}
 	t.Setenv(capabilityEnv, nowhere.Reveal())
 	for _, c := range []struct{ args, says string }{
-		{"--tls-cert x", "belong together"},
+		{"--tls-cert x", "must be given together"},
 		{"--tls-cert x --tls-key y", "also give --base-url"},
 		{"--public", "also give --base-url"},
 		{"--listen 0.0.0.0:0 --base-url https://ci.example.org", "give --tls-cert and --tls-key"},

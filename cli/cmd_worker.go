@@ -31,7 +31,7 @@ func newWorker(e *env) *cobra.Command {
 			"Each flag is also a key of the --config file and an environment variable: --state-dir is state-dir in the file " +
 			"and WEIR_STATE_DIR in the environment.\n\n" +
 			"Signals:\n" +
-			"  SIGTERM  take no new jobs, and exit when the running ones have ended;\n" +
+			"  SIGTERM  take no new jobs, and exit when the running ones have finished;\n" +
 			"           a second SIGTERM kills them, and they run again elsewhere\n" +
 			"  SIGUSR2  the same, but never kill a job\n" +
 			"  SIGHUP   read the capability's file again, for a new key of the pool\n\n" +

@@ -40,8 +40,8 @@ func newWorkerPause(e *env) *cobra.Command {
 func newWorkerDrain(e *env) *cobra.Command {
 	o := pauseOptions{wait: true}
 	c := &cobra.Command{
-		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have ended",
-		Long: "Pause workers, as weir worker pause does, and wait until their jobs have ended. The workers stay paused " +
+		Use: "drain POOL [NAME...]", Short: "Pause workers and wait until their jobs have finished",
+		Long: "Pause workers, as weir worker pause does, and wait until their jobs have finished. The workers stay paused " +
 			"afterwards, even if you interrupt the command or --timeout expires (exit code 7).",
 		Example: "  weir worker drain linux w1 --reason \"new disks\" && ssh w1 poweroff",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,

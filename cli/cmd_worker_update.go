@@ -175,7 +175,7 @@ func (u *rollout) updateInStages(ctx context.Context, workers []*pb.Worker) erro
 
 // updateWorker updates one worker and waits until it is back.
 func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("the worker is not back after %v; it continues by itself: see weir worker show %s %s", u.timeout, u.pool, w.Name))
+	ctx, cancel := context.WithTimeoutCause(ctx, u.timeout, fmt.Errorf("the worker is not back after %v; its update continues: see weir worker show %s %s", u.timeout, u.pool, w.Name))
 	defer cancel()
 	var told time.Time
 	line := ""

@@ -101,7 +101,7 @@ func (v *checkedValue) setNormalized(text string) error {
 	}
 	err := v.Value.Set(strings.Join(items, ","))
 	if bad, ok := errors.AsType[*strconv.NumError](err); ok {
-		return fmt.Errorf("%q is not a number that fits here: write digits without a unit", bad.Num)
+		return fmt.Errorf("%q is not a number that this flag accepts: write digits without a unit", bad.Num)
 	}
 	return err
 }

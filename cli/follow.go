@@ -33,7 +33,7 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	<-listened
 	switch {
 	case errors.Is(err, errInterrupted) && cancelled:
-		return &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has ended", id, id)}
+		return &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id)}
 	case errors.Is(err, errInterrupted):
 		return &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
 	}

@@ -105,7 +105,7 @@ func describeSilentMember(m *pb.Member) string {
 	case m.LastContactMs > 0:
 		text += ", last heard by the leader " + ui.Short(time.Duration(m.LastContactMs)*time.Millisecond) + " ago"
 	case m.Health == "silent": // any other health is from before it stopped answering
-		text += ", silent for the other nodes too"
+		text += ", unreachable for the other nodes too"
 	}
 	return text
 }

@@ -136,7 +136,7 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 	return []string{
 		fmt.Sprintf("The cluster has no quorum: it needs %d of its %d votes, and has %d. Do not stop a node now. Start or reconnect %s, each with its data: "+
 			"then nothing is lost. Until then nodes cannot be added or removed; reads with --stale may work.", needed, voters, up, strings.Join(missing, ", ")),
-		"The last resort, only if their data is gone for good, is 'weir server recover' on the nodes that are left. Read docs/operate/recover.md in the manual first.",
+		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. Read docs/operate/recover.md in the manual first.",
 	}
 }
 
@@ -183,7 +183,7 @@ func nodeRemarks(n *pb.StatusOfNode, newest uint32, quorum bool) (all []string) 
 			text += ". Start it, or check its network"
 		}
 		if n.Name != "" && quorum {
-			text += "; to do without it for good, run 'weir raft remove " + n.Name + "'"
+			text += "; to remove it permanently, run 'weir raft remove " + n.Name + "'"
 		}
 		return []string{text}
 	}

@@ -273,7 +273,7 @@ func (c *Config) checkFirstBoot(bad problem) {
 		bad("--bootstrap-expect %d: give the number of nodes to begin with, usually 3", c.BootstrapExpect)
 	}
 	if c.BootstrapExpect > 1 && len(c.Join) == 0 && !c.hasState() {
-		bad("--bootstrap-expect %d without --join: the node would wait for ever; name the other nodes (with --gossip-key-file on all, one of them is enough)", c.BootstrapExpect)
+		bad("--bootstrap-expect %d without --join: the node would wait forever; name the other nodes (with --gossip-key-file on all, one of them is enough)", c.BootstrapExpect)
 	}
 }
 

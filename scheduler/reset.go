@@ -92,5 +92,5 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 		return errors.New("no other node with data answers, so this node's data may be the only copy: start the other nodes first; if they have moved, put their new addresses into --join")
 	}
 	return errors.New("the other nodes have no leader, so this node's data may be needed for a majority: start more of the other nodes first; " +
-		"if a majority is lost for good, recover the node with the newest log ('weir server recover'), then reset this one")
+		"if a majority is permanently lost, recover the node with the newest log ('weir server recover'), then reset this one")
 }

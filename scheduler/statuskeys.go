@@ -16,7 +16,7 @@ func describeKeys(tls mtls.State, gossip raftnode.GossipKeyState) (keys *pb.Node
 		GossipKeyIds: gossip.InUse, GossipRefusal: gossip.Refused,
 	}
 	if tls.Refused != "" {
-		warnings = append(warnings, fmt.Sprintf("it refuses its new TLS files, goes on with the previous certificate and CAs, and would not start again (%s): "+
+		warnings = append(warnings, fmt.Sprintf("it refuses its new TLS files, keeps using the previous certificate and CAs, and would not start again (%s): "+
 			"copy its current certificate, key and ca.pem to its --tls-dir before you restart it", tls.Refused))
 	}
 	switch {

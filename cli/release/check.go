@@ -67,7 +67,7 @@ func (r *release) checkReproducible(ctx context.Context) error {
 	return nil
 }
 
-// hasPage says whether a changelog has a heading for a version. More may follow it, such as a date.
+// hasPage reports whether a changelog has a heading for a version. More may follow it, such as a date.
 func hasPage(changelog []byte, version string) bool {
 	for line := range bytes.Lines(changelog) {
 		words := strings.Fields(string(line))

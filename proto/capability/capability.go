@@ -107,7 +107,7 @@ func (c Capability) extraParams() url.Values {
 	}
 	params, err := url.ParseQuery(*c.more)
 	if err != nil {
-		panic("capability: what Encode wrote cannot be read") // setParams is the only writer
+		panic("capability: cannot parse the output of Encode") // setParams is the only writer
 	}
 	return params
 }

@@ -172,7 +172,7 @@ func (b *Builds) cancelAbandonedJob(ctx context.Context, find func(context.Conte
 		_, err = b.client.Jobs().Cancel(canceling, &pb.CancelRequest{Id: id, Reason: "the program that submitted it gave up"})
 	}
 	if err != nil {
-		return fmt.Errorf("%w; the job may go on, as it could not be cancelled: %w", context.Cause(ctx), err)
+		return fmt.Errorf("%w; the job may still be running, as it could not be cancelled: %w", context.Cause(ctx), err)
 	}
 	return context.Cause(ctx)
 }
@@ -194,13 +194,13 @@ type buildMetrics struct {
 func newBuildMetrics(reg prometheus.Registerer) *buildMetrics {
 	m := &buildMetrics{
 		waiting: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_client_builds_waiting", Help: "Builds that wait in this program for room in the pipe."}, []string{"pool", "urgent"}),
+			Name: "weir_client_builds_waiting", Help: "Builds that this program has not submitted yet because too many are in flight."}, []string{"pool", "urgent"}),
 		inPipe: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_client_builds_in_pipe", Help: "Builds that are with the cluster, and that no worker has had yet."}, []string{"pool", "urgent"}),
+			Name: "weir_client_builds_in_pipe", Help: "Submitted builds that no worker has started yet."}, []string{"pool", "urgent"}),
 		running: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "weir_client_builds_running", Help: "Builds that a worker has, or has had."}, []string{"pool", "urgent"}),
+			Name: "weir_client_builds_running", Help: "Unfinished builds that a worker has started."}, []string{"pool", "urgent"}),
 		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "weir_client_build_seconds", Help: "From the submit of a build to its end, by outcome.",
+			Name: "weir_client_build_seconds", Help: "Time from submitting a build until it finishes, by outcome.",
 			Buckets: prometheus.ExponentialBuckets(0.1, 3, 12)}, []string{"outcome"}),
 	}
 	if reg != nil {

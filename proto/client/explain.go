@@ -124,11 +124,11 @@ func (e *UnavailableError) suggestRemedy() string {
 	case answered+empty == 0:
 		return "No node was reached: check the addresses in the capability, the network, and that the nodes run."
 	case v.up > v.all/2 && e.nodesWithFailingDisks() != "":
-		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() + ". Make room on these disks, or repair them: the cluster then continues by itself. Reads with --stale work meanwhile."
+		return "A majority is up, but some nodes have failing disks (see above): " + e.nodesWithFailingDisks() + ". Make room on these disks, or repair them: the cluster then recovers automatically. Reads with --stale work meanwhile."
 	case e.leaderName() != "":
-		return "Node " + e.leaderName() + " leads and has not answered in time: try again, and look at its log if it stays so."
+		return "Node " + e.leaderName() + " leads and has not answered in time: try again, and check its log if this persists."
 	case v.up > v.all/2:
-		return "A majority is up but there is no leader yet: wait a few seconds, then look at the nodes' logs if it stays so."
+		return "A majority is up but there is no leader yet: wait a few seconds, then check the nodes' logs if this persists."
 	}
 	text := fmt.Sprintf("A majority of the nodes must run for anything to change, with the data that they had: %d of %d", v.all/2+1, v.all)
 	if len(v.missing) > 0 {
@@ -139,7 +139,7 @@ func (e *UnavailableError) suggestRemedy() string {
 		text += " An empty node has no vote: restore the data directories of those that are empty."
 	}
 	if slices.ContainsFunc(e.Nodes, func(r NodeReport) bool { return r.Status != nil }) { // otherwise no node can check a capability
-		text += " Reads with --stale show what a node knows meanwhile. If the data of most nodes is gone for good, the last resort is 'weir server recover'."
+		text += " Reads with --stale show what a node knows meanwhile. If the data of most nodes is permanently lost, the last resort is 'weir server recover'."
 	}
 	return text
 }
@@ -281,7 +281,7 @@ func (c *Client) warnIfSlow(t *retryState) (stop func()) {
 		defer cancel()
 		nodes := (&UnavailableError{Nodes: c.pool.surveyNodes(ctx)}).describeNodes()
 		if t.ctx.Err() == nil && !t.busy.Load() {
-			c.notices.reportRetry(fmt.Sprintf("no answer for %v; trying on. The nodes say:%s", DefaultRetryFor, nodes))
+			c.notices.reportRetry(fmt.Sprintf("no answer for %v; still trying. The nodes say:%s", DefaultRetryFor, nodes))
 		}
 	})
 	return func() {

@@ -20,7 +20,7 @@ import (
 const logCompletionTimeout = 15 * time.Second
 
 // errSilent means that the rest of a log has not arrived.
-var errSilent = errors.New("the rest of the log does not come")
+var errSilent = errors.New("the rest of the log did not arrive")
 
 // Follower receives the events and the log of a job. Its methods are called one at a time.
 type Follower interface {
@@ -128,7 +128,7 @@ func (f *followState) explainMissingLog(err error, r *logReader) string {
 	_, down := errors.AsType[*UnavailableError](err)
 	switch quiet := r.silence.totalDuration(); {
 	case errors.Is(err, errSilent), down && r.grace > 0 && quiet >= r.grace:
-		return fmt.Sprintf("nothing more came of it for %v; `weir logs %d` may have the rest later", quiet.Round(time.Second), f.id)
+		return fmt.Sprintf("no more of it arrived for %v; `weir logs %d` may have the rest later", quiet.Round(time.Second), f.id)
 	case err != nil && (Reason(err) == reason.Expired || status.Code(err) == codes.NotFound):
 		return Brief(err)
 	}

@@ -238,7 +238,7 @@ func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 	defer cancel()
 	got := &slowStory{}
 	job, err := newCluster(t, node).client(t, Options{}).followJob(ctx, &pb.WatchRequest{Id: 1}, got, func(*pb.Attempt) time.Duration { return time.Second })
-	if err != nil || job.GetState() != settled || !strings.Contains(got.why, "nothing more came") {
+	if err != nil || job.GetState() != settled || !strings.Contains(got.why, "no more of it arrived") {
 		t.Errorf("got %q, %v, %v", got.why, job, err)
 	}
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// A worker that lost power may seal a shorter log than it has sent. The job runs again, so its
+// A worker that lost power may complete a shorter log than it has sent. The job runs again, so its
 // follower must not fail. An offset that the caller chose is still a mistake.
 func TestLogThatShrinksEnds(t *testing.T) {
 	a := &fakeNode{readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {

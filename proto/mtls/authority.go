@@ -101,7 +101,7 @@ func (r Request) certTemplate(end time.Time) (*x509.Certificate, error) {
 		t.NotAfter = end
 	}
 	if !t.NotAfter.After(t.NotBefore) {
-		return nil, fmt.Errorf("the CA itself ends at %s: create a new CA", end.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("the CA itself expires at %s: create a new CA", end.UTC().Format(time.RFC3339))
 	}
 	if r.Role == RoleNode {
 		t.ExtKeyUsage = append(t.ExtKeyUsage, x509.ExtKeyUsageServerAuth)

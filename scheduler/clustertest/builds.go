@@ -115,7 +115,7 @@ func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.O
 
 func successOutcome() *pb.Outcome { return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED} }
 
-func (b *Builds) awaitGate(name string) <-chan struct{} {
+func (b *Builds) lookUpGate(name string) <-chan struct{} {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.gateChannel(name)
@@ -129,7 +129,7 @@ func (b *Builds) runStreamingBuild(ctx context.Context, t executor.Task, out io.
 			return nil, err
 		}
 		select {
-		case <-b.awaitGate(name):
+		case <-b.lookUpGate(name):
 			return successOutcome(), nil
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -139,7 +139,7 @@ func (b *Builds) runStreamingBuild(ctx context.Context, t executor.Task, out io.
 }
 
 func (b *Builds) runHeldBuild(ctx context.Context, t executor.Task, out io.Writer, name string) (*pb.Outcome, error) {
-	gate := b.awaitGate(name)
+	gate := b.lookUpGate(name)
 	select {
 	case <-gate:
 		return successOutcome(), b.writeLog(t, out, "released\n")
@@ -155,7 +155,7 @@ func (b *Builds) runTextBuild(ctx context.Context, t executor.Task, out io.Write
 		}
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hold "); ok {
 			select {
-			case <-b.awaitGate(name):
+			case <-b.lookUpGate(name):
 			case <-ctx.Done():
 				return executor.Ended(ctx)
 			}

@@ -60,7 +60,7 @@ func (l *Ledger) Jobs() []uint64 {
 	return all
 }
 
-// Verify waits until every acknowledged job has settled and every log is sealed,
+// Verify waits until every acknowledged job has finished and every log is complete,
 // then checks the promises: no job lost, none made twice, no lease started
 // twice, every attempt's log complete on every node, all nodes' states equal and
 // sound.
@@ -82,11 +82,11 @@ func (l *Ledger) Verify(with capability.Capability) {
 	c.CheckStates()
 }
 
-// awaitFinishedJobs returns the acknowledged jobs once all have settled and are sealed.
+// awaitFinishedJobs returns the acknowledged jobs once all have finished and their logs are complete.
 func (l *Ledger) awaitFinishedJobs() []*fsm.Job {
 	c := l.cluster
 	var jobs []*fsm.Job
-	c.Wait("every job settled and every log sealed", func() bool {
+	c.Wait("every job finished and every log complete", func() bool {
 		jobs = jobs[:0]
 		done := true
 		c.Leader().Server.Store().View(func(st *fsm.State) {
@@ -134,7 +134,7 @@ func (l *Ledger) checkKeys() {
 	})
 }
 
-// checkLogs reads every sealed log through one node and compares it with what
+// checkLogs reads every complete log through one node and compares it with what
 // the builds wrote.
 func (l *Ledger) checkLogs(n *Node, cl *client.Client, jobs []*fsm.Job) {
 	t := l.cluster.t
@@ -152,7 +152,7 @@ func (l *Ledger) checkLogs(n *Node, cl *client.Client, jobs []*fsm.Job) {
 				t.Errorf("log of job %v attempt %d through %s lacks something of its build; it is %q", job.ID, a.No, n.Name, text)
 			}
 			if int64(len(text)) != a.Log.Bytes {
-				t.Errorf("log of job %v attempt %d through %s has %d bytes, sealed with %d", job.ID, a.No, n.Name, len(text), a.Log.Bytes)
+				t.Errorf("log of job %v attempt %d through %s has %d bytes, but was completed with %d", job.ID, a.No, n.Name, len(text), a.Log.Bytes)
 			}
 		}
 	}

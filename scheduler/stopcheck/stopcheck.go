@@ -52,7 +52,7 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 	}
 	if n := c.Logs.GetOnlyUnfinished(); n > 0 && !f.VotesOnly {
 		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has the end of some build logs whose workers are away (%d): "+
-			"start these workers, or first restart another node, which then copies the logs of builds that are over", n))
+			"start these workers, or first restart another node, which then copies the logs of finished builds", n))
 	}
 	switch {
 	case len(c.Reasons) > 0:
@@ -88,7 +88,7 @@ func (f StopFacts) countVotes(c *pb.StopCheck) (reason string) {
 	case c.VotesLeft >= c.VotesNeeded:
 		return ""
 	case len(troubles) == 0:
-		troubles = []string{"it takes three nodes with a vote to do without one"}
+		troubles = []string{"a cluster needs three voters to tolerate the loss of one"}
 	}
 	slices.Sort(troubles)
 	return fmt.Sprintf("the cluster needs %d of its %d votes, and would have %d: %s", c.VotesNeeded, voters, c.VotesLeft, strings.Join(troubles, ", "))

@@ -33,7 +33,7 @@ func TestCheckStops(t *testing.T) {
 		change                   func(*StopFacts)
 	}{
 		{"vvv", "yes yes yes", "", nil},
-		{"v", "no", "it takes three", nil},
+		{"v", "no", "needs three voters", nil},
 		{"vvn", "no no yes", "needs 2 of its 2 votes, and would have 1", nil},
 		{"vvd", "no no yes", "n3 does not answer", nil},
 		{"vvu", "no no yes", "n3 is not ready", nil},

@@ -200,7 +200,7 @@ func testRerun(w *world) {
 		w.t.Errorf("nothing has failed in the last millisecond, and these run again: %q", out)
 	}
 	waits := w.gatedJob("rerun", "job")
-	w.checkRefused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has ended")
+	w.checkRefused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has finished")
 	w.checkRefused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
 	w.checkRefused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")

@@ -40,7 +40,7 @@ func TestResetCountsDisplacedLogs(t *testing.T) {
 	w.must(worker.Stop())
 	w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
 	w.checkRefused(w.resetOnlyHolder(holder), 4, "the only copies of some build logs (1, with ", "--force")
-	w.checkRefused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost for good")
+	w.checkRefused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost permanently")
 }
 
 func TestForcedResetCountsJobs(t *testing.T) {
@@ -50,7 +50,7 @@ func TestForcedResetCountsJobs(t *testing.T) {
 	w.ok(w.createClient("ci"), "submit", "--pool", "p", "--detach", "--", "true")
 	leader, _ := w.leader()
 	w.stopNodes()
-	w.checkRefused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost for good")
+	w.checkRefused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost permanently")
 }
 
 func (w *world) stopNodes() {

@@ -19,7 +19,7 @@ var ErrSecrets = errors.New("it had secrets; submit it with weir submit --secret
 type RunningError struct{ Job *pb.Job }
 
 func (e *RunningError) Error() string {
-	return fmt.Sprintf("job %d is %s: it can be submitted again once it has ended", e.Job.Id, ui.State(e.Job))
+	return fmt.Sprintf("job %d is %s: it can be submitted again once it has finished", e.Job.Id, ui.State(e.Job))
 }
 
 // Submit submits a job again, with the same spec, pool and client. key returns the new request's

@@ -118,8 +118,8 @@ func (r Release) stageFiles(stage, program string) error {
 
 func gzipBytes(data []byte) []byte {
 	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is right
-	_, _ = w.Write(data)                                  // memory takes all
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid
+	_, _ = w.Write(data)                                  // a bytes.Buffer cannot fail
 	_ = w.Close()
 	return b.Bytes()
 }

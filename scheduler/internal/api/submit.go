@@ -51,10 +51,10 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	}
 	spec, err := marshal.Marshal(seal.WithoutBox(req.Spec))
 	if err != nil {
-		return submission{}, invalidError("cannot store the job's description: %v", err)
+		return submission{}, invalidError("cannot store the job's spec: %v", err)
 	}
 	if len(spec) > fsm.MaxSpecBytes {
-		return submission{}, invalidError("the job's description is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
+		return submission{}, invalidError("the job's spec is %d bytes, at most %d are allowed", len(spec), fsm.MaxSpecBytes)
 	}
 	digest, err := digestOf(req.Spec, spec)
 	if err != nil {
@@ -103,7 +103,7 @@ func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err e
 		bare := proto.CloneOf(spec)
 		bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
 		if marshalled, err = marshal.Marshal(bare); err != nil {
-			return sum, invalidError("cannot store the job's description: %v", err)
+			return sum, invalidError("cannot store the job's spec: %v", err)
 		}
 	}
 	return sha256.Sum256(marshalled), nil

@@ -100,7 +100,7 @@ func (s *Survey) countVoters(members []raftnode.Member, states map[string]nodeSt
 	return e
 }
 
-const lastResort = "If the data of most nodes is gone for good, the last resort is 'weir server recover'"
+const lastResort = "If the data of most nodes is permanently lost, the last resort is 'weir server recover'"
 
 func (e electorate) recoveryAdvice() string {
 	need := e.voters/2 + 1
@@ -114,7 +114,7 @@ func (e electorate) recoveryAdvice() string {
 	case e.up < need:
 		return fmt.Sprintf("%d of %d nodes must be up and reach each other, and only %d answered: start or reconnect another node; reads with --stale work meanwhile. %s", need, e.voters, e.up, lastResort)
 	case len(e.ailing) > 0:
-		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. Make room on these disks, or repair them: the cluster then continues by itself; reads with --stale work meanwhile",
+		return fmt.Sprintf("Enough nodes are up, but some have failing disks (see above): %s. Make room on these disks, or repair them: the cluster then recovers automatically; reads with --stale work meanwhile",
 			strings.Join(e.ailing, ", "))
 	default:
 		return "Enough nodes are up, and they elect a leader as soon as they reach each other: try again in a moment"

@@ -22,7 +22,7 @@ const (
 // validateSpec refuses a job that could never run, before it costs a commit.
 func validateSpec(s *pb.JobSpec) error {
 	if s == nil {
-		return invalidError("the job has no description")
+		return invalidError("the job has no spec")
 	}
 	for _, check := range []func(*pb.JobSpec) error{checkKind, checkGit, checkNeeds, checkBounds, checkSealed} {
 		if err := check(s); err != nil {
@@ -53,7 +53,7 @@ func checkGit(s *pb.JobSpec) error {
 		return invalidError("%v", err)
 	}
 	if s.Sealed != nil && !slices.Equal(commits, s.Git.Commits) {
-		return invalidError("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's description, so the node cannot change it")
+		return invalidError("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's spec, so the node cannot change it")
 	}
 	s.Git.Commits = commits
 	return nil

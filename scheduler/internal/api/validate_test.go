@@ -57,7 +57,7 @@ func TestSpecRefusals(t *testing.T) {
 			checkError(t, validateSpec(s), c.want)
 		})
 	}
-	checkError(t, validateSpec(nil), "no description")
+	checkError(t, validateSpec(nil), "no spec")
 }
 
 func TestGitAddressesAndCommits(t *testing.T) {

@@ -232,7 +232,7 @@ func (s *finishedWatch) takeFinished() (*pb.SettledJobs, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.lost {
-		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs settled at once, so this stream has missed some: list the jobs, then watch again"}
+		return nil, &fsm.Refusal{Kind: fsm.Full, Message: "too many jobs finished at once, so this stream has missed some: list the jobs, then watch again"}
 	}
 	batch := s.next
 	s.next = nil

@@ -38,7 +38,7 @@ func (s *Server) Session(stream pb.WorkerService_SessionServer) error {
 		return err
 	}
 	if renews := len(hello.Running) > 0 && s.Forwarder.Leads(); !renews && !s.hellos.Allow() {
-		return &fsm.Refusal{Kind: reason.Busy, Message: fmt.Sprintf("too many workers connect to node %s at once: try again in some seconds", s.Name)}
+		return &fsm.Refusal{Kind: reason.Busy, Message: fmt.Sprintf("too many workers are connecting to node %s at once: try again in a few seconds", s.Name)}
 	}
 	s.awaitLeadership(stream.Context())
 	switch r := s.routeWorker(stream.Context(), hello.Relay); {

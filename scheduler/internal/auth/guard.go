@@ -291,7 +291,7 @@ func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 			return nil
 		}
 	}
-	return newRefusal(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; after a cluster was made again, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
+	return newRefusal(reason.WrongCluster, "the caller belongs to cluster %s, node %s to %s: check the caller's addresses; if the cluster was recreated, its workers need a new --state-dir", quoteTruncated(theirs), g.Name, ours)
 }
 
 // bearerToken returns the call's token, or "" if there is none.

@@ -23,7 +23,7 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 	for name, history := range map[string]func(*cluster){
 		"before the submit": func(*cluster) {},
 		"before the lease":  func(c *cluster) { c.submitWaitingJob() },
-		"before the seal":   func(c *cluster) { c.startJob() },
+		"before completion": func(c *cluster) { c.startJob() },
 		"a deposed leader":  func(c *cluster) { c.makeLeader("old"); c.startJob() },
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -37,7 +37,7 @@ func TestLogIsCompletedOnAMajority(t *testing.T) {
 	for id, text := range want {
 		log := c.logInfo(id)
 		if log.GetBytes() != int64(len(text)) || len(log.Holders) < 2 || !slices.Contains(log.Holders, "n1") {
-			t.Fatalf("job %d is sealed as %v", id.Job, log)
+			t.Fatalf("job %d is complete as %v", id.Job, log)
 		}
 		for _, holder := range log.Holders {
 			if got := c.node(raftnode.NodeID(holder)).storedLog(keyFor(id)); got != text {
@@ -93,7 +93,7 @@ func TestOneNode(t *testing.T) {
 	writeLog(t, l, "alone\n")
 	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1"}) {
-		t.Fatalf("sealed as %v", log)
+		t.Fatalf("completed as %v", log)
 	}
 	c.node("n1").readComplete(fsm.JobID(id.Job), 1, "alone\n")
 }
@@ -115,7 +115,7 @@ func TestDeadPeer(t *testing.T) {
 	writeLog(t, l, "x")
 	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n2"}) {
-		t.Fatalf("sealed as %v", log)
+		t.Fatalf("completed as %v", log)
 	}
 }
 
@@ -129,7 +129,7 @@ func TestSlowPeer(t *testing.T) {
 	writeLog(t, l, strings.Repeat("x", 10<<20))
 	endLog(t, l)
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n1", "n3"}) {
-		t.Fatalf("sealed as %v", log)
+		t.Fatalf("completed as %v", log)
 	}
 	close(c.node("n2").hang)
 	l, id2 := w.beginLog()
@@ -151,10 +151,10 @@ func TestCompletionNeedsAMajority(t *testing.T) {
 		return info.Durable == 1
 	})
 	if log := c.logInfo(id); log != nil {
-		t.Fatalf("sealed on one node of three: %v", log)
+		t.Fatalf("completed on one node of three: %v", log)
 	}
 	if logs, _, _ := w.spool.Usage(); logs != 1 {
-		t.Fatal("the worker dropped its copy of a log that is not sealed")
+		t.Fatal("the worker dropped its copy of a log that is not complete")
 	}
 	c.start("n3", n3.dir)
 	c.awaitCompleteLog(id)

@@ -143,7 +143,7 @@ func TestFailoverWithAHalfShippedLog(t *testing.T) {
 		}
 	}
 	if log := c.awaitCompleteLog(id); !slices.Equal(log.Holders, []string{"n2", "n3"}) {
-		t.Errorf("sealed as %v", log)
+		t.Errorf("completed as %v", log)
 	}
 }
 

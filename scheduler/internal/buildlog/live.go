@@ -95,10 +95,10 @@ func (r *reader) explainPause(t *term, pool string, a *fsm.Attempt) (done bool, 
 	}
 	over := a.Outcome != nil
 	if why := r.lossReason(pool, a); over && why != "" {
-		return true, r.sendIncomplete("attempt %d is over, and the rest of its log is lost: %s", a.No, why)
+		return true, r.sendIncomplete("attempt %d has ended, and the rest of its log is lost: %s", a.No, why)
 	}
 	if over && r.shouldGiveUp(a, live) {
-		return true, r.sendIncomplete("attempt %d is over; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.suggestRemedy(pool, a, live))
+		return true, r.sendIncomplete("attempt %d has ended; worker %s of pool %s holds the rest; %s%s", a.No, a.Worker, pool, live, r.suggestRemedy(pool, a, live))
 	}
 	if !r.follow {
 		state := "is still running"
@@ -153,7 +153,7 @@ func (r *reader) suggestRemedy(pool string, a *fsm.Attempt, live Liveness) strin
 	case a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_REVOKED:
 		return ""
 	}
-	return fmt.Sprintf("; its capability was revoked: start it with another one, or run 'weir worker forget %s %s' if it is gone for good", pool, a.Worker)
+	return fmt.Sprintf("; its capability was revoked: start it with another one, or run 'weir worker forget %s %s' if it will not come back", pool, a.Worker)
 }
 
 func silenceTimeout(o *pb.Outcome) time.Duration {

@@ -17,9 +17,9 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		out:       newCounter(reg, "read_bytes_total", "Log bytes sent to readers."),
 		copied:    newCounter(reg, "copied_bytes_total", "Log bytes copied to this node by leaders."),
 		pulled:    newCounter(reg, "pulled_bytes_total", "Log bytes that this node fetched from other nodes when it became the leader."),
-		completed: newCounter(reg, "sealed_total", "Logs that this node sealed as the leader."),
+		completed: newCounter(reg, "sealed_total", "Logs that this node, as the leader, recorded as complete."),
 		refused:   newCounter(reg, "refused_total", "Logs of workers that this node refused."),
-		recopied:  newCounter(reg, "recopied_total", "Sealed logs that this node, as the leader, copied again because too few nodes held them."),
+		recopied:  newCounter(reg, "recopied_total", "Complete logs that this node, as the leader, copied again because too few nodes held them."),
 		expired:   newCounter(reg, "expired_total", "Logs that this node, as the leader, marked as expired because no node had them any more."),
 		refilled:  newCounter(reg, "refilled_total", "Build logs that were missing when this node started and that it has copied from other nodes."),
 		streams: prometheus.NewGauge(prometheus.GaugeOpts{
@@ -27,7 +27,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		}),
 		completionLatency: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Namespace: "weir", Subsystem: "logs", Name: "seal_seconds",
-			Help:    "Time from a log's end marker to its seal.",
+			Help:    "Time from a log's end marker until it is complete.",
 			Buckets: prometheus.ExponentialBuckets(0.001, 2, 16),
 		}),
 	}
@@ -60,7 +60,7 @@ func (m *metrics) registerGauges(reg prometheus.Registerer, s *Service) {
 		m := s.Missing()
 		return float64(m.Logs + m.Away)
 	})
-	gauge("unsealed", "Logs that are not sealed yet, on the leader.", func() float64 {
+	gauge("unsealed", "Logs that are not complete yet, on the leader.", func() float64 {
 		logs, _ := s.replicationBacklog()
 		return float64(logs)
 	})

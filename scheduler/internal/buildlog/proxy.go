@@ -25,10 +25,10 @@ func unavailableError(format string, args ...any) error {
 }
 
 // errSplit means that an answer does not continue where the last one ended.
-var errSplit = errors.New("the answer does not continue where the reader is")
+var errSplit = errors.New("the answer does not start at the reader's offset")
 
 // errBehind means that a node answers for a complete log as if it were incomplete.
-var errBehind = errors.New("it does not know yet that the log is sealed")
+var errBehind = errors.New("it does not know yet that the log is complete")
 
 // readStallTimeout is how long a node that has all of a log may send nothing. A reader that does not
 // follow gives up soon after.

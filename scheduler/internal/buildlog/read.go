@@ -53,7 +53,7 @@ func (s *Service) readStored(ctx context.Context, req *pb.ReadLogRequest, send f
 	r := &reader{Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: max(req.Offset, 0), acceptsPacked: req.Packed, to: send}
 	info, ok := s.Disk.Stat(r.logKey())
 	if !ok || info.Expired {
-		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has nothing of the %s", s.nodeName(s.Self), logName(r.logKey()))}
+		return &fsm.Refusal{Kind: fsm.NotFound, Message: fmt.Sprintf("node %s has no part of the %s", s.nodeName(s.Self), logName(r.logKey()))}
 	}
 	return r.sendStored(ctx, info.Size)
 }
@@ -190,7 +190,7 @@ func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, 
 		r.Logger.Warn("cannot read a stored log", "job", r.job, "attempt", r.attempt, "error", err)
 	}
 	if r.passedOn {
-		return true, unavailableError("node %s has no whole copy of the %s", r.nodeName(r.Self), logName(r.logKey()))
+		return true, unavailableError("node %s has no full copy of the %s", r.nodeName(r.Self), logName(r.logKey()))
 	}
 	return r.readFromHolders(ctx, log)
 }

@@ -91,7 +91,7 @@ func TestLogOfALostWorker(t *testing.T) {
 	if err := <-x.done; err != nil || x.text() != "last words\n" || x.message().Complete {
 		t.Fatalf("%q, %v, %v", x.text(), x.message(), err)
 	}
-	if why := x.message().IncompleteWhy; !strings.Contains(why, "attempt 1 is over; worker w of pool p holds the rest") {
+	if why := x.message().IncompleteWhy; !strings.Contains(why, "attempt 1 has ended; worker w of pool p holds the rest") {
 		t.Errorf("why %q", why)
 	}
 }
@@ -292,7 +292,7 @@ func TestTermEndIsNotWorkerSilence(t *testing.T) {
 	r := &reader{Service: n.Service, job: fsm.JobID(id.Job), attempt: 1, to: func(d *pb.LogData) error { said = d; return nil }}
 	a, ok := r.incompleteAttempt()
 	if !ok {
-		t.Fatal("the log is sealed")
+		t.Fatal("the log is complete")
 	}
 	if done, err := r.explainPause(term, "p", a); !done || err != nil || said.GetIncompleteWhy() == "" {
 		t.Fatalf("the leader says %v, %v: this test proves nothing", said, err)

@@ -40,7 +40,7 @@ func (t *term) recopyLogs(ctx context.Context, logs []shortage) (left int) {
 			err := t.recopyOne(ctx, l)
 			if err != nil && ctx.Err() == nil {
 				failed.Add(1)
-				t.Logger.Debug("cannot copy a sealed log again", "job", l.key.Job, "attempt", l.key.Attempt, "error", err)
+				t.Logger.Debug("cannot copy a complete log again", "job", l.key.Job, "attempt", l.key.Attempt, "error", err)
 			}
 			return nil
 		})

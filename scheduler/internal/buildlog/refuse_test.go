@@ -215,7 +215,7 @@ func TestOldStreamDoesNotCorruptLog(t *testing.T) {
 	offerLog(t, old, &pb.LogOffer{Lease: id.Lease + 1}) // is answered after that
 	close(hang)
 	if log := c.awaitCompleteLog(id); log.GetBytes() != int64(len(text)) {
-		t.Errorf("sealed as %v", log)
+		t.Errorf("completed as %v", log)
 	}
 }
 
@@ -244,7 +244,7 @@ func TestWrongDigest(t *testing.T) {
 		}
 	}
 	if resends != 1 || c.logInfo(id) != nil {
-		t.Errorf("asked again %d times, sealed as %v", resends, c.logInfo(id))
+		t.Errorf("asked again %d times, completed as %v", resends, c.logInfo(id))
 	}
 }
 

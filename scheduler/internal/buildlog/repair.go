@@ -92,7 +92,7 @@ func (t *term) scanLogs(ctx context.Context, members []string) (left int, err er
 		}
 	}
 	if left > 0 {
-		t.Logger.Warn("too few nodes hold some sealed logs; trying again", "logs", left)
+		t.Logger.Warn("too few nodes hold some complete logs; trying again", "logs", left)
 	}
 	return left, ctx.Err()
 }

@@ -135,7 +135,7 @@ func (s *Service) putAgain(p store.Piece) store.Written {
 // dropCopy removes a copy that does not match, unless the cluster relies on it.
 func (s *Service) dropCopy(k store.Key) error {
 	if _, log := s.lookUpLog(k); log != nil && slices.Contains(log.Holders, string(s.Self)) && s.hasWholeLog(k, log) {
-		return fmt.Errorf("the %s is sealed, and this node holds it", logName(k))
+		return fmt.Errorf("the %s is complete, and this node holds it", logName(k))
 	}
 	return s.discardLog(k)
 }

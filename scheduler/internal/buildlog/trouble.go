@@ -44,7 +44,7 @@ func (s *Service) recordWriteResult(err error) {
 	case err == nil && after > 0:
 		s.Logger.Info("the log store accepts logs again", "after", after.Round(time.Millisecond))
 	case err != nil && fresh:
-		s.Logger.Warn("the log store accepts nothing; logs wait on their workers", "error", err)
+		s.Logger.Warn("the log store rejects all writes; logs wait on their workers", "error", err)
 	}
 }
 
@@ -108,7 +108,7 @@ func (t *term) yieldLoop(ctx context.Context) error {
 		if others, _ := t.otherVoters(); len(others) == 0 || !t.trouble.shouldYield(time.Now(), t.intervals.yield) {
 			continue
 		}
-		t.Logger.Warn("transferring leadership: this node's log store accepts nothing")
+		t.Logger.Warn("transferring leadership: this node's log store rejects all writes")
 		if err := t.HandOver(ctx); err != nil && ctx.Err() == nil {
 			t.Logger.Warn("cannot transfer leadership", "error", err)
 		}

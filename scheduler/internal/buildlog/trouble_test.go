@@ -29,7 +29,7 @@ func TestFullLeaderYields(t *testing.T) {
 		t.Errorf("it says %q", why)
 	}
 	if c.logInfo(id) != nil {
-		t.Error("a log was sealed that its leader could not store")
+		t.Error("a log was completed although its leader could not store it")
 	}
 	heard, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	told := ""

@@ -137,7 +137,7 @@ func endLog(t testing.TB, l *spool.Log) {
 func (c *cluster) awaitCompleteLog(id spool.ID) *pb.LogInfo {
 	c.t.Helper()
 	var log *pb.LogInfo
-	eventually(c.t, "the log is sealed", func() bool {
+	eventually(c.t, "the log is complete", func() bool {
 		log = c.logInfo(id)
 		return log != nil
 	})

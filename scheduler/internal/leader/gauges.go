@@ -58,7 +58,7 @@ func (m *metrics) registerGauges(l *Leader) {
 	}
 	m.registry.MustRegister(&gauges{
 		leader:    l,
-		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was made."),
+		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was created."),
 		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		perPool: []poolGauge{

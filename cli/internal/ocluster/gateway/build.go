@@ -143,7 +143,7 @@ func (g *Gateway) cancelAbandoned(b *build) {
 	defer b.unwatch()
 	ctx, cancel := context.WithTimeout(g.ctx, retryTimeout)
 	defer cancel()
-	if err := b.cancelJob(ctx, "the client no longer wants it, or has disconnected"); err != nil && g.ctx.Err() == nil {
+	if err := b.cancelJob(ctx, "the client released the job, or disconnected"); err != nil && g.ctx.Err() == nil {
 		g.log.Warn("could not cancel a job that its client has abandoned", "job", b.id, "error", err)
 	}
 }

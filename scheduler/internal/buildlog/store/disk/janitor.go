@@ -33,7 +33,7 @@ func (s *Store) Run(ctx context.Context) error {
 		case <-timer.C:
 		}
 		if err := s.Tidy(ctx); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("could not tidy the log store; trying again", "error", err)
+			s.opts.Logger.Error("could not clean up the log store; trying again", "error", err)
 		}
 		select {
 		case <-ctx.Done():

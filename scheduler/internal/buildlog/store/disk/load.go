@@ -157,7 +157,7 @@ func (l *loader) readRecords(g *segment, newest bool) ([]scannedRecord, error) {
 		return nil, err
 	}
 	for _, d := range res.damaged {
-		l.log.Error("segment is damaged; the logs that had bytes there are marked", "segment", g.path, "position", d.pos, "bytes", d.size)
+		l.log.Error("segment is damaged; the logs in it are marked as damaged", "segment", g.path, "position", d.pos, "bytes", d.size)
 	}
 	if res.end < g.size {
 		l.log.Info("cut off a write that a crash interrupted", "segment", g.path, "position", res.end, "bytes", g.size-res.end)
@@ -179,7 +179,7 @@ func (l *loader) quarantineSegment(g *segment) error {
 	if err := os.Rename(g.path, aside); err != nil {
 		return fmt.Errorf("set damaged segment aside: %w", err)
 	}
-	l.log.Error("segment is damaged from its beginning; it was set aside and the logs that had bytes there are marked",
+	l.log.Error("segment is damaged from its beginning; it was set aside and the logs in it are marked as damaged",
 		"segment", g.path, "position", 0, "bytes", g.size, "renamed_to", aside)
 	return nil
 }
