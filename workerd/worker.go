@@ -28,6 +28,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/health"
 	"github.com/weirbuild/weir/workerd/internal/journal"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/logship"
 	"github.com/weirbuild/weir/workerd/session"
 	"github.com/weirbuild/weir/workerd/spool"
@@ -45,6 +46,8 @@ type Env struct {
 	WorkDir    string
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
+	// Trash deletes the trees of jobs after their results. It may be nil.
+	Trash *trash.Bin
 	// AddCache has a cache pruned when its disk runs short; no new job starts meanwhile.
 	AddCache func(diskspace.Cache)
 	// Feature adds the label NAME=yes, which tells jobs that they can use something on
@@ -71,6 +74,7 @@ type Worker struct {
 	outside    []executor.Dependent
 	paced      executor.Paced // may be nil
 	pruner     *diskspace.Pruner
+	trash      *trash.Bin
 	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
 	cacheHints *cachehints.Record
@@ -137,10 +141,12 @@ func (w *Worker) openResources(build Build) error {
 	if w.spool, err = spool.Open(filepath.Join(w.cfg.StateDir, spoolDir), w.cfg.SpoolLimit); err != nil {
 		return err
 	}
-	w.pruner = &diskspace.Pruner{MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
+	// A job in a container leaves two trees: its checkout and its root file system.
+	w.trash = trash.New(max(4, 2*w.cfg.Slots), 2*w.cfg.MinFree, w.log.Named("trash"))
+	w.pruner = &diskspace.Pruner{AwaitDeletions: w.trash.Wait, MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
 		Running: func() int { n, _ := w.table.currentLoad(); return n }}
 	found := machineLabels(cgroup.Machine)
-	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg,
+	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
 		AddCache: func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:  func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) }}
 	executors, err := build(env)
@@ -228,6 +234,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { w.health.Run(background); return nil })
 	group.Go(func() error { w.watchCacheHints(background); return nil })
 	group.Go(func() error { w.pruner.Run(background, w.StatusChanged); return nil })
+	group.Go(func() error { w.trash.Run(background); return nil })
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}
@@ -235,6 +242,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	end()
 	err := group.Wait()
 	w.attempts.Wait()
+	w.trash.Run(background) // for the last attempts
 	w.storeCacheHints()
 	if err == nil && w.Restart() {
 		w.runUpdate(ctx)

@@ -70,7 +70,7 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	x.commands, err = command.New(command.Config{
 		Secrets: x.openSecrets(env.WorkDir, env.Logger),
 		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
-		Grace: x.cfg.Grace, Limits: x.limits, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),
+		Grace: x.cfg.Grace, Limits: x.limits, Trash: env.Trash, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),
 	})
 	return err
 }

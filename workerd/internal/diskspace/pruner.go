@@ -39,6 +39,8 @@ type Pruner struct {
 	Running func() int // how many jobs run
 	Log     hclog.Logger
 	Took    func(time.Duration) // called with the time for which no job could start; may be nil
+	// AwaitDeletions waits for files that are being deleted anyway, which may spare the caches. It may be nil.
+	AwaitDeletions func(context.Context)
 
 	futileAt time.Time // when pruning everything last freed too little; reset once enough is free
 
@@ -134,6 +136,9 @@ func (p *Pruner) waitForChange(ctx context.Context, running int) {
 
 // pruneByAge removes cached data until enough is free, or only data in use is left.
 func (p *Pruner) pruneByAge(ctx context.Context) {
+	if p.AwaitDeletions != nil {
+		p.AwaitDeletions(ctx)
+	}
 	failed := map[string]bool{}
 	for _, unused := range pruneAges {
 		for _, c := range p.Caches {

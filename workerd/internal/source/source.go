@@ -15,7 +15,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -25,6 +27,7 @@ type Config struct {
 	WorkDir string // for checkouts; only its user can list it
 	Source  *git.Source
 	JobUser *supervise.User // runs the checkout; nil: the worker's own user
+	Trash   *trash.Bin      // nil: Close waits for the deletion
 	Log     hclog.Logger    // nil: nothing is logged
 }
 
@@ -40,7 +43,7 @@ func Open(c Config) (*Area, error) {
 	if err := prepareArea(c.WorkDir); err != nil {
 		return nil, err
 	}
-	if err := RemoveAttempts(c.WorkDir); err != nil {
+	if err := errors.Join(RemoveAttempts(c.WorkDir), c.Trash.Resume(c.WorkDir)); err != nil {
 		return nil, err
 	}
 	if err := c.JobUser.CheckAccess(c.WorkDir); err != nil {
@@ -65,7 +68,8 @@ func (a *Area) Begin(lease uint64) (*Attempt, error) {
 // except while Fill runs.
 type Attempt struct {
 	*Area
-	dir string
+	dir     string
+	scratch []string
 }
 
 // Dir is the directory of the checkout. It exists after Fill or Empty.
@@ -79,12 +83,17 @@ func (a *Attempt) Scratch(name string) (string, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return "", fmt.Errorf("make scratch directory: %w", err)
 	}
+	a.scratch = append(a.scratch, dir)
 	return dir, nil
 }
 
-// Close removes everything.
+// Close removes the scratch directories, which may hold credentials, and discards the rest.
 func (a *Attempt) Close() {
-	if err := owndir.RemoveAll(a.dir); err != nil {
+	var err error
+	for _, dir := range a.scratch {
+		err = errors.Join(err, owndir.RemoveAll(dir))
+	}
+	if err = errors.Join(err, a.cfg.Trash.Discard(a.dir)); err != nil {
 		a.cfg.Log.Warn("could not remove a job's work directory", "dir", a.dir, "error", err)
 	}
 }
@@ -104,6 +113,7 @@ func (a *Attempt) Fill(ctx context.Context, repo *pb.GitContext, seesGit bool, o
 	if a.cfg.Source == nil {
 		return errors.New("this worker cannot check out repositories")
 	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	r := git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit}
 	if err := a.cfg.Source.Prepare(ctx, r, a.Dir(), out); err != nil {
 		return err

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -21,14 +22,14 @@ var (
 	// workLayout is the worker's --work-dir: attempts on the host, and an Area for each other kind.
 	workLayout = owndir.Layout{
 		Mode:  traverseOnlyMode,
-		Holds: func(path string) bool { return isAttempt(path) || isArea(path) },
+		Holds: func(path string) bool { return isAttempt(path) || isArea(path) || trash.IsTrash(path) },
 		Shared: func(dir string) bool {
 			return wasUsed(dir, func(path string) bool { return isAttempt(path) || isUsedArea(path) })
 		},
 	}
 	areaLayout = owndir.Layout{
 		Mode:   traverseOnlyMode,
-		Holds:  isAttempt,
+		Holds:  func(path string) bool { return isAttempt(path) || trash.IsTrash(path) },
 		Shared: func(dir string) bool { return wasUsed(dir, isAttempt) },
 	}
 

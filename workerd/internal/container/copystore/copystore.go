@@ -155,7 +155,7 @@ func (d *draft) replaceKeepingDirTime(shared, file string) error {
 	return unix.UtimesNanoAt(unix.AT_FDCWD, dir, []unix.Timespec{parent.Mtim, parent.Mtim}, unix.AT_SYMLINK_NOFOLLOW)
 }
 
-func (d *draft) Discard() error { return os.RemoveAll(d.work) }
+func (d *draft) Discard() error { return d.store.Discard(d.work) }
 
 // Open implements obuilder.Store.
 func (s *Store) Open(id string) (obuilder.View, error) {
@@ -180,7 +180,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, erro
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("copy cache %s: %w", name, err), c.Release())
 	}
-	d := &cacheDraft{cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
+	d := &cacheDraft{store: s, cache: c, name: name, version: version, work: dir, fs: filepath.Join(dir, "fs")}
 	err = makeRoot(d.fs)
 	switch {
 	case err != nil:
@@ -197,6 +197,7 @@ func (s *Store) Cache(scope, name string, owner spec.User) (obuilder.Draft, erro
 
 // cacheDraft is a private copy of a cache.
 type cacheDraft struct {
+	store    *Store
 	cache    *layerstore.Cache
 	name     string
 	version  int
@@ -210,4 +211,4 @@ func (d *cacheDraft) Commit() error {
 	return errors.Join(err, d.Discard())
 }
 
-func (d *cacheDraft) Discard() error { return errors.Join(os.RemoveAll(d.work), d.cache.Release()) }
+func (d *cacheDraft) Discard() error { return errors.Join(d.store.Discard(d.work), d.cache.Release()) }

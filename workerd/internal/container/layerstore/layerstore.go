@@ -15,12 +15,14 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
 // Store is an open layer store.
 type Store struct {
-	root string
-	lock *os.File
+	root  string
+	lock  *os.File
+	trash *trash.Bin
 	// publishMu is read-locked from marking a directory as unsynced until it is in place.
 	publishMu sync.RWMutex
 
@@ -105,6 +107,12 @@ func (s *Store) makeWorkDir() (string, error) {
 	dir := filepath.Join(s.root, workDir, strconv.Itoa(s.next))
 	return dir, os.Mkdir(dir, 0o700)
 }
+
+// UseTrash lets Discard delete in the background. Call it before the store is used.
+func (s *Store) UseTrash(b *trash.Bin) { s.trash = b }
+
+// Discard deletes a directory from Work.
+func (s *Store) Discard(dir string) error { return s.trash.Discard(dir) }
 
 // Keep makes a directory the tree id.
 func (s *Store) Keep(id, from string) error {

@@ -20,6 +20,7 @@ type mountFunc func(m *mount, lowers []string, writable bool) error
 // mount is a private directory with a new upper layer and a mount point.
 type mount struct {
 	mountFunc mountFunc
+	discard   func(dir string) error
 	dir       string
 	upper     string
 	merged    string
@@ -31,7 +32,7 @@ func (s *Store) prepareMount() (*mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &mount{mountFunc: s.mountFunc, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
+	m := &mount{mountFunc: s.mountFunc, discard: s.Discard, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
 	for _, d := range []string{filepath.Dir(m.upper), m.upper, m.merged, m.scratchDir()} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			return nil, errors.Join(err, m.cleanUp())
@@ -152,5 +153,5 @@ func (m *mount) cleanUp() error {
 		}
 		m.mounted = false
 	}
-	return os.RemoveAll(m.dir)
+	return m.discard(m.dir)
 }

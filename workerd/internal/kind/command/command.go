@@ -17,8 +17,10 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -41,7 +43,9 @@ type Config struct {
 	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
 	// ignores a limit on processes, and fails for other limits.
 	Limits cgroup.Limits
-	Log    hclog.Logger
+	// Trash deletes the attempts' directories. Without it, results wait for the deletion.
+	Trash *trash.Bin
+	Log   hclog.Logger
 }
 
 // Executor runs command jobs.
@@ -55,6 +59,7 @@ type Executor struct {
 	hide    []string
 	secrets *secretdir.Area
 	limiter *limiter
+	trash   *trash.Bin
 	log     hclog.Logger
 	account string // name of the user that runs jobs
 }
@@ -74,7 +79,7 @@ func New(c Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed,
+	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed, trash: c.Trash,
 		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, account: accountName(c.JobUser)}
 	if c.Secrets != nil {
 		e.secrets, e.hide = c.Secrets, append(e.hide, c.Secrets.Dir())
@@ -129,7 +134,7 @@ func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, o
 	}
 	a.program = p
 	defer func() {
-		if err := removeAll(a.dir); err != nil {
+		if err := e.trash.Discard(a.dir); err != nil {
 			e.log.Warn("could not remove a job's work directory", "job", t.Job, "dir", a.dir, "error", err)
 		}
 	}()
@@ -210,6 +215,7 @@ func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 	if a.source == nil {
 		return errors.New("this worker cannot check out repositories")
 	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	r := git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: repo.GetNoHistory(), Tags: true}
 	if err := a.source.Prepare(ctx, r, a.checkout, out); err != nil {
 		return err

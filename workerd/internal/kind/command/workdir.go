@@ -43,7 +43,9 @@ func makeWorkDir(dir string, user *supervise.User, hidden []string) (string, err
 
 // removeLeftovers removes the attempts of a worker that crashed. None of their processes have
 // survived it.
-func (e *Executor) removeLeftovers() error { return source.RemoveAttempts(e.work) }
+func (e *Executor) removeLeftovers() error {
+	return errors.Join(source.RemoveAttempts(e.work), e.trash.Resume(e.work))
+}
 
 // chownToJobUser makes the job's user the owner of the attempt's directory and all its files. The directory
 // itself comes last, so that nobody can change files during the walk.

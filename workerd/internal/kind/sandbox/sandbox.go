@@ -23,8 +23,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -48,6 +50,7 @@ type Config struct {
 	JobUser *supervise.User // user that checks out; nil: the worker's own
 	PassEnv []string        // names of the worker's variables that jobs see
 	Grace   time.Duration   // between SIGTERM and SIGKILL
+	Trash   *trash.Bin      // nil: results wait for the deletion of checkouts
 	Log     hclog.Logger
 }
 
@@ -62,7 +65,7 @@ var _ executor.Checked = (*Executor)(nil)
 
 // New makes the work directory and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
-	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Trash: c.Trash, Log: c.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -161,6 +164,7 @@ func (e *Executor) prepareCheckout(ctx context.Context, a *source.Attempt, t exe
 	if repo == nil {
 		return a.Empty()
 	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	if e.cfg.Source != nil { // else Fill fails
 		t.LeaveCache(e.cfg.Source.Clone(git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits()}))
 	}

@@ -1,0 +1,158 @@
+//go:build linux
+
+// Package trash deletes the trees of jobs in the background, so that results do not wait for it.
+package trash
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+)
+
+// prefix and a number form the name of a private directory in which a tree waits. It is beside the
+// tree's old place, and so on the same file system.
+const prefix = ".weir-trash-"
+
+// IsTrash reports whether path has the name of a directory in which a tree waits.
+var IsTrash = owndir.Named(`\.weir-trash-\d+`)
+
+// Bin holds trees until Run has deleted them. A nil Bin deletes them at once.
+type Bin struct {
+	minFree int64
+	log     hclog.Logger
+	places  chan struct{} // has an element for each tree that Discard has left to Run
+	wake    chan struct{} // buffer 1: the queue has grown
+
+	mu    sync.Mutex
+	queue []*entry // the first is being deleted
+}
+
+type entry struct {
+	dir      string
+	hasPlace bool
+	deleted  chan struct{}
+}
+
+// New returns a bin for at most limit trees, which takes none from a disk with fewer than minFree
+// bytes free.
+func New(limit int, minFree int64, log hclog.Logger) *Bin {
+	return &Bin{minFree: minFree, log: log, places: make(chan struct{}, limit), wake: make(chan struct{}, 1)}
+}
+
+// Discard frees the path of a directory that weir made, and has the directory deleted. Meanwhile only the worker's
+// user can reach it. If the bin is full or the disk is low, the caller waits for the deletion.
+//
+// Unmount what is mounted in the directory first, or it is not deleted. Remove secrets first.
+func (b *Bin) Discard(dir string) error {
+	if b == nil || diskspace.Shortage(filepath.Dir(dir), b.minFree) != "" {
+		return owndir.RemoveAll(dir)
+	}
+	select {
+	case b.places <- struct{}{}:
+	default:
+		return owndir.RemoveAll(dir)
+	}
+	private, err := moveAside(dir)
+	if err != nil {
+		<-b.places
+		return owndir.RemoveAll(dir)
+	}
+	b.enqueue(private, true)
+	return nil
+}
+
+// moveAside moves a directory into a new one of mode 0700, and returns that.
+func moveAside(dir string) (string, error) {
+	private, err := os.MkdirTemp(filepath.Dir(dir), prefix)
+	if err != nil {
+		return "", err
+	}
+	if err := os.Rename(dir, filepath.Join(private, filepath.Base(dir))); err != nil {
+		return "", errors.Join(err, os.Remove(private))
+	}
+	return private, nil
+}
+
+// Resume has the trees deleted that still waited in a directory when an earlier worker crashed.
+func (b *Bin) Resume(parent string) error {
+	entries, err := os.ReadDir(parent)
+	for _, e := range entries {
+		switch dir := filepath.Join(parent, e.Name()); {
+		case !e.IsDir() || !IsTrash(dir):
+		case b == nil:
+			err = errors.Join(err, owndir.RemoveAll(dir))
+		default:
+			b.enqueue(dir, false)
+		}
+	}
+	return err
+}
+
+func (b *Bin) enqueue(dir string, hasPlace bool) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.queue = append(b.queue, &entry{dir, hasPlace, make(chan struct{})})
+	select {
+	case b.wake <- struct{}{}:
+	default:
+	}
+}
+
+// Run deletes trees until ctx has ended and none is left.
+func (b *Bin) Run(ctx context.Context) {
+	for {
+		last := ctx.Err() != nil
+		for b.deleteOldest() {
+		}
+		if last {
+			return
+		}
+		select {
+		case <-b.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// deleteOldest deletes one tree, and reports whether there was one.
+func (b *Bin) deleteOldest() bool {
+	b.mu.Lock()
+	queue := b.queue
+	b.mu.Unlock()
+	if len(queue) == 0 {
+		return false
+	}
+	e := queue[0]
+	if err := owndir.RemoveAll(e.dir); err != nil {
+		b.log.Warn("could not remove a job's files; the next start tries again", "dir", e.dir, "error", err)
+	}
+	b.mu.Lock()
+	b.queue = b.queue[1:]
+	b.mu.Unlock()
+	if e.hasPlace {
+		<-b.places
+	}
+	close(e.deleted)
+	return true
+}
+
+// Wait waits until the trees that are in the bin now are deleted, or ctx ends.
+func (b *Bin) Wait(ctx context.Context) {
+	b.mu.Lock()
+	queue := b.queue
+	b.mu.Unlock()
+	if len(queue) == 0 {
+		return
+	}
+	select {
+	case <-queue[len(queue)-1].deleted:
+	case <-ctx.Done():
+	}
+}
