@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strings"
 	"time"
 
@@ -42,6 +43,7 @@ type Config struct {
 	JobUser       string
 	PassEnv       []string
 	WorkDir       string // empty: beside the state directory
+	JobPaths      string // auto, same or host
 	UpdateCommand string // a program; empty: the cluster cannot have the worker updated
 
 	// Tuning.
@@ -84,6 +86,7 @@ const featureLevel = 4
 func Default() Config {
 	return Config{
 		Slots:         runtime.NumCPU(),
+		JobPaths:      "auto",
 		Grace:         10 * time.Second,
 		DrainWait:     30 * time.Second,
 		SpoolLimit:    4 << 30,
@@ -110,6 +113,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
 	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv, "pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
 	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
+	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths, "`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
 
 	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand, "`program` that installs the worker's next release when you run weir worker update; it runs as the worker's user, without arguments (default: no updates)")
 	fs.DurationVar(&c.Grace, "grace", c.Grace, "`time` between SIGTERM and SIGKILL for a job that is cancelled or exceeds its time limit")
@@ -182,6 +186,7 @@ func (c *Config) Validate() error {
 	bad(c.StateDir != "" && isWithin(c.WorkDir, c.StateDir),
 		"--work-dir %s is inside the state directory, which jobs must not reach: choose another directory", c.WorkDir)
 	bad(c.UpdateCommand != "" && !filepath.IsAbs(c.UpdateCommand), "--update-command %s: give the absolute path of a program", c.UpdateCommand)
+	bad(!slices.Contains([]string{"", "auto", "same", "host"}, c.JobPaths), "--job-paths %q is unknown: use auto, same or host", c.JobPaths)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
 	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
 	bad(c.DrainWait < 0, "--drain-wait %v is negative", c.DrainWait)

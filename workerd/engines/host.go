@@ -3,6 +3,7 @@
 package engines
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -67,7 +68,12 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if x.canCreateUserNamespaces() {
 		env.Feature("userns")
 	}
+	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
+	if paths == command.AutoPaths && x.cfg.Slots == 1 {
+		paths = command.HostPaths // which are the same for all jobs then
+	}
 	x.commands, err = command.New(command.Config{
+		Paths:   paths,
 		Secrets: x.openSecrets(env.WorkDir, env.Logger),
 		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
 		Grace: x.cfg.Grace, Limits: x.limits, Trash: env.Trash, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),

@@ -25,7 +25,7 @@ type job struct {
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 	if s.mode.HasNamespaces() {
-		show, err := hideAll(c.Hide, c.Keep)
+		show, err := hideAll(c.Hide, c.Keep, c.Alias)
 		defer func() { rep.Unfit = show() != nil }()
 		if err != nil {
 			return report{Broken: err.Error()}

@@ -26,7 +26,7 @@ func isolateMounts() error {
 
 // hideAll hides dirs until show is called. Call show also after an error. If it fails,
 // the directories stay hidden from later commands.
-func hideAll(dirs, keep []string) (show func() error, err error) {
+func hideAll(dirs, keep []string, alias Alias) (show func() error, err error) {
 	var covers []int
 	show = func() error {
 		var errs []error
@@ -37,7 +37,7 @@ func hideAll(dirs, keep []string) (show func() error, err error) {
 		return errors.Join(errs...)
 	}
 	for _, dir := range dirs {
-		if err := hideDir(dir, keep, &covers); err != nil {
+		if err := hideDir(dir, keep, alias, &covers); err != nil {
 			return show, fmt.Errorf("hide %s: %w", dir, err)
 		}
 	}
@@ -48,7 +48,7 @@ func fdPath(fd int) string { return "/proc/self/fd/" + strconv.Itoa(fd) }
 
 // hideDir mounts an empty read-only file system over dir, in which only direct
 // subdirectories from keep are visible. It adds the new file system's root to covers.
-func hideDir(dir string, keep []string, covers *[]int) error {
+func hideDir(dir string, keep []string, alias Alias, covers *[]int) error {
 	kept := map[string]int{}
 	for _, k := range keep {
 		if filepath.Dir(k) != filepath.Clean(dir) {
@@ -60,6 +60,9 @@ func hideDir(dir string, keep []string, covers *[]int) error {
 		}
 		defer unix.Close(fd)
 		kept[k] = fd
+		if k == alias.Dir {
+			kept[alias.Path] = fd
+		}
 	}
 	const flags = unix.MS_NOSUID | unix.MS_NODEV
 	if err := unix.Mount("tmpfs", dir, "tmpfs", flags, "mode=0711,size=64k"); err != nil {

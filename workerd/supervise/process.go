@@ -119,7 +119,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 		}
 	}
 	err = p.orders.send(order{Start: &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(),
-		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe}}, files...)
+		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Alias: c.Alias, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe}}, files...)
 	write.Close()
 	if err != nil {
 		return Exit{}, p.reapAfterFailure(err)

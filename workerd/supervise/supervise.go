@@ -40,6 +40,8 @@ type Command struct {
 	// Mode.HasNamespaces).
 	Hide []string
 	Keep []string
+	// Alias shows a directory of Keep under a second name. Modes without their own mounts ignore it.
+	Alias Alias
 
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the
 	// caller's. It requires root.
@@ -52,6 +54,9 @@ type Command struct {
 
 	probe bool // only test whether the mode works
 }
+
+// Alias is a second path of a directory, with the same parent.
+type Alias struct{ Dir, Path string }
 
 // Exit says how a command's first process ended.
 type Exit struct {

@@ -70,7 +70,7 @@ func (u *User) CheckAccess(path string) error {
 		if err != nil {
 			return err
 		}
-		if !u.canExecute(info) && !hasACL(d) {
+		if !u.hasPermission(info, unix.X_OK) && !hasACL(d) {
 			return fmt.Errorf("job user %q may not pass %s (%s): choose a place that every user can reach, or run chmod o+x %s", u.Name, d, info.Mode(), d)
 		}
 		if d == filepath.Dir(d) {
@@ -79,17 +79,28 @@ func (u *User) CheckAccess(path string) error {
 	}
 }
 
-func (u *User) canExecute(info fs.FileInfo) bool {
+// CanWrite reports whether the user may write to a file, or connect to a socket. If an access control
+// list decides, it assumes so. A nil user is the caller.
+func (u *User) CanWrite(path string) bool {
+	if u == nil {
+		return unix.Access(path, unix.W_OK) == nil
+	}
+	info, err := os.Stat(path)
+	return err == nil && (u.hasPermission(info, unix.W_OK) || hasACL(path))
+}
+
+// hasPermission reports whether a file's mode gives the user a permission, such as unix.X_OK.
+func (u *User) hasPermission(info fs.FileInfo, bit uint32) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	switch {
 	case !ok, u.UID == 0:
 		return true
 	case stat.Uid == u.UID:
-		return stat.Mode&0o100 != 0
+		return stat.Mode&(bit<<6) != 0
 	case stat.Gid == u.GID || slices.Contains(u.Groups, stat.Gid):
-		return stat.Mode&0o010 != 0
+		return stat.Mode&(bit<<3) != 0
 	default:
-		return stat.Mode&0o001 != 0
+		return stat.Mode&bit != 0
 	}
 }
 

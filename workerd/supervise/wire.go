@@ -34,6 +34,7 @@ type startOrder struct {
 	Result  bool
 	Hide    []string
 	Keep    []string
+	Alias   Alias
 	Group   string
 	PIDFile string
 	Probe   bool

@@ -37,7 +37,8 @@ type Config struct {
 	Grace   time.Duration   // between SIGTERM and SIGKILL; 0: supervise.DefaultGrace
 	// Hide lists directories that look empty to jobs, such as the state directory. Some modes
 	// of the runner cannot do this, so their permissions must protect them too.
-	Hide []string
+	Hide  []string
+	Paths Paths // "": HostPaths
 	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
 	Secrets *secretdir.Area
 	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
@@ -62,6 +63,9 @@ type Executor struct {
 	trash   *trash.Bin
 	log     hclog.Logger
 	account string // name of the user that runs jobs
+
+	paths         Paths
+	engineSockets []string
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -70,6 +74,9 @@ var _ executor.Checked = (*Executor)(nil)
 func New(c Config) (*Executor, error) {
 	if os.Geteuid() == 0 && c.JobUser == nil {
 		return nil, misconfig.Errorf("command jobs do not run as root: name their user with --job-user")
+	}
+	if c.Paths == SamePaths && !c.Runner.Mode.HasNamespaces() {
+		return nil, misconfig.Errorf("--job-paths same needs a mount namespace for each job, which this worker cannot make: use auto or host")
 	}
 	passed, err := passedEnv(c.PassEnv)
 	if err != nil {
@@ -81,6 +88,11 @@ func New(c Config) (*Executor, error) {
 	}
 	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed, trash: c.Trash,
 		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, account: accountName(c.JobUser)}
+	uid := os.Geteuid()
+	if c.JobUser != nil {
+		uid = int(c.JobUser.UID)
+	}
+	e.paths, e.engineSockets = c.Paths, listEngineSockets(uid)
 	if c.Secrets != nil {
 		e.secrets, e.hide = c.Secrets, append(e.hide, c.Secrets.Dir())
 	}
@@ -128,11 +140,10 @@ type Program struct {
 // RunProgram runs one attempt with a given program, for kinds of jobs that do not name it
 // themselves.
 func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, out io.Writer) (*pb.Outcome, error) {
-	a, err := e.newAttempt(t)
+	a, err := e.newAttempt(t, p)
 	if err != nil {
 		return nil, err
 	}
-	a.program = p
 	defer func() {
 		if err := e.trash.Discard(a.dir); err != nil {
 			e.log.Warn("could not remove a job's work directory", "job", t.Job, "dir", a.dir, "error", err)
@@ -161,6 +172,7 @@ type attempt struct {
 	task                     executor.Task
 	program                  Program
 	dir, checkout, home, tmp string
+	seenAs                   string // the path of dir for the job
 	secretDir                string // in memory; "": the job has no secrets
 }
 
@@ -175,7 +187,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	exit, outOfMemory, err := a.runWithLimits(ctx, supervise.Command{
 		Argv:   a.program.Argv,
 		Env:    a.buildEnvironment(),
-		Dir:    dir,
+		Dir:    a.jobPath(dir),
 		User:   a.user,
 		Stdin:  a.program.Stdin,
 		Result: a.program.Result,
@@ -183,6 +195,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 		Kill:   a.task.Kill,
 		Hide:   a.hide,
 		Keep:   a.visibleDirs(),
+		Alias:  supervise.Alias{Dir: a.dir, Path: a.seenAs},
 	}, out)
 	var fault *supervise.StartError
 	switch {
@@ -240,17 +253,18 @@ func outcomeOf(exit supervise.Exit) *pb.Outcome {
 	return failed
 }
 
-func (e *Executor) newAttempt(t executor.Task) (*attempt, error) {
-	dir := filepath.Join(e.work, fmt.Sprintf("%s%d", attemptPrefix, t.Lease))
-	a := &attempt{Executor: e, task: t, dir: dir, checkout: filepath.Join(dir, "checkout"),
-		home: filepath.Join(dir, "home"), tmp: filepath.Join(dir, "tmp")}
-	if err := removeAll(dir); err != nil {
-		return nil, fmt.Errorf("empty work directory: %w", err)
+func (e *Executor) newAttempt(t executor.Task, p Program) (*attempt, error) {
+	dir, err := e.makeAttemptDir(t)
+	if err != nil {
+		return nil, fmt.Errorf("make work directory: %w", err)
 	}
-	for _, d := range []string{a.dir, a.home, a.tmp} {
-		if err := os.Mkdir(d, 0o700); err != nil {
-			return nil, fmt.Errorf("make work directory: %w", err)
-		}
+	a := &attempt{Executor: e, task: t, program: p, dir: dir, seenAs: dir, checkout: filepath.Join(dir, "checkout"),
+		home: filepath.Join(dir, "home"), tmp: filepath.Join(dir, "tmp")}
+	if e.usesSamePaths(p) {
+		a.seenAs = filepath.Join(e.work, sameName)
+	}
+	if err := errors.Join(os.Mkdir(a.home, 0o700), os.Mkdir(a.tmp, 0o700)); err != nil {
+		return nil, errors.Join(fmt.Errorf("make work directory: %w", err), e.trash.Discard(dir))
 	}
 	return a, nil
 }

@@ -36,8 +36,8 @@ import (
 func (a *attempt) buildEnvironment() []string {
 	var env variables
 	env.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
-	env.set("HOME", a.home)
-	env.set("TMPDIR", a.tmp)
+	env.set("HOME", a.jobPath(a.home))
+	env.set("TMPDIR", a.jobPath(a.tmp))
 	env.set("USER", a.account)
 	env.set("LOGNAME", a.account)
 	env.set("SHELL", "/bin/sh")
@@ -54,7 +54,7 @@ func (a *attempt) buildEnvironment() []string {
 	env.set("WEIR_JOB_ID", a.task.Job)
 	env.set("WEIR_ATTEMPT", strconv.Itoa(a.task.Attempt))
 	env.set("WEIR_POOL", a.task.Pool)
-	env.set("WEIR_CHECKOUT", a.checkout)
+	env.set("WEIR_CHECKOUT", a.jobPath(a.checkout))
 	if a.secretDir != "" {
 		env.set("WEIR_SECRETS", a.secretDir)
 	}

@@ -9,13 +9,12 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// attemptPrefix and the lease form the name of an attempt's directory.
+// attemptPrefix and a number form the name of an attempt's directory.
 const attemptPrefix = "attempt-"
 
 // makeWorkDir makes the directory of all attempts. Other users may enter but not list it.
@@ -93,6 +92,3 @@ func resolveWorkingDir(checkout, dir string) (string, error) {
 	}
 	return filepath.Join(checkout, dir), nil
 }
-
-// removeAll removes an attempt's directory.
-func removeAll(dir string) error { return owndir.RemoveAll(dir) }

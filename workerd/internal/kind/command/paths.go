@@ -1,0 +1,77 @@
+//go:build linux
+
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// Paths says under which path a job sees its directory. Compilers' caches hit only if it is the
+// same as in an earlier job.
+type Paths string
+
+const (
+	// HostPaths is the directory's own path, which the host's daemons can use too. It differs between
+	// jobs that run at the same time.
+	HostPaths Paths = "host"
+	// SamePaths is one path for all jobs, which exists only in their own mount namespaces.
+	SamePaths Paths = "same"
+	// AutoPaths is SamePaths, except where that is impossible, or a job can use a container engine.
+	AutoPaths Paths = "auto"
+)
+
+// sameName is the name of each job's directory in the work directory with SamePaths.
+const sameName = "job"
+
+// makeAttemptDir makes the directory with the lowest free number, so that paths repeat. Health
+// checks take 0, which leaves the jobs' numbers alone.
+func (e *Executor) makeAttemptDir(t executor.Task) (string, error) {
+	n := 1
+	if t.Lease == executor.HealthcheckLease {
+		n = 0
+	}
+	for ; ; n++ {
+		dir := filepath.Join(e.work, attemptPrefix+strconv.Itoa(n))
+		if err := os.Mkdir(dir, 0o700); !errors.Is(err, fs.ErrExist) {
+			return dir, err
+		}
+	}
+}
+
+// usesSamePaths reports whether a program gets SamePaths.
+func (e *Executor) usesSamePaths(p Program) bool {
+	return e.paths == SamePaths || e.paths == AutoPaths && e.runner.Mode.HasNamespaces() && !e.canUseContainerEngine(p)
+}
+
+// canUseContainerEngine reports whether a program can ask a daemon to mount its files, as
+// docker run -v "$PWD:/src" does. The daemon looks for the path on the host.
+func (e *Executor) canUseContainerEngine(p Program) bool {
+	namesEngine := func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains([]string{"DOCKER_HOST", "DOCKER_CONTEXT", "CONTAINER_HOST", "CONTAINER_CONNECTION"}, name)
+	}
+	return slices.ContainsFunc(e.passed, namesEngine) ||
+		slices.ContainsFunc(p.Env, func(v *pb.EnvVar) bool { return namesEngine(v.GetName()) }) ||
+		slices.ContainsFunc(e.engineSockets, e.user.CanWrite)
+}
+
+// listEngineSockets returns the places where Docker and Podman listen by default for a user.
+func listEngineSockets(uid int) []string {
+	own := fmt.Sprintf("/run/user/%d", uid)
+	return []string{"/var/run/docker.sock", "/run/podman/podman.sock", own + "/docker.sock", own + "/podman/podman.sock"}
+}
+
+// jobPath returns the path under which the job sees a file of its directory.
+func (a *attempt) jobPath(hostPath string) string {
+	return a.seenAs + strings.TrimPrefix(hostPath, a.dir)
+}
