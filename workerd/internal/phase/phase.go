@@ -12,8 +12,6 @@ import (
 	"slices"
 	"sync"
 	"time"
-
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Name is a phase as users read it: at most 32 lowercase letters and spaces.
@@ -67,8 +65,14 @@ func Begin(ctx context.Context, name Name) (end func()) {
 	}
 }
 
+// Total is the time of one phase.
+type Total struct {
+	Name       string
+	DurationMs int64
+}
+
 // Spent returns the time of each phase that has begun so far, or nil if ctx has no timer.
-func Spent(ctx context.Context) (phases []*pb.Phase) {
+func Spent(ctx context.Context) (phases []Total) {
 	t, ok := ctx.Value(timerKey{}).(*timer)
 	if !ok {
 		return nil
@@ -78,7 +82,7 @@ func Spent(ctx context.Context) (phases []*pb.Phase) {
 	t.chargeElapsed()
 	for _, name := range order {
 		if spent, begun := t.spent[name]; begun {
-			phases = append(phases, &pb.Phase{Name: string(name), DurationMs: spent.Milliseconds()})
+			phases = append(phases, Total{Name: string(name), DurationMs: spent.Milliseconds()})
 		}
 	}
 	return phases
