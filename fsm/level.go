@@ -1,7 +1,7 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 10
+const FeatureLevel = 11
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
@@ -46,6 +46,8 @@ const (
 	UndoLevel             = 10 // restoring the previous state undoes all of a restore
 	BackupCapabilityLevel = 10 // backup capabilities
 	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to its successor
+
+	BundleLevel = 11 // artifacts, uploaded sources and saved caches
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -30,6 +30,10 @@ const (
 	NoCache
 	BuildKit
 	AnyBuildArgName
+	Artifacts
+	Inputs
+	Upload
+	Caches
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -57,6 +61,10 @@ var features = []struct {
 	{NoCache, "no-cache", 10, "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
 	{BuildKit, "buildkit", 10, "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
 	{AnyBuildArgName, "any-build-arg-name", 10, "build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
+	{Artifacts, "artifacts", 11, "--artifact", func(s *pb.JobSpec) bool { return len(s.GetArtifacts()) > 0 }},
+	{Inputs, "inputs", 11, "--input", func(s *pb.JobSpec) bool { return len(s.GetInputs()) > 0 }},
+	{Upload, "upload", 11, "--upload", func(s *pb.JobSpec) bool { return s.GetUpload() != "" }},
+	{Caches, "caches", 11, "--cache", func(s *pb.JobSpec) bool { return len(s.GetCaches()) > 0 }},
 }
 
 func usesLimits(s *pb.JobSpec) bool {

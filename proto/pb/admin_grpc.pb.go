@@ -35,6 +35,7 @@ const (
 	AdminService_SetClientLimit_FullMethodName   = "/weir.v1.AdminService/SetClientLimit"
 	AdminService_SetAllowance_FullMethodName     = "/weir.v1.AdminService/SetAllowance"
 	AdminService_SetCacheGroup_FullMethodName    = "/weir.v1.AdminService/SetCacheGroup"
+	AdminService_SetCacheReader_FullMethodName   = "/weir.v1.AdminService/SetCacheReader"
 	AdminService_ListClients_FullMethodName      = "/weir.v1.AdminService/ListClients"
 	AdminService_CreateCapability_FullMethodName = "/weir.v1.AdminService/CreateCapability"
 	AdminService_ListCapabilities_FullMethodName = "/weir.v1.AdminService/ListCapabilities"
@@ -76,6 +77,8 @@ type AdminServiceClient interface {
 	SetAllowance(ctx context.Context, in *SetAllowanceRequest, opts ...grpc.CallOption) (*Client, error)
 	// SetCacheGroup changes which clients share the caches that a client's builds fill.
 	SetCacheGroup(ctx context.Context, in *SetCacheGroupRequest, opts ...grpc.CallOption) (*Client, error)
+	// SetCacheReader lets a client's builds read the caches of another client.
+	SetCacheReader(ctx context.Context, in *SetCacheReaderRequest, opts ...grpc.CallOption) (*Client, error)
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error)
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	ListCapabilities(ctx context.Context, in *ListCapabilitiesRequest, opts ...grpc.CallOption) (*ListCapabilitiesReply, error)
@@ -249,6 +252,16 @@ func (c *adminServiceClient) SetCacheGroup(ctx context.Context, in *SetCacheGrou
 	return out, nil
 }
 
+func (c *adminServiceClient) SetCacheReader(ctx context.Context, in *SetCacheReaderRequest, opts ...grpc.CallOption) (*Client, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Client)
+	err := c.cc.Invoke(ctx, AdminService_SetCacheReader_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListClientsReply)
@@ -414,6 +427,8 @@ type AdminServiceServer interface {
 	SetAllowance(context.Context, *SetAllowanceRequest) (*Client, error)
 	// SetCacheGroup changes which clients share the caches that a client's builds fill.
 	SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error)
+	// SetCacheReader lets a client's builds read the caches of another client.
+	SetCacheReader(context.Context, *SetCacheReaderRequest) (*Client, error)
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error)
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
 	ListCapabilities(context.Context, *ListCapabilitiesRequest) (*ListCapabilitiesReply, error)
@@ -488,6 +503,9 @@ func (UnimplementedAdminServiceServer) SetAllowance(context.Context, *SetAllowan
 }
 func (UnimplementedAdminServiceServer) SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCacheGroup not implemented")
+}
+func (UnimplementedAdminServiceServer) SetCacheReader(context.Context, *SetCacheReaderRequest) (*Client, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetCacheReader not implemented")
 }
 func (UnimplementedAdminServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
@@ -800,6 +818,24 @@ func _AdminService_SetCacheGroup_Handler(srv interface{}, ctx context.Context, d
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServiceServer).SetCacheGroup(ctx, req.(*SetCacheGroupRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _AdminService_SetCacheReader_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetCacheReaderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).SetCacheReader(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_SetCacheReader_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).SetCacheReader(ctx, req.(*SetCacheReaderRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1118,6 +1154,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetCacheGroup",
 			Handler:    _AdminService_SetCacheGroup_Handler,
+		},
+		{
+			MethodName: "SetCacheReader",
+			Handler:    _AdminService_SetCacheReader_Handler,
 		},
 		{
 			MethodName: "ListClients",

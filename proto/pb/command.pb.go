@@ -124,6 +124,11 @@ type Command struct {
 	//	*Command_RestoreSnapshot
 	//	*Command_NoteBackup
 	//	*Command_SetAutopilot
+	//	*Command_BeginBundle
+	//	*Command_CommitBundle
+	//	*Command_UseBundle
+	//	*Command_ClearCaches
+	//	*Command_SetCacheReader
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -536,6 +541,51 @@ func (x *Command) GetSetAutopilot() *Autopilot {
 	return nil
 }
 
+func (x *Command) GetBeginBundle() *BeginBundle {
+	if x != nil {
+		if x, ok := x.Op.(*Command_BeginBundle); ok {
+			return x.BeginBundle
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCommitBundle() *CommitBundle {
+	if x != nil {
+		if x, ok := x.Op.(*Command_CommitBundle); ok {
+			return x.CommitBundle
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetUseBundle() *UseBundle {
+	if x != nil {
+		if x, ok := x.Op.(*Command_UseBundle); ok {
+			return x.UseBundle
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetClearCaches() *ClearCaches {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ClearCaches); ok {
+			return x.ClearCaches
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetSetCacheReader() *SetCacheReader {
+	if x != nil {
+		if x, ok := x.Op.(*Command_SetCacheReader); ok {
+			return x.SetCacheReader
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -692,6 +742,26 @@ type Command_SetAutopilot struct {
 	SetAutopilot *Autopilot `protobuf:"bytes,47,opt,name=set_autopilot,json=setAutopilot,proto3,oneof"` // from level 8
 }
 
+type Command_BeginBundle struct {
+	BeginBundle *BeginBundle `protobuf:"bytes,48,opt,name=begin_bundle,json=beginBundle,proto3,oneof"` // this and the next four from level 11
+}
+
+type Command_CommitBundle struct {
+	CommitBundle *CommitBundle `protobuf:"bytes,49,opt,name=commit_bundle,json=commitBundle,proto3,oneof"`
+}
+
+type Command_UseBundle struct {
+	UseBundle *UseBundle `protobuf:"bytes,50,opt,name=use_bundle,json=useBundle,proto3,oneof"`
+}
+
+type Command_ClearCaches struct {
+	ClearCaches *ClearCaches `protobuf:"bytes,51,opt,name=clear_caches,json=clearCaches,proto3,oneof"`
+}
+
+type Command_SetCacheReader struct {
+	SetCacheReader *SetCacheReader `protobuf:"bytes,52,opt,name=set_cache_reader,json=setCacheReader,proto3,oneof"`
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -767,6 +837,16 @@ func (*Command_RestoreSnapshot) isCommand_Op() {}
 func (*Command_NoteBackup) isCommand_Op() {}
 
 func (*Command_SetAutopilot) isCommand_Op() {}
+
+func (*Command_BeginBundle) isCommand_Op() {}
+
+func (*Command_CommitBundle) isCommand_Op() {}
+
+func (*Command_UseBundle) isCommand_Op() {}
+
+func (*Command_ClearCaches) isCommand_Op() {}
+
+func (*Command_SetCacheReader) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -894,6 +974,8 @@ type SubmitJob struct {
 	RetryExitCodes []int32      `protobuf:"varint,15,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"` // sorted
 	LeashMs        int64        `protobuf:"varint,16,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                               // with grant_to; see GrantLease
 	SlidingHour    bool         `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`                   // count urgent jobs over the last hour, not in hours that begin with the first one
+	Upload         string       `protobuf:"bytes,18,opt,name=upload,proto3" json:"upload,omitempty"`                                                 // as in the spec; from level 11
+	Inputs         []uint64     `protobuf:"varint,19,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1045,6 +1127,20 @@ func (x *SubmitJob) GetSlidingHour() bool {
 		return x.SlidingHour
 	}
 	return false
+}
+
+func (x *SubmitJob) GetUpload() string {
+	if x != nil {
+		return x.Upload
+	}
+	return ""
+}
+
+func (x *SubmitJob) GetInputs() []uint64 {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
 }
 
 type GrantLease struct {
@@ -3187,11 +3283,278 @@ func (x *NoteBegun) GetLeases() []uint64 {
 	return nil
 }
 
+// BeginBundle reserves room for a bundle, and removes caches and unused sources to make it.
+// If the same bundle exists already, it only renews that one.
+type BeginBundle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bundle        *Bundle                `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`                               // the state fills in the times and, with a holder, the pool, client and scope
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"`                               // artifacts and caches: the worker of the bundle's lease
+	BudgetBytes   int64                  `protobuf:"varint,3,opt,name=budget_bytes,json=budgetBytes,proto3" json:"budget_bytes,omitempty"` // room on a node for all bundles outside the bucket; 0: no limit
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BeginBundle) Reset() {
+	*x = BeginBundle{}
+	mi := &file_weir_v1_command_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BeginBundle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BeginBundle) ProtoMessage() {}
+
+func (x *BeginBundle) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
+func (*BeginBundle) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *BeginBundle) GetBundle() *Bundle {
+	if x != nil {
+		return x.Bundle
+	}
+	return nil
+}
+
+func (x *BeginBundle) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+func (x *BeginBundle) GetBudgetBytes() int64 {
+	if x != nil {
+		return x.BudgetBytes
+	}
+	return 0
+}
+
+// CommitBundle records that all pieces of a bundle are durable.
+type CommitBundle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Holder        *Holder                `protobuf:"bytes,2,opt,name=holder,proto3" json:"holder,omitempty"` // as in BeginBundle
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CommitBundle) Reset() {
+	*x = CommitBundle{}
+	mi := &file_weir_v1_command_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CommitBundle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CommitBundle) ProtoMessage() {}
+
+func (x *CommitBundle) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
+func (*CommitBundle) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *CommitBundle) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *CommitBundle) GetHolder() *Holder {
+	if x != nil {
+		return x.Holder
+	}
+	return nil
+}
+
+// UseBundle records that a cache was used.
+type UseBundle struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UseBundle) Reset() {
+	*x = UseBundle{}
+	mi := &file_weir_v1_command_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UseBundle) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UseBundle) ProtoMessage() {}
+
+func (x *UseBundle) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
+func (*UseBundle) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *UseBundle) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+// ClearCaches removes the saved caches of a client's scope in a pool. Workers drop their own
+// copies when they next get a job of that scope.
+type ClearCaches struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearCaches) Reset() {
+	*x = ClearCaches{}
+	mi := &file_weir_v1_command_proto_msgTypes[44]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearCaches) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearCaches) ProtoMessage() {}
+
+func (x *ClearCaches) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[44]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
+func (*ClearCaches) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+}
+
+func (x *ClearCaches) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *ClearCaches) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+// SetCacheReader lets a client's builds read the caches of another.
+type SetCacheReader struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Reads         string                 `protobuf:"bytes,2,opt,name=reads,proto3" json:"reads,omitempty"` // a client; empty: nobody
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetCacheReader) Reset() {
+	*x = SetCacheReader{}
+	mi := &file_weir_v1_command_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetCacheReader) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetCacheReader) ProtoMessage() {}
+
+func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
+func (*SetCacheReader) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *SetCacheReader) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *SetCacheReader) GetReads() string {
+	if x != nil {
+		return x.Reads
+	}
+	return ""
+}
+
 var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x11weir/v1/job.proto\"\x9d\x12\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xcb\x14\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -3250,7 +3613,13 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x10restore_snapshot\x18- \x01(\v2\x18.weir.v1.RestoreSnapshotH\x00R\x0frestoreSnapshot\x122\n" +
 	"\vnote_backup\x18. \x01(\v2\x0f.weir.v1.BackupH\x00R\n" +
 	"noteBackup\x129\n" +
-	"\rset_autopilot\x18/ \x01(\v2\x12.weir.v1.AutopilotH\x00R\fsetAutopilotB\x04\n" +
+	"\rset_autopilot\x18/ \x01(\v2\x12.weir.v1.AutopilotH\x00R\fsetAutopilot\x129\n" +
+	"\fbegin_bundle\x180 \x01(\v2\x14.weir.v1.BeginBundleH\x00R\vbeginBundle\x12<\n" +
+	"\rcommit_bundle\x181 \x01(\v2\x15.weir.v1.CommitBundleH\x00R\fcommitBundle\x123\n" +
+	"\n" +
+	"use_bundle\x182 \x01(\v2\x12.weir.v1.UseBundleH\x00R\tuseBundle\x129\n" +
+	"\fclear_caches\x183 \x01(\v2\x14.weir.v1.ClearCachesH\x00R\vclearCaches\x12C\n" +
+	"\x10set_cache_reader\x184 \x01(\v2\x17.weir.v1.SetCacheReaderH\x00R\x0esetCacheReaderB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -3261,7 +3630,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\x9b\x04\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xcb\x04\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3282,7 +3651,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\bpriority\x18\x0e \x01(\rR\bpriority\x12(\n" +
 	"\x10retry_exit_codes\x18\x0f \x03(\x05R\x0eretryExitCodes\x12\x19\n" +
 	"\bleash_ms\x18\x10 \x01(\x03R\aleashMs\x12!\n" +
-	"\fsliding_hour\x18\x11 \x01(\bR\vslidingHour\"q\n" +
+	"\fsliding_hour\x18\x11 \x01(\bR\vslidingHour\x12\x16\n" +
+	"\x06upload\x18\x12 \x01(\tR\x06upload\x12\x16\n" +
+	"\x06inputs\x18\x13 \x03(\x04R\x06inputs\"q\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
@@ -3438,7 +3809,22 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\tskip_jobs\x18\x05 \x01(\rR\bskipJobs\x12\x1a\n" +
 	"\bundoable\x18\x06 \x01(\bR\bundoable\"#\n" +
 	"\tNoteBegun\x12\x16\n" +
-	"\x06leases\x18\x01 \x03(\x04R\x06leases*\x8b\x01\n" +
+	"\x06leases\x18\x01 \x03(\x04R\x06leases\"\x82\x01\n" +
+	"\vBeginBundle\x12'\n" +
+	"\x06bundle\x18\x01 \x01(\v2\x0f.weir.v1.BundleR\x06bundle\x12'\n" +
+	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12!\n" +
+	"\fbudget_bytes\x18\x03 \x01(\x03R\vbudgetBytes\"G\n" +
+	"\fCommitBundle\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
+	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\"\x1b\n" +
+	"\tUseBundle\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\"9\n" +
+	"\vClearCaches\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
+	"\x06client\x18\x02 \x01(\tR\x06client\">\n" +
+	"\x0eSetCacheReader\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
+	"\x05reads\x18\x02 \x01(\tR\x05reads*\x8b\x01\n" +
 	"\rHappeningKind\x12\x19\n" +
 	"\x15HAPPENING_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18HAPPENING_LEADER_CHANGED\x10\x01\x12\x1e\n" +
@@ -3458,7 +3844,7 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
@@ -3502,15 +3888,21 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*StageSnapshot)(nil),    // 39: weir.v1.StageSnapshot
 	(*RestoreSnapshot)(nil),  // 40: weir.v1.RestoreSnapshot
 	(*NoteBegun)(nil),        // 41: weir.v1.NoteBegun
-	(*Backup)(nil),           // 42: weir.v1.Backup
-	(*Autopilot)(nil),        // 43: weir.v1.Autopilot
-	(*Label)(nil),            // 44: weir.v1.Label
-	(*Concurrency)(nil),      // 45: weir.v1.Concurrency
-	(*Outcome)(nil),          // 46: weir.v1.Outcome
-	(OutcomeKind)(0),         // 47: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 48: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 49: weir.v1.PrunedHint
-	(*Capability)(nil),       // 50: weir.v1.Capability
+	(*BeginBundle)(nil),      // 42: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 43: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 44: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 45: weir.v1.ClearCaches
+	(*SetCacheReader)(nil),   // 46: weir.v1.SetCacheReader
+	(*Backup)(nil),           // 47: weir.v1.Backup
+	(*Autopilot)(nil),        // 48: weir.v1.Autopilot
+	(*Label)(nil),            // 49: weir.v1.Label
+	(*Concurrency)(nil),      // 50: weir.v1.Concurrency
+	(*Outcome)(nil),          // 51: weir.v1.Outcome
+	(OutcomeKind)(0),         // 52: weir.v1.OutcomeKind
+	(*PoolConfig)(nil),       // 53: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 54: weir.v1.PrunedHint
+	(*Capability)(nil),       // 55: weir.v1.Capability
+	(*Bundle)(nil),           // 56: weir.v1.Bundle
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -3550,28 +3942,36 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	31, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
 	39, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
 	40, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	42, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	43, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	3,  // 39: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	44, // 40: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	45, // 41: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	6,  // 42: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	46, // 43: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	6,  // 44: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	47, // 45: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	44, // 46: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	21, // 47: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 48: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	48, // 49: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	48, // 50: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	48, // 51: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	49, // 52: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	50, // 53: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	47, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	48, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	42, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	43, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	44, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	45, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	46, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	3,  // 44: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	49, // 45: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	50, // 46: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	6,  // 47: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	51, // 48: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	6,  // 49: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	52, // 50: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	49, // 51: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	21, // 52: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 53: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	53, // 54: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	53, // 55: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	53, // 56: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	54, // 57: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	55, // 58: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	56, // 59: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	6,  // 60: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	6,  // 61: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	62, // [62:62] is the sub-list for method output_type
+	62, // [62:62] is the sub-list for method input_type
+	62, // [62:62] is the sub-list for extension type_name
+	62, // [62:62] is the sub-list for extension extendee
+	0,  // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -3581,6 +3981,7 @@ func file_weir_v1_command_proto_init() {
 	}
 	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_backup_proto_init()
+	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_command_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_SubmitJob)(nil),
@@ -3621,6 +4022,11 @@ func file_weir_v1_command_proto_init() {
 		(*Command_RestoreSnapshot)(nil),
 		(*Command_NoteBackup)(nil),
 		(*Command_SetAutopilot)(nil),
+		(*Command_BeginBundle)(nil),
+		(*Command_CommitBundle)(nil),
+		(*Command_UseBundle)(nil),
+		(*Command_ClearCaches)(nil),
+		(*Command_SetCacheReader)(nil),
 	}
 	file_weir_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
 	type x struct{}
@@ -3629,7 +4035,7 @@ func file_weir_v1_command_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   41,
+			NumMessages:   46,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -292,6 +292,10 @@ type JobSpec struct {
 	CancelOnDisconnect bool           `protobuf:"varint,23,opt,name=cancel_on_disconnect,json=cancelOnDisconnect,proto3" json:"cancel_on_disconnect,omitempty"` // cancel it when no stream with WatchRequest.cancel_on_disconnect has followed it for ten seconds (thirty after a change of leader)
 	Pull               bool           `protobuf:"varint,24,opt,name=pull,proto3" json:"pull,omitempty"`                                                         // resolve the tags of base images again
 	ShmBytes           int64          `protobuf:"varint,25,opt,name=shm_bytes,json=shmBytes,proto3" json:"shm_bytes,omitempty"`                                 // size of /dev/shm in the job's containers; 0: the default
+	Artifacts          []string       `protobuf:"bytes,26,rep,name=artifacts,proto3" json:"artifacts,omitempty"`                                                // patterns of the files to keep, relative to the job's working directory
+	Inputs             []uint64       `protobuf:"varint,27,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`                                              // finished jobs whose artifacts are unpacked into the working directory, in this order
+	Upload             string         `protobuf:"bytes,28,opt,name=upload,proto3" json:"upload,omitempty"`                                                      // instead of git: the digest of a directory that the client has uploaded
+	Caches             []string       `protobuf:"bytes,29,rep,name=caches,proto3" json:"caches,omitempty"`                                                      // directories that are kept from one job to the next
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -488,6 +492,34 @@ func (x *JobSpec) GetShmBytes() int64 {
 		return x.ShmBytes
 	}
 	return 0
+}
+
+func (x *JobSpec) GetArtifacts() []string {
+	if x != nil {
+		return x.Artifacts
+	}
+	return nil
+}
+
+func (x *JobSpec) GetInputs() []uint64 {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *JobSpec) GetUpload() string {
+	if x != nil {
+		return x.Upload
+	}
+	return ""
+}
+
+func (x *JobSpec) GetCaches() []string {
+	if x != nil {
+		return x.Caches
+	}
+	return nil
 }
 
 type isJobSpec_Kind interface {
@@ -1287,6 +1319,7 @@ type Outcome struct {
 	Signal        string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                      // such as "SIGKILL", when a signal ended the program
 	Message       string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                    // one line for people, at most 1 KiB
 	Output        string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                      // the build's result, such as an image digest; above 4 KiB, where in the log it is (client.Output reads it)
+	Phases        []*Phase               `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                      // where the attempt's time went on the worker; from level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1356,6 +1389,66 @@ func (x *Outcome) GetOutput() string {
 	return ""
 }
 
+func (x *Outcome) GetPhases() []*Phase {
+	if x != nil {
+		return x.Phases
+	}
+	return nil
+}
+
+// Phase is a part of an attempt, such as "fetching" or "running".
+type Phase struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	DurationMs    int64                  `protobuf:"varint,2,opt,name=duration_ms,json=durationMs,proto3" json:"duration_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Phase) Reset() {
+	*x = Phase{}
+	mi := &file_weir_v1_job_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Phase) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Phase) ProtoMessage() {}
+
+func (x *Phase) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Phase.ProtoReflect.Descriptor instead.
+func (*Phase) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Phase) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Phase) GetDurationMs() int64 {
+	if x != nil {
+		return x.DurationMs
+	}
+	return 0
+}
+
 // Attempt is one run of a job on a worker, under one lease.
 type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1375,7 +1468,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1480,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1493,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -1486,7 +1579,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1498,7 +1591,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1511,7 +1604,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -1562,13 +1655,14 @@ type Job struct {
 	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // orders the backlog, after urgency
 	Concurrency     *Concurrency           `protobuf:"bytes,16,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority        uint32                 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
+	Artifacts       *Artifacts             `protobuf:"bytes,18,opt,name=artifacts,proto3" json:"artifacts,omitempty"` // absent: it has none, or no result yet
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1580,7 +1674,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1593,7 +1687,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Job) GetId() uint64 {
@@ -1715,6 +1809,13 @@ func (x *Job) GetPriority() uint32 {
 	return 0
 }
 
+func (x *Job) GetArtifacts() *Artifacts {
+	if x != nil {
+		return x.Artifacts
+	}
+	return nil
+}
+
 // Pool is a named group of workers that share a queue.
 type Pool struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1737,7 +1838,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1850,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1863,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Pool) GetName() string {
@@ -1853,35 +1954,40 @@ func (x *Pool) GetSlots() int64 {
 // and wait_limit_ms apply to jobs that do not set their own. If the pool sets one, no job
 // may ask for more.
 type PoolConfig struct {
-	state                 protoimpl.MessageState `protogen:"open.v1"`
-	LeaseTtlMs            int64                  `protobuf:"varint,1,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                                       // default: the profile's (4 s local, 15 s, 30 s wan)
-	Attempts              uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`                                                               // default 3
-	BackoffMs             int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                            // wait before the second attempt, doubled for each later one; default 1 s
-	MaxBackoffMs          int64                  `protobuf:"varint,4,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`                                 // default 60 s
-	MaxQueued             int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                                            // default 100,000
-	MaxQueuedPerClient    int64                  `protobuf:"varint,6,opt,name=max_queued_per_client,json=maxQueuedPerClient,proto3" json:"max_queued_per_client,omitempty"`             // default a quarter of max_queued
-	KeepJobs              int64                  `protobuf:"varint,7,opt,name=keep_jobs,json=keepJobs,proto3" json:"keep_jobs,omitempty"`                                               // finished jobs kept; default 10,000
-	KeepForMs             int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                          // how long finished jobs are kept; default 30 days
-	TimeLimitMs           int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                    // longest running time of an attempt; default 1 h
-	LogLimitBytes         int64                  `protobuf:"varint,10,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                             // default 256 MiB
-	CachedCostMs          int64                  `protobuf:"varint,11,opt,name=cached_cost_ms,json=cachedCostMs,proto3" json:"cached_cost_ms,omitempty"`                                // default 10 s
-	UncachedCostMs        int64                  `protobuf:"varint,12,opt,name=uncached_cost_ms,json=uncachedCostMs,proto3" json:"uncached_cost_ms,omitempty"`                          // default 600 s
-	Learn                 Switch                 `protobuf:"varint,13,opt,name=learn,proto3,enum=weir.v1.Switch" json:"learn,omitempty"`                                                // estimate costs from measured durations; default on
-	Steal                 Switch                 `protobuf:"varint,14,opt,name=steal,proto3,enum=weir.v1.Switch" json:"steal,omitempty"`                                                // idle workers take jobs reserved for busy ones; default on
-	WaitLimitMs           int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                   // longest time a job may wait for a worker, each time; default: no limit
-	MaxUrgentPerHour      int64                  `protobuf:"varint,17,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"`                  // urgent jobs of one client; default: no limit
-	MaxRunning            int64                  `protobuf:"varint,18,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                                        // default: no limit
-	MaxRunningPerClient   int64                  `protobuf:"varint,19,opt,name=max_running_per_client,json=maxRunningPerClient,proto3" json:"max_running_per_client,omitempty"`         // default: no limit
-	WideAfterMs           int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                   // how long a job that needs several slots waits at the head of the queue before a worker keeps slots free for it; default 60 s
-	MaxUrgentPerHourTotal int64                  `protobuf:"varint,21,opt,name=max_urgent_per_hour_total,json=maxUrgentPerHourTotal,proto3" json:"max_urgent_per_hour_total,omitempty"` // urgent jobs of all clients; default: no limit
-	Recipient             string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                             // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	state                   protoimpl.MessageState `protogen:"open.v1"`
+	LeaseTtlMs              int64                  `protobuf:"varint,1,opt,name=lease_ttl_ms,json=leaseTtlMs,proto3" json:"lease_ttl_ms,omitempty"`                                             // default: the profile's (4 s local, 15 s, 30 s wan)
+	Attempts                uint32                 `protobuf:"varint,2,opt,name=attempts,proto3" json:"attempts,omitempty"`                                                                     // default 3
+	BackoffMs               int64                  `protobuf:"varint,3,opt,name=backoff_ms,json=backoffMs,proto3" json:"backoff_ms,omitempty"`                                                  // wait before the second attempt, doubled for each later one; default 1 s
+	MaxBackoffMs            int64                  `protobuf:"varint,4,opt,name=max_backoff_ms,json=maxBackoffMs,proto3" json:"max_backoff_ms,omitempty"`                                       // default 60 s
+	MaxQueued               int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                                                  // default 100,000
+	MaxQueuedPerClient      int64                  `protobuf:"varint,6,opt,name=max_queued_per_client,json=maxQueuedPerClient,proto3" json:"max_queued_per_client,omitempty"`                   // default a quarter of max_queued
+	KeepJobs                int64                  `protobuf:"varint,7,opt,name=keep_jobs,json=keepJobs,proto3" json:"keep_jobs,omitempty"`                                                     // finished jobs kept; default 10,000
+	KeepForMs               int64                  `protobuf:"varint,8,opt,name=keep_for_ms,json=keepForMs,proto3" json:"keep_for_ms,omitempty"`                                                // how long finished jobs are kept; default 30 days
+	TimeLimitMs             int64                  `protobuf:"varint,9,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"`                                          // longest running time of an attempt; default 1 h
+	LogLimitBytes           int64                  `protobuf:"varint,10,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`                                   // default 256 MiB
+	CachedCostMs            int64                  `protobuf:"varint,11,opt,name=cached_cost_ms,json=cachedCostMs,proto3" json:"cached_cost_ms,omitempty"`                                      // default 10 s
+	UncachedCostMs          int64                  `protobuf:"varint,12,opt,name=uncached_cost_ms,json=uncachedCostMs,proto3" json:"uncached_cost_ms,omitempty"`                                // default 600 s
+	Learn                   Switch                 `protobuf:"varint,13,opt,name=learn,proto3,enum=weir.v1.Switch" json:"learn,omitempty"`                                                      // estimate costs from measured durations; default on
+	Steal                   Switch                 `protobuf:"varint,14,opt,name=steal,proto3,enum=weir.v1.Switch" json:"steal,omitempty"`                                                      // idle workers take jobs reserved for busy ones; default on
+	WaitLimitMs             int64                  `protobuf:"varint,16,opt,name=wait_limit_ms,json=waitLimitMs,proto3" json:"wait_limit_ms,omitempty"`                                         // longest time a job may wait for a worker, each time; default: no limit
+	MaxUrgentPerHour        int64                  `protobuf:"varint,17,opt,name=max_urgent_per_hour,json=maxUrgentPerHour,proto3" json:"max_urgent_per_hour,omitempty"`                        // urgent jobs of one client; default: no limit
+	MaxRunning              int64                  `protobuf:"varint,18,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                                              // default: no limit
+	MaxRunningPerClient     int64                  `protobuf:"varint,19,opt,name=max_running_per_client,json=maxRunningPerClient,proto3" json:"max_running_per_client,omitempty"`               // default: no limit
+	WideAfterMs             int64                  `protobuf:"varint,20,opt,name=wide_after_ms,json=wideAfterMs,proto3" json:"wide_after_ms,omitempty"`                                         // how long a job that needs several slots waits at the head of the queue before a worker keeps slots free for it; default 60 s
+	MaxUrgentPerHourTotal   int64                  `protobuf:"varint,21,opt,name=max_urgent_per_hour_total,json=maxUrgentPerHourTotal,proto3" json:"max_urgent_per_hour_total,omitempty"`       // urgent jobs of all clients; default: no limit
+	MaxUploadBytes          int64                  `protobuf:"varint,22,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"`                                // of a job's artifacts, its uploaded source or one cache, unpacked; default 20 GiB
+	MaxUploadFiles          int64                  `protobuf:"varint,23,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`                                // the same in files; default 1,000,000
+	MaxStoredPerClientBytes int64                  `protobuf:"varint,24,opt,name=max_stored_per_client_bytes,json=maxStoredPerClientBytes,proto3" json:"max_stored_per_client_bytes,omitempty"` // of all artifacts, sources and caches of one client, compressed; default 200 GiB
+	KeepFilesForMs          int64                  `protobuf:"varint,25,opt,name=keep_files_for_ms,json=keepFilesForMs,proto3" json:"keep_files_for_ms,omitempty"`                              // how long artifacts and unused caches are kept; default 14 days
+	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
+	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
+	unknownFields           protoimpl.UnknownFields
+	sizeCache               protoimpl.SizeCache
 }
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1893,7 +1999,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1906,7 +2012,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -2049,6 +2155,41 @@ func (x *PoolConfig) GetMaxUrgentPerHourTotal() int64 {
 	return 0
 }
 
+func (x *PoolConfig) GetMaxUploadBytes() int64 {
+	if x != nil {
+		return x.MaxUploadBytes
+	}
+	return 0
+}
+
+func (x *PoolConfig) GetMaxUploadFiles() int64 {
+	if x != nil {
+		return x.MaxUploadFiles
+	}
+	return 0
+}
+
+func (x *PoolConfig) GetMaxStoredPerClientBytes() int64 {
+	if x != nil {
+		return x.MaxStoredPerClientBytes
+	}
+	return 0
+}
+
+func (x *PoolConfig) GetKeepFilesForMs() int64 {
+	if x != nil {
+		return x.KeepFilesForMs
+	}
+	return 0
+}
+
+func (x *PoolConfig) GetShareCaches() CacheSharing {
+	if x != nil {
+		return x.ShareCaches
+	}
+	return CacheSharing_CACHE_SHARING_UNSPECIFIED
+}
+
 func (x *PoolConfig) GetRecipient() string {
 	if x != nil {
 		return x.Recipient
@@ -2067,7 +2208,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2220,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2233,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -2137,7 +2278,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2290,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2303,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Worker) GetPool() string {
@@ -2309,7 +2450,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2462,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2475,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -2362,7 +2503,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2374,7 +2515,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2387,7 +2528,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Revision) GetCommit() string {
@@ -2415,13 +2556,14 @@ type Client struct {
 	Pools            []*ClientInPool        `protobuf:"bytes,7,rep,name=pools,proto3" json:"pools,omitempty"`                                                    // pools in which other values apply; sorted
 	CacheGroup       string                 `protobuf:"bytes,8,opt,name=cache_group,json=cacheGroup,proto3" json:"cache_group,omitempty"`                        // clients in the same group share the caches that their builds fill; empty: it shares with nobody
 	FirstJob         uint64                 `protobuf:"varint,9,opt,name=first_job,json=firstJob,proto3" json:"first_job,omitempty"`                             // jobs with lower ids belong to an earlier client with this name
+	ReadsCachesOf    string                 `protobuf:"bytes,10,opt,name=reads_caches_of,json=readsCachesOf,proto3" json:"reads_caches_of,omitempty"`            // a client whose caches its builds may read, but not write
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2575,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2588,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Client) GetName() string {
@@ -2512,6 +2654,13 @@ func (x *Client) GetFirstJob() uint64 {
 	return 0
 }
 
+func (x *Client) GetReadsCachesOf() string {
+	if x != nil {
+		return x.ReadsCachesOf
+	}
+	return ""
+}
+
 // ClientInPool holds a client's rate and limits in one pool. Zero: its general value.
 type ClientInPool struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -2526,7 +2675,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2687,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2700,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -2601,7 +2750,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2613,7 +2762,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2626,7 +2775,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -2659,7 +2808,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2671,7 +2820,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2684,7 +2833,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Capability) GetId() string {
@@ -2740,7 +2889,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\"\xc9\x06\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xaf\a\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -2764,7 +2913,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06limits\x18\x16 \x01(\v2\x0f.weir.v1.LimitsR\x06limits\x120\n" +
 	"\x14cancel_on_disconnect\x18\x17 \x01(\bR\x12cancelOnDisconnect\x12\x12\n" +
 	"\x04pull\x18\x18 \x01(\bR\x04pull\x12\x1b\n" +
-	"\tshm_bytes\x18\x19 \x01(\x03R\bshmBytesB\x06\n" +
+	"\tshm_bytes\x18\x19 \x01(\x03R\bshmBytes\x12\x1c\n" +
+	"\tartifacts\x18\x1a \x03(\tR\tartifacts\x12\x16\n" +
+	"\x06inputs\x18\x1b \x03(\x04R\x06inputs\x12\x16\n" +
+	"\x06upload\x18\x1c \x01(\tR\x06upload\x12\x16\n" +
+	"\x06caches\x18\x1d \x03(\tR\x06cachesB\x06\n" +
 	"\x04kind\"^\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
@@ -2827,13 +2980,18 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x18\n" +
 	"\acommits\x18\x02 \x03(\tR\acommits\x12\x1d\n" +
 	"\n" +
-	"no_history\x18\x03 \x01(\bR\tnoHistory\"\x9a\x01\n" +
+	"no_history\x18\x03 \x01(\bR\tnoHistory\"\xc2\x01\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
 	"\x06signal\x18\x03 \x01(\tR\x06signal\x12\x18\n" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
-	"\x06output\x18\x05 \x01(\tR\x06output\"\xa0\x02\n" +
+	"\x06output\x18\x05 \x01(\tR\x06output\x12&\n" +
+	"\x06phases\x18\x06 \x03(\v2\x0e.weir.v1.PhaseR\x06phases\"<\n" +
+	"\x05Phase\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
+	"\vduration_ms\x18\x02 \x01(\x03R\n" +
+	"durationMs\"\xa0\x02\n" +
 	"\aAttempt\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x16\n" +
@@ -2851,7 +3009,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
-	"\aexpired\x18\x04 \x01(\bR\aexpired\"\xc0\x04\n" +
+	"\aexpired\x18\x04 \x01(\bR\aexpired\"\xf2\x04\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -2872,7 +3030,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05slots\x18\x0e \x01(\rR\x05slots\x12\"\n" +
 	"\rfair_start_ms\x18\x0f \x01(\x03R\vfairStartMs\x126\n" +
 	"\vconcurrency\x18\x10 \x01(\v2\x14.weir.v1.ConcurrencyR\vconcurrency\x12\x1a\n" +
-	"\bpriority\x18\x11 \x01(\rR\bpriority\"\x92\x03\n" +
+	"\bpriority\x18\x11 \x01(\rR\bpriority\x120\n" +
+	"\tartifacts\x18\x12 \x01(\v2\x12.weir.v1.ArtifactsR\tartifacts\"\x92\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -2888,7 +3047,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"free_slots\x18\x0f \x01(\x03R\tfreeSlots\x121\n" +
 	"\teffective\x18\x10 \x01(\v2\x13.weir.v1.PoolConfigR\teffective\x12\x14\n" +
-	"\x05slots\x18\x11 \x01(\x03R\x05slots\"\xad\x06\n" +
+	"\x05slots\x18\x11 \x01(\x03R\x05slots\"\xa4\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -2915,7 +3074,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"maxRunning\x123\n" +
 	"\x16max_running_per_client\x18\x13 \x01(\x03R\x13maxRunningPerClient\x12\"\n" +
 	"\rwide_after_ms\x18\x14 \x01(\x03R\vwideAfterMs\x128\n" +
-	"\x19max_urgent_per_hour_total\x18\x15 \x01(\x03R\x15maxUrgentPerHourTotal\x12\x1c\n" +
+	"\x19max_urgent_per_hour_total\x18\x15 \x01(\x03R\x15maxUrgentPerHourTotal\x12(\n" +
+	"\x10max_upload_bytes\x18\x16 \x01(\x03R\x0emaxUploadBytes\x12(\n" +
+	"\x10max_upload_files\x18\x17 \x01(\x03R\x0emaxUploadFiles\x12<\n" +
+	"\x1bmax_stored_per_client_bytes\x18\x18 \x01(\x03R\x17maxStoredPerClientBytes\x12)\n" +
+	"\x11keep_files_for_ms\x18\x19 \x01(\x03R\x0ekeepFilesForMs\x128\n" +
+	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12\x1c\n" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
@@ -2949,7 +3113,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\"E\n" +
 	"\bRevision\x12\x16\n" +
 	"\x06commit\x18\x01 \x01(\tR\x06commit\x12!\n" +
-	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xa9\x02\n" +
+	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xd1\x02\n" +
 	"\x06Client\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -2963,7 +3127,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05pools\x18\a \x03(\v2\x15.weir.v1.ClientInPoolR\x05pools\x12\x1f\n" +
 	"\vcache_group\x18\b \x01(\tR\n" +
 	"cacheGroup\x12\x1b\n" +
-	"\tfirst_job\x18\t \x01(\x04R\bfirstJob\"\xa5\x01\n" +
+	"\tfirst_job\x18\t \x01(\x04R\bfirstJob\x12&\n" +
+	"\x0freads_caches_of\x18\n" +
+	" \x01(\tR\rreadsCachesOf\"\xa5\x01\n" +
 	"\fClientInPool\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -3033,7 +3199,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),         // 0: weir.v1.JobState
 	(OutcomeKind)(0),      // 1: weir.v1.OutcomeKind
@@ -3052,19 +3218,22 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Label)(nil),         // 14: weir.v1.Label
 	(*GitContext)(nil),    // 15: weir.v1.GitContext
 	(*Outcome)(nil),       // 16: weir.v1.Outcome
-	(*Attempt)(nil),       // 17: weir.v1.Attempt
-	(*LogInfo)(nil),       // 18: weir.v1.LogInfo
-	(*Job)(nil),           // 19: weir.v1.Job
-	(*Pool)(nil),          // 20: weir.v1.Pool
-	(*PoolConfig)(nil),    // 21: weir.v1.PoolConfig
-	(*Pause)(nil),         // 22: weir.v1.Pause
-	(*Worker)(nil),        // 23: weir.v1.Worker
-	(*Disk)(nil),          // 24: weir.v1.Disk
-	(*Revision)(nil),      // 25: weir.v1.Revision
-	(*Client)(nil),        // 26: weir.v1.Client
-	(*ClientInPool)(nil),  // 27: weir.v1.ClientInPool
-	(*PrunedHint)(nil),    // 28: weir.v1.PrunedHint
-	(*Capability)(nil),    // 29: weir.v1.Capability
+	(*Phase)(nil),         // 17: weir.v1.Phase
+	(*Attempt)(nil),       // 18: weir.v1.Attempt
+	(*LogInfo)(nil),       // 19: weir.v1.LogInfo
+	(*Job)(nil),           // 20: weir.v1.Job
+	(*Pool)(nil),          // 21: weir.v1.Pool
+	(*PoolConfig)(nil),    // 22: weir.v1.PoolConfig
+	(*Pause)(nil),         // 23: weir.v1.Pause
+	(*Worker)(nil),        // 24: weir.v1.Worker
+	(*Disk)(nil),          // 25: weir.v1.Disk
+	(*Revision)(nil),      // 26: weir.v1.Revision
+	(*Client)(nil),        // 27: weir.v1.Client
+	(*ClientInPool)(nil),  // 28: weir.v1.ClientInPool
+	(*PrunedHint)(nil),    // 29: weir.v1.PrunedHint
+	(*Capability)(nil),    // 30: weir.v1.Capability
+	(*Artifacts)(nil),     // 31: weir.v1.Artifacts
+	(CacheSharing)(0),     // 32: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	8,  // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -3081,29 +3250,32 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	8,  // 11: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
 	13, // 12: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	1,  // 13: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	16, // 14: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	18, // 15: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 16: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 17: weir.v1.Job.state:type_name -> weir.v1.JobState
-	16, // 18: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	17, // 19: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	6,  // 20: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	21, // 21: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	22, // 22: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	21, // 23: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 24: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 25: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	14, // 26: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	22, // 27: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	25, // 28: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	24, // 29: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	27, // 30: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 31: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	17, // 14: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	16, // 15: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	19, // 16: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	4,  // 17: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 18: weir.v1.Job.state:type_name -> weir.v1.JobState
+	16, // 19: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	18, // 20: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	6,  // 21: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	31, // 22: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	22, // 23: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	23, // 24: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	22, // 25: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	2,  // 26: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	2,  // 27: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	32, // 28: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	14, // 29: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	23, // 30: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	26, // 31: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	25, // 32: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	28, // 33: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 34: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -3111,6 +3283,7 @@ func file_weir_v1_job_proto_init() {
 	if File_weir_v1_job_proto != nil {
 		return
 	}
+	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_msgTypes[0].OneofWrappers = []any{
 		(*JobSpec_Command)(nil),
 		(*JobSpec_Obuilder)(nil),
@@ -3128,7 +3301,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -23,6 +23,170 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type MissingPiecesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`                      // empty: of all committed bundles
+	After         string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`                        // next_after of the previous page
+	MinIndex      uint64                 `protobuf:"varint,3,opt,name=min_index,json=minIndex,proto3" json:"min_index,omitempty"` // answer only from a state that has applied this index
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingPiecesRequest) Reset() {
+	*x = MissingPiecesRequest{}
+	mi := &file_weir_v1_node_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingPiecesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingPiecesRequest) ProtoMessage() {}
+
+func (x *MissingPiecesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingPiecesRequest.ProtoReflect.Descriptor instead.
+func (*MissingPiecesRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *MissingPiecesRequest) GetBundle() string {
+	if x != nil {
+		return x.Bundle
+	}
+	return ""
+}
+
+func (x *MissingPiecesRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *MissingPiecesRequest) GetMinIndex() uint64 {
+	if x != nil {
+		return x.MinIndex
+	}
+	return 0
+}
+
+type MissingPiecesReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bundles       []*MissingPieces       `protobuf:"bytes,1,rep,name=bundles,proto3" json:"bundles,omitempty"`                      // sorted; those that the node has whole are left out
+	NextAfter     string                 `protobuf:"bytes,2,opt,name=next_after,json=nextAfter,proto3" json:"next_after,omitempty"` // empty: this is the last page
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingPiecesReply) Reset() {
+	*x = MissingPiecesReply{}
+	mi := &file_weir_v1_node_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingPiecesReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingPiecesReply) ProtoMessage() {}
+
+func (x *MissingPiecesReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingPiecesReply.ProtoReflect.Descriptor instead.
+func (*MissingPiecesReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *MissingPiecesReply) GetBundles() []*MissingPieces {
+	if x != nil {
+		return x.Bundles
+	}
+	return nil
+}
+
+func (x *MissingPiecesReply) GetNextAfter() string {
+	if x != nil {
+		return x.NextAfter
+	}
+	return ""
+}
+
+type MissingPieces struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Bundle        string                 `protobuf:"bytes,1,opt,name=bundle,proto3" json:"bundle,omitempty"`
+	Pieces        []uint32               `protobuf:"varint,2,rep,packed,name=pieces,proto3" json:"pieces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingPieces) Reset() {
+	*x = MissingPieces{}
+	mi := &file_weir_v1_node_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingPieces) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingPieces) ProtoMessage() {}
+
+func (x *MissingPieces) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_node_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingPieces.ProtoReflect.Descriptor instead.
+func (*MissingPieces) Descriptor() ([]byte, []int) {
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *MissingPieces) GetBundle() string {
+	if x != nil {
+		return x.Bundle
+	}
+	return ""
+}
+
+func (x *MissingPieces) GetPieces() []uint32 {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
+}
+
 type WorkerPageRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -34,7 +198,7 @@ type WorkerPageRequest struct {
 
 func (x *WorkerPageRequest) Reset() {
 	*x = WorkerPageRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[0]
+	mi := &file_weir_v1_node_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -46,7 +210,7 @@ func (x *WorkerPageRequest) String() string {
 func (*WorkerPageRequest) ProtoMessage() {}
 
 func (x *WorkerPageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[0]
+	mi := &file_weir_v1_node_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -59,7 +223,7 @@ func (x *WorkerPageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPageRequest.ProtoReflect.Descriptor instead.
 func (*WorkerPageRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{0}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *WorkerPageRequest) GetPool() string {
@@ -92,7 +256,7 @@ type WorkerPageReply struct {
 
 func (x *WorkerPageReply) Reset() {
 	*x = WorkerPageReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[1]
+	mi := &file_weir_v1_node_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -104,7 +268,7 @@ func (x *WorkerPageReply) String() string {
 func (*WorkerPageReply) ProtoMessage() {}
 
 func (x *WorkerPageReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[1]
+	mi := &file_weir_v1_node_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -117,7 +281,7 @@ func (x *WorkerPageReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerPageReply.ProtoReflect.Descriptor instead.
 func (*WorkerPageReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WorkerPageReply) GetGzip() []byte {
@@ -140,7 +304,7 @@ type HelloRequest struct {
 
 func (x *HelloRequest) Reset() {
 	*x = HelloRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[2]
+	mi := &file_weir_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -152,7 +316,7 @@ func (x *HelloRequest) String() string {
 func (*HelloRequest) ProtoMessage() {}
 
 func (x *HelloRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[2]
+	mi := &file_weir_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -165,7 +329,7 @@ func (x *HelloRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloRequest.ProtoReflect.Descriptor instead.
 func (*HelloRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *HelloRequest) GetNodeId() string {
@@ -221,7 +385,7 @@ type HelloReply struct {
 
 func (x *HelloReply) Reset() {
 	*x = HelloReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[3]
+	mi := &file_weir_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -233,7 +397,7 @@ func (x *HelloReply) String() string {
 func (*HelloReply) ProtoMessage() {}
 
 func (x *HelloReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[3]
+	mi := &file_weir_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -246,7 +410,7 @@ func (x *HelloReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HelloReply.ProtoReflect.Descriptor instead.
 func (*HelloReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *HelloReply) GetNodeId() string {
@@ -332,7 +496,7 @@ type Timings struct {
 
 func (x *Timings) Reset() {
 	*x = Timings{}
-	mi := &file_weir_v1_node_proto_msgTypes[4]
+	mi := &file_weir_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -344,7 +508,7 @@ func (x *Timings) String() string {
 func (*Timings) ProtoMessage() {}
 
 func (x *Timings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[4]
+	mi := &file_weir_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -357,7 +521,7 @@ func (x *Timings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Timings.ProtoReflect.Descriptor instead.
 func (*Timings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Timings) GetProfile() string {
@@ -401,7 +565,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[5]
+	mi := &file_weir_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -413,7 +577,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[5]
+	mi := &file_weir_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -426,7 +590,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JoinRequest) GetNodeId() string {
@@ -477,7 +641,7 @@ type JoinReply struct {
 
 func (x *JoinReply) Reset() {
 	*x = JoinReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[6]
+	mi := &file_weir_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -489,7 +653,7 @@ func (x *JoinReply) String() string {
 func (*JoinReply) ProtoMessage() {}
 
 func (x *JoinReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[6]
+	mi := &file_weir_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -502,7 +666,7 @@ func (x *JoinReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinReply.ProtoReflect.Descriptor instead.
 func (*JoinReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JoinReply) GetClusterId() string {
@@ -548,7 +712,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[7]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +724,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[7]
+	mi := &file_weir_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +737,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 type NodeStatus struct {
@@ -618,7 +782,7 @@ type NodeStatus struct {
 
 func (x *NodeStatus) Reset() {
 	*x = NodeStatus{}
-	mi := &file_weir_v1_node_proto_msgTypes[8]
+	mi := &file_weir_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +794,7 @@ func (x *NodeStatus) String() string {
 func (*NodeStatus) ProtoMessage() {}
 
 func (x *NodeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[8]
+	mi := &file_weir_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +807,7 @@ func (x *NodeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeStatus.ProtoReflect.Descriptor instead.
 func (*NodeStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *NodeStatus) GetNodeId() string {
@@ -899,7 +1063,7 @@ type NodeKeys struct {
 
 func (x *NodeKeys) Reset() {
 	*x = NodeKeys{}
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +1075,7 @@ func (x *NodeKeys) String() string {
 func (*NodeKeys) ProtoMessage() {}
 
 func (x *NodeKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[9]
+	mi := &file_weir_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +1088,7 @@ func (x *NodeKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeKeys.ProtoReflect.Descriptor instead.
 func (*NodeKeys) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *NodeKeys) GetCaPins() []string {
@@ -982,7 +1146,7 @@ type StateHash struct {
 
 func (x *StateHash) Reset() {
 	*x = StateHash{}
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -994,7 +1158,7 @@ func (x *StateHash) String() string {
 func (*StateHash) ProtoMessage() {}
 
 func (x *StateHash) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[10]
+	mi := &file_weir_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1007,7 +1171,7 @@ func (x *StateHash) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateHash.ProtoReflect.Descriptor instead.
 func (*StateHash) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StateHash) GetIndex() uint64 {
@@ -1047,7 +1211,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1059,7 +1223,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[11]
+	mi := &file_weir_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1072,7 +1236,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Member) GetNodeId() string {
@@ -1141,7 +1305,7 @@ type ReadNodeLogRequest struct {
 
 func (x *ReadNodeLogRequest) Reset() {
 	*x = ReadNodeLogRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1153,7 +1317,7 @@ func (x *ReadNodeLogRequest) String() string {
 func (*ReadNodeLogRequest) ProtoMessage() {}
 
 func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[12]
+	mi := &file_weir_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1166,7 +1330,7 @@ func (x *ReadNodeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadNodeLogRequest.ProtoReflect.Descriptor instead.
 func (*ReadNodeLogRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ReadNodeLogRequest) GetLevel() string {
@@ -1194,7 +1358,7 @@ type NodeLog struct {
 
 func (x *NodeLog) Reset() {
 	*x = NodeLog{}
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1206,7 +1370,7 @@ func (x *NodeLog) String() string {
 func (*NodeLog) ProtoMessage() {}
 
 func (x *NodeLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[13]
+	mi := &file_weir_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1219,7 +1383,7 @@ func (x *NodeLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLog.ProtoReflect.Descriptor instead.
 func (*NodeLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *NodeLog) GetLines() []*NodeLogLine {
@@ -1255,7 +1419,7 @@ type NodeLogLine struct {
 
 func (x *NodeLogLine) Reset() {
 	*x = NodeLogLine{}
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1431,7 @@ func (x *NodeLogLine) String() string {
 func (*NodeLogLine) ProtoMessage() {}
 
 func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[14]
+	mi := &file_weir_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1444,7 @@ func (x *NodeLogLine) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLogLine.ProtoReflect.Descriptor instead.
 func (*NodeLogLine) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *NodeLogLine) GetAtMs() int64 {
@@ -1319,7 +1483,7 @@ type DiagnoseRequest struct {
 
 func (x *DiagnoseRequest) Reset() {
 	*x = DiagnoseRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1331,7 +1495,7 @@ func (x *DiagnoseRequest) String() string {
 func (*DiagnoseRequest) ProtoMessage() {}
 
 func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[15]
+	mi := &file_weir_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1344,7 +1508,7 @@ func (x *DiagnoseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnoseRequest.ProtoReflect.Descriptor instead.
 func (*DiagnoseRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 type DiagnosticData struct {
@@ -1357,7 +1521,7 @@ type DiagnosticData struct {
 
 func (x *DiagnosticData) Reset() {
 	*x = DiagnosticData{}
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1369,7 +1533,7 @@ func (x *DiagnosticData) String() string {
 func (*DiagnosticData) ProtoMessage() {}
 
 func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[16]
+	mi := &file_weir_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1382,7 +1546,7 @@ func (x *DiagnosticData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiagnosticData.ProtoReflect.Descriptor instead.
 func (*DiagnosticData) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DiagnosticData) GetFile() string {
@@ -1410,7 +1574,7 @@ type ListMembersRequest struct {
 
 func (x *ListMembersRequest) Reset() {
 	*x = ListMembersRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1422,7 +1586,7 @@ func (x *ListMembersRequest) String() string {
 func (*ListMembersRequest) ProtoMessage() {}
 
 func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[17]
+	mi := &file_weir_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1435,7 +1599,7 @@ func (x *ListMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersRequest.ProtoReflect.Descriptor instead.
 func (*ListMembersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ListMembersRequest) GetStale() bool {
@@ -1472,7 +1636,7 @@ type ListMembersReply struct {
 
 func (x *ListMembersReply) Reset() {
 	*x = ListMembersReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1484,7 +1648,7 @@ func (x *ListMembersReply) String() string {
 func (*ListMembersReply) ProtoMessage() {}
 
 func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[18]
+	mi := &file_weir_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1497,7 +1661,7 @@ func (x *ListMembersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMembersReply.ProtoReflect.Descriptor instead.
 func (*ListMembersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListMembersReply) GetClusterId() string {
@@ -1551,7 +1715,7 @@ type StopCheck struct {
 
 func (x *StopCheck) Reset() {
 	*x = StopCheck{}
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1727,7 @@ func (x *StopCheck) String() string {
 func (*StopCheck) ProtoMessage() {}
 
 func (x *StopCheck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[19]
+	mi := &file_weir_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1740,7 @@ func (x *StopCheck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StopCheck.ProtoReflect.Descriptor instead.
 func (*StopCheck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *StopCheck) GetName() string {
@@ -1634,13 +1798,14 @@ type LogCounts struct {
 	OnlyCopies     uint32                 `protobuf:"varint,1,opt,name=only_copies,json=onlyCopies,proto3" json:"only_copies,omitempty"`             // complete logs that no other running node has
 	OnlyUnfinished uint32                 `protobuf:"varint,2,opt,name=only_unfinished,json=onlyUnfinished,proto3" json:"only_unfinished,omitempty"` // logs without a worker, of which no other running node has as much
 	BeingWritten   uint32                 `protobuf:"varint,3,opt,name=being_written,json=beingWritten,proto3" json:"being_written,omitempty"`       // logs that arrive at this node, and that their workers still keep
+	OnlyBundles    uint32                 `protobuf:"varint,4,opt,name=only_bundles,json=onlyBundles,proto3" json:"only_bundles,omitempty"`          // artifacts and sources with a piece that no other running node has
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LogCounts) Reset() {
 	*x = LogCounts{}
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1817,7 @@ func (x *LogCounts) String() string {
 func (*LogCounts) ProtoMessage() {}
 
 func (x *LogCounts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[20]
+	mi := &file_weir_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1830,7 @@ func (x *LogCounts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogCounts.ProtoReflect.Descriptor instead.
 func (*LogCounts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LogCounts) GetOnlyCopies() uint32 {
@@ -1689,6 +1854,13 @@ func (x *LogCounts) GetBeingWritten() uint32 {
 	return 0
 }
 
+func (x *LogCounts) GetOnlyBundles() uint32 {
+	if x != nil {
+		return x.OnlyBundles
+	}
+	return 0
+}
+
 type ListGossipKeysRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1697,7 +1869,7 @@ type ListGossipKeysRequest struct {
 
 func (x *ListGossipKeysRequest) Reset() {
 	*x = ListGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1709,7 +1881,7 @@ func (x *ListGossipKeysRequest) String() string {
 func (*ListGossipKeysRequest) ProtoMessage() {}
 
 func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[21]
+	mi := &file_weir_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1722,7 +1894,7 @@ func (x *ListGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 type ChangeGossipKeysRequest struct {
@@ -1739,7 +1911,7 @@ type ChangeGossipKeysRequest struct {
 
 func (x *ChangeGossipKeysRequest) Reset() {
 	*x = ChangeGossipKeysRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1751,7 +1923,7 @@ func (x *ChangeGossipKeysRequest) String() string {
 func (*ChangeGossipKeysRequest) ProtoMessage() {}
 
 func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[22]
+	mi := &file_weir_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1764,7 +1936,7 @@ func (x *ChangeGossipKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeGossipKeysRequest.ProtoReflect.Descriptor instead.
 func (*ChangeGossipKeysRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeGossipKeysRequest) GetChange() isChangeGossipKeysRequest_Change {
@@ -1835,7 +2007,7 @@ type GossipKeys struct {
 
 func (x *GossipKeys) Reset() {
 	*x = GossipKeys{}
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +2019,7 @@ func (x *GossipKeys) String() string {
 func (*GossipKeys) ProtoMessage() {}
 
 func (x *GossipKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[23]
+	mi := &file_weir_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +2032,7 @@ func (x *GossipKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeys.ProtoReflect.Descriptor instead.
 func (*GossipKeys) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *GossipKeys) GetNode() string {
@@ -1893,7 +2065,7 @@ type GossipKeysOfNodes struct {
 
 func (x *GossipKeysOfNodes) Reset() {
 	*x = GossipKeysOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +2077,7 @@ func (x *GossipKeysOfNodes) String() string {
 func (*GossipKeysOfNodes) ProtoMessage() {}
 
 func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[24]
+	mi := &file_weir_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +2090,7 @@ func (x *GossipKeysOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GossipKeysOfNodes.ProtoReflect.Descriptor instead.
 func (*GossipKeysOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GossipKeysOfNodes) GetNodes() []*GossipKeys {
@@ -1940,7 +2112,7 @@ type AddMemberRequest struct {
 
 func (x *AddMemberRequest) Reset() {
 	*x = AddMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1952,7 +2124,7 @@ func (x *AddMemberRequest) String() string {
 func (*AddMemberRequest) ProtoMessage() {}
 
 func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[25]
+	mi := &file_weir_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1965,7 +2137,7 @@ func (x *AddMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberRequest.ProtoReflect.Descriptor instead.
 func (*AddMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AddMemberRequest) GetNodeId() string {
@@ -2005,7 +2177,7 @@ type AddMemberReply struct {
 
 func (x *AddMemberReply) Reset() {
 	*x = AddMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2017,7 +2189,7 @@ func (x *AddMemberReply) String() string {
 func (*AddMemberReply) ProtoMessage() {}
 
 func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[26]
+	mi := &file_weir_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2030,7 +2202,7 @@ func (x *AddMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddMemberReply.ProtoReflect.Descriptor instead.
 func (*AddMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *AddMemberReply) GetMember() *Member {
@@ -2050,7 +2222,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2062,7 +2234,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[27]
+	mi := &file_weir_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2075,7 +2247,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RemoveMemberRequest) GetMember() string {
@@ -2100,7 +2272,7 @@ type RemoveMemberReply struct {
 
 func (x *RemoveMemberReply) Reset() {
 	*x = RemoveMemberReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2284,7 @@ func (x *RemoveMemberReply) String() string {
 func (*RemoveMemberReply) ProtoMessage() {}
 
 func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[28]
+	mi := &file_weir_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2297,7 @@ func (x *RemoveMemberReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberReply.ProtoReflect.Descriptor instead.
 func (*RemoveMemberReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 type TransferLeadershipRequest struct {
@@ -2137,7 +2309,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2149,7 +2321,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[29]
+	mi := &file_weir_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2162,7 +2334,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TransferLeadershipRequest) GetTo() string {
@@ -2181,7 +2353,7 @@ type TransferLeadershipReply struct {
 
 func (x *TransferLeadershipReply) Reset() {
 	*x = TransferLeadershipReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2193,7 +2365,7 @@ func (x *TransferLeadershipReply) String() string {
 func (*TransferLeadershipReply) ProtoMessage() {}
 
 func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[30]
+	mi := &file_weir_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2206,7 +2378,7 @@ func (x *TransferLeadershipReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipReply.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TransferLeadershipReply) GetLeader() string {
@@ -2227,7 +2399,7 @@ type LogReplicas struct {
 
 func (x *LogReplicas) Reset() {
 	*x = LogReplicas{}
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2411,7 @@ func (x *LogReplicas) String() string {
 func (*LogReplicas) ProtoMessage() {}
 
 func (x *LogReplicas) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[31]
+	mi := &file_weir_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2424,7 @@ func (x *LogReplicas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicas.ProtoReflect.Descriptor instead.
 func (*LogReplicas) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LogReplicas) GetLogs() []*LogReplica {
@@ -2271,7 +2443,7 @@ type LogReplicaAcks struct {
 
 func (x *LogReplicaAcks) Reset() {
 	*x = LogReplicaAcks{}
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2283,7 +2455,7 @@ func (x *LogReplicaAcks) String() string {
 func (*LogReplicaAcks) ProtoMessage() {}
 
 func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[32]
+	mi := &file_weir_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2296,7 +2468,7 @@ func (x *LogReplicaAcks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAcks.ProtoReflect.Descriptor instead.
 func (*LogReplicaAcks) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LogReplicaAcks) GetLogs() []*LogReplicaAck {
@@ -2323,7 +2495,7 @@ type LogReplica struct {
 
 func (x *LogReplica) Reset() {
 	*x = LogReplica{}
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2507,7 @@ func (x *LogReplica) String() string {
 func (*LogReplica) ProtoMessage() {}
 
 func (x *LogReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[33]
+	mi := &file_weir_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2520,7 @@ func (x *LogReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplica.ProtoReflect.Descriptor instead.
 func (*LogReplica) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LogReplica) GetJob() uint64 {
@@ -2430,7 +2602,7 @@ type LogReplicaAck struct {
 
 func (x *LogReplicaAck) Reset() {
 	*x = LogReplicaAck{}
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2442,7 +2614,7 @@ func (x *LogReplicaAck) String() string {
 func (*LogReplicaAck) ProtoMessage() {}
 
 func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[34]
+	mi := &file_weir_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2455,7 +2627,7 @@ func (x *LogReplicaAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogReplicaAck.ProtoReflect.Descriptor instead.
 func (*LogReplicaAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LogReplicaAck) GetJob() uint64 {
@@ -2523,7 +2695,7 @@ type LogStatusRequest struct {
 
 func (x *LogStatusRequest) Reset() {
 	*x = LogStatusRequest{}
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2535,7 +2707,7 @@ func (x *LogStatusRequest) String() string {
 func (*LogStatusRequest) ProtoMessage() {}
 
 func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[35]
+	mi := &file_weir_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2548,7 +2720,7 @@ func (x *LogStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusRequest.ProtoReflect.Descriptor instead.
 func (*LogStatusRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LogStatusRequest) GetLogs() []*LogKey {
@@ -2568,7 +2740,7 @@ type LogKey struct {
 
 func (x *LogKey) Reset() {
 	*x = LogKey{}
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2580,7 +2752,7 @@ func (x *LogKey) String() string {
 func (*LogKey) ProtoMessage() {}
 
 func (x *LogKey) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[36]
+	mi := &file_weir_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2593,7 +2765,7 @@ func (x *LogKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogKey.ProtoReflect.Descriptor instead.
 func (*LogKey) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LogKey) GetJob() uint64 {
@@ -2619,7 +2791,7 @@ type LogStatusReply struct {
 
 func (x *LogStatusReply) Reset() {
 	*x = LogStatusReply{}
-	mi := &file_weir_v1_node_proto_msgTypes[37]
+	mi := &file_weir_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2631,7 +2803,7 @@ func (x *LogStatusReply) String() string {
 func (*LogStatusReply) ProtoMessage() {}
 
 func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[37]
+	mi := &file_weir_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2644,7 +2816,7 @@ func (x *LogStatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogStatusReply.ProtoReflect.Descriptor instead.
 func (*LogStatusReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LogStatusReply) GetLogs() []*LogReplicaAck {
@@ -2667,7 +2839,7 @@ type StatusOfNodes struct {
 
 func (x *StatusOfNodes) Reset() {
 	*x = StatusOfNodes{}
-	mi := &file_weir_v1_node_proto_msgTypes[38]
+	mi := &file_weir_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2679,7 +2851,7 @@ func (x *StatusOfNodes) String() string {
 func (*StatusOfNodes) ProtoMessage() {}
 
 func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[38]
+	mi := &file_weir_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2692,7 +2864,7 @@ func (x *StatusOfNodes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNodes.ProtoReflect.Descriptor instead.
 func (*StatusOfNodes) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *StatusOfNodes) GetNodes() []*StatusOfNode {
@@ -2735,7 +2907,7 @@ type StatusOfNode struct {
 
 func (x *StatusOfNode) Reset() {
 	*x = StatusOfNode{}
-	mi := &file_weir_v1_node_proto_msgTypes[39]
+	mi := &file_weir_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2747,7 +2919,7 @@ func (x *StatusOfNode) String() string {
 func (*StatusOfNode) ProtoMessage() {}
 
 func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_node_proto_msgTypes[39]
+	mi := &file_weir_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2760,7 +2932,7 @@ func (x *StatusOfNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusOfNode.ProtoReflect.Descriptor instead.
 func (*StatusOfNode) Descriptor() ([]byte, []int) {
-	return file_weir_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *StatusOfNode) GetAddress() string {
@@ -2795,7 +2967,18 @@ var File_weir_v1_node_proto protoreflect.FileDescriptor
 
 const file_weir_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x11weir/v1/job.proto\"S\n" +
+	"\x12weir/v1/node.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x11weir/v1/job.proto\"a\n" +
+	"\x14MissingPiecesRequest\x12\x16\n" +
+	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
+	"\x05after\x18\x02 \x01(\tR\x05after\x12\x1b\n" +
+	"\tmin_index\x18\x03 \x01(\x04R\bminIndex\"e\n" +
+	"\x12MissingPiecesReply\x120\n" +
+	"\abundles\x18\x01 \x03(\v2\x16.weir.v1.MissingPiecesR\abundles\x12\x1d\n" +
+	"\n" +
+	"next_after\x18\x02 \x01(\tR\tnextAfter\"?\n" +
+	"\rMissingPieces\x12\x16\n" +
+	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x16\n" +
+	"\x06pieces\x18\x02 \x03(\rR\x06pieces\"S\n" +
 	"\x11WorkerPageRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x12\n" +
@@ -2946,12 +3129,13 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"votes_left\x18\x05 \x01(\rR\tvotesLeft\x12!\n" +
 	"\fvotes_needed\x18\x06 \x01(\rR\vvotesNeeded\x12&\n" +
-	"\x04logs\x18\a \x01(\v2\x12.weir.v1.LogCountsR\x04logs\"z\n" +
+	"\x04logs\x18\a \x01(\v2\x12.weir.v1.LogCountsR\x04logs\"\x9d\x01\n" +
 	"\tLogCounts\x12\x1f\n" +
 	"\vonly_copies\x18\x01 \x01(\rR\n" +
 	"onlyCopies\x12'\n" +
 	"\x0fonly_unfinished\x18\x02 \x01(\rR\x0eonlyUnfinished\x12#\n" +
-	"\rbeing_written\x18\x03 \x01(\rR\fbeingWritten\"\x17\n" +
+	"\rbeing_written\x18\x03 \x01(\rR\fbeingWritten\x12!\n" +
+	"\fonly_bundles\x18\x04 \x01(\rR\vonlyBundles\"\x17\n" +
 	"\x15ListGossipKeysRequest\"e\n" +
 	"\x17ChangeGossipKeysRequest\x12\x12\n" +
 	"\x03add\x18\x01 \x01(\fH\x00R\x03add\x12\x12\n" +
@@ -3039,12 +3223,13 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x0eListGossipKeys\x12\x1e.weir.v1.ListGossipKeysRequest\x1a\x13.weir.v1.GossipKeys\x12I\n" +
 	"\x10ChangeGossipKeys\x12 .weir.v1.ChangeGossipKeysRequest\x1a\x13.weir.v1.GossipKeys\x12>\n" +
 	"\vReadNodeLog\x12\x1b.weir.v1.ReadNodeLogRequest\x1a\x10.weir.v1.NodeLog0\x01\x12?\n" +
-	"\bDiagnose\x12\x18.weir.v1.DiagnoseRequest\x1a\x17.weir.v1.DiagnosticData0\x012\xd6\x01\n" +
+	"\bDiagnose\x12\x18.weir.v1.DiagnoseRequest\x1a\x17.weir.v1.DiagnosticData0\x012\xa3\x02\n" +
 	"\vNodeService\x12B\n" +
 	"\rReplicateLogs\x12\x14.weir.v1.LogReplicas\x1a\x17.weir.v1.LogReplicaAcks(\x010\x01\x12?\n" +
 	"\tLogStatus\x12\x19.weir.v1.LogStatusRequest\x1a\x17.weir.v1.LogStatusReply\x12B\n" +
 	"\n" +
-	"WorkerPage\x12\x1a.weir.v1.WorkerPageRequest\x1a\x18.weir.v1.WorkerPageReplyB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"WorkerPage\x12\x1a.weir.v1.WorkerPageRequest\x1a\x18.weir.v1.WorkerPageReply\x12K\n" +
+	"\rMissingPieces\x12\x1d.weir.v1.MissingPiecesRequest\x1a\x1b.weir.v1.MissingPiecesReplyB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_node_proto_rawDescOnce sync.Once
@@ -3058,116 +3243,122 @@ func file_weir_v1_node_proto_rawDescGZIP() []byte {
 	return file_weir_v1_node_proto_rawDescData
 }
 
-var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 40)
+var file_weir_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_weir_v1_node_proto_goTypes = []any{
-	(*WorkerPageRequest)(nil),         // 0: weir.v1.WorkerPageRequest
-	(*WorkerPageReply)(nil),           // 1: weir.v1.WorkerPageReply
-	(*HelloRequest)(nil),              // 2: weir.v1.HelloRequest
-	(*HelloReply)(nil),                // 3: weir.v1.HelloReply
-	(*Timings)(nil),                   // 4: weir.v1.Timings
-	(*JoinRequest)(nil),               // 5: weir.v1.JoinRequest
-	(*JoinReply)(nil),                 // 6: weir.v1.JoinReply
-	(*StatusRequest)(nil),             // 7: weir.v1.StatusRequest
-	(*NodeStatus)(nil),                // 8: weir.v1.NodeStatus
-	(*NodeKeys)(nil),                  // 9: weir.v1.NodeKeys
-	(*StateHash)(nil),                 // 10: weir.v1.StateHash
-	(*Member)(nil),                    // 11: weir.v1.Member
-	(*ReadNodeLogRequest)(nil),        // 12: weir.v1.ReadNodeLogRequest
-	(*NodeLog)(nil),                   // 13: weir.v1.NodeLog
-	(*NodeLogLine)(nil),               // 14: weir.v1.NodeLogLine
-	(*DiagnoseRequest)(nil),           // 15: weir.v1.DiagnoseRequest
-	(*DiagnosticData)(nil),            // 16: weir.v1.DiagnosticData
-	(*ListMembersRequest)(nil),        // 17: weir.v1.ListMembersRequest
-	(*ListMembersReply)(nil),          // 18: weir.v1.ListMembersReply
-	(*StopCheck)(nil),                 // 19: weir.v1.StopCheck
-	(*LogCounts)(nil),                 // 20: weir.v1.LogCounts
-	(*ListGossipKeysRequest)(nil),     // 21: weir.v1.ListGossipKeysRequest
-	(*ChangeGossipKeysRequest)(nil),   // 22: weir.v1.ChangeGossipKeysRequest
-	(*GossipKeys)(nil),                // 23: weir.v1.GossipKeys
-	(*GossipKeysOfNodes)(nil),         // 24: weir.v1.GossipKeysOfNodes
-	(*AddMemberRequest)(nil),          // 25: weir.v1.AddMemberRequest
-	(*AddMemberReply)(nil),            // 26: weir.v1.AddMemberReply
-	(*RemoveMemberRequest)(nil),       // 27: weir.v1.RemoveMemberRequest
-	(*RemoveMemberReply)(nil),         // 28: weir.v1.RemoveMemberReply
-	(*TransferLeadershipRequest)(nil), // 29: weir.v1.TransferLeadershipRequest
-	(*TransferLeadershipReply)(nil),   // 30: weir.v1.TransferLeadershipReply
-	(*LogReplicas)(nil),               // 31: weir.v1.LogReplicas
-	(*LogReplicaAcks)(nil),            // 32: weir.v1.LogReplicaAcks
-	(*LogReplica)(nil),                // 33: weir.v1.LogReplica
-	(*LogReplicaAck)(nil),             // 34: weir.v1.LogReplicaAck
-	(*LogStatusRequest)(nil),          // 35: weir.v1.LogStatusRequest
-	(*LogKey)(nil),                    // 36: weir.v1.LogKey
-	(*LogStatusReply)(nil),            // 37: weir.v1.LogStatusReply
-	(*StatusOfNodes)(nil),             // 38: weir.v1.StatusOfNodes
-	(*StatusOfNode)(nil),              // 39: weir.v1.StatusOfNode
-	(*Revision)(nil),                  // 40: weir.v1.Revision
-	(*Worker)(nil),                    // 41: weir.v1.Worker
-	(*SetVoteRequest)(nil),            // 42: weir.v1.SetVoteRequest
-	(*GetAutopilotRequest)(nil),       // 43: weir.v1.GetAutopilotRequest
-	(*AutopilotSettings)(nil),         // 44: weir.v1.AutopilotSettings
-	(*MemberHealth)(nil),              // 45: weir.v1.MemberHealth
-	(*AutopilotStatus)(nil),           // 46: weir.v1.AutopilotStatus
+	(*MissingPiecesRequest)(nil),      // 0: weir.v1.MissingPiecesRequest
+	(*MissingPiecesReply)(nil),        // 1: weir.v1.MissingPiecesReply
+	(*MissingPieces)(nil),             // 2: weir.v1.MissingPieces
+	(*WorkerPageRequest)(nil),         // 3: weir.v1.WorkerPageRequest
+	(*WorkerPageReply)(nil),           // 4: weir.v1.WorkerPageReply
+	(*HelloRequest)(nil),              // 5: weir.v1.HelloRequest
+	(*HelloReply)(nil),                // 6: weir.v1.HelloReply
+	(*Timings)(nil),                   // 7: weir.v1.Timings
+	(*JoinRequest)(nil),               // 8: weir.v1.JoinRequest
+	(*JoinReply)(nil),                 // 9: weir.v1.JoinReply
+	(*StatusRequest)(nil),             // 10: weir.v1.StatusRequest
+	(*NodeStatus)(nil),                // 11: weir.v1.NodeStatus
+	(*NodeKeys)(nil),                  // 12: weir.v1.NodeKeys
+	(*StateHash)(nil),                 // 13: weir.v1.StateHash
+	(*Member)(nil),                    // 14: weir.v1.Member
+	(*ReadNodeLogRequest)(nil),        // 15: weir.v1.ReadNodeLogRequest
+	(*NodeLog)(nil),                   // 16: weir.v1.NodeLog
+	(*NodeLogLine)(nil),               // 17: weir.v1.NodeLogLine
+	(*DiagnoseRequest)(nil),           // 18: weir.v1.DiagnoseRequest
+	(*DiagnosticData)(nil),            // 19: weir.v1.DiagnosticData
+	(*ListMembersRequest)(nil),        // 20: weir.v1.ListMembersRequest
+	(*ListMembersReply)(nil),          // 21: weir.v1.ListMembersReply
+	(*StopCheck)(nil),                 // 22: weir.v1.StopCheck
+	(*LogCounts)(nil),                 // 23: weir.v1.LogCounts
+	(*ListGossipKeysRequest)(nil),     // 24: weir.v1.ListGossipKeysRequest
+	(*ChangeGossipKeysRequest)(nil),   // 25: weir.v1.ChangeGossipKeysRequest
+	(*GossipKeys)(nil),                // 26: weir.v1.GossipKeys
+	(*GossipKeysOfNodes)(nil),         // 27: weir.v1.GossipKeysOfNodes
+	(*AddMemberRequest)(nil),          // 28: weir.v1.AddMemberRequest
+	(*AddMemberReply)(nil),            // 29: weir.v1.AddMemberReply
+	(*RemoveMemberRequest)(nil),       // 30: weir.v1.RemoveMemberRequest
+	(*RemoveMemberReply)(nil),         // 31: weir.v1.RemoveMemberReply
+	(*TransferLeadershipRequest)(nil), // 32: weir.v1.TransferLeadershipRequest
+	(*TransferLeadershipReply)(nil),   // 33: weir.v1.TransferLeadershipReply
+	(*LogReplicas)(nil),               // 34: weir.v1.LogReplicas
+	(*LogReplicaAcks)(nil),            // 35: weir.v1.LogReplicaAcks
+	(*LogReplica)(nil),                // 36: weir.v1.LogReplica
+	(*LogReplicaAck)(nil),             // 37: weir.v1.LogReplicaAck
+	(*LogStatusRequest)(nil),          // 38: weir.v1.LogStatusRequest
+	(*LogKey)(nil),                    // 39: weir.v1.LogKey
+	(*LogStatusReply)(nil),            // 40: weir.v1.LogStatusReply
+	(*StatusOfNodes)(nil),             // 41: weir.v1.StatusOfNodes
+	(*StatusOfNode)(nil),              // 42: weir.v1.StatusOfNode
+	(*Revision)(nil),                  // 43: weir.v1.Revision
+	(*Worker)(nil),                    // 44: weir.v1.Worker
+	(*SetVoteRequest)(nil),            // 45: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 46: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 47: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 48: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 49: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
-	4,  // 0: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
-	4,  // 1: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
-	11, // 2: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
-	40, // 3: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
-	10, // 4: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
-	9,  // 5: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
-	14, // 6: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
-	11, // 7: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
-	19, // 8: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
-	20, // 9: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
-	23, // 10: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
-	11, // 11: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
-	33, // 12: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
-	34, // 13: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
-	36, // 14: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
-	34, // 15: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
-	39, // 16: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
-	41, // 17: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
-	19, // 18: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
-	8,  // 19: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	2,  // 20: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	5,  // 21: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	7,  // 22: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	17, // 23: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	25, // 24: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	27, // 25: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	29, // 26: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	42, // 27: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
-	43, // 28: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
-	44, // 29: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
-	21, // 30: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
-	22, // 31: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
-	12, // 32: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	15, // 33: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	31, // 34: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	35, // 35: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	0,  // 36: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	3,  // 37: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	6,  // 38: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	8,  // 39: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	18, // 40: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	26, // 41: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	28, // 42: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	30, // 43: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	45, // 44: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
-	46, // 45: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
-	44, // 46: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
-	23, // 47: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
-	23, // 48: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
-	13, // 49: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	16, // 50: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	32, // 51: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	37, // 52: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	1,  // 53: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	37, // [37:54] is the sub-list for method output_type
-	20, // [20:37] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	2,  // 0: weir.v1.MissingPiecesReply.bundles:type_name -> weir.v1.MissingPieces
+	7,  // 1: weir.v1.HelloReply.timings:type_name -> weir.v1.Timings
+	7,  // 2: weir.v1.JoinRequest.timings:type_name -> weir.v1.Timings
+	14, // 3: weir.v1.NodeStatus.members:type_name -> weir.v1.Member
+	43, // 4: weir.v1.NodeStatus.revision:type_name -> weir.v1.Revision
+	13, // 5: weir.v1.NodeStatus.state_hashes:type_name -> weir.v1.StateHash
+	12, // 6: weir.v1.NodeStatus.keys:type_name -> weir.v1.NodeKeys
+	17, // 7: weir.v1.NodeLog.lines:type_name -> weir.v1.NodeLogLine
+	14, // 8: weir.v1.ListMembersReply.members:type_name -> weir.v1.Member
+	22, // 9: weir.v1.ListMembersReply.stop_checks:type_name -> weir.v1.StopCheck
+	23, // 10: weir.v1.StopCheck.logs:type_name -> weir.v1.LogCounts
+	26, // 11: weir.v1.GossipKeysOfNodes.nodes:type_name -> weir.v1.GossipKeys
+	14, // 12: weir.v1.AddMemberReply.member:type_name -> weir.v1.Member
+	36, // 13: weir.v1.LogReplicas.logs:type_name -> weir.v1.LogReplica
+	37, // 14: weir.v1.LogReplicaAcks.logs:type_name -> weir.v1.LogReplicaAck
+	39, // 15: weir.v1.LogStatusRequest.logs:type_name -> weir.v1.LogKey
+	37, // 16: weir.v1.LogStatusReply.logs:type_name -> weir.v1.LogReplicaAck
+	42, // 17: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
+	44, // 18: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
+	22, // 19: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
+	11, // 20: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	5,  // 21: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	8,  // 22: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	10, // 23: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	20, // 24: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	28, // 25: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	30, // 26: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	32, // 27: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	45, // 28: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	46, // 29: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	47, // 30: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	24, // 31: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	25, // 32: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	15, // 33: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	18, // 34: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	34, // 35: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	38, // 36: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	3,  // 37: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	0,  // 38: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
+	6,  // 39: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	9,  // 40: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	11, // 41: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	21, // 42: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	29, // 43: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	31, // 44: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	33, // 45: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	48, // 46: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	49, // 47: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	47, // 48: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	26, // 49: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	26, // 50: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	16, // 51: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	19, // 52: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	35, // 53: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	40, // 54: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	4,  // 55: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	1,  // 56: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
+	39, // [39:57] is the sub-list for method output_type
+	21, // [21:39] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
@@ -3177,7 +3368,7 @@ func file_weir_v1_node_proto_init() {
 	}
 	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_job_proto_init()
-	file_weir_v1_node_proto_msgTypes[22].OneofWrappers = []any{
+	file_weir_v1_node_proto_msgTypes[25].OneofWrappers = []any{
 		(*ChangeGossipKeysRequest_Add)(nil),
 		(*ChangeGossipKeysRequest_Use)(nil),
 		(*ChangeGossipKeysRequest_Remove)(nil),
@@ -3188,7 +3379,7 @@ func file_weir_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_node_proto_rawDesc), len(file_weir_v1_node_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   40,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -643,6 +643,7 @@ const (
 	NodeService_ReplicateLogs_FullMethodName = "/weir.v1.NodeService/ReplicateLogs"
 	NodeService_LogStatus_FullMethodName     = "/weir.v1.NodeService/LogStatus"
 	NodeService_WorkerPage_FullMethodName    = "/weir.v1.NodeService/WorkerPage"
+	NodeService_MissingPieces_FullMethodName = "/weir.v1.NodeService/MissingPieces"
 )
 
 // NodeServiceClient is the client API for NodeService service.
@@ -657,6 +658,8 @@ type NodeServiceClient interface {
 	LogStatus(ctx context.Context, in *LogStatusRequest, opts ...grpc.CallOption) (*LogStatusReply, error)
 	// WorkerPage asks the leader for a page of metrics from a worker.
 	WorkerPage(ctx context.Context, in *WorkerPageRequest, opts ...grpc.CallOption) (*WorkerPageReply, error)
+	// MissingPieces returns the pieces of bundles that this node does not store.
+	MissingPieces(ctx context.Context, in *MissingPiecesRequest, opts ...grpc.CallOption) (*MissingPiecesReply, error)
 }
 
 type nodeServiceClient struct {
@@ -700,6 +703,16 @@ func (c *nodeServiceClient) WorkerPage(ctx context.Context, in *WorkerPageReques
 	return out, nil
 }
 
+func (c *nodeServiceClient) MissingPieces(ctx context.Context, in *MissingPiecesRequest, opts ...grpc.CallOption) (*MissingPiecesReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MissingPiecesReply)
+	err := c.cc.Invoke(ctx, NodeService_MissingPieces_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // NodeServiceServer is the server API for NodeService service.
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
@@ -712,6 +725,8 @@ type NodeServiceServer interface {
 	LogStatus(context.Context, *LogStatusRequest) (*LogStatusReply, error)
 	// WorkerPage asks the leader for a page of metrics from a worker.
 	WorkerPage(context.Context, *WorkerPageRequest) (*WorkerPageReply, error)
+	// MissingPieces returns the pieces of bundles that this node does not store.
+	MissingPieces(context.Context, *MissingPiecesRequest) (*MissingPiecesReply, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }
 
@@ -730,6 +745,9 @@ func (UnimplementedNodeServiceServer) LogStatus(context.Context, *LogStatusReque
 }
 func (UnimplementedNodeServiceServer) WorkerPage(context.Context, *WorkerPageRequest) (*WorkerPageReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method WorkerPage not implemented")
+}
+func (UnimplementedNodeServiceServer) MissingPieces(context.Context, *MissingPiecesRequest) (*MissingPiecesReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method MissingPieces not implemented")
 }
 func (UnimplementedNodeServiceServer) mustEmbedUnimplementedNodeServiceServer() {}
 func (UnimplementedNodeServiceServer) testEmbeddedByValue()                     {}
@@ -795,6 +813,24 @@ func _NodeService_WorkerPage_Handler(srv interface{}, ctx context.Context, dec f
 	return interceptor(ctx, in, info, handler)
 }
 
+func _NodeService_MissingPieces_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MissingPiecesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(NodeServiceServer).MissingPieces(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: NodeService_MissingPieces_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(NodeServiceServer).MissingPieces(ctx, req.(*MissingPiecesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // NodeService_ServiceDesc is the grpc.ServiceDesc for NodeService service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -809,6 +845,10 @@ var NodeService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "WorkerPage",
 			Handler:    _NodeService_WorkerPage_Handler,
+		},
+		{
+			MethodName: "MissingPieces",
+			Handler:    _NodeService_MissingPieces_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

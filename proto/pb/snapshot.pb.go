@@ -40,6 +40,8 @@ type SnapshotRecord struct {
 	//	*SnapshotRecord_Cost
 	//	*SnapshotRecord_Change
 	//	*SnapshotRecord_Staged
+	//	*SnapshotRecord_Bundle
+	//	*SnapshotRecord_Cleared
 	Record        isSnapshotRecord_Record `protobuf_oneof:"record"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,6 +192,24 @@ func (x *SnapshotRecord) GetStaged() *StagedPart {
 	return nil
 }
 
+func (x *SnapshotRecord) GetBundle() *Bundle {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Bundle); ok {
+			return x.Bundle
+		}
+	}
+	return nil
+}
+
+func (x *SnapshotRecord) GetCleared() *ClearedRecord {
+	if x != nil {
+		if x, ok := x.Record.(*SnapshotRecord_Cleared); ok {
+			return x.Cleared
+		}
+	}
+	return nil
+}
+
 type isSnapshotRecord_Record interface {
 	isSnapshotRecord_Record()
 }
@@ -242,6 +262,14 @@ type SnapshotRecord_Staged struct {
 	Staged *StagedPart `protobuf:"bytes,21,opt,name=staged,proto3,oneof"`
 }
 
+type SnapshotRecord_Bundle struct {
+	Bundle *Bundle `protobuf:"bytes,22,opt,name=bundle,proto3,oneof"` // from level 11
+}
+
+type SnapshotRecord_Cleared struct {
+	Cleared *ClearedRecord `protobuf:"bytes,23,opt,name=cleared,proto3,oneof"`
+}
+
 func (*SnapshotRecord_Header) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Pool) isSnapshotRecord_Record() {}
@@ -265,6 +293,10 @@ func (*SnapshotRecord_Cost) isSnapshotRecord_Record() {}
 func (*SnapshotRecord_Change) isSnapshotRecord_Record() {}
 
 func (*SnapshotRecord_Staged) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Bundle) isSnapshotRecord_Record() {}
+
+func (*SnapshotRecord_Cleared) isSnapshotRecord_Record() {}
 
 type SnapshotHeader struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -992,6 +1024,8 @@ type JobRecord struct {
 	Sealed         []byte                 `protobuf:"bytes,11,opt,name=sealed,proto3" json:"sealed,omitempty"` // the box with its secrets, until it settles
 	RetryExitCodes []int32                `protobuf:"varint,13,rep,packed,name=retry_exit_codes,json=retryExitCodes,proto3" json:"retry_exit_codes,omitempty"`
 	ChargedToMs    int64                  `protobuf:"varint,14,opt,name=charged_to_ms,json=chargedToMs,proto3" json:"charged_to_ms,omitempty"` // the share's next_ms after that charge, plus its returned_ms; 0: from before level 6
+	SourceBundle   string                 `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // until it settles, as are the next
+	InputBundles   []string               `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1122,6 +1156,20 @@ func (x *JobRecord) GetChargedToMs() int64 {
 		return x.ChargedToMs
 	}
 	return 0
+}
+
+func (x *JobRecord) GetSourceBundle() string {
+	if x != nil {
+		return x.SourceBundle
+	}
+	return ""
+}
+
+func (x *JobRecord) GetInputBundles() []string {
+	if x != nil {
+		return x.InputBundles
+	}
+	return nil
 }
 
 type KeyRecord struct {
@@ -1301,11 +1349,72 @@ func (x *CostRecord) GetUsedMs() int64 {
 	return 0
 }
 
+// ClearedRecord says when the caches of a scope were last cleared.
+type ClearedRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	CacheScope    string                 `protobuf:"bytes,2,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`
+	Lease         uint64                 `protobuf:"varint,3,opt,name=lease,proto3" json:"lease,omitempty"` // what this lease and earlier ones have cached is void
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClearedRecord) Reset() {
+	*x = ClearedRecord{}
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClearedRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClearedRecord) ProtoMessage() {}
+
+func (x *ClearedRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_snapshot_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClearedRecord.ProtoReflect.Descriptor instead.
+func (*ClearedRecord) Descriptor() ([]byte, []int) {
+	return file_weir_v1_snapshot_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *ClearedRecord) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *ClearedRecord) GetCacheScope() string {
+	if x != nil {
+		return x.CacheScope
+	}
+	return ""
+}
+
+func (x *ClearedRecord) GetLease() uint64 {
+	if x != nil {
+		return x.Lease
+	}
+	return 0
+}
+
 var File_weir_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xcb\x04\n" +
+	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xaa\x05\n" +
 	"\x0eSnapshotRecord\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x17.weir.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04pool\x18\x02 \x01(\v2\x13.weir.v1.PoolRecordH\x00R\x04pool\x12/\n" +
@@ -1320,7 +1429,9 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x03key\x18\t \x01(\v2\x12.weir.v1.KeyRecordH\x00R\x03key\x12)\n" +
 	"\x04cost\x18\v \x01(\v2\x13.weir.v1.CostRecordH\x00R\x04cost\x12)\n" +
 	"\x06change\x18\x14 \x01(\v2\x0f.weir.v1.ChangeH\x00R\x06change\x12-\n" +
-	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06stagedB\b\n" +
+	"\x06staged\x18\x15 \x01(\v2\x13.weir.v1.StagedPartH\x00R\x06staged\x12)\n" +
+	"\x06bundle\x18\x16 \x01(\v2\x0f.weir.v1.BundleH\x00R\x06bundle\x122\n" +
+	"\acleared\x18\x17 \x01(\v2\x16.weir.v1.ClearedRecordH\x00R\aclearedB\b\n" +
 	"\x06recordJ\x04\b\n" +
 	"\x10\v\"\xab\x05\n" +
 	"\x0eSnapshotHeader\x12\x18\n" +
@@ -1396,7 +1507,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x04hint\x18\x02 \x01(\tR\x04hint\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
-	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\xc6\x03\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\x90\x04\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +
@@ -1414,7 +1525,9 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\rwait_limit_ms\x18\f \x01(\x03R\vwaitLimitMs\x12\x16\n" +
 	"\x06sealed\x18\v \x01(\fR\x06sealed\x12(\n" +
 	"\x10retry_exit_codes\x18\r \x03(\x05R\x0eretryExitCodes\x12\"\n" +
-	"\rcharged_to_ms\x18\x0e \x01(\x03R\vchargedToMs\"\x93\x01\n" +
+	"\rcharged_to_ms\x18\x0e \x01(\x03R\vchargedToMs\x12#\n" +
+	"\rsource_bundle\x18\x0f \x01(\tR\fsourceBundle\x12#\n" +
+	"\rinput_bundles\x18\x10 \x03(\tR\finputBundles\"\x93\x01\n" +
 	"\tKeyRecord\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
@@ -1432,7 +1545,12 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\tcached_ms\x18\x05 \x01(\x03R\bcachedMs\x12\x1f\n" +
 	"\vuncached_ms\x18\x06 \x01(\x03R\n" +
 	"uncachedMs\x12\x17\n" +
-	"\aused_ms\x18\a \x01(\x03R\x06usedMsB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
+	"\aused_ms\x18\a \x01(\x03R\x06usedMs\"Z\n" +
+	"\rClearedRecord\x12\x12\n" +
+	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x1f\n" +
+	"\vcache_scope\x18\x02 \x01(\tR\n" +
+	"cacheScope\x12\x14\n" +
+	"\x05lease\x18\x03 \x01(\x04R\x05leaseB'Z%github.com/weirbuild/weir/proto/pb;pbb\x06proto3"
 
 var (
 	file_weir_v1_snapshot_proto_rawDescOnce sync.Once
@@ -1446,7 +1564,7 @@ func file_weir_v1_snapshot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_snapshot_proto_rawDescData
 }
 
-var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_weir_v1_snapshot_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*SnapshotRecord)(nil),   // 0: weir.v1.SnapshotRecord
 	(*SnapshotHeader)(nil),   // 1: weir.v1.SnapshotHeader
@@ -1461,15 +1579,17 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*JobRecord)(nil),        // 10: weir.v1.JobRecord
 	(*KeyRecord)(nil),        // 11: weir.v1.KeyRecord
 	(*CostRecord)(nil),       // 12: weir.v1.CostRecord
-	(*Change)(nil),           // 13: weir.v1.Change
-	(*Backup)(nil),           // 14: weir.v1.Backup
-	(*Autopilot)(nil),        // 15: weir.v1.Autopilot
-	(*Pool)(nil),             // 16: weir.v1.Pool
-	(*Client)(nil),           // 17: weir.v1.Client
-	(*Capability)(nil),       // 18: weir.v1.Capability
-	(*Worker)(nil),           // 19: weir.v1.Worker
-	(*Job)(nil),              // 20: weir.v1.Job
-	(*Label)(nil),            // 21: weir.v1.Label
+	(*ClearedRecord)(nil),    // 13: weir.v1.ClearedRecord
+	(*Change)(nil),           // 14: weir.v1.Change
+	(*Bundle)(nil),           // 15: weir.v1.Bundle
+	(*Backup)(nil),           // 16: weir.v1.Backup
+	(*Autopilot)(nil),        // 17: weir.v1.Autopilot
+	(*Pool)(nil),             // 18: weir.v1.Pool
+	(*Client)(nil),           // 19: weir.v1.Client
+	(*Capability)(nil),       // 20: weir.v1.Capability
+	(*Worker)(nil),           // 21: weir.v1.Worker
+	(*Job)(nil),              // 22: weir.v1.Job
+	(*Label)(nil),            // 23: weir.v1.Label
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1482,23 +1602,25 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	10, // 7: weir.v1.SnapshotRecord.job:type_name -> weir.v1.JobRecord
 	11, // 8: weir.v1.SnapshotRecord.key:type_name -> weir.v1.KeyRecord
 	12, // 9: weir.v1.SnapshotRecord.cost:type_name -> weir.v1.CostRecord
-	13, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
+	14, // 10: weir.v1.SnapshotRecord.change:type_name -> weir.v1.Change
 	2,  // 11: weir.v1.SnapshotRecord.staged:type_name -> weir.v1.StagedPart
-	14, // 12: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
-	15, // 13: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
-	16, // 14: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
-	6,  // 15: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	17, // 16: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
-	6,  // 17: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
-	18, // 18: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
-	19, // 19: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
-	20, // 20: weir.v1.JobRecord.job:type_name -> weir.v1.Job
-	21, // 21: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	15, // 12: weir.v1.SnapshotRecord.bundle:type_name -> weir.v1.Bundle
+	13, // 13: weir.v1.SnapshotRecord.cleared:type_name -> weir.v1.ClearedRecord
+	16, // 14: weir.v1.SnapshotHeader.last_backup:type_name -> weir.v1.Backup
+	17, // 15: weir.v1.SnapshotHeader.autopilot:type_name -> weir.v1.Autopilot
+	18, // 16: weir.v1.PoolRecord.pool:type_name -> weir.v1.Pool
+	6,  // 17: weir.v1.PoolRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	19, // 18: weir.v1.ClientRecord.client:type_name -> weir.v1.Client
+	6,  // 19: weir.v1.ShareRecord.urgent_minutes:type_name -> weir.v1.UrgentMinute
+	20, // 20: weir.v1.CapabilityRecord.capability:type_name -> weir.v1.Capability
+	21, // 21: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
+	22, // 22: weir.v1.JobRecord.job:type_name -> weir.v1.Job
+	23, // 23: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1508,6 +1630,7 @@ func file_weir_v1_snapshot_proto_init() {
 	}
 	file_weir_v1_autopilot_proto_init()
 	file_weir_v1_backup_proto_init()
+	file_weir_v1_bundle_proto_init()
 	file_weir_v1_event_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
@@ -1523,6 +1646,8 @@ func file_weir_v1_snapshot_proto_init() {
 		(*SnapshotRecord_Cost)(nil),
 		(*SnapshotRecord_Change)(nil),
 		(*SnapshotRecord_Staged)(nil),
+		(*SnapshotRecord_Bundle)(nil),
+		(*SnapshotRecord_Cleared)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1530,7 +1655,7 @@ func file_weir_v1_snapshot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_snapshot_proto_rawDesc), len(file_weir_v1_snapshot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

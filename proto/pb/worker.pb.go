@@ -1080,6 +1080,7 @@ type Grant struct {
 	Sealed        []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                            // the box of the job's secrets
 	CacheScope    string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // builds with the same scope may share writable caches; empty: unknown
 	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
+	Files         *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                             // absent below feature level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1192,114 @@ func (x *Grant) GetLeashMs() int64 {
 	return 0
 }
 
+func (x *Grant) GetFiles() *GrantFiles {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// GrantFiles tells a worker about the files of an attempt.
+type GrantFiles struct {
+	state              protoimpl.MessageState `protogen:"open.v1"`
+	Source             string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`                                          // id of the bundle with JobSpec.upload
+	Inputs             []string               `protobuf:"bytes,2,rep,name=inputs,proto3" json:"inputs,omitempty"`                                          // ids of the bundles of JobSpec.inputs
+	MaxUploadBytes     int64                  `protobuf:"varint,3,opt,name=max_upload_bytes,json=maxUploadBytes,proto3" json:"max_upload_bytes,omitempty"` // the pool's limits on one bundle
+	MaxUploadFiles     int64                  `protobuf:"varint,4,opt,name=max_upload_files,json=maxUploadFiles,proto3" json:"max_upload_files,omitempty"`
+	ShareCaches        CacheSharing           `protobuf:"varint,5,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`
+	ClearedAtLease     uint64                 `protobuf:"varint,6,opt,name=cleared_at_lease,json=clearedAtLease,proto3" json:"cleared_at_lease,omitempty"`               // caches of Grant.cache_scope that this lease or an earlier one filled are void
+	ReadScope          string                 `protobuf:"bytes,7,opt,name=read_scope,json=readScope,proto3" json:"read_scope,omitempty"`                                 // a scope whose caches the build may start from, but not write
+	ReadClearedAtLease uint64                 `protobuf:"varint,8,opt,name=read_cleared_at_lease,json=readClearedAtLease,proto3" json:"read_cleared_at_lease,omitempty"` // as cleared_at_lease, for read_scope
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *GrantFiles) Reset() {
+	*x = GrantFiles{}
+	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GrantFiles) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GrantFiles) ProtoMessage() {}
+
+func (x *GrantFiles) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GrantFiles.ProtoReflect.Descriptor instead.
+func (*GrantFiles) Descriptor() ([]byte, []int) {
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *GrantFiles) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *GrantFiles) GetInputs() []string {
+	if x != nil {
+		return x.Inputs
+	}
+	return nil
+}
+
+func (x *GrantFiles) GetMaxUploadBytes() int64 {
+	if x != nil {
+		return x.MaxUploadBytes
+	}
+	return 0
+}
+
+func (x *GrantFiles) GetMaxUploadFiles() int64 {
+	if x != nil {
+		return x.MaxUploadFiles
+	}
+	return 0
+}
+
+func (x *GrantFiles) GetShareCaches() CacheSharing {
+	if x != nil {
+		return x.ShareCaches
+	}
+	return CacheSharing_CACHE_SHARING_UNSPECIFIED
+}
+
+func (x *GrantFiles) GetClearedAtLease() uint64 {
+	if x != nil {
+		return x.ClearedAtLease
+	}
+	return 0
+}
+
+func (x *GrantFiles) GetReadScope() string {
+	if x != nil {
+		return x.ReadScope
+	}
+	return ""
+}
+
+func (x *GrantFiles) GetReadClearedAtLease() uint64 {
+	if x != nil {
+		return x.ReadClearedAtLease
+	}
+	return 0
+}
+
 type Stop struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
@@ -1202,7 +1311,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1323,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[14]
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1336,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Stop) GetLease() uint64 {
@@ -1262,7 +1371,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1383,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1396,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -1323,7 +1432,7 @@ type FinishAck struct {
 
 func (x *FinishAck) Reset() {
 	*x = FinishAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1335,7 +1444,7 @@ func (x *FinishAck) String() string {
 func (*FinishAck) ProtoMessage() {}
 
 func (x *FinishAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1348,7 +1457,7 @@ func (x *FinishAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAck.ProtoReflect.Descriptor instead.
 func (*FinishAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FinishAck) GetLease() uint64 {
@@ -1381,7 +1490,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1393,7 +1502,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1406,7 +1515,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Probe) GetNonce() uint64 {
@@ -1427,7 +1536,7 @@ type LogUp struct {
 
 func (x *LogUp) Reset() {
 	*x = LogUp{}
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1548,7 @@ func (x *LogUp) String() string {
 func (*LogUp) ProtoMessage() {}
 
 func (x *LogUp) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1561,7 @@ func (x *LogUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogUp.ProtoReflect.Descriptor instead.
 func (*LogUp) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogUp) GetHello() *LogHello {
@@ -1488,7 +1597,7 @@ type LogHello struct {
 
 func (x *LogHello) Reset() {
 	*x = LogHello{}
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1500,7 +1609,7 @@ func (x *LogHello) String() string {
 func (*LogHello) ProtoMessage() {}
 
 func (x *LogHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1513,7 +1622,7 @@ func (x *LogHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogHello.ProtoReflect.Descriptor instead.
 func (*LogHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LogHello) GetPool() string {
@@ -1556,7 +1665,7 @@ type LogOffer struct {
 
 func (x *LogOffer) Reset() {
 	*x = LogOffer{}
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1568,7 +1677,7 @@ func (x *LogOffer) String() string {
 func (*LogOffer) ProtoMessage() {}
 
 func (x *LogOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1581,7 +1690,7 @@ func (x *LogOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogOffer.ProtoReflect.Descriptor instead.
 func (*LogOffer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LogOffer) GetLease() uint64 {
@@ -1618,7 +1727,7 @@ type LogChunk struct {
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1630,7 +1739,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1643,7 +1752,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LogChunk) GetLease() uint64 {
@@ -1694,7 +1803,7 @@ type LogEnd struct {
 
 func (x *LogEnd) Reset() {
 	*x = LogEnd{}
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1815,7 @@ func (x *LogEnd) String() string {
 func (*LogEnd) ProtoMessage() {}
 
 func (x *LogEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1828,7 @@ func (x *LogEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEnd.ProtoReflect.Descriptor instead.
 func (*LogEnd) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LogEnd) GetBytes() int64 {
@@ -1753,7 +1862,7 @@ type LogDown struct {
 
 func (x *LogDown) Reset() {
 	*x = LogDown{}
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1765,7 +1874,7 @@ func (x *LogDown) String() string {
 func (*LogDown) ProtoMessage() {}
 
 func (x *LogDown) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1778,7 +1887,7 @@ func (x *LogDown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDown.ProtoReflect.Descriptor instead.
 func (*LogDown) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogDown) GetRedirect() *Redirect {
@@ -1809,7 +1918,7 @@ type LogAck struct {
 
 func (x *LogAck) Reset() {
 	*x = LogAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1821,7 +1930,7 @@ func (x *LogAck) String() string {
 func (*LogAck) ProtoMessage() {}
 
 func (x *LogAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1834,7 +1943,7 @@ func (x *LogAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAck.ProtoReflect.Descriptor instead.
 func (*LogAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogAck) GetLease() uint64 {
@@ -1883,7 +1992,7 @@ var File_weir_v1_worker_proto protoreflect.FileDescriptor
 
 const file_weir_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xf4\x02\n" +
+	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xf4\x02\n" +
 	"\rWorkerMessage\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x14.weir.v1.WorkerHelloR\x05hello\x120\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x12.weir.v1.HeartbeatR\theartbeat\x124\n" +
@@ -1970,7 +2079,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xa9\x02\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xd4\x02\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -1984,7 +2093,19 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vcache_scope\x18\v \x01(\tR\n" +
 	"cacheScope\x12\x19\n" +
 	"\bleash_ms\x18\n" +
-	" \x01(\x03R\aleashMs\"c\n" +
+	" \x01(\x03R\aleashMs\x12)\n" +
+	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\"\xc6\x02\n" +
+	"\n" +
+	"GrantFiles\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
+	"\x06inputs\x18\x02 \x03(\tR\x06inputs\x12(\n" +
+	"\x10max_upload_bytes\x18\x03 \x01(\x03R\x0emaxUploadBytes\x12(\n" +
+	"\x10max_upload_files\x18\x04 \x01(\x03R\x0emaxUploadFiles\x128\n" +
+	"\fshare_caches\x18\x05 \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12(\n" +
+	"\x10cleared_at_lease\x18\x06 \x01(\x04R\x0eclearedAtLease\x12\x1d\n" +
+	"\n" +
+	"read_scope\x18\a \x01(\tR\treadScope\x121\n" +
+	"\x15read_cleared_at_lease\x18\b \x01(\x04R\x12readClearedAtLease\"c\n" +
 	"\x04Stop\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12+\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x13.weir.v1.StopReasonR\x06reason\x12\x18\n" +
@@ -2054,7 +2175,7 @@ func file_weir_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
 var file_weir_v1_worker_proto_goTypes = []any{
 	(StopReason)(0),         // 0: weir.v1.StopReason
 	(*WorkerMessage)(nil),   // 1: weir.v1.WorkerMessage
@@ -2071,22 +2192,24 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Welcome)(nil),         // 12: weir.v1.Welcome
 	(*Redirect)(nil),        // 13: weir.v1.Redirect
 	(*Grant)(nil),           // 14: weir.v1.Grant
-	(*Stop)(nil),            // 15: weir.v1.Stop
-	(*HeartbeatAck)(nil),    // 16: weir.v1.HeartbeatAck
-	(*FinishAck)(nil),       // 17: weir.v1.FinishAck
-	(*Probe)(nil),           // 18: weir.v1.Probe
-	(*LogUp)(nil),           // 19: weir.v1.LogUp
-	(*LogHello)(nil),        // 20: weir.v1.LogHello
-	(*LogOffer)(nil),        // 21: weir.v1.LogOffer
-	(*LogChunk)(nil),        // 22: weir.v1.LogChunk
-	(*LogEnd)(nil),          // 23: weir.v1.LogEnd
-	(*LogDown)(nil),         // 24: weir.v1.LogDown
-	(*LogAck)(nil),          // 25: weir.v1.LogAck
-	(*PrunedHint)(nil),      // 26: weir.v1.PrunedHint
-	(*Label)(nil),           // 27: weir.v1.Label
-	(*Revision)(nil),        // 28: weir.v1.Revision
-	(*Disk)(nil),            // 29: weir.v1.Disk
-	(*Outcome)(nil),         // 30: weir.v1.Outcome
+	(*GrantFiles)(nil),      // 15: weir.v1.GrantFiles
+	(*Stop)(nil),            // 16: weir.v1.Stop
+	(*HeartbeatAck)(nil),    // 17: weir.v1.HeartbeatAck
+	(*FinishAck)(nil),       // 18: weir.v1.FinishAck
+	(*Probe)(nil),           // 19: weir.v1.Probe
+	(*LogUp)(nil),           // 20: weir.v1.LogUp
+	(*LogHello)(nil),        // 21: weir.v1.LogHello
+	(*LogOffer)(nil),        // 22: weir.v1.LogOffer
+	(*LogChunk)(nil),        // 23: weir.v1.LogChunk
+	(*LogEnd)(nil),          // 24: weir.v1.LogEnd
+	(*LogDown)(nil),         // 25: weir.v1.LogDown
+	(*LogAck)(nil),          // 26: weir.v1.LogAck
+	(*PrunedHint)(nil),      // 27: weir.v1.PrunedHint
+	(*Label)(nil),           // 28: weir.v1.Label
+	(*Revision)(nil),        // 29: weir.v1.Revision
+	(*Disk)(nil),            // 30: weir.v1.Disk
+	(*Outcome)(nil),         // 31: weir.v1.Outcome
+	(CacheSharing)(0),       // 32: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2095,40 +2218,42 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	4,  // 3: weir.v1.WorkerMessage.status:type_name -> weir.v1.WorkerStatus
 	7,  // 4: weir.v1.WorkerMessage.probe_reply:type_name -> weir.v1.ProbeReply
 	8,  // 5: weir.v1.WorkerMessage.pages:type_name -> weir.v1.Page
-	26, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
-	27, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
+	27, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
+	28, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
 	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
-	28, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
-	29, // 11: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	30, // 12: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	29, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
+	30, // 11: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	31, // 12: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
 	12, // 13: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
 	13, // 14: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
 	14, // 15: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	15, // 16: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	16, // 17: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	17, // 18: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	18, // 19: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	16, // 16: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	17, // 17: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	18, // 18: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	19, // 19: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
 	11, // 20: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
 	10, // 21: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	26, // 22: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	0,  // 23: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	30, // 24: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	20, // 25: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	21, // 26: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	22, // 27: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	23, // 28: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 29: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	25, // 30: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 31: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	19, // 32: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 33: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	24, // 34: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	33, // [33:35] is the sub-list for method output_type
-	31, // [31:33] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	27, // 22: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	15, // 23: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	32, // 24: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	0,  // 25: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	31, // 26: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	21, // 27: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	22, // 28: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	23, // 29: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	24, // 30: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 31: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	26, // 32: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 33: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	20, // 34: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 35: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	25, // 36: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	35, // [35:37] is the sub-list for method output_type
+	33, // [33:35] is the sub-list for method input_type
+	33, // [33:33] is the sub-list for extension type_name
+	33, // [33:33] is the sub-list for extension extendee
+	0,  // [0:33] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }
@@ -2136,6 +2261,7 @@ func file_weir_v1_worker_proto_init() {
 	if File_weir_v1_worker_proto != nil {
 		return
 	}
+	file_weir_v1_bundle_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_worker_proto_msgTypes[3].OneofWrappers = []any{}
 	type x struct{}
@@ -2144,7 +2270,7 @@ func file_weir_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_worker_proto_rawDesc), len(file_weir_v1_worker_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   26,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

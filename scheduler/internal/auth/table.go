@@ -36,6 +36,15 @@ var methodRules = map[string]rule{
 	pb.JobService_WatchSettled_FullMethodName: {may: readers},
 	pb.JobService_WatchEvents_FullMethodName:  {may: readers},
 
+	pb.FileService_BeginUpload_FullMethodName:  {may: operators | Submit | Worker},
+	pb.FileService_PutPiece_FullMethodName:     {may: operators | Submit | Worker | Node},
+	pb.FileService_CommitUpload_FullMethodName: {may: operators | Submit | Worker},
+	pb.FileService_FindBundle_FullMethodName:   {may: readers | Worker},
+	pb.FileService_GetPiece_FullMethodName:     {may: readers | Worker | Node},
+	pb.FileService_SignPiece_FullMethodName:    {may: readers | Worker},
+	pb.FileService_ListCaches_FullMethodName:   {may: readers},
+	pb.FileService_ClearCaches_FullMethodName:  {may: operators | Submit, change: true},
+
 	pb.AdminService_AdminInit_FullMethodName:        {may: Node, change: true},
 	pb.AdminService_CreatePool_FullMethodName:       {may: operators, change: true}, // with a worker capability: admin only
 	pb.AdminService_UpdatePool_FullMethodName:       {may: operators, change: true},
@@ -48,6 +57,7 @@ var methodRules = map[string]rule{
 	pb.AdminService_SetClientRate_FullMethodName:    {may: operators, change: true},
 	pb.AdminService_SetClientLimit_FullMethodName:   {may: operators, change: true},
 	pb.AdminService_SetCacheGroup_FullMethodName:    {may: operators, change: true},
+	pb.AdminService_SetCacheReader_FullMethodName:   {may: operators, change: true},
 	pb.AdminService_SetAllowance_FullMethodName:     {may: operators, change: true},
 	pb.AdminService_ListClients_FullMethodName:      {may: operators | Read},
 	pb.AdminService_CreateCapability_FullMethodName: {may: Admin, change: true},
@@ -90,6 +100,7 @@ var methodRules = map[string]rule{
 	pb.NodeService_ReplicateLogs_FullMethodName: {may: Node},
 	pb.NodeService_LogStatus_FullMethodName:     {may: Node},
 	pb.NodeService_WorkerPage_FullMethodName:    {may: Node},
+	pb.NodeService_MissingPieces_FullMethodName: {may: Node},
 }
 
 // Allowed returns the kinds that may call a method (/package.Service/Method), and false if the
