@@ -69,7 +69,7 @@ func newWorker(e *env) *cobra.Command {
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
-		"Which jobs it runs, and how", allow + " job-user pass-env git-credentials",
+		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials",
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit",
 	}, ofEngines, []string{
