@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -32,6 +33,9 @@ func (s *Source) Checkout(ctx context.Context, r Request, p Place, log io.Writer
 	steps := []func(context.Context) error{func(ctx context.Context) error { return w.checkOutCommit(ctx, commits[0]) }}
 	for _, commit := range commits[1:] {
 		steps = append(steps, func(ctx context.Context) error { return w.mergeCommit(ctx, commits[0], commit) })
+	}
+	if r.Bare && len(commits) > 1 {
+		steps = append(steps, w.cutHistory)
 	}
 	for _, step := range append(steps, w.updateSubmodules) {
 		if err := step(ctx); err != nil {
@@ -110,16 +114,19 @@ func (w *worktree) runInCheckout(ctx context.Context, log io.Writer, args ...str
 }
 
 func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string, args ...string) (said string, ok bool, err error) {
-	var filters []string
+	settings := []string{fmt.Sprint("checkout.workers=", min(runtime.GOMAXPROCS(0), maxCheckoutWorkers))}
 	if w.lfs {
-		filters = lfsFilters
+		settings = append(settings, lfsFilters...)
 	}
-	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: filters, env: []string{
+	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: settings, env: []string{
 		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
 		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
 		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,
 	}})
 }
+
+// maxCheckoutWorkers limits the processes that write the files of one checkout.
+const maxCheckoutWorkers = 8
 
 // mergeDate is the date of every merge, so that the same commits always give the same merge.
 const mergeDate = "2000-01-01T00:00:00Z"

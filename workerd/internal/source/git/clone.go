@@ -35,6 +35,7 @@ type clone struct {
 	brokenFetches int  // fetches that the server interrupted
 
 	commits    []string        // requested commits, with tags resolved
+	ancestry   ancestry        // what a checkout without history gets; nil for others
 	serverRefs []ref           // the server's branches and tags, as far as the job needs them
 	head       string          // the server's default branch, as refs/heads/NAME; may be empty
 	lfsFiles   map[string]bool // hashes of the commits' files in Git LFS
@@ -74,7 +75,7 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 			return nil, err
 		}
 		lacking, err := c.refspecsToFetch(ctx, r)
-		if err == nil && len(lacking) == 0 {
+		if err == nil && len(lacking) == 0 && !c.needsRepack() {
 			c.metrics.hits.Inc()
 			return unlock, nil
 		}
@@ -87,7 +88,10 @@ func (c *clone) lockUpToDate(ctx context.Context, r Request, rebuild bool) (unlo
 	if err != nil {
 		return nil, err
 	}
-	if err := c.repairAndFetch(ctx, r, rebuild); err != nil {
+	if err = c.repairAndFetch(ctx, r, rebuild); err == nil {
+		err = c.tidyPacks(ctx)
+	}
+	if err != nil {
 		unlock()
 		return nil, err
 	}
@@ -171,7 +175,11 @@ func (c *clone) ensureCreated(ctx context.Context) error {
 	return nil
 }
 
-var looseObjects = regexp.MustCompile(`^objects/[0-9a-f]{2}$`)
+var (
+	looseObjects = regexp.MustCompile(`^objects/[0-9a-f]{2}$`)
+	// stalePackFile matches the temporary files of git fetch and git repack.
+	stalePackFile = regexp.MustCompile(`^objects/(.*/)?(tmp_.*|\.tmp-.*|.*\.keep)$`)
+)
 
 func (c *clone) removeStaleFiles() error {
 	return filepath.WalkDir(c.bare, func(path string, d fs.DirEntry, err error) error {
@@ -184,8 +192,7 @@ func (c *clone) removeStaleFiles() error {
 			return fs.SkipDir
 		case d.IsDir():
 			return nil
-		case strings.HasSuffix(name, ".lock"), name == "gc.pid",
-			strings.HasPrefix(name, "objects/") && strings.HasPrefix(d.Name(), "tmp_"):
+		case strings.HasSuffix(name, ".lock"), name == "gc.pid", stalePackFile.MatchString(name):
 			if err := os.Remove(path); err != nil {
 				return fmt.Errorf("repair clone: %w", err)
 			}

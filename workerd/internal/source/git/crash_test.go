@@ -5,7 +5,6 @@ package git
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -124,37 +123,4 @@ func TestCancelledFetch(t *testing.T) {
 	}
 	s.before.Store(nil)
 	b.mustCheckout(t, r.url, commit)
-}
-
-func TestMaintain(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
-	s, b := newServer(t), newFixture(t)
-	r := s.repo(t, "project")
-	first := r.commitAndPush("file", "0")
-	b.mustCheckout(t, r.url, first)
-	clone := b.cloneDir(t)
-	last, ref := first, "refs/weir/last"
-	for i := range 21 { // packs, as so many fetches leave them
-		next := fmt.Sprintf("commit %s\ncommitter a <a@b> 1 +0000\ndata 0\nfrom %s\nM 100644 inline file\ndata 2\n%02d\n", ref, last, i+1)
-		r.gitWithInput(strings.NewReader(next), "--git-dir="+clone, "-c", "fastimport.unpackLimit=0", "fast-import", "--quiet")
-		last = r.git("--git-dir="+clone, "rev-parse", ref)
-	}
-	packs := func() int {
-		files, _ := filepath.Glob(filepath.Join(b.cloneDir(t), "objects/pack/*.pack"))
-		return len(files)
-	}
-	before := packs()
-	if err := b.Maintain(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if after := packs(); after >= before || after == 0 {
-		t.Errorf("%d packs became %d", before, after)
-	}
-	for commit, content := range map[string]string{first: "0", last: "21"} {
-		dir, log := b.mustCheckout(t, r.url, commit)
-		wantFile(t, dir, "file", content)
-		if strings.Contains(log, "Fetching") {
-			t.Errorf("the commit of %s was lost", content)
-		}
-	}
 }

@@ -70,7 +70,11 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 	if err := c.exportTo(ctx, r, gitDir); err != nil {
 		return nil, err
 	}
-	return c.listSubmodules(ctx, c.commits)
+	modules, err := c.listSubmodules(ctx, c.commits)
+	if err != nil {
+		return nil, err
+	}
+	return modules, c.addBaseLinks(ctx, modules)
 }
 
 // buildSubmodule makes a submodule's repository below dir, where git expects it.
@@ -109,6 +113,6 @@ func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 	if err != nil {
 		return err
 	}
-	bare := parent.Bare || m.shallow
-	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !bare}, gitDir, depth)
+	bare := parent.Bare || m.shallow && len(m.commits) == 1 // a merge with history compares the commits in theirs
+	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow}, gitDir, depth)
 }

@@ -5,7 +5,7 @@
 // second clone. Clones repair themselves after a crash. Together they stay within a limit: the
 // least recently used ones are removed, but none that is in use.
 //
-// A checkout shares no files with a clone. The worker's rights are only used to fetch and pack,
+// A checkout shares no files with a clone. The worker's rights are only used to fetch and copy,
 // in clones that no job can access and without hooks, filters or configuration from a
 // repository. Everything else runs with the job's rights.
 //

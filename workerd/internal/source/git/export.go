@@ -8,24 +8,17 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
-// exportTo copies the commits and their history to a repository at gitDir, as one pack. It
-// creates the repository if necessary. The copy shares no files with the clone.
-func (c *clone) exportTo(ctx context.Context, r Request, gitDir string) error {
-	var wanted []string
-	if !r.needsHistory() { // the clone may have it from other jobs
-		wanted = append(wanted, "--shallow "+c.commits[0])
-	}
-	wanted = append(wanted, r.Commits...)
+// exportTo copies the commits to a repository at gitDir, which it creates if necessary. The copy
+// shares no files with the clone.
+func (c *clone) exportTo(ctx context.Context, r Request, gitDir string) (err error) {
+	var refs []ref
 	if _, err := os.Lstat(gitDir); err != nil {
-		refs, err := c.exportedRefs(ctx, r)
-		if err != nil {
+		if refs, err = c.exportedRefs(ctx, r); err != nil {
 			return err
-		}
-		for _, ref := range refs {
-			wanted = append(wanted, ref.hash)
 		}
 		if err = c.initRepository(ctx, r.URL, gitDir); err == nil {
 			err = c.writeRefs(gitDir, refs)
@@ -34,13 +27,39 @@ func (c *clone) exportTo(ctx context.Context, r Request, gitDir string) error {
 			return fmt.Errorf("make checkout: %w", err)
 		}
 	}
-	if err := c.writeShallowFile(ctx, r, gitDir); err != nil {
-		return err
-	}
 	if err := c.exportLFS(gitDir); err != nil {
 		return err
 	}
-	return c.packObjects(ctx, wanted, gitDir)
+	if r.Bare {
+		return c.exportWithoutHistory(ctx, r, refs, gitDir)
+	}
+	if err := c.copyShallowBoundary(ctx, r, gitDir); err != nil {
+		return err
+	}
+	return c.copyPacks(ctx, gitDir)
+}
+
+// exportWithoutHistory packs only the commits, their merge bases and some tags, whatever else the clone has.
+func (c *clone) exportWithoutHistory(ctx context.Context, r Request, tags []ref, gitDir string) (err error) {
+	if c.ancestry, err = c.findAncestry(ctx); err != nil {
+		return err
+	}
+	if len(c.commits) > 1 {
+		err = c.writeGrafts(gitDir)
+	} else {
+		err = appendToFile(filepath.Join(gitDir, "shallow"), c.commits[0]+"\n")
+	}
+	if err != nil {
+		return fmt.Errorf("make checkout: %w", err)
+	}
+	var wanted []string
+	for _, commit := range c.ancestry.commits() {
+		wanted = append(wanted, "--shallow "+commit)
+	}
+	for _, tag := range tags {
+		wanted = append(wanted, tag.hash)
+	}
+	return c.packObjects(ctx, slices.Concat(wanted, c.ancestry.commits(), r.Commits), gitDir)
 }
 
 // initRepository makes an empty repository.
@@ -70,8 +89,8 @@ func appendToFile(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// packObjects copies commits and refs, with their history, to another repository. Git writes the files
-// itself, since the two may be on different disks.
+// packObjects copies objects to another repository. Git writes the files itself, since the two may be
+// on different disks. The pack lasts for one job, so git spends no time on making it small.
 func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string) error {
 	input, err := c.tempInputFile(strings.Join(hashes, "\n") + "\n")
 	if err != nil {
@@ -81,16 +100,11 @@ func (c *clone) packObjects(ctx context.Context, hashes []string, gitDir string)
 	objects := filepath.Join(gitDir, "objects")
 	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input,
 		env:  []string{"GIT_DIR=" + c.bare, "GIT_OBJECT_DIRECTORY=" + objects, "GIT_ALTERNATE_OBJECT_DIRECTORIES=" + quoteForGit(filepath.Join(c.bare, "objects"))},
-		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", filepath.Join(objects, "pack", "pack")}})
-	switch {
-	case err != nil:
-		return err
-	case ok:
-		return nil
-	case classifyFault(said) == faultMachine:
-		return fmt.Errorf("copy history to the checkout: %s", errorLine(said))
+		args: []string{"pack-objects", "-q", "--revs", "--delta-base-offset", "--window=0", "--compression=0", filepath.Join(objects, "pack", "pack")}})
+	if err == nil && !ok {
+		err = packingError(said, "copy commits to the checkout")
 	}
-	return fmt.Errorf("%w: %s", errDamaged, errorLine(said))
+	return err
 }
 
 // quoteForGit quotes a value for git's configuration or its lists of paths.

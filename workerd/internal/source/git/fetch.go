@@ -63,9 +63,9 @@ func (c *clone) fetchRefs(ctx context.Context, refs []string) (said string, ok b
 }
 
 // listCommand returns the command that lists refs on the server.
-func (c *clone) listCommand(list io.Writer, options []string, patterns ...string) command {
+func (c *clone) listCommand(list io.Writer, options []string) command {
 	return command{dir: c.dir, log: list, ssh: usesSSH(c.url), env: []string{"GIT_CEILING_DIRECTORIES=" + filepath.Dir(c.dir)},
-		args: slices.Concat([]string{"ls-remote", "--quiet"}, options, []string{"--end-of-options", c.url}, patterns)}
+		args: slices.Concat([]string{"ls-remote", "--quiet"}, options, []string{"--end-of-options", c.url})}
 }
 
 // usesSSH reports whether git uses ssh for an address.

@@ -43,10 +43,11 @@ var settings = []string{
 	"core.hooksPath=/dev/null",
 	"core.fsmonitor=false",
 	"advice.detachedHead=false",
+	"advice.graftFileDeprecated=false",
 	"fetch.unpackLimit=1", // packs appear complete or not at all, even after a crash
 	"fetch.recurseSubmodules=false",
 	"core.fsync=-reference", // there may be thousands of tags; one that a crash loses is fetched again
-	"gc.auto=0",             // Maintain does this
+	"gc.auto=0",             // tidyPacks does this
 	"maintenance.auto=false",
 }
 

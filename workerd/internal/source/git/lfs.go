@@ -167,10 +167,27 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 }
 
 // usesLFS reports whether the commits have the attribute that git lfs track writes.
-func (c *clone) usesLFS(ctx context.Context) (uses bool, err error) {
-	args := append([]string{"grep", "--quiet", "--fixed-strings", "-e", "filter=lfs"}, c.commits...)
-	_, uses, err = c.runInClone(ctx, append(args, "--", ":(glob)**/.gitattributes")...)
-	return uses, err
+func (c *clone) usesLFS(ctx context.Context) (bool, error) {
+	const attributes = ":(glob)**/.gitattributes"
+	for _, commit := range c.commits {
+		// A search reads every tree, but a comparison only those that differ.
+		if known := c.recall().withoutLFS; known != "" {
+			if _, same, err := c.runInClone(ctx, "diff-tree", "--quiet", "-r", known, commit, "--", attributes); err != nil {
+				return false, err
+			} else if same {
+				c.remember(func(m *memo) { m.withoutLFS = commit })
+				continue
+			}
+		}
+		said, uses, err := c.runInClone(ctx, "grep", "--quiet", "--fixed-strings", "-e", "filter=lfs", commit, "--", attributes)
+		if err != nil || uses {
+			return uses, err
+		}
+		if said == "" { // the search did not fail
+			c.remember(func(m *memo) { m.withoutLFS = commit })
+		}
+	}
+	return false, nil
 }
 
 // listLFSFiles adds a commit's files to c.files, and returns how many the clone does not have.

@@ -74,10 +74,15 @@ func TestMergeOfMovedSubmodules(t *testing.T) {
 	main := move("main", versions[1])
 	r.branchOff(base)
 	topic := move("topic", versions[2])
-	dir, _ := b.mustCheckout(t, r.url, main, topic)
-	wantFile(t, dir, "lib/file", "3")
-
 	lost := move("topic", strings.Repeat("e", 40))
-	dir, _ = b.mustCheckout(t, r.url, lost, move("topic", versions[1]))
-	wantFile(t, dir, "lib/file", "2")
+	back := move("topic", versions[1])
+	for _, b.bare = range []bool{false, true} {
+		dir, _ := b.mustCheckout(t, r.url, main, topic)
+		wantFile(t, dir, "lib/file", "3")
+		if n := gitOutput(t, dir+"/lib", "rev-list", "--count", "HEAD"); (n == "1") != b.bare {
+			t.Errorf("without history is %v: the submodule has %s commits", b.bare, n)
+		}
+		dir, _ = b.mustCheckout(t, r.url, lost, back)
+		wantFile(t, dir, "lib/file", "2")
+	}
 }

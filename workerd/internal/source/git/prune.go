@@ -23,6 +23,10 @@ import (
 // after a crash.
 const removingSuffix = ".gone"
 
+// Maintain prunes clones above the limit, which may have been in use at the last fetch. Call it about
+// once an hour.
+func (s *Source) Maintain(ctx context.Context) error { return s.pruneToLimit(ctx) }
+
 // pruneToLimit removes the least recently used clones until the others fit the limit. It keeps clones
 // in use, and the last one used: otherwise, a repository above the limit would be fetched for
 // each of its jobs.
@@ -153,6 +157,7 @@ func (s *Source) removeIfUnused(ctx context.Context, bare string) (removed bool,
 		return false, err
 	}
 	defer unlock()
+	s.forgetClone(bare)
 	err = os.Rename(bare, bare+removingSuffix)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
@@ -188,7 +193,7 @@ func (s *Source) removeIncompleteClones() error {
 // cloneName matches the names that cloneOf and withoutHistory give.
 var cloneName = regexp.MustCompile(`^[A-Za-z0-9_.-]{0,40}-[0-9a-f]{24}(-shallow)?\.git$`)
 
-// listClones returns the clones whose names have a suffix. The worker repacks and removes only
+// listClones returns the clones whose names have a suffix. The worker removes only
 // these: any other repository in the directory is somebody else's.
 func (s *Source) listClones(suffix string) (dirs []string, err error) {
 	entries, err := os.ReadDir(s.dir)

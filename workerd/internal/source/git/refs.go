@@ -48,9 +48,10 @@ func sortRefs(refs []ref) []ref {
 // refList reads the output of git ls-remote and git show-ref: lines with HASH NAME. The line
 // after an annotated tag has the tag's target and a NAME that ends with ^{}.
 type refList struct {
-	refs []ref
-	head string // the default branch
-	rest []byte // an incomplete line
+	refs   []ref
+	head   string // the default branch
+	others int    // refs that are neither branches nor tags
+	rest   []byte // an incomplete line
 }
 
 func (l *refList) Write(p []byte) (int, error) {
@@ -76,6 +77,7 @@ func (l *refList) addLine(line string) {
 	}
 	hash, name, _ := strings.Cut(strings.Replace(line, "\t", " ", 1), " ")
 	if !isHash(hash) || !strings.HasPrefix(name, tagPrefix) && !strings.HasPrefix(name, branchPrefix) {
+		l.others++
 		return
 	}
 	if tag, peeled := strings.CutSuffix(name, "^{}"); !peeled {
@@ -83,26 +85,6 @@ func (l *refList) addLine(line string) {
 	} else if n := len(l.refs); n > 0 && l.refs[n-1].name == tag {
 		l.refs[n-1].target = hash
 	}
-}
-
-// listServerRefs asks the server for the refs that the job may look at.
-func (c *clone) listServerRefs(ctx context.Context, r Request) error {
-	if !r.Tags {
-		return nil
-	}
-	var list refList
-	cmd := c.listCommand(&list, []string{"--tags"})
-	if r.needsBranches() {
-		cmd = c.listCommand(&list, []string{"--symref"}, "HEAD", branchPrefix+"*", tagPrefix+"*")
-	}
-	said, ok, err := c.contactServer(ctx, cmd)
-	if err == nil && !ok {
-		if err = c.diagnoseServer(ctx, said); err == nil {
-			err = c.recordBrokenFetch(errorLine(said))
-		}
-	}
-	c.serverRefs, c.head = sortRefs(list.refs), list.head
-	return err
 }
 
 // listOwnRefs returns the same kinds of refs from the clone.
@@ -151,7 +133,7 @@ func (c *clone) outdatedRefspecs(ctx context.Context, r Request) (refs []string,
 // exportedRefs returns the clone's refs that a checkout gets. The clone is locked.
 func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 	refs, err := c.listOwnRefs(ctx, r)
-	if !r.needsHistory() {
+	if r.Bare {
 		refs = slices.DeleteFunc(refs, func(tag ref) bool { return !tag.pointsToAny(c.commits) || !slices.Contains(c.serverRefs, tag) })
 	}
 	return refs, err

@@ -42,14 +42,11 @@ func (c *clone) hasShallowHistory() bool {
 	return err == nil
 }
 
-// writeShallowFile records in the repository at gitDir where its history is cut off.
-func (c *clone) writeShallowFile(ctx context.Context, r Request, gitDir string) error {
-	ends := c.commits
-	if r.needsHistory() {
-		var err error
-		if ends, err = c.shallowBoundary(ctx, r); err != nil || len(ends) == 0 {
-			return err
-		}
+// copyShallowBoundary records in the repository at gitDir where the server's history is cut off.
+func (c *clone) copyShallowBoundary(ctx context.Context, r Request, gitDir string) error {
+	ends, err := c.shallowBoundary(ctx, r)
+	if err != nil || len(ends) == 0 {
+		return err
 	}
 	if err := appendToFile(filepath.Join(gitDir, "shallow"), strings.Join(ends, "\n")+"\n"); err != nil {
 		return fmt.Errorf("make checkout: %w", err)

@@ -177,9 +177,6 @@ func TestFetchFromShallowServer(t *testing.T) {
 				r.serveShallow("1000")
 				history(latest, "32")
 				history(last, "30")
-				if err := b.Maintain(t.Context()); err != nil {
-					t.Error(err)
-				}
 				history(next, "31")
 			})
 		}
@@ -195,8 +192,10 @@ func TestMergeFromShallowServer(t *testing.T) {
 	side := r.commit("other", "from the side")
 	r.push("refs/heads/side")
 	r.serveShallow("2")
-	_, _, err := b.checkout(t.Context(), r.url, last, side)
-	wantFailure(t, err, "shallow clone without their common history", "--unshallow")
+	for _, b.bare = range []bool{false, true} {
+		_, _, err := b.checkout(t.Context(), r.url, last, side)
+		wantFailure(t, err, "shallow clone without their common history", "--unshallow")
+	}
 	r.serveShallow("10")
 	dir, _ := b.mustCheckout(t, r.url, last, side)
 	wantFile(t, dir, "number", "29")

@@ -40,14 +40,15 @@ type Config struct {
 type Request struct {
 	URL     string
 	Commits []string // the first is checked out, the others are merged into it
-	// Bare is set if the job does not need the history. It is then fetched only for a merge.
+	// Bare is set if the job does not need the history. The checkout then has none, and it is
+	// fetched only for a merge.
 	Bare bool
 	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
 	// or, with Bare, only the tags of its commits.
 	Tags bool
 }
 
-// needsHistory reports whether the job needs the history, or its merge does.
+// needsHistory reports whether the clone needs the history, for the job or for its merge.
 func (r Request) needsHistory() bool { return !r.Bare || len(r.Commits) > 1 }
 
 // needsBranches reports whether the checkout gets the server's branches.
@@ -72,12 +73,15 @@ type Source struct {
 
 	pruning      sync.Mutex // held to measure and remove clones
 	knownServers sync.Map   // names of the servers from which a job has got its commits
+
+	mu    sync.Mutex
+	memos map[string]memo // by the clone's directory
 }
 
 // New creates the directory of the clones, checks that git is installed, and prunes clones
 // above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics)}
+	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics), memos: map[string]memo{}}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}

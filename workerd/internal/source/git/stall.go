@@ -26,10 +26,12 @@ const (
 // contactServer runs a git command that talks to the clone's server. It ends the command with an
 // *outage.Error if the server has died.
 func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok bool, err error) {
-	if cmd.trace, err = c.tempInputFile(""); err != nil {
-		return "", false, err
+	if cmd.trace == nil {
+		if cmd.trace, err = c.tempInputFile(""); err != nil {
+			return "", false, err
+		}
+		defer cmd.trace.Close()
 	}
-	defer cmd.trace.Close()
 	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET=3")
 	return c.runWatched(ctx, cmd, c.serverName(), "objects")
 }

@@ -55,6 +55,26 @@ func (c *clone) listSubmodules(ctx context.Context, commits []string) ([]submodu
 	return all, nil
 }
 
+// addBaseLinks adds the commits that submodules have in the merge bases, if the checkout has no
+// history. Git needs them to merge a submodule that both sides have moved.
+func (c *clone) addBaseLinks(ctx context.Context, modules []submodule) error {
+	if !slices.ContainsFunc(modules, func(m submodule) bool { return len(m.commits) > 1 }) {
+		return nil
+	}
+	for _, base := range c.ancestry.commits() {
+		links, err := c.readGitlinks(ctx, base, modules)
+		if err != nil {
+			return err
+		}
+		for i, m := range modules {
+			if link := links[m.path]; link != "" && len(m.commits) > 1 && !slices.Contains(m.commits, link) {
+				modules[i].commits = append(m.commits, link)
+			}
+		}
+	}
+	return nil
+}
+
 // readGitmodules reads the .gitmodules file of a commit.
 func (c *clone) readGitmodules(ctx context.Context, commit string) (all []submodule, err error) {
 	text, ok, err := c.readGitOutput(ctx, "config", "--blob", commit+":.gitmodules", "--null", "--list")

@@ -1,0 +1,79 @@
+//go:build linux
+
+package git
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"math"
+	"regexp"
+)
+
+// maxOtherRefs is how many refs that are neither branches nor tags, such as those of pull requests,
+// cost about as much as a second request to the server.
+const maxOtherRefs = 1000
+
+// listServerRefs asks the server for the refs that the job may look at.
+//
+// git ls-remote names the default branch only if the server sends all its refs: patterns are applied
+// by the client. If the server has many others, the worker therefore asks for that branch separately.
+func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
+	if !r.Tags {
+		return nil
+	}
+	options, head := []string{"--tags"}, ""
+	if r.needsBranches() {
+		if head, err = c.traceDefaultBranch(ctx); err != nil {
+			return err
+		}
+		if options = append(options, "--heads"); head == "" {
+			options = []string{"--symref"}
+		}
+	}
+	list := refList{head: head}
+	said, ok, err := c.contactServer(ctx, c.listCommand(&list, options))
+	if err == nil && !ok {
+		if err = c.diagnoseServer(ctx, said); err == nil {
+			err = c.recordBrokenFetch(errorLine(said))
+		}
+	}
+	if list.others > maxOtherRefs {
+		c.remember(func(m *memo) { m.manyOtherRefs = true })
+	}
+	c.serverRefs, c.head = sortRefs(list.refs), list.head
+	return err
+}
+
+// tracedHead matches the server's answer for HEAD in git's packet trace, unless git has escaped a
+// character of the name.
+var tracedHead = regexp.MustCompile(`< [0-9a-f]+ HEAD symref-target:(refs/heads/[^\s\\]+)\n`)
+
+// traceDefaultBranch returns the server's default branch, or "" if all refs are to be listed instead.
+//
+// git fetch asks the server only for the refs that begin like its refspec. This refspec matches no
+// ref, so git changes nothing and the clone need not be locked.
+func (c *clone) traceDefaultBranch(ctx context.Context) (string, error) {
+	if m := c.recall(); !m.manyOtherRefs || m.headUntraced {
+		return "", nil
+	}
+	trace, err := c.tempInputFile("")
+	if err != nil {
+		return "", err
+	}
+	defer trace.Close()
+	_, ok, err := c.contactServer(ctx, command{dir: c.dir, trace: trace, env: []string{"GIT_DIR=" + c.bare}, args: []string{"fetch", "--quiet", "--dry-run",
+		"--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--refmap=", "--end-of-options", c.url, "HEAD*/none:refs/none/*"}})
+	if err != nil || !ok {
+		return "", err
+	}
+	for lines := bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64)); err == nil; {
+		var line string
+		line, err = lines.ReadString('\n')
+		if match := tracedHead.FindStringSubmatch(line); match != nil {
+			return match[1], nil
+		}
+	}
+	c.remember(func(m *memo) { m.headUntraced = true })
+	return "", nil
+}
