@@ -1,0 +1,208 @@
+package bundle
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const copyBufferBytes = 256 << 10
+
+// ErrChanged is wrapped by Pack's error about a file that is no longer what was selected.
+var ErrChanged = errors.New("it changed while it was being packed")
+
+// PackOptions are the options of Pack.
+type PackOptions struct {
+	// NoTimes keeps only what git would: no times, no hard links, and the modes 0644 and 0755.
+	// Equal content then has an equal digest.
+	NoTimes bool
+	// Progress, if set, is called often with the number of the files' bytes packed so far.
+	Progress func(bytes int64)
+}
+
+// Packed is a bundle in a scratch file. It is valid while that file is open.
+type Packed struct {
+	Manifest *pb.Manifest
+
+	file    *os.File
+	offsets []int64
+}
+
+// Piece returns the stored bytes of piece i. Several pieces may be read at once.
+func (p *Packed) Piece(i int) *io.SectionReader {
+	return io.NewSectionReader(p.file, p.offsets[i], p.Manifest.Pieces[i].StoredBytes)
+}
+
+// ReadPiece is a FetchFunc for the packed bundle.
+func (p *Packed) ReadPiece(_ context.Context, i int) ([]byte, error) {
+	stored := make([]byte, p.Manifest.Pieces[i].StoredBytes)
+	_, err := io.ReadFull(p.Piece(i), stored)
+	return stored, err
+}
+
+// Pack writes the selected entries of root to file, from its start. The caller closes and removes
+// the file, which must not be among the entries.
+func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.File, options PackOptions) (*Packed, error) {
+	pieces, err := newPieceWriter(file, estimateStreamBytes(selection))
+	if err != nil {
+		return nil, err
+	}
+	defer pieces.close()
+	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress)}
+	defer p.cursor.close()
+	offsets := make([]int64, len(selection.Entries))
+	for i, e := range selection.Entries {
+		offsets[i] = pieces.written
+		if err := p.writeEntry(ctx, options.adjustEntry(e)); err != nil {
+			return nil, err
+		}
+	}
+	if err := p.tar.Close(); err != nil {
+		return nil, err
+	}
+	if err := pieces.cutPiece(); err != nil {
+		return nil, err
+	}
+	streamPieces := pieces.started
+	record := appendIndexHeader(nil)
+	if _, err := pieces.Write(record); err != nil {
+		return nil, err
+	}
+	for i, e := range selection.Entries {
+		e = options.adjustEntry(e)
+		e.offset = offsets[i]
+		record = appendIndexEntry(record[:0], &e)
+		if _, err := pieces.Write(record); err != nil {
+			return nil, err
+		}
+	}
+	packed, err := pieces.finishPieces()
+	if err != nil {
+		return nil, err
+	}
+	m := packed.Manifest
+	m.IndexPieces, m.Files, m.Bytes = uint32(len(m.Pieces)-streamPieces), selection.Files(), p.copier.copied
+	if err := CheckManifest(m); err != nil {
+		return nil, err
+	}
+	return packed, nil
+}
+
+// estimateStreamBytes errs on the high side.
+func estimateStreamBytes(selection *Selection) int64 {
+	total := int64(trailerBytes)
+	for _, e := range selection.Entries {
+		total += e.Size + 5*blockBytes + 2*int64(len(e.Name)+len(e.Link))
+	}
+	return total
+}
+
+func (o PackOptions) adjustEntry(e Entry) Entry {
+	if !o.NoTimes {
+		return e
+	}
+	e.ModTime = time.Time{}
+	if e.Type == HardLink {
+		e.Type, e.Link = File, ""
+	}
+	switch {
+	case e.Type == Symlink:
+	case e.Type == Dir || e.Mode&0o100 != 0:
+		e.Mode = 0o755
+	default:
+		e.Mode = 0o644
+	}
+	return e
+}
+
+type packer struct {
+	cursor *cursor
+	tar    *tar.Writer
+	copier *copier
+}
+
+func (p *packer) writeEntry(ctx context.Context, e Entry) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	err := p.tar.WriteHeader(e.tarHeader())
+	if err == nil && e.Type == File {
+		err = p.writeContent(ctx, &e)
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) || errors.Is(err, io.ErrUnexpectedEOF) {
+		err = ErrChanged
+	}
+	if err == nil {
+		err = p.tar.Flush()
+	}
+	return describeError("pack", e.Name, err)
+}
+
+func (p *packer) writeContent(ctx context.Context, e *Entry) error {
+	dir, base, err := p.cursor.enterParent(e.Name)
+	if err != nil {
+		return err
+	}
+	before, err := dir.Lstat(base)
+	if err != nil {
+		return err
+	}
+	if !before.Mode().IsRegular() || before.Size() != e.Size {
+		return ErrChanged
+	}
+	f, err := dir.OpenFile(base, os.O_RDONLY|openNonblocking, 0)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if err := p.copier.copyBytes(ctx, p.tar, f, e.Size); err != nil {
+		return err
+	}
+	// This also finds a link or pipe that took the file's place just before it was opened.
+	after, err := f.Stat()
+	if err == nil && (!os.SameFile(before, after) || !after.Mode().IsRegular() || after.Size() != e.Size) {
+		return ErrChanged
+	}
+	return err
+}
+
+// copier copies the content of files through one buffer, and reports its progress.
+type copier struct {
+	buffer   []byte
+	copied   int64
+	progress func(int64)
+}
+
+func newCopier(progress func(int64)) *copier {
+	return &copier{buffer: make([]byte, copyBufferBytes), progress: progress}
+}
+
+func (c *copier) copyBytes(ctx context.Context, w io.Writer, r io.Reader, size int64) error {
+	for size > 0 {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		n, err := io.ReadFull(r, c.buffer[:min(size, copyBufferBytes)])
+		if err == io.EOF {
+			err = io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return err
+		}
+		if _, err := w.Write(c.buffer[:n]); err != nil {
+			return err
+		}
+		size -= int64(n)
+		c.copied += int64(n)
+		if c.progress != nil {
+			c.progress(c.copied)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,166 @@
+package bundle
+
+import (
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// maxAlternatives bounds what the braces of a pattern expand to, as matching tries each.
+const maxAlternatives = 1024
+
+type pattern struct {
+	text     string // as given
+	glob     string
+	parts    []string
+	namesGit bool
+	matched  bool
+}
+
+// CheckPattern returns an error unless text is a valid pattern. Patterns are relative paths with
+// slashes, and may contain *, ?, [a-z], {a,b}, and ** for any number of directories. A pattern
+// that matches a directory also matches everything in it. One that begins with ! excludes what
+// it matches, wherever it stands in a list.
+func CheckPattern(text string) error {
+	glob := strings.TrimPrefix(text, "!")
+	switch {
+	case glob == "":
+		return fmt.Errorf("pattern %q is empty: name a file or directory", text)
+	case len(glob) > maxNameBytes:
+		return fmt.Errorf("pattern %.40q... is longer than %d bytes", text, maxNameBytes)
+	case glob[0] == '/':
+		return fmt.Errorf("pattern %q is an absolute path: use a relative one", text)
+	case hasComponent(glob, ".."):
+		return fmt.Errorf(`pattern %q contains "..": patterns cannot leave their directory`, text)
+	case strings.Contains(glob, "\x00") || !doublestar.ValidatePattern(path.Clean(glob)):
+		return fmt.Errorf("pattern %q is not valid: check its brackets, braces and backslashes", text)
+	}
+	alternatives := 1
+	for _, group := range strings.Split(glob, "{")[1:] {
+		if alternatives *= strings.Count(group, ",") + 1; alternatives > maxAlternatives {
+			return fmt.Errorf("pattern %q has too many alternatives: split it into several patterns", text)
+		}
+	}
+	return nil
+}
+
+// matches reports whether p matches name or a directory above it. A pattern also matches the name
+// that it spells, so that "app/[id].js" needs no escapes.
+func (p *pattern) matches(name string) bool {
+	if p.glob == "." || isWithin(name, p.glob) {
+		return true
+	}
+	for ; name != ""; name, _ = splitName(name) {
+		if doublestar.MatchUnvalidated(p.glob, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// canMatchBelow reports whether p might match something in dir.
+func (p *pattern) canMatchBelow(dir string) bool {
+	parts := p.parts
+	for name := range strings.SplitSeq(dir, "/") {
+		if len(parts) == 0 {
+			return false
+		}
+		// A part is not valid on its own if a slash stood between braces or brackets.
+		if strings.Contains(parts[0], "**") || !doublestar.ValidatePattern(parts[0]) {
+			return true
+		}
+		if parts[0] != name && !doublestar.MatchUnvalidated(parts[0], name) {
+			return false
+		}
+		parts = parts[1:]
+	}
+	return len(parts) > 0
+}
+
+// patternSet decides which names a list of patterns selects.
+type patternSet struct {
+	include, exclude []*pattern
+	hideGit          bool // only a pattern that names .git matches it
+}
+
+func parsePatterns(texts []string) (*patternSet, error) {
+	set := &patternSet{}
+	for _, text := range texts {
+		if err := CheckPattern(text); err != nil {
+			return nil, err
+		}
+		glob, excludes := strings.CutPrefix(text, "!")
+		glob = path.Clean(glob)
+		words := strings.FieldsFunc(glob, func(r rune) bool { return strings.ContainsRune("/{,}", r) })
+		p := &pattern{text: text, glob: glob, parts: strings.Split(glob, "/"), namesGit: slices.Contains(words, ".git")}
+		if excludes {
+			set.exclude = append(set.exclude, p)
+		} else {
+			set.include = append(set.include, p)
+		}
+	}
+	return set, nil
+}
+
+// classify says whether name is selected, and whether to search in it if it is a directory.
+func (s *patternSet) classify(name string) (selected, search bool) {
+	if slices.ContainsFunc(s.exclude, func(p *pattern) bool { return p.matches(name) }) {
+		return false, false
+	}
+	hidden := s.hideGit && hasComponent(name, ".git")
+	for _, p := range s.include {
+		switch {
+		case hidden && !p.namesGit, selected && p.matched:
+		case p.matches(name):
+			p.matched, selected, search = true, true, true
+		case !search:
+			search = p.canMatchBelow(name)
+		}
+	}
+	return selected, search
+}
+
+// listUnmatched returns the patterns that have selected nothing.
+func (s *patternSet) listUnmatched() []string {
+	var texts []string
+	for _, p := range s.include {
+		if !p.matched {
+			texts = append(texts, p.text)
+		}
+	}
+	return texts
+}
+
+// Filter returns the entries that Unpack would write for these patterns, with the directories
+// above them, and the patterns that match nothing.
+func Filter(entries []Entry, patterns []string) (selected []Entry, unmatched []string, err error) {
+	marks, unmatched, err := markEntries(entries, patterns)
+	for i, marked := range marks {
+		if marked {
+			selected = append(selected, entries[i])
+		}
+	}
+	return selected, unmatched, err
+}
+
+func markEntries(entries []Entry, patterns []string) (marks []bool, unmatched []string, err error) {
+	set, err := parsePatterns(patterns)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(set.include) == 0 {
+		set.include = []*pattern{{glob: ".", matched: true}}
+	}
+	marks = make([]bool, len(entries))
+	var next string // the marked entry that follows
+	for i := len(entries) - 1; i >= 0; i-- {
+		name := entries[i].Name
+		if selected, _ := set.classify(name); selected || isWithin(next, name) {
+			marks[i], next = true, name
+		}
+	}
+	return marks, set.listUnmatched(), nil
+}

@@ -1,0 +1,124 @@
+package bundle
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+)
+
+// decoderSlack is the room beyond the end of a piece that the decoder's fast path needs.
+const decoderSlack = 64
+
+// pieceReader reads some pieces of a bundle in order, and fetches the next few in the background.
+type pieceReader struct {
+	position int64 // in all pieces, uncompressed; the caller may move it forward to a planned piece
+	err      error // why a piece could not be read
+
+	ctx      context.Context
+	cancel   context.CancelFunc
+	reader   *Reader
+	decoder  *zstd.Decoder
+	plan     []int      // the pieces to read
+	slots    []readSlot // a ring: plan[i] uses slot i%len(slots)
+	started  int
+	consumed int
+	current  []byte
+	end      int64 // of current
+}
+
+type readSlot struct {
+	plain   []byte
+	err     error
+	loading sync.WaitGroup
+}
+
+// planRange adds the pieces that hold the bytes from start to end. Ranges must ascend.
+func (r *Reader) planRange(plan []int, start, end int64) []int {
+	piece, found := slices.BinarySearch(r.starts, start)
+	if !found {
+		piece--
+	}
+	if len(plan) > 0 {
+		piece = max(piece, plan[len(plan)-1]+1)
+	}
+	for ; r.starts[piece] < end; piece++ {
+		plan = append(plan, piece)
+	}
+	return plan
+}
+
+func (r *Reader) openPieces(ctx context.Context, plan []int) (*pieceReader, error) {
+	largest := int64(usualPieceBytes)
+	for _, piece := range plan {
+		largest = max(largest, r.manifest.Pieces[piece].PlainBytes, r.manifest.Pieces[piece].StoredBytes)
+	}
+	slots := int(max(2, bufferedBytes/largest))
+	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(slots),
+		zstd.WithDecoderMaxMemory(MaxPieceBytes), zstd.WithDecodeAllCapLimit(true))
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	return &pieceReader{ctx: ctx, cancel: cancel, reader: r, decoder: decoder, plan: plan, slots: make([]readSlot, slots)}, nil
+}
+
+func (p *pieceReader) Read(data []byte) (int, error) {
+	for p.err == nil && p.position >= p.end {
+		if p.consumed == len(p.plan) {
+			return 0, io.EOF
+		}
+		p.awaitNextPiece()
+	}
+	if p.err != nil {
+		return 0, p.err
+	}
+	n := copy(data, p.current[int64(len(p.current))-(p.end-p.position):])
+	p.position += int64(n)
+	return n, nil
+}
+
+func (p *pieceReader) awaitNextPiece() {
+	for ; p.started < min(len(p.plan), p.consumed+len(p.slots)); p.started++ {
+		slot, piece := &p.slots[p.started%len(p.slots)], p.plan[p.started]
+		slot.loading.Go(func() { slot.plain, slot.err = p.loadPiece(piece, slot.plain) })
+	}
+	slot := &p.slots[p.consumed%len(p.slots)]
+	slot.loading.Wait()
+	p.current, p.end, p.err = slot.plain, p.reader.starts[p.plan[p.consumed]+1], slot.err
+	p.consumed++
+}
+
+func (p *pieceReader) loadPiece(i int, buffer []byte) ([]byte, error) {
+	if err := p.ctx.Err(); err != nil {
+		return nil, err
+	}
+	piece := p.reader.manifest.Pieces[i]
+	stored, err := p.reader.fetch(p.ctx, i)
+	if err != nil {
+		return nil, fmt.Errorf("read piece %d of the bundle: %w", i, err)
+	}
+	if digest := sha256.Sum256(stored); int64(len(stored)) != piece.StoredBytes || !bytes.Equal(digest[:], piece.Sha256) {
+		return nil, damagedf("piece %d does not match its digest", i)
+	}
+	plain, err := p.decoder.DecodeAll(stored, slices.Grow(buffer[:0], int(piece.PlainBytes)+decoderSlack))
+	if err != nil || int64(len(plain)) != piece.PlainBytes {
+		return nil, damagedf("piece %d does not decompress to its %d bytes", i, piece.PlainBytes)
+	}
+	return plain, nil
+}
+
+// Close waits for the fetches that are under way.
+func (p *pieceReader) Close() error {
+	p.cancel()
+	for i := range p.slots {
+		p.slots[i].loading.Wait()
+	}
+	p.decoder.Close()
+	return nil
+}

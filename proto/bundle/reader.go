@@ -1,0 +1,130 @@
+package bundle
+
+import (
+	"archive/tar"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"sync/atomic"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// ErrNotFile is wrapped by OpenFile's error about a directory or symbolic link.
+var ErrNotFile = errors.New("not a regular file")
+
+// FetchFunc returns the stored bytes of a piece. It is called from several goroutines at once,
+// and must return when ctx ends. Retrying is up to it; checking the digest is not.
+type FetchFunc func(ctx context.Context, piece int) ([]byte, error)
+
+// Reader reads a bundle that it does not trust. It is safe for concurrent use.
+type Reader struct {
+	manifest *pb.Manifest
+	fetch    FetchFunc
+	starts   []int64 // of each piece, uncompressed, and then the end of the last
+	entries  atomic.Pointer[[]Entry]
+}
+
+// NewReader checks the manifest. It fetches nothing yet.
+func NewReader(m *pb.Manifest, fetch FetchFunc) (*Reader, error) {
+	if err := CheckManifest(m); err != nil {
+		return nil, err
+	}
+	r := &Reader{manifest: m, fetch: fetch, starts: make([]int64, len(m.Pieces)+1)}
+	for i, p := range m.Pieces {
+		r.starts[i+1] = r.starts[i] + p.PlainBytes
+	}
+	return r, nil
+}
+
+func (r *Reader) streamBytes() int64 { return r.starts[firstIndexPiece(r.manifest)] }
+
+// Entries returns the index, which it fetches once. The caller must not change it.
+func (r *Reader) Entries(ctx context.Context) ([]Entry, error) {
+	if entries := r.entries.Load(); entries != nil {
+		return *entries, nil
+	}
+	pieces, err := r.openPieces(ctx, r.planRange(nil, r.streamBytes(), r.starts[len(r.starts)-1]))
+	if err != nil {
+		return nil, err
+	}
+	defer pieces.Close()
+	pieces.position = r.streamBytes()
+	entries, err := readIndex(pieces, r.manifest, r.streamBytes())
+	if pieces.err != nil {
+		return nil, pieces.err
+	}
+	if err != nil {
+		return nil, err
+	}
+	r.entries.Store(&entries)
+	return entries, nil
+}
+
+// OpenFile returns the content and the entry of one file, and fetches only the pieces that hold it.
+// Its error wraps fs.ErrNotExist if the bundle has no such name. The caller must close the content.
+func (r *Reader) OpenFile(ctx context.Context, name string) (io.ReadCloser, Entry, error) {
+	entries, err := r.Entries(ctx)
+	if err != nil {
+		return nil, Entry{}, err
+	}
+	i, found := findEntry(entries, name)
+	if !found {
+		return nil, Entry{}, describeError("open", name, fs.ErrNotExist)
+	}
+	e := entries[i]
+	if e.Type == HardLink {
+		i, _ = findEntry(entries, e.Link)
+	} else if e.Type != File {
+		return nil, Entry{}, describeError("open", name, ErrNotFile)
+	}
+	pieces, err := r.openPieces(ctx, r.planRange(nil, entries[i].offset, r.entryEnd(entries, i)))
+	if err != nil {
+		return nil, Entry{}, err
+	}
+	if err := r.readHeader(pieces, entries, i); err != nil {
+		_ = pieces.Close()
+		return nil, Entry{}, err
+	}
+	return struct {
+		io.Reader
+		io.Closer
+	}{io.LimitReader(pieces, e.Size), pieces}, e, nil
+}
+
+// entryEnd returns the offset after the content and padding of entry i.
+func (r *Reader) entryEnd(entries []Entry, i int) int64 {
+	if i+1 < len(entries) {
+		return entries[i+1].offset
+	}
+	return r.streamBytes() - trailerBytes
+}
+
+// readHeader checks the tar header of entry i against the index, and stops at its content.
+func (r *Reader) readHeader(pieces *pieceReader, entries []Entry, i int) error {
+	e := &entries[i]
+	content := r.entryEnd(entries, i) - e.paddedBytes()
+	pieces.position = e.offset
+	header, err := tar.NewReader(io.LimitReader(pieces, content-e.offset)).Next()
+	if pieces.err != nil {
+		return pieces.err
+	}
+	if err != nil && !errors.Is(err, tar.ErrInsecurePath) || !e.matchesHeader(header) || pieces.position != content {
+		return damagedf("its index and its content disagree about %q", e.Name)
+	}
+	return nil
+}
+
+// readTrailer checks that the tar stream ends where the index does.
+func (r *Reader) readTrailer(pieces *pieceReader) error {
+	pieces.position = r.streamBytes() - trailerBytes
+	var trailer [trailerBytes]byte
+	if _, err := io.ReadFull(pieces, trailer[:]); err != nil {
+		return err
+	}
+	if trailer != [trailerBytes]byte{} {
+		return damagedf("it has content that its index does not list")
+	}
+	return nil
+}

@@ -1,0 +1,221 @@
+package bundle
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+)
+
+// Selection lists what to pack. Making one reads no file's content.
+type Selection struct {
+	Entries   []Entry
+	Bytes     int64     // of the files
+	Unmatched []string  // patterns that matched nothing
+	Skipped   []Skipped // what cannot be packed
+}
+
+// Skipped is something that was left out. The user should be told.
+type Skipped struct {
+	Name   string
+	Reason string // such as "it is a socket"
+}
+
+func (s Skipped) String() string { return fmt.Sprintf("skipped %q: %s", s.Name, s.Reason) }
+
+// Files returns the number of entries, as a manifest and Limits count them.
+func (s *Selection) Files() int64 { return int64(len(s.Entries)) }
+
+// Fingerprint is a digest of the names, types, sizes, modes and link targets. It leaves out times,
+// because Go's build cache and others touch the files that they only read, and would seem changed
+// after every build. So it misses a file that was rewritten at the same size.
+func (s *Selection) Fingerprint() string {
+	sum := sha256.New()
+	var record []byte
+	for _, e := range s.Entries {
+		e.ModTime = time.Time{}
+		record = appendIndexEntry(record[:0], &e)
+		sum.Write(record)
+	}
+	return hex.EncodeToString(sum.Sum(nil))
+}
+
+// Match selects what the patterns match (see CheckPattern), and the directories above it. Hidden
+// files match like any others, but .git matches only a pattern that names it. Links are selected
+// as links, and never followed.
+func Match(root *os.Root, patterns []string, limits Limits) (*Selection, error) {
+	set, err := parsePatterns(patterns)
+	if err != nil {
+		return nil, err
+	}
+	set.hideGit = true
+	s := newSelector(root, limits)
+	defer s.cursor.close()
+	if err := s.walkDir("", true, set.classify); err != nil {
+		return nil, err
+	}
+	s.selection.Unmatched = set.listUnmatched()
+	return s.selection, nil
+}
+
+// All selects everything in root, including .git.
+func All(root *os.Root, limits Limits) (*Selection, error) {
+	s := newSelector(root, limits)
+	defer s.cursor.close()
+	if err := s.walkDir("", true, func(string) (bool, bool) { return true, true }); err != nil {
+		return nil, err
+	}
+	return s.selection, nil
+}
+
+type fileID struct{ device, inode uint64 }
+
+// selector builds a selection from names that arrive in order.
+type selector struct {
+	selection *Selection
+	cursor    *cursor
+	limits    Limits
+	hardLinks map[fileID]int // the first entry of each file with several names; nil to ignore them
+}
+
+func newSelector(root *os.Root, limits Limits) *selector {
+	return &selector{selection: &Selection{}, cursor: newCursor(root), limits: limits, hardLinks: map[fileID]int{}}
+}
+
+func (s *selector) walkDir(dir string, dirSelected bool, classify func(name string) (selected, search bool)) error {
+	bases, err := s.listDir(dir)
+	if errors.Is(err, fs.ErrPermission) && !dirSelected {
+		s.skipName(dir, "there is no permission to search it")
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, base := range bases {
+		name := joinName(dir, base)
+		selected, search := classify(name)
+		if !search {
+			continue
+		}
+		info, err := s.statName(name)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err == nil && selected {
+			err = s.addEntry(name, info)
+		}
+		if err == nil && info.IsDir() {
+			err = s.walkDir(name, selected, classify)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *selector) listDir(name string) ([]string, error) {
+	dir, err := s.cursor.enterDir(name)
+	if err != nil {
+		return nil, err
+	}
+	f, err := dir.Open(".")
+	if err != nil {
+		return nil, describeError("read directory", dir.Name(), err)
+	}
+	defer f.Close()
+	bases, err := f.Readdirnames(0)
+	slices.Sort(bases)
+	return bases, describeError("read directory", dir.Name(), err)
+}
+
+func (s *selector) statName(name string) (fs.FileInfo, error) {
+	dir, base, err := s.cursor.enterParent(name)
+	if err != nil {
+		return nil, err
+	}
+	info, err := dir.Lstat(base)
+	return info, describeError("read", name, err)
+}
+
+func (s *selector) skipName(name, reason string) {
+	s.selection.Skipped = append(s.selection.Skipped, Skipped{Name: name, Reason: reason})
+}
+
+func (s *selector) lastName() string {
+	if entries := s.selection.Entries; len(entries) > 0 {
+		return entries[len(entries)-1].Name
+	}
+	return ""
+}
+
+// addEntry adds name, after those of its parents that are missing.
+func (s *selector) addEntry(name string, info fs.FileInfo) error {
+	if len(name) > maxNameBytes {
+		return fmt.Errorf("the path %.80q... is longer than the limit of %d bytes", name, maxNameBytes)
+	}
+	e := Entry{Name: name, Mode: info.Mode() & (fs.ModePerm | fs.ModeSticky), ModTime: info.ModTime()}
+	switch mode := info.Mode(); {
+	case mode.IsRegular():
+		e.Type, e.Size = File, info.Size()
+	case mode.IsDir():
+		e.Type = Dir
+	case mode&fs.ModeSymlink != 0:
+		dir, base, err := s.cursor.enterParent(name)
+		if err != nil {
+			return err
+		}
+		target, err := dir.Readlink(base)
+		if err != nil {
+			return describeError("read link", name, err)
+		}
+		e.Type, e.Mode, e.Link = Symlink, fs.ModePerm, filepath.ToSlash(target)
+	default:
+		s.skipName(name, "it is "+describeSpecialFile(mode))
+		return nil
+	}
+	if parent, _ := splitName(name); !isWithin(s.lastName(), parent) {
+		if err := s.addParent(parent); err != nil {
+			return err
+		}
+	}
+	if id, ok := identifyHardLink(info); ok && e.Type == File && s.hardLinks != nil {
+		if i, seen := s.hardLinks[id]; seen {
+			first := s.selection.Entries[i]
+			e.Type, e.Link, e.Size = HardLink, first.Name, first.Size
+		} else {
+			s.hardLinks[id] = len(s.selection.Entries)
+		}
+	}
+	s.selection.Entries = append(s.selection.Entries, e)
+	s.selection.Bytes += min(e.contentBytes(), MaxBytes+1) // a sparse file could overflow the sum
+	return s.limits.Check(s.selection.Files(), s.selection.Bytes)
+}
+
+func (s *selector) addParent(name string) error {
+	info, err := s.statName(name)
+	if err != nil {
+		return err
+	}
+	if !info.IsDir() {
+		return describeError("read", name, errNotDirectory)
+	}
+	return s.addEntry(name, info)
+}
+
+func describeSpecialFile(mode fs.FileMode) string {
+	switch {
+	case mode&fs.ModeSocket != 0:
+		return "a socket"
+	case mode&fs.ModeNamedPipe != 0:
+		return "a named pipe"
+	case mode&fs.ModeDevice != 0:
+		return "a device"
+	}
+	return "a special file"
+}

@@ -1,0 +1,309 @@
+package bundle
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+)
+
+var errDirectoryInTheWay = errors.New("a directory with that name exists and is not empty: move it away first")
+
+// UnpackOptions are the options of Unpack.
+type UnpackOptions struct {
+	// Patterns selects entries (see CheckPattern). Without any that include, all are included.
+	Patterns []string
+	// KeepOutsideLinks also makes the symbolic links that point out of the root. Otherwise they are
+	// skipped and reported, which is right for a download to somebody's own machine.
+	KeepOutsideLinks bool
+	// RefuseGit fails, before anything is written, if a name has a .git component in any spelling.
+	RefuseGit bool
+	// Owner, if set, gets everything that Unpack makes.
+	Owner *Owner
+	// Progress, if set, is called often with the bytes written so far and the bytes to write.
+	Progress func(bytes, total int64)
+}
+
+// Owner is a user and a group.
+type Owner struct{ UID, GID int }
+
+// Unpacked says what Unpack did.
+type Unpacked struct {
+	Files     int64 // files and links, without directories
+	Bytes     int64
+	Unmatched []string  // patterns that matched nothing
+	Skipped   []Skipped // links that point outside
+}
+
+// Unpack writes the entries into root, and never anywhere else. Each file or link replaces what has
+// its name in one step, so after an error every file is either the old one or the complete new one.
+// An existing link is replaced, not followed. An existing directory keeps its mode and owner, and
+// is an error if it has content and stands where a file belongs. Nothing is synced to disk.
+func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOptions) (*Unpacked, error) {
+	entries, err := r.Entries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	u := &unpacker{
+		reader: r, root: root, cursor: newCursor(root), options: options, entries: entries,
+		tempName: ".weir-" + rand.Text()[:12] + ".tmp", standIns: map[int]string{},
+	}
+	defer u.cursor.close()
+	if u.selected, u.result.Unmatched, err = markEntries(entries, options.Patterns); err != nil {
+		return nil, err
+	}
+	if err := u.checkNames(); err != nil {
+		return nil, err
+	}
+	// Links come after files, so that no file can be written through one.
+	err = u.forEachSelected(ctx, Dir, u.makeDirectory)
+	if err == nil {
+		err = u.writeFiles(ctx)
+	}
+	if err == nil {
+		err = u.forEachSelected(ctx, HardLink, u.makeHardLink)
+	}
+	if err == nil {
+		err = u.forEachSelected(ctx, Symlink, u.makeSymlink)
+	}
+	if err := cmp.Or(err, u.finishDirectories()); err != nil {
+		return nil, err
+	}
+	return &u.result, nil
+}
+
+type unpacker struct {
+	reader   *Reader
+	root     *os.Root
+	cursor   *cursor
+	options  UnpackOptions
+	entries  []Entry
+	selected []bool
+	// standIns has, for a file that is not selected, the selected hard link that gets its content.
+	standIns map[int]string
+	tempName string
+	dirs     []unfinishedDir
+	result   Unpacked
+}
+
+// unfinishedDir is a directory that gets its mode once its content is there.
+type unfinishedDir struct {
+	entry   *Entry
+	mode    fs.FileMode
+	existed bool
+}
+
+func (u *unpacker) checkNames() error {
+	for i := range u.entries {
+		name := u.entries[i].Name
+		_, base := splitName(name) // the other components are entries too
+		switch {
+		case !u.selected[i]:
+		case u.options.RefuseGit && isGitName(base):
+			return fmt.Errorf("refusing to unpack %q: files in .git can make git run commands", name)
+		case !isLocalName(base):
+			return fmt.Errorf("cannot unpack %q: this system does not allow that name", name)
+		}
+	}
+	return nil
+}
+
+func (u *unpacker) forEachSelected(ctx context.Context, kind Type, unpack func(*Entry) error) error {
+	for i := range u.entries {
+		if e := &u.entries[i]; u.selected[i] && e.Type == kind {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			if err := unpack(e); err != nil {
+				return describeError("unpack", e.Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (u *unpacker) makeDirectory(e *Entry) error {
+	dir, base, err := u.cursor.enterParent(e.Name)
+	if err != nil {
+		return err
+	}
+	info, err := dir.Lstat(base)
+	if err == nil && info.IsDir() {
+		// If the directory is somebody else's, writing into it will say so.
+		if info.Mode()&0o700 != 0o700 && dir.Chmod(base, info.Mode()|0o700) == nil {
+			u.dirs = append(u.dirs, unfinishedDir{entry: e, mode: info.Mode(), existed: true})
+		}
+		return nil
+	}
+	if err == nil {
+		if err := dir.Remove(base); err != nil {
+			return err
+		}
+	}
+	// It begins as close to its final mode as it can, in case this process is killed.
+	if err := dir.Mkdir(base, e.Mode.Perm()&0o755|0o700); err != nil {
+		return err
+	}
+	u.dirs = append(u.dirs, unfinishedDir{entry: e, mode: e.Mode})
+	return nil
+}
+
+// finishDirectories goes from the bottom up, as a directory's mode may keep this user out of it.
+func (u *unpacker) finishDirectories() error {
+	var first error
+	for _, d := range slices.Backward(u.dirs) {
+		dir, base, err := u.cursor.enterParent(d.entry.Name)
+		if err == nil {
+			err = dir.Chmod(base, d.mode)
+		}
+		if err == nil && !d.existed {
+			err = cmp.Or(setTime(dir, base, d.entry.ModTime), u.setOwner(dir, base))
+		}
+		first = cmp.Or(first, describeError("unpack", d.entry.Name, err))
+	}
+	return first
+}
+
+// planFiles returns the entries whose headers to read, their pieces, and the bytes to write.
+// When everything is unpacked, all headers and the trailer are checked.
+func (u *unpacker) planFiles(everything bool) (indexes, plan []int, bytes int64) {
+	for i := range u.entries {
+		if e := &u.entries[i]; u.selected[i] && e.Type == HardLink {
+			if file, _ := findEntry(u.entries, e.Link); !u.selected[file] && u.standIns[file] == "" {
+				u.standIns[file] = e.Name
+			}
+		}
+	}
+	for i := range u.entries {
+		if e := &u.entries[i]; everything || u.selected[i] && e.Type == File || u.standIns[i] != "" {
+			indexes = append(indexes, i)
+			plan = u.reader.planRange(plan, e.offset, u.reader.entryEnd(u.entries, i))
+			bytes += e.contentBytes()
+		}
+	}
+	if end := u.reader.streamBytes(); everything {
+		plan = u.reader.planRange(plan, end-trailerBytes, end)
+	}
+	return indexes, plan, bytes
+}
+
+func (u *unpacker) writeFiles(ctx context.Context) error {
+	everything := !slices.Contains(u.selected, false)
+	indexes, plan, total := u.planFiles(everything)
+	pieces, err := u.reader.openPieces(ctx, plan)
+	if err != nil {
+		return err
+	}
+	defer pieces.Close()
+	copier := newCopier(nil)
+	if u.options.Progress != nil {
+		copier.progress = func(bytes int64) { u.options.Progress(bytes, total) }
+	}
+	for _, i := range indexes {
+		if err := cmp.Or(ctx.Err(), u.reader.readHeader(pieces, u.entries, i)); err != nil {
+			return err
+		}
+		e := &u.entries[i]
+		if e.Type != File {
+			continue
+		}
+		name := cmp.Or(u.standIns[i], e.Name)
+		err := u.replaceName(name, func(dir *os.Root) error {
+			f, err := dir.OpenFile(u.tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
+			if err != nil {
+				return err
+			}
+			err = copier.copyBytes(ctx, f, pieces, e.Size)
+			return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, u.tempName, e.ModTime), u.setOwner(dir, u.tempName))
+		})
+		if err != nil {
+			return describeError("unpack", name, err)
+		}
+	}
+	u.result.Bytes = copier.copied
+	if everything {
+		return u.reader.readTrailer(pieces)
+	}
+	return nil
+}
+
+func (u *unpacker) makeHardLink(e *Entry) error {
+	file, _ := findEntry(u.entries, e.Link)
+	target := cmp.Or(u.standIns[file], e.Link)
+	if target == e.Name {
+		return nil
+	}
+	parent, _ := splitName(e.Name)
+	temp := joinName(parent, u.tempName)
+	// If the file system ignores case, the names may be one, and then renaming does nothing.
+	defer func() { _ = u.root.Remove(temp) }()
+	return u.replaceName(e.Name, func(*os.Root) error { return u.root.Link(target, temp) })
+}
+
+func (u *unpacker) makeSymlink(e *Entry) error {
+	if !u.options.KeepOutsideLinks && !u.staysInside(e) {
+		reason := fmt.Sprintf("it is a link to %q, which does not lead to a place inside the directory", e.Link)
+		u.result.Skipped = append(u.result.Skipped, Skipped{Name: e.Name, Reason: reason})
+		return nil
+	}
+	return u.replaceName(e.Name, func(dir *os.Root) error {
+		err := dir.Symlink(e.Link, u.tempName)
+		if err == nil && !e.ModTime.IsZero() {
+			err = setLinkTime(dir, u.tempName, e.ModTime)
+		}
+		return cmp.Or(err, u.setOwner(dir, u.tempName))
+	})
+}
+
+// replaceName lets create make u.tempName in the directory of name, and renames that to name.
+func (u *unpacker) replaceName(name string, create func(dir *os.Root) error) error {
+	dir, base, err := u.cursor.enterParent(name)
+	if err != nil {
+		return err
+	}
+	if err = create(dir); err == nil {
+		err = renameOver(dir, u.tempName, base)
+	}
+	if err != nil {
+		_ = dir.Remove(u.tempName)
+		return err
+	}
+	u.result.Files++
+	return nil
+}
+
+// renameOver also replaces a directory, if that is empty.
+func renameOver(dir *os.Root, from, to string) error {
+	err := dir.Rename(from, to)
+	if err == nil {
+		return nil
+	}
+	if info, statErr := dir.Lstat(to); statErr != nil || !info.IsDir() {
+		return err
+	}
+	if err := dir.Remove(to); errors.Is(err, fs.ErrExist) {
+		return errDirectoryInTheWay
+	} else if err != nil {
+		return err
+	}
+	return dir.Rename(from, to)
+}
+
+func (u *unpacker) setOwner(dir *os.Root, base string) error {
+	if owner := u.options.Owner; owner != nil {
+		return dir.Lchown(base, owner.UID, owner.GID)
+	}
+	return nil
+}
+
+func setTime(dir *os.Root, base string, modTime time.Time) error {
+	if modTime.IsZero() {
+		return nil
+	}
+	return dir.Chtimes(base, time.Time{}, modTime)
+}

@@ -1,0 +1,88 @@
+package bundle
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"unicode"
+)
+
+// maxLinkSteps bounds the components that following one link may visit, and so ends loops.
+const maxLinkSteps = 255
+
+// staysInside reports whether following link never leaves the root. It takes into account the
+// bundle's other links and those that are already on disk. When in doubt, it says no.
+func (u *unpacker) staysInside(link *Entry) bool {
+	place, _ := splitName(link.Name)
+	isDir := true
+	pending, ok := splitTarget(link.Link)
+	for steps := 0; ok && len(pending) > 0; steps++ {
+		part := pending[0]
+		pending = pending[1:]
+		switch {
+		case steps == maxLinkSteps:
+			return false
+		case part == "" || part == ".":
+		case part == "..":
+			// What is not a directory now could become a link, and then its parent is another.
+			ok = place != "" && isDir
+			place, _ = splitName(place)
+		case !isLocalName(part):
+			return false
+		default:
+			name := joinName(place, part)
+			kind, target, err := u.lookUpName(name)
+			if err != nil {
+				return false
+			}
+			if kind != Symlink {
+				place, isDir = name, kind == Dir
+				continue
+			}
+			var parts []string
+			parts, ok = splitTarget(target)
+			pending = append(parts, pending...)
+		}
+	}
+	return ok
+}
+
+func splitTarget(target string) (parts []string, relative bool) {
+	return strings.Split(target, "/"), !strings.HasPrefix(target, "/") && filepath.VolumeName(target) == ""
+}
+
+// lookUpName says what name will be after unpacking. What does not exist counts as a File.
+func (u *unpacker) lookUpName(name string) (kind Type, target string, err error) {
+	if i, found := findEntry(u.entries, name); found && u.selected[i] {
+		return u.entries[i].Type, u.entries[i].Link, nil
+	}
+	info, err := u.root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		return File, "", nil
+	case err != nil:
+		return 0, "", err
+	case info.IsDir():
+		return Dir, "", nil
+	case info.Mode()&(fs.ModeSymlink|fs.ModeIrregular) != 0: // Windows' junctions are irregular
+		target, err := u.root.Readlink(name)
+		return Symlink, filepath.ToSlash(target), err
+	}
+	return File, "", nil
+}
+
+// isGitName reports whether some file system takes base for .git. Those of macOS and Windows ignore
+// case; HFS+ ignores invisible characters; NTFS ignores final dots and spaces, and has short names.
+func isGitName(base string) bool {
+	base = strings.Map(func(r rune) rune {
+		if unicode.Is(unicode.Cf, r) {
+			return -1
+		}
+		return r
+	}, base)
+	base, _, _ = strings.Cut(base, ":")
+	base = strings.TrimRight(base, ". ")
+	return strings.EqualFold(base, ".git") || strings.EqualFold(base, "git~1")
+}

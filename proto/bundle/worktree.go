@@ -1,0 +1,170 @@
+package bundle
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
+// repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
+// its repository ignores all of it, it is treated like the top of a new one.
+func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	s := newSelector(root, limits)
+	defer s.cursor.close()
+	s.hardLinks = nil
+	if _, lookErr := exec.LookPath("git"); lookErr != nil {
+		err = s.addWithoutGit(ctx, dir)
+	} else {
+		err = s.addRepository(ctx, dir, "")
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.selection, nil
+}
+
+// addRepository adds what git lists in the directory prefix of top.
+func (s *selector) addRepository(ctx context.Context, top, prefix string) error {
+	names, err := listGitFiles(ctx, filepath.Join(top, prefix))
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		name = joinName(prefix, name)
+		// A file with a merge conflict is listed several times.
+		if compareNames(name, s.lastName()) <= 0 || !isValidName(name) && len(name) <= maxNameBytes || hasComponent(name, ".git") {
+			continue
+		}
+		info, err := s.statName(name)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
+			continue // tracked, but deleted
+		}
+		if err == nil {
+			err = s.addEntry(name, info)
+		}
+		if err == nil && info.IsDir() && hasFile(filepath.Join(top, name), ".git") {
+			err = s.addRepository(ctx, top, name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addWithoutGit adds everything, unless there is a sign that some files should stay private.
+func (s *selector) addWithoutGit(ctx context.Context, dir string) error {
+	var needsGit string
+	if dir, err := filepath.Abs(dir); err == nil {
+		for ; needsGit == "" && dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+			if hasFile(dir, ".git") {
+				needsGit = filepath.Join(dir, ".git")
+			}
+		}
+	}
+	err := s.walkDir("", true, func(name string) (bool, bool) {
+		if _, base := splitName(name); needsGit == "" && (base == ".gitignore" || base == ".git") {
+			needsGit = filepath.Join(dir, name)
+		}
+		proceed := needsGit == "" && ctx.Err() == nil
+		return proceed, proceed
+	})
+	if needsGit != "" {
+		return fmt.Errorf("found %s, but git is not installed: install it, so that weir can tell which files to ignore", needsGit)
+	}
+	return errors.Join(err, ctx.Err())
+}
+
+func hasFile(dir, base string) bool {
+	_, err := os.Lstat(filepath.Join(dir, base))
+	return err == nil
+}
+
+// listGitFiles returns the sorted names of the files, submodules and nested repositories in dir.
+func listGitFiles(ctx context.Context, dir string) ([]string, error) {
+	place, err := runGit(ctx, dir, "rev-parse", "--is-inside-work-tree", "--show-prefix")
+	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
+	if err != nil && !strings.Contains(err.Error(), "not a git repository (or any") {
+		return nil, err
+	}
+	if prefix, inRepository := strings.CutPrefix(place, "true\n"); inRepository {
+		names, err := runLsFiles(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		ignored := slices.Equal(names, []string{"."}) // a submodule that is not checked out
+		if len(names) == 0 && prefix != "\n" {
+			_, err := runGit(ctx, dir, "check-ignore", "--quiet", ".")
+			ignored = err == nil
+		}
+		if !ignored {
+			return names, ctx.Err()
+		}
+	}
+	gitDir, err := os.MkdirTemp("", "weir-git-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(gitDir)
+	if gitDir, err = filepath.Abs(gitDir); err != nil {
+		return nil, err
+	}
+	if _, err := runGit(ctx, gitDir, "init", "--quiet", "--bare", "--template="); err != nil {
+		return nil, err
+	}
+	return runLsFiles(ctx, dir, "--git-dir="+gitDir, "--work-tree=.")
+}
+
+func runLsFiles(ctx context.Context, dir string, options ...string) ([]string, error) {
+	out, err := runGit(ctx, dir, append(options, "ls-files", "-z", "--cached", "--others", "--exclude-standard")...)
+	var names []string
+	for name := range strings.SplitSeq(out, "\x00") {
+		if name != "" {
+			names = append(names, strings.TrimSuffix(name, "/"))
+		}
+	}
+	slices.SortFunc(names, compareNames)
+	return names, err
+}
+
+// repositoryVariables are set in git's hooks, and would point git at another directory's repository.
+var repositoryVariables = []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY", "GIT_PREFIX"}
+
+func runGit(ctx context.Context, dir string, args ...string) (string, error) {
+	cmd := exec.CommandContext(ctx, "git", append([]string{"-c", "core.fsmonitor="}, args...)...)
+	cmd.Dir = dir
+	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), func(variable string) bool {
+		name, _, _ := strings.Cut(variable, "=")
+		return slices.Contains(repositoryVariables, name)
+	}), "LC_ALL=C")
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	message := strings.TrimSpace(stderr.String())
+	switch {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case err != nil && message == "":
+		return "", fmt.Errorf("list the files in %s: git: %w", dir, err)
+	// Git only warns of a directory or .gitignore that it cannot read. The list would be wrong.
+	case err != nil, strings.Contains(message, "could not open directory"), strings.Contains(message, ".gitignore': Permission denied"):
+		return "", fmt.Errorf("list the files in %s: git: %s", dir, message)
+	}
+	return string(out), nil
+}
