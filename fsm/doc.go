@@ -14,4 +14,6 @@
 // may run concurrently. A clone can be read while the original changes. Records that queries
 // return never change, so callers may keep and read them without a lock, but must not modify
 // them.
+//
+// The design is described in docs/design/fsm.md.
 package fsm

@@ -9,4 +9,7 @@
 // The package does not know what commands mean and does not decide who may call
 // it. It never retries a command automatically: it reports an unknown outcome as
 // such.
+//
+// The design is described in docs/design/raftnode.md. docs/design/raft-overrides.md lists where it
+// overrides hashicorp/raft.
 package raftnode

@@ -6,4 +6,6 @@
 // before it asks them anything, transfers leadership before it stops, and stops its
 // parts in reverse order. The rules are elsewhere: fsm decides what a command does,
 // package leader which worker runs a job, and auth who may call which method.
+//
+// The design is described in docs/design/scheduler.md.
 package scheduler

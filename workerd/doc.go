@@ -7,4 +7,6 @@
 //
 // The cluster decides what runs where. The caller provides an executor for each kind of
 // job.
+//
+// The design is described in docs/design/workerd.md.
 package workerd

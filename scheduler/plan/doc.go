@@ -11,4 +11,6 @@
 //
 // The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the
 // same decisions. Each decision is a proposal that the state checks again.
+//
+// The design is described in docs/design/leader.md.
 package plan

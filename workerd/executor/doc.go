@@ -5,4 +5,6 @@
 // An Executor distinguishes a failed build (an Outcome) from a broken worker (an error). The
 // package does not know how any kind of job runs, and decides nothing about leases: the cause of
 // the context says why an attempt must end.
+//
+// The design is described in docs/design/executor.md.
 package executor

@@ -6,4 +6,6 @@
 // not wanted.
 //
 // The caller's Dial finds the leader.
+//
+// The design is described in docs/design/buildlog.md.
 package logship

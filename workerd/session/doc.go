@@ -5,4 +5,6 @@
 // It never stops a job because the cluster is unreachable, and resends each result until it is
 // acknowledged. It gives up only if the cluster refuses this worker permanently. While connected, it
 // uses a fixed number of goroutines, however many jobs run.
+//
+// The design is described in docs/design/workerd.md.
 package session

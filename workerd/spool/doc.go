@@ -7,4 +7,6 @@
 //
 // The total size is limited. When the spool or the disk is full, no new log can begin, and growing
 // ones are truncated with a notice, for which space is reserved. Package logship sends the logs.
+//
+// The design is described in docs/design/buildlog.md.
 package spool

@@ -9,4 +9,6 @@
 //
 // This is not a sandbox: the command uses the host's files, network and resources. The
 // program's main must call Main first.
+//
+// The design is described in docs/design/supervise.md.
 package supervise

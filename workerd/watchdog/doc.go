@@ -5,4 +5,6 @@
 // separate process that exists only while there is a deadline. If this process is process
 // 1 of its namespace, it cannot be killed from inside, so the watchdog kills all others
 // there. The program's main must call Main first.
+//
+// The design is described in docs/design/workerd.md.
 package watchdog

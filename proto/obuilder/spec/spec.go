@@ -3,6 +3,8 @@
 // It checks operations, fields, names and paths. Errors name the position and what to write
 // instead. A printed spec reads back as the same spec. The package only looks at the text, so a
 // valid spec may still fail to build.
+//
+// The design is described in docs/design/obuilder.md.
 package spec
 
 import "github.com/weirbuild/weir/proto/obuilder/sexp"

@@ -9,4 +9,6 @@
 // The package makes no decisions of its own: fsm decides what a command does, package
 // leader which worker runs a job, and auth who may call a method. It keeps nothing that a
 // restart would lose.
+//
+// The design is described in docs/design/scheduler.md.
 package api

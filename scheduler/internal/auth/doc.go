@@ -9,4 +9,6 @@
 // The package keeps no secrets: it hashes a token and looks the hash up in this node's replicated
 // state. Only nodes are trusted to say on whose behalf they forward a call. It knows nothing of a job
 // but its client and pool.
+//
+// The design is described in docs/design/scheduler.md.
 package auth

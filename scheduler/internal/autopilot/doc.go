@@ -4,4 +4,6 @@
 // decide.go chooses the next step from a description of the members, without a clock or I/O. The
 // Pilot watches the members and takes one step at a time. Package raftnode checks each step again,
 // and never leaves the voters without a majority that answers.
+//
+// The design is described in docs/design/autopilot.md.
 package autopilot

@@ -9,4 +9,6 @@
 //
 // The package decides nothing about jobs and keeps no log bytes in the replicated
 // state. A worker can only send logs of leases that it holds or has held.
+//
+// The design is described in docs/design/buildlog.md.
 package buildlog

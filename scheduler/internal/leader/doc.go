@@ -11,4 +11,6 @@
 // The package stores nothing: after an election its memory is rebuilt from the
 // replicated state and from what reconnecting workers report. It does not decide
 // who may call it, and does not handle build logs.
+//
+// The design is described in docs/design/leader.md.
 package leader

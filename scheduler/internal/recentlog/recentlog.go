@@ -1,5 +1,7 @@
 // Package recentlog keeps the latest lines of a node's own log in memory, and sends them and new
 // ones to readers. A slow reader loses lines; it never delays the node.
+//
+// The design is described in docs/design/scheduler.md.
 package recentlog
 
 import (

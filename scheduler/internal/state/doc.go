@@ -6,4 +6,6 @@
 // does not understand a command stops, so that its state never differs from the others'.
 //
 // The package decides nothing. It never repeats a command, and reports an unknown outcome as such.
+//
+// The design is described in docs/design/leader.md.
 package state

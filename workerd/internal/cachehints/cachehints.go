@@ -3,6 +3,8 @@
 // When a cache is gone, it reports the hint until the cluster acknowledges it, even across restarts.
 // It remembers a limited number of hints. It does not inspect caches itself: executors report whether
 // a cache still exists.
+//
+// The design is described in docs/design/workerd.md.
 package cachehints
 
 import (

@@ -7,4 +7,6 @@
 //
 // The journal has no goroutine of its own: the first caller that needs a flush performs it for all
 // waiting callers.
+//
+// The design is described in docs/design/workerd.md.
 package journal

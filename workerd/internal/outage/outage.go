@@ -3,6 +3,8 @@
 // It retries with backoff and logs what the attempt is waiting for; the last error names the service.
 // Do not guess from a program's error text whether a service is unavailable: check with ProbeHTTP or
 // ProbeTCP. Any answer is final, even a refusal.
+//
+// The design is described in docs/design/executor.md.
 package outage
 
 import (

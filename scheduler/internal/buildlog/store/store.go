@@ -6,6 +6,8 @@
 //
 // A store does not replicate logs and knows only the numbers of jobs. Its one decision
 // is which logs to remove when they exceed the node's budget.
+//
+// The design is described in docs/design/buildlog-store.md.
 package store
 
 import (

@@ -3,4 +3,6 @@
 //
 // It unpacks layers only below the given directory, whatever they contain, and checks all
 // digests. A spec can read files of the machine only if Config allows it.
+//
+// The design is described in docs/design/obuilder.md.
 package fetch

@@ -4,4 +4,6 @@
 // Only one process can use a directory at a time. Kept trees are always complete. After a crash, nothing
 // incomplete is left; after a crash of the machine, everything that the disk may have lost is removed. The
 // package does not inspect trees.
+//
+// The design is described in docs/design/obuilder.md.
 package layerstore

@@ -6,4 +6,6 @@
 //
 // This is not a sandbox: the program can use the network, and read all files that its user can
 // read. If the worker is not root, that is the worker's own user.
+//
+// The design is described in docs/design/executor.md.
 package command

@@ -7,4 +7,6 @@
 //
 // The package does not run the engine: the operator does, and the engine's own configuration determines
 // what builds may access.
+//
+// The design is described in docs/design/docker.md.
 package docker

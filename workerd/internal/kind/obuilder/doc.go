@@ -7,4 +7,6 @@
 //
 // The implementations of Store, Sandbox and Fetcher decide where trees are stored, how commands are
 // isolated and where images come from.
+//
+// The design is described in docs/design/obuilder.md.
 package obuilder

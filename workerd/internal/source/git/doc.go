@@ -11,4 +11,6 @@
 //
 // The package refuses sources that package gitaddress refuses. It stores no credentials: git
 // reads them where the operator has put them.
+//
+// The design is described in docs/design/git.md.
 package git

@@ -6,4 +6,6 @@
 // incomplete log.
 //
 // The store locks its directory, so only one process can use it at a time.
+//
+// The design is described in docs/design/buildlog-store.md.
 package disk
