@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// The command runs for every worker, also when it fails for one, and says for which.
+// The command runs for every worker even if it fails for one, and the error names that one.
 func TestExecRunsForEachWorker(t *testing.T) {
 	var out, said bytes.Buffer
 	e := &env{stdout: &out, stderr: &said}

@@ -81,9 +81,9 @@ func (u *user) planGoCommand(dir, command, what string) string {
 	return string(out)
 }
 
-// What the README says of go install works from any git URL, and so does the Go client in a
-// module of somebody else's: go finds all that it would compile. make selftest also installs and
-// runs the program.
+// The README's go install command works from any git URL, and so does using the Go client in another
+// module: go resolves every package that it would compile. make selftest also installs and runs the
+// program.
 func TestInstalledFromAGitURL(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	u := newUser(t)

@@ -13,7 +13,7 @@
 // With -tag, it commits and tags the version instead.
 //
 // To add an artifact, write a function in its own file that takes a *release, and add it to the list
-// artifacts. The function reads programs from r.program(OS, architecture), writes files to r.out and
+// artifacts. The function reads programs from r.programPath(OS, architecture), writes files to r.out and
 // gives them the time r.date. Checksums are added at the end.
 package main
 

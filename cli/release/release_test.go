@@ -25,7 +25,7 @@ func TestChangelogHasAPage(t *testing.T) {
 	}
 }
 
-// What could not be made again, or installed, is refused with the reason.
+// A release that could not be reproduced or installed is refused, with the reason.
 func TestRefusals(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -90,7 +90,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// The same programs make the same bytes, wherever they lie and whenever that is.
+// The same programs produce the same bytes, whatever their directory and the time.
 func TestArtifactsAreReproducible(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	self, err := os.ReadFile("/proc/self/exe") // a Go program, which tells its modules

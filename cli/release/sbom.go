@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// A bill of materials as CycloneDX has it, with the fields that are used here.
+// A bill of materials in CycloneDX format, with only the fields used here.
 type bom struct {
 	Format   string `json:"bomFormat"`
 	Spec     string `json:"specVersion"`
@@ -42,7 +42,7 @@ type hash struct {
 	Content   string `json:"content"`
 }
 
-// billOfMaterials lists the modules that are in any of the programs, as these tell it.
+// billOfMaterials lists the modules in the build information of all programs.
 func billOfMaterials(_ context.Context, r *release) error {
 	all := map[string]component{}
 	for _, t := range r.targets {

@@ -82,7 +82,7 @@ func TestRefusalIsNotRetried(t *testing.T) {
 	}
 }
 
-// A busy leader has done nothing: every call may come again, and to the same node.
+// A busy leader has changed nothing, so any call may be retried, on the same node.
 func TestRetryAsksBusyLeaderAgain(t *testing.T) {
 	var calls [2]atomic.Int64
 	busy := func(i int) func() error {
@@ -119,7 +119,7 @@ func TestRetryWhenLeaderStaysBusy(t *testing.T) {
 	}
 }
 
-// A change that could not be recognised when it comes again is never made twice.
+// A change that is not idempotent is never sent twice.
 func TestUnknownOutcomeOfAnUnrepeatableCall(t *testing.T) {
 	var calls atomic.Int64
 	a := &fakeNode{create: func() error { calls.Add(1); return refusalStatus(codes.Unavailable, reason.UnknownOutcome) }}
@@ -176,8 +176,8 @@ func TestNoQuorumErrorListsNodeReports(t *testing.T) {
 	}
 }
 
-// Two nodes of three have lost their data: who they are, and what brings the
-// cluster back, is said; that they run is not enough.
+// When two of three nodes have lost their data, the error names them and says how to recover the cluster.
+// Reporting that they run is not enough.
 func TestWipedNodesAreNamed(t *testing.T) {
 	members := []*pb.Member{
 		{NodeId: "1", Name: "n1", Suffrage: "voter", Address: "h1:7"}, {NodeId: "2", Name: "n2", Suffrage: "voter", Address: "h2:7"},
@@ -231,8 +231,8 @@ func TestCancelledContextIsTheAnswer(t *testing.T) {
 	}
 }
 
-// No leader for more than an hour: the key of a build is too old then. Another one takes
-// its place, but only if nothing can have come of the submits with the old one.
+// After more than an hour without a leader, a build's request key has expired. A new key replaces it, but
+// only if no submit with the old one can have succeeded.
 func TestBuildsWithAKeyThatHasBecomeTooOld(t *testing.T) {
 	for name, c := range map[string]struct {
 		before string         // why the submits before failed; "": there were none

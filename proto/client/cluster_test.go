@@ -21,7 +21,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/clustertest"
 )
 
-// silentFollower counts bytes and tells of nothing.
+// silentFollower counts bytes and ignores everything else.
 type silentFollower struct{ bytes atomic.Int64 }
 
 func (f *silentFollower) Event(*pb.JobEvent) error { return nil }
@@ -31,8 +31,8 @@ func (f *silentFollower) Log(d *pb.LogData) error {
 	return nil
 }
 
-// More builds than the pipe holds all end, with their logs, through the leader's
-// death, and the cluster never has more than the pipe's bound of them waiting.
+// With more builds than the pipe holds, all finish with their logs despite the leader's death, and no more
+// than the pipe's size ever wait in the cluster.
 func TestBuildsThroughAPipe(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()
@@ -80,9 +80,8 @@ func TestBuildsThroughAPipe(t *testing.T) {
 	}
 }
 
-// There is no quorum for longer than other calls wait: a build rides that out, and one
-// that comes meanwhile hears each time that nothing has come of it yet. The same request
-// makes another build each time.
+// A build survives a loss of quorum that lasts longer than other calls wait. A build submitted meanwhile is
+// told on each try that nothing has been changed yet. Repeating a request makes a new build each time.
 func TestBuildsRideOutALostQuorum(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := clustertest.Start(t, clustertest.Options{})
@@ -140,8 +139,7 @@ func TestBuildsRideOutALostQuorum(t *testing.T) {
 	}
 }
 
-// Builds that run leave their places in the pipe to others: its bound is not one on
-// what runs at a time.
+// Running builds free their places in the pipe: its size does not limit how many run at a time.
 func TestRunningBuildsLeaveThePipe(t *testing.T) {
 	c := clustertest.Start(t, clustertest.Options{})
 	builds := clustertest.NewBuilds()

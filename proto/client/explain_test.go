@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// What each node says is told once, by whoever has reached more of them.
+// Each node's status is reported once, by whichever side reached more nodes.
 func TestUnavailableTellsOnce(t *testing.T) {
 	const survey = "no leader, nothing was changed: node n3 answers (candidate); node n1 (h1:7) "
 	reached := NodeReport{Address: "h3:7", Status: &pb.NodeStatus{Name: "n3", State: "candidate", Term: 4, Why: "no majority"}}

@@ -48,7 +48,7 @@ func (n *fakeNode) ReadLog(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) 
 	return n.readLog(r, s)
 }
 
-// Status is also asked for by streams that are silent, as all are on a crowded machine.
+// Silent streams also call Status, and on a busy machine any stream may be silent.
 func (n *fakeNode) Status(context.Context, *pb.StatusRequest) (*pb.NodeStatus, error) {
 	if n.status == nil {
 		return &pb.NodeStatus{State: "leader"}, nil

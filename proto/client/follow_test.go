@@ -140,7 +140,7 @@ func watchFinishedJob(_ *pb.WatchRequest, s pb.JobService_WatchServer) error {
 	return s.Send(&pb.JobEvent{Job: &pb.Job{Id: 1, State: settled, Attempts: []*pb.Attempt{ended}, Outcome: ended.Outcome}})
 }
 
-// slowStory takes its time for every piece, and keeps the last word.
+// slowStory is slow to accept each piece, and keeps the last message.
 type slowStory struct {
 	story
 	pause time.Duration
@@ -173,7 +173,7 @@ func TestFollowGivesASlowTakerTheWholeLog(t *testing.T) {
 	}
 }
 
-// A log whose rest does not come ends with a word about it.
+// If the rest of a log never arrives, the log ends with a message that says so.
 func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 	t.Parallel()
 	node := &fakeNode{watch: watchFinishedJob, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -190,7 +190,8 @@ func TestFollowTellsOfALogWithoutEnd(t *testing.T) {
 	}
 }
 
-// An outage after the job's end is no silence of the log. It may last as long as the client retries.
+// An outage after the job has finished does not count as a silent log. It may last as long as the client
+// retries.
 func TestFollowWaitsOutAnOutage(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -218,8 +219,8 @@ func TestFollowWaitsOutAnOutage(t *testing.T) {
 	}
 }
 
-// News of a pause does not end it: who follows a job that is over hears its outcome, and
-// that the log is not complete.
+// A notice that the log is paused does not end it: the follower of a finished job gets its outcome, and
+// learns that the log is incomplete.
 func TestFollowIsNotHeldUpByNotes(t *testing.T) {
 	t.Parallel()
 	node := &fakeNode{watch: watchFinishedJob, readLog: func(_ *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
@@ -256,7 +257,7 @@ func TestFollowAJobWhoseLogIsGone(t *testing.T) {
 	}
 }
 
-// stuck is a follower that takes nothing until it may.
+// stuck is a follower that blocks until it is released.
 type stuck struct {
 	story
 	may <-chan struct{}
@@ -267,8 +268,8 @@ func (s *stuck) Event(e *pb.JobEvent) error {
 	return s.story.Event(e)
 }
 
-// A follower whose output is stalled still comes to the next leader, which would else
-// think that it has left.
+// A follower whose output is stalled still connects to the next leader, which would otherwise assume that
+// it has left.
 func TestStuckFollowerKeepsItsWatch(t *testing.T) {
 	came := make(chan struct{})
 	var streams atomic.Int64

@@ -13,7 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// told keeps what a user is told.
+// told records the messages for the user.
 type told struct {
 	mu    sync.Mutex
 	lines []string
@@ -34,15 +34,15 @@ func (o *told) count(part string) (n int) {
 	return n
 }
 
-// candidateStatus is what a node says whose two peers are gone.
+// candidateStatus is the status of a node whose two peers are down.
 func candidateStatus() (*pb.NodeStatus, error) {
 	return &pb.NodeStatus{NodeId: "1", Name: "n1", State: "candidate", Term: 7, LastContactMs: 9000, Members: []*pb.Member{
 		{NodeId: "1", Name: "n1", Suffrage: "voter"}, {NodeId: "2", Name: "n2", Suffrage: "voter"}, {NodeId: "3", Name: "n3", Suffrage: "voter"},
 	}}, nil
 }
 
-// Who follows a job hears once, and soon, what each node says of a lost quorum, and
-// then that it is over.
+// A client that follows a job promptly reports each node's view of a lost quorum, once, and later reports
+// that the outage has ended.
 func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -82,8 +82,8 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 	}
 }
 
-// A node without a leader tells again and again that a log pauses. That is told once,
-// and does not keep the client waiting for longer than it retries.
+// A node without a leader repeatedly reports that a log is paused. The client shows that once, and does not
+// wait for longer than its retry time.
 func TestPauseDoesNotCountAsProgress(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -106,8 +106,8 @@ func TestPauseDoesNotCountAsProgress(t *testing.T) {
 	}
 }
 
-// A client that knows some nodes only hears from these that there is a leader: a stream
-// that had to be opened again is no outage.
+// A client that knows only some nodes learns from them that there is a leader: reopening a stream does not
+// count as an outage.
 func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -139,7 +139,8 @@ func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 	}
 }
 
-// Who begins to follow when no node can be reached hears what is wrong as soon as others.
+// A client that starts following while no node is reachable reports the problem as quickly as other calls
+// do.
 func TestFollowingBeginsInAnOutage(t *testing.T) {
 	t.Parallel()
 	dead := &fakeNode{}
@@ -159,7 +160,7 @@ func TestFollowingBeginsInAnOutage(t *testing.T) {
 	}
 }
 
-// Whoever is told need not expect two lines at a time.
+// The callback is never called concurrently.
 func TestNoticesComeOneByOne(t *testing.T) {
 	var inside atomic.Int32
 	begun := make(chan struct{}, 2)

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A node falls silent in the middle of a log, with its connections open: the log
-// goes on from another one, before a keepalive would tell.
+// If a node falls silent in the middle of a log with its connections open, the log continues from another
+// node before a keepalive would notice.
 func TestTailLeavesASilentNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	frozen := make(chan struct{})
@@ -72,8 +72,8 @@ func TestTailStaysWithAQuietNode(t *testing.T) {
 	}
 }
 
-// A log says nothing for longer than the client retries, and then its node goes:
-// the time for retries begins there.
+// If a log is idle for longer than the retry time and its node then fails, the retry time starts at the
+// failure.
 func TestRetryForCountsFromTheFailure(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// What is new is refused while a member is of an older build, which would stop at
-// it; once that is upgraded it works.
+// A new command is refused while a member runs an older release, which would stop on it. It works once that
+// member is upgraded.
 func TestWhatIsNewWaitsForEveryMember(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Older: fsm.AllowanceLevel - 1})

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Nodes that join, get a vote and come back without their data are in the audit, which
-// says that they did it themselves.
+// The audit lists nodes that join, get a vote or return without their data, and names the node itself as
+// the actor.
 func TestTheAuditHasWhatNodesDoThemselves(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// A client, or a pool, and its capability are two commits, and the leader dies
-// between them: the same call, made again, ends what was begun.
+// Creating a client or a pool with its capability takes two commits. If the leader dies between them,
+// repeating the call completes the work.
 func TestLeaderDiesBetweenTwoCommits(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

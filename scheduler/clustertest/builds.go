@@ -37,12 +37,12 @@ func NewBuilds() *Builds {
 	return &Builds{started: map[uint64]int{}, payload: map[uint64]string{}, released: map[string]chan struct{}{}}
 }
 
-// Job is the description of a job that does what the arguments say.
+// Job returns the spec of a job that does what the arguments say.
 func Job(args ...string) *pb.JobSpec {
 	return &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: args}}}
 }
 
-// Release lets the builds that hold a name go on, now and later.
+// Release unblocks all present and future builds that wait for a name.
 func (b *Builds) Release(name string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -152,7 +152,8 @@ func (c *Cluster) checkMedianWithin(most time.Duration, what string, measure fun
 	}
 }
 
-// Leader returns the leader, once there is one. Of two, the earlier one has yet to hear of the later.
+// Leader waits for a leader and returns it. If two nodes claim to lead, it returns the one with the later
+// term.
 func (c *Cluster) Leader() *Node {
 	c.t.Helper()
 	var leader *Node
@@ -264,9 +265,8 @@ func (c *Cluster) NewClient(name string, pools ...string) capability.Capability 
 	return with
 }
 
-// createWithRetry makes something that can be made once. On a crowded machine the leader may
-// lose its leadership in the middle of it: then it is asked for again, and may be
-// there.
+// createWithRetry creates something that can be created only once. On a busy machine the leadership may
+// change during the call. The call is then repeated, and may find that it has already succeeded.
 func (c *Cluster) createWithRetry(ask func(*client.Client) error) {
 	c.t.Helper()
 	cl, unknown := c.Client(c.Admin), false

@@ -76,8 +76,8 @@ func eventPosition(e *pb.Event) string {
 	return fmt.Sprintf("%d/%d %s job=%d worker=%s %s", e.Index, e.Position, e.Kind, e.Job, e.Worker, e.Outcome)
 }
 
-// A reader of events goes from node to node while leaders die and hears of
-// everything once, in the order in which every node has it.
+// An event reader moves between nodes while leaders die, and receives every event once, in the order that
+// all nodes share.
 func TestEventsSurviveFailover(t *testing.T) {
 	c := Start(t, Options{})
 	recorded := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1})
@@ -85,7 +85,7 @@ func TestEventsSurviveFailover(t *testing.T) {
 		for i := range 2 {
 			leader := c.Leader()
 			leader.Crash()
-			// One that dies before it is told of is not told of.
+			// A leader that dies before its election is reported is never reported.
 			c.Wait("the new leader to be told of", func() bool { return recorded.countEvents("leader-changed") > i })
 			leader.Start()
 		}
@@ -155,7 +155,7 @@ func TestEventsThatANodeHasForgotten(t *testing.T) {
 	}
 }
 
-// Who may see less sees less.
+// A more limited capability sees fewer events.
 func TestEventsForOthers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})

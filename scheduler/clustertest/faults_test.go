@@ -181,7 +181,7 @@ func TestWipedNodes(t *testing.T) {
 		if n.Leads() || survivor.Leads() {
 			t.Errorf("one node of three leads")
 		}
-		// It cannot tell who asks, and says why.
+		// It cannot authenticate the caller, and says why.
 		members := pb.NewMembershipClient(rawConn(t, c, c.Admin, n))
 		_ = awaitError(t, func() error {
 			return errorOf(members.Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{}))
@@ -232,7 +232,7 @@ func newestID(c *Cluster, name string) (id string) {
 
 func countVoters(c *Cluster) int { return c.Leader().Server.Store().Node().Status().Voters }
 
-// Without a quorum every call ends by itself, with what is known and what to do; stale reads work.
+// Without a quorum, every call fails with what is known and what to do. Stale reads work.
 func TestLostQuorum(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

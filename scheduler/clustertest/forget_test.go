@@ -14,7 +14,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 )
 
-// A worker that works is not forgotten behind its back; one that has stopped is.
+// A running worker cannot be forgotten, but a stopped one can.
 func TestAConnectedWorkerIsNotForgotten(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -69,8 +69,7 @@ func TestAWorkerIsNotForgottenRightAfterAnElection(t *testing.T) {
 	}
 }
 
-// A machine that died without a word leaves its session open: its name can be
-// freed before the session's time is over.
+// A machine that died silently leaves its session open. Its name can be freed before the session times out.
 func TestASilentWorkerCanBeForgotten(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{Nodes: 1})

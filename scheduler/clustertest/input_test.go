@@ -38,8 +38,7 @@ func (bytesCodec) Unmarshal(data []byte, v any) error {
 	return nil
 }
 
-// Messages that are none, or too large, are refused on every node, which goes
-// on.
+// Every node refuses malformed and oversized messages, and keeps running.
 func TestBrokenMessages(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -69,7 +68,7 @@ func TestBrokenMessages(t *testing.T) {
 	c.must(err)
 }
 
-// Whatever can never work is refused with the limit or the grammar it breaks.
+// An invalid request is refused with the limit or the grammar that it violates.
 func TestBadRequests(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	c.NewPool("p", &pb.PoolConfig{MaxQueued: 8})

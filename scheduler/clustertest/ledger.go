@@ -119,8 +119,7 @@ func (l *Ledger) checkJobs(jobs []*fsm.Job) {
 	}
 }
 
-// checkKeys looks at every job there is, those that nobody was told of too: a
-// submit that came twice has made one.
+// checkKeys checks all jobs, including unacknowledged ones: a repeated submit must have made only one job.
 func (l *Ledger) checkKeys() {
 	l.cluster.Leader().Server.Store().View(func(st *fsm.State) {
 		keys := map[string]fsm.JobID{}

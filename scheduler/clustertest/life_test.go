@@ -147,8 +147,8 @@ func TestFollowersAnswerEverything(t *testing.T) {
 	ledger.Verify(c.Admin)
 }
 
-// A job is cancelled while it waits, while it is in back-off and while it runs; a
-// settled one is not touched. With its worker dead: see cli/e2e/processtest.
+// A job can be cancelled while it waits, is in back-off or runs. A finished job is not changed. For a job
+// whose worker is dead, see cli/e2e/processtest.
 func TestCancelInEveryState(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	worker := c.NewPool("p", &pb.PoolConfig{BackoffMs: time.Hour.Milliseconds()})

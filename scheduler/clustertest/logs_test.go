@@ -72,9 +72,8 @@ func TestLogSurvivesLeaders(t *testing.T) {
 	}
 }
 
-// The leader's machine loses its power: no connection is closed, nothing comes
-// any more. Who reads through a follower goes on with the next leader, long
-// before a keepalive would tell.
+// The leader's machine loses power: its connections stay open but silent. A reader on a follower continues
+// with the next leader, long before a keepalive would notice.
 func TestLogSurvivesASilentLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})
@@ -188,7 +187,7 @@ func TestReplacedNodesGetTheLogs(t *testing.T) {
 	ledger.Verify(c.Admin)
 }
 
-// allHeld says whether each log has two holders that are members now.
+// allHeld reports whether each log is held by two current members.
 func allHeld(c *Cluster, l *Ledger) bool {
 	var members []string
 	for _, m := range c.Leader().Server.Store().Node().Members() {

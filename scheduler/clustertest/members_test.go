@@ -40,7 +40,7 @@ func TestMembershipByOperators(t *testing.T) {
 	ctx := c.Context()
 	c.Transfer(cl, follower)
 
-	// A fourth node joins by itself, and is removed again.
+	// A fourth node joins automatically, and is removed again.
 	fourth := c.AddNode("n4")
 	fourth.Start()
 	c.Wait("n4 to vote", func() bool { return countVoters(c) == 4 })
@@ -90,8 +90,7 @@ func TestTheLeaderIsRemoved(t *testing.T) {
 	c.Wait("two voters", func() bool { return countVoters(c) == 2 })
 }
 
-// Who speaks Raft without a node's certificate is refused in the handshake, and
-// leaves an audit line.
+// A Raft connection without a node certificate is refused in the handshake, and leaves an audit line.
 func TestRaftNeedsANodeCertificate(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	config := mtls.PinnedConfig(c.Admin.Pins(), c.Nodes[0].Address, mtls.ProtoRaft)
@@ -108,8 +107,7 @@ func TestRaftNeedsANodeCertificate(t *testing.T) {
 	})
 }
 
-// A caller whose certificate is no good leaves an audit line too, and hears what
-// to do.
+// A caller with an invalid certificate also leaves an audit line, and is told what to do.
 func TestBadCertificatesAreAudited(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	foreign, err := mtls.NewAuthority("another cluster", time.Hour)

@@ -14,9 +14,8 @@ import (
 // Outside is the party that clients and workers are to the network.
 const Outside = "outside"
 
-// Network is what connects the parties: the nodes, by name, and Outside. Where
-// it is cut, packets vanish as behind a dead switch: connections stay, nothing
-// passes, and what waits goes on when the cut heals.
+// Network connects the parties: the nodes, by name, and Outside. A cut drops packets like a dead switch:
+// connections stay open, nothing passes, and blocked calls continue when the cut heals.
 type Network struct {
 	mu      sync.Mutex
 	cut     map[direction]bool
@@ -80,14 +79,14 @@ func (n *Network) notifyChange() {
 	n.changed = make(chan struct{})
 }
 
-// isBlocked says whether packets vanish, and when to ask again.
+// isBlocked reports whether packets are dropped, and returns a channel that signals the next change.
 func (n *Network) isBlocked(from, to string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.cut[direction{from, to}], n.changed
 }
 
-// awaitUnblocked returns when packets pass, or with the cause why it does not matter.
+// awaitUnblocked returns when packets pass, or with the context's cause when that ends.
 func (n *Network) awaitUnblocked(ctx context.Context, from, to string) error {
 	for {
 		blocked, changed := n.isBlocked(from, to)

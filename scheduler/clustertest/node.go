@@ -131,7 +131,7 @@ func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error
 // PassTime makes every client that is away from the node now be away for so much longer.
 func (n *Node) PassTime(d time.Duration) { n.later.Add(int64(d)) }
 
-// Runs says whether the node is up.
+// Runs reports whether the node is up.
 func (n *Node) Runs() bool { return n.Server != nil }
 
 // Leads reports whether the node is the leader.

@@ -13,8 +13,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// The leader dies before it has given a client up, or seen it. The next one cancels
-// the jobs that were to end with such clients, and not that of a client who comes to it.
+// The leader dies before it has timed out a client, or even seen it. The next leader cancels the
+// cancel-on-disconnect jobs of such clients, but not those of a client that reconnects.
 func TestJobsOfClientsThatDieWithTheLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -69,8 +69,8 @@ func TestLeaderDiesBetweenSubmitAndReply(t *testing.T) {
 	c.CheckStates()
 }
 
-// The leader applies the end of an attempt and dies before it says so: the worker
-// reports it again and is answered, and the job has settled once.
+// The leader applies the end of an attempt and dies before it answers. The worker reports it again and is
+// acknowledged, and the job finishes once.
 func TestLeaderDiesBetweenFinishAndReply(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{})

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// A node whose state is not that of the others notices it, neither serves nor leads, also after a
-// restart, and is as the others once it is reset.
+// A node whose state has diverged notices that, and neither serves nor leads, even after a restart. After a
+// reset, its state matches the others'.
 func TestANodeThatDiffersDoesNotServe(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	c := Start(t, Options{HashEvery: 50 * time.Millisecond})

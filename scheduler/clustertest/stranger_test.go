@@ -25,9 +25,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-// A follower cannot tell what an unknown token is for. Who opens a worker's
-// streams with one, and says hello only when that node has become the leader, is
-// refused all the same.
+// A follower cannot tell what an unknown token is for. A caller that opens a worker's streams with one, and
+// says hello only once that node is the leader, is still refused.
 func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -114,8 +113,8 @@ func revokeRelayed(t *testing.T, c *Cluster, name string) (took time.Duration) {
 	return took
 }
 
-// Who has the pin of another CA ends the handshake by itself. The node leaves
-// audit lines of that, and not without bound.
+// A client that pins another CA aborts the handshake. The node writes a limited number of audit lines about
+// that.
 func TestDistrustIsAuditedAndPaced(t *testing.T) {
 	c := Start(t, Options{Nodes: 1})
 	other, err := mtls.NewAuthority("another cluster", time.Hour)

@@ -60,7 +60,7 @@ func (w *world) startWeir(capFile string, args ...string) *command {
 	return w.beginTo(nil, capFile, args...)
 }
 
-// beginTo is begin with the output elsewhere.
+// beginTo is startWeir with the output redirected.
 func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *command {
 	w.t.Helper()
 	cmd := exec.Command(w.program, args...)
@@ -132,8 +132,8 @@ func (c *command) wait() answer {
 	return answer{c.out.String(), c.err.String(), c.cmd.ProcessState.ExitCode(), c.took}
 }
 
-// weir runs a command to its end. An election on a busy machine can last longer than a command
-// waits: then it runs the command again. A submit must wait by itself.
+// weir runs a command until it exits. An election on a busy machine can outlast a command's retries, so the
+// command is then run again. A submit must retry without this help.
 func (w *world) weir(capFile string, args ...string) answer {
 	w.t.Helper()
 	return w.repeatWhile(capFile, args, func(a answer) bool { return foundNoLeader(args, a) })

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// TestDemo: weir dev needs no root, no history and no Go. It leaves neither a process nor
-// a file, also when it is stopped in the middle of its build.
+// TestDemo: weir dev needs no root, no history and no Go. It leaves no process or file behind, even if it
+// is stopped in the middle of its build.
 func TestDemo(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()

@@ -102,7 +102,7 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	took := w.waitUntil("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
 	load.waitForBuilds(5)
 	t.Logf("%s gave up its leadership %v after its disk was full", leader.Name, took.Round(time.Millisecond))
-	// Its log of commands is full, or that of builds, or both.
+	// The Raft log, the build log store or both are full.
 	w.waitUntil("weir status to say why", func() bool {
 		out := w.weir(w.adminAt, "status").out
 		return strings.Contains(out, "\n"+leader.Name+": ") && strings.Contains(out, "no space left on device")
@@ -172,7 +172,8 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 				continue
 			}
 			unknown[req] = b
-			// Elections refuse submits too. They end; a cluster that never names its full disks does not.
+			// Elections also refuse submits, but only briefly. A cluster that never reports its full disks fails the
+			// test.
 			if full = strings.Contains(err.Error(), "no space left on device"); !full && len(unknown) > 20 {
 				w.t.Fatalf("submits of %d bytes fail, but not for full disks: %v", size, err)
 			}

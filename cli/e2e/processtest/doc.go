@@ -1,5 +1,4 @@
-// Package processtest holds tests of the whole product as its users meet it:
-// every node, worker and command is a process of its own, with TLS, real disks
-// and real signals, and at the end a ledger says whether a promise was broken.
-// It has no code but tests; it refuses to look inside of a process.
+// Package processtest tests the whole product as users see it: every node, worker and command is a separate
+// process, with TLS, real disks and real signals. At the end, a ledger checks that no promise was broken.
+// The package has only tests, and never looks inside a process.
 package processtest

@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// repository is a git repository that can be served, and not.
+// repository is a git repository whose server can be started and stopped.
 type repository struct {
 	w       *world
 	dir     string

@@ -19,9 +19,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A long log is lines of lineBytes, each with its number: longLines of them at
-// once, which makes 80 MB, more than a node keeps in memory, and then one after another
-// until a file says that it is enough.
+// A long log has numbered lines of lineBytes: first longLines at once (80 MB, more than a node keeps in
+// memory), then one at a time until a stop file appears.
 const (
 	lineBytes = len("line ") + 10 + len(lineRest) + 1
 	lineRest  = " of a log that is long, and is written very fast    "

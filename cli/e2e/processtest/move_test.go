@@ -17,8 +17,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// All nodes move to new addresses. A worker, a Go client and later
-// commands go on with capabilities that name only the old ones.
+// All nodes move to new addresses. A worker, a Go client and later commands keep working with capabilities
+// that name only the old ones.
 func TestClusterMoves(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

@@ -36,9 +36,8 @@ func defaultLeases() *pb.PoolConfig {
 // cutTime is how long a cut must restart nothing.
 const cutTime = 5 * time.Second
 
-// All packets of a worker are lost for five seconds. What it runs goes on: a
-// build that ends meanwhile is delivered afterwards, one that is longer never
-// notices, and whoever follows a log misses and repeats nothing.
+// All packets of a worker are lost for five seconds. Its builds continue: one that finishes meanwhile is
+// reported afterwards, a longer one is unaffected, and a followed log has no gaps or repeats.
 func testShortCut(w *world, wire *wire) {
 	capFile := w.createPool("cut", defaultLeases())
 	worker := w.startWorker(wire.nsenterArgs(), "cut", "far", capFile, 4)
@@ -81,9 +80,8 @@ func testShortCut(w *world, wire *wire) {
 	w.must(worker.Stop())
 }
 
-// Only packets from the workers to the leader are lost. The leader has its
-// quorum and stays; its workers reach it through a follower, the builds go on,
-// and others come.
+// Only packets from the workers to the leader are lost. The leader keeps its quorum and its role. Its
+// workers reach it through a follower, running builds continue, and new ones start.
 func testLeaderOutOfReach(w *world, wire *wire) {
 	capFile := w.createPool("oneway", defaultLeases())
 	var workers []*local.Process

@@ -14,8 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-// OBuilder jobs go to workers that know the language, copy from the checkout, and
-// are built from what the worker kept; a cancelled one leaves nothing.
+// OBuilder jobs go to workers that support them, copy from the checkout, and reuse the worker's cached
+// results. A cancelled job leaves nothing behind.
 func TestOBuilderJobs(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")

@@ -20,8 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// answerWithin is the bound on any command without a quorum, and what a crowded
-// machine may add to it.
+// answerWithin is the time limit for any command without a quorum, plus a margin for a busy machine.
 const (
 	answerWithin = 5 * time.Second
 	crowd        = 5 * time.Second

@@ -89,7 +89,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 		}
 	}
 
-	// Whatever the other one kept opens what was sealed before, and nothing newer.
+	// The revoked worker's keys open secrets that were sealed before the rotation, and no newer ones.
 	spec := func(recipient string) *pb.JobSpec {
 		s := submit("keys", "true").Spec
 		w.must(seal.Seal(recipient, "keys", s, map[string][]byte{"token": []byte(value)}))
@@ -113,7 +113,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 			t.Errorf("%s the rotation: a box opens that says another key", who)
 		}
 	}
-	// Nor does it come in again, with what it can make of its capability.
+	// It also cannot reconnect with anything derived from its capability.
 	derived := filepath.Join(w.cluster.Dir, "bad-again.cap")
 	w.ok(badCap, "cap", "derive", badCap, "--keys-from", badCap, "--file", derived)
 	if code := w.waitForExit(w.startWorker(nil, "keys", "bad-again", derived, 4)); code != 4 {

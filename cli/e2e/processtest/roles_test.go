@@ -19,9 +19,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// TestJobsSurviveDeathOfEveryRole kills the leader, each follower, a worker, a submitting
-// command and the git server in turn, and starts them again, while clients go on
-// submitting builds. Afterwards the ledger is held against the cluster.
+// TestJobsSurviveDeathOfEveryRole kills and restarts the leader, each follower, a worker, a submitting
+// command and the git server in turn, while clients keep submitting builds. Afterwards it checks the
+// cluster against the ledger.
 func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -158,8 +158,7 @@ func (l *load) end() {
 	l.w.must(l.work.Wait())
 }
 
-// killSubmitter kills a submitting command in the middle of its build, which
-// goes on.
+// killSubmitter kills a submitting command in the middle of its build. The build continues.
 func (w *world) killSubmitter(ci string) {
 	w.t.Helper()
 	b := build{name: "orphan", lines: 100}

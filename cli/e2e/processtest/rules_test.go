@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// testRules is when builds run, and when again: a client's limit that is older than
-// the pool, its priorities, and exit codes after which a build is tried again.
+// testRules tests when builds run and are retried: a client's limit that predates the pool, its priorities,
+// and the exit codes that cause a retry.
 func testRules(w *world) {
 	few := w.createClient("few")
 	w.ok(w.adminAt, "client", "set-max-running", "few", "1")

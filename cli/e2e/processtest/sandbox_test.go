@@ -46,7 +46,7 @@ func TestSandboxJobs(t *testing.T) {
 	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--image", "busybox").wait(), 2, "needs a command")
 	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--network", "host", "--", "true").wait(), 2, "--network has no effect with a command")
 
-	// A line of a gigabyte harms nobody: the log is cut off, and the job goes on.
+	// A line of a gigabyte does no harm: the log is truncated, and the job continues.
 	a = run("dd if=/dev/zero bs=1048576 count=1024; exit 4", "--log-limit", "1MiB").wait()
 	w.checkRefused(a, 1, "failed (exit code 4)")
 	if len(a.out) > 2<<20 {

@@ -15,8 +15,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// A cluster under load is saved, restored over itself, and restored after all of its nodes have
-// lost their disks. The worker and the client go on with what they have.
+// A cluster under load is saved, restored over itself, and restored after all of its nodes have lost their
+// disks. The worker and the client keep their capabilities.
 func TestSnapshots(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()

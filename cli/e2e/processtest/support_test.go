@@ -14,9 +14,8 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 )
 
-// testSupport: from afar, and while a node is down, operators read the nodes' own logs and make
-// an archive for a support request. No secret is in it, not even one that a user has put into a
-// reason.
+// testSupport: while a node is down, operators read the nodes' own logs remotely and make an archive for a
+// support request. It contains no secret, not even one that a user put into a reason.
 func testSupport(w *world) {
 	search, planted := newSecretSearch(), capability.NewToken()
 	search.addValue("a token in a reason", planted.Reveal())

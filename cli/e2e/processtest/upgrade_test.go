@@ -125,7 +125,7 @@ func (u *upgrade) checkBuild(b build, c *command) error {
 	return nil
 }
 
-// waitForProgress waits until the clients have gone on.
+// waitForProgress waits until the clients have finished more builds.
 func (u *upgrade) waitForProgress() {
 	u.t.Helper()
 	first := u.done.Load()
@@ -179,7 +179,7 @@ func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	u.ok(u.ci, "job", "cancel", id)
 }
 
-// upgradeNodes replaces the nodes; the leader is the last. A build goes on all the while.
+// upgradeNodes replaces the nodes, the leader last. A build runs throughout.
 func (u *upgrade) upgradeNodes() {
 	u.t.Helper()
 	b, c := u.startLongBuild("over-all-nodes")

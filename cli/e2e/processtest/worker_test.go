@@ -351,9 +351,8 @@ func testClonedWorker(w *world) {
 	w.must(impostors["stranger"].Stop())
 }
 
-// All workers are gone at once: one is dead, one stands still. The leader suspects
-// itself first: it transfers its leadership and waits one more time to live. Then the
-// leases expire, and the jobs go on when there are workers again.
+// All workers fail at once: one is dead and one is frozen. The leader suspects itself first: it transfers
+// leadership and waits one more TTL. Then the leases expire, and the jobs run again when workers return.
 func testAllWorkersDead(w *world) {
 	capFile := w.createPool("dead", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	var workers []*local.Process
@@ -384,7 +383,7 @@ func testAllWorkersDead(w *world) {
 	})
 	w.waitUntil("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
 	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
-	// Two times to live, but for a heartbeat that may have been due, and clocks.
+	// Two TTLs, less a margin for a heartbeat that may have been due and for the clocks.
 	for _, id := range jobs {
 		w.waitUntil("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
 		if held := time.UnixMilli(w.job(id).Attempts[0].EndedMs).Sub(killed); held < 6500*time.Millisecond {

@@ -19,9 +19,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The image runs a node as its configuration says, with a root that cannot be written and
-// without any right of root; and its health check tells a node that is ready from one that
-// is not.
+// The image runs a node as configured, with a read-only root file system and no root privileges. Its health
+// check distinguishes a ready node from one that is not ready.
 func TestTheImageRunsANode(t *testing.T) {
 	testenv.NeedRoot(t)
 	b := &bench{T: t, runc: testenv.Need(t, "runc", "runc"), dir: t.TempDir()}
@@ -34,7 +33,7 @@ func TestTheImageRunsANode(t *testing.T) {
 	b.run(exec.Command(b.program, "tls", "ca", "create", "--dir", tls))
 	b.run(exec.Command(b.program, "tls", "cert", "create", "--dir", tls, "--name", "n1", "--host", "127.0.0.1"))
 
-	// Nobody is at the other address: the container has a network of its own.
+	// Nothing listens at the other address: the container has its own network.
 	lonely := b.startContainer("lonely", "--bootstrap-expect", "3", "--join", "127.0.0.1:7777")
 	b.waitUntil("a node to answer", func() bool { _, err := lonely.exec(Program, "health", "--live"); return err == nil })
 	if said, err := lonely.exec(b.config.Healthcheck.Test[1:]...); err == nil || !strings.Contains(said, "not ready: ") {

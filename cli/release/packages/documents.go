@@ -44,7 +44,7 @@ func (r Release) normalizeTimesAndModes(dir string) error {
 	})
 }
 
-// Mode is the mode of a file for everybody: 0755 if its owner may run it, 0644 otherwise.
+// Mode returns a world-readable mode for a file: 0755 if its owner may run it, 0644 otherwise.
 func Mode(file string) os.FileMode {
 	if info, err := os.Stat(file); err == nil && info.Mode()&0o100 != 0 {
 		return 0o755

@@ -80,7 +80,7 @@ func TestOnDebian(t *testing.T) {
 	}
 }
 
-// ownGroup is a control group for a systemd, which takes what it finds for its own.
+// ownGroup makes a separate cgroup for systemd, which takes over the cgroup that it starts in.
 func ownGroup(t *testing.T) (fd int) {
 	top := strings.TrimSpace(run(t, exec.Command("findmnt", "--first-only", "--noheadings", "--types", "cgroup2", "--output", "TARGET")))
 	group, err := os.MkdirTemp(top, "weir-packages-")

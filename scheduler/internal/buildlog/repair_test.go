@@ -202,7 +202,7 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	}
 }
 
-// What a node keeps of logs that nobody counts on goes away by itself.
+// A node automatically drops its copies of logs that are no longer needed.
 func TestSweep(t *testing.T) {
 	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))

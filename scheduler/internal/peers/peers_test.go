@@ -100,7 +100,7 @@ func TestConnections(t *testing.T) {
 		}
 	}
 
-	// The peer comes back: the same connection works again by itself.
+	// The peer comes back, and the same connection recovers automatically.
 	stop()
 	if _, err := client.Status(ctx, &pb.StatusRequest{}); err == nil {
 		t.Error("a peer that is down answers")
