@@ -15,11 +15,13 @@ import (
 
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // lockWithRetry calls lockUpToDate, retrying while the server is unavailable. The clone is unlocked
 // between tries, so other jobs can use what it has.
 func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
+	defer phase.Begin(ctx, phase.Fetching)()
 	away := false
 	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
 		if away { // the fetch would hold the lock for minutes if the server does not answer
