@@ -46,6 +46,7 @@ var sections = []section{
 	{"latency", "time from submit to start, one job at a time", (*bench).measureLatency},
 	{"failover", "time to recover when the leader is killed or hands over", (*bench).measureFailover},
 	{"worker", "real workers that run /bin/true", (*bench).measureWorkers},
+	{"checkout", "jobs in a large git repository", (*bench).measureCheckouts},
 	{"idle", "memory and processor time of an idle node", (*bench).measureIdle},
 	{"logs", "throughput of build logs", (*bench).measureLogs},
 	{"queue", "a queue of a million jobs", (*bench).measureQueue},
