@@ -113,7 +113,7 @@ func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, nam
 	if err != nil {
 		return 0, err
 	}
-	if err := writeLog(w.spool, spool.ID{Lease: lease, Job: job, Attempt: 1}, text, size); err != nil {
+	if err := writeLog(w.spool, lease, text, size); err != nil {
 		return 0, err
 	}
 	began := time.Now()
@@ -131,11 +131,11 @@ func (r *benchCluster) logThroughput(ctx context.Context, cl *client.Client, nam
 	return float64(read) / 1e6 / took.Seconds(), err
 }
 
-// writeLog writes a whole log into a spool.
-func writeLog(to *spool.Spool, id spool.ID, text io.Reader, size int64) error {
-	log, err := to.Create(id)
-	if err != nil {
-		return err
+// writeLog fills and finishes the log that a worker has opened for a held job.
+func writeLog(to *spool.Spool, lease uint64, text io.Reader, size int64) error {
+	log, ok := to.Get(lease)
+	if !ok {
+		return fmt.Errorf("the simulated worker has no log for lease %d", lease)
 	}
 	for chunk := make([]byte, 64<<10); size > 0; size -= int64(len(chunk)) {
 		if _, err := io.ReadFull(text, chunk); err != nil {
@@ -145,7 +145,7 @@ func writeLog(to *spool.Spool, id spool.ID, text io.Reader, size int64) error {
 			return err
 		}
 	}
-	_, err = log.Finish()
+	_, err := log.Finish()
 	return err
 }
 
