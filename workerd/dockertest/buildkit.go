@@ -44,7 +44,7 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	t.Helper()
 	testenv.NeedRoot(t)
 	testenv.Need(t, "runc", "runc")
-	b := &BuildKit{t: t, Bin: builtProgramsDir(t, "github.com/moby/buildkit"), root: t.TempDir()}
+	b := &BuildKit{t: t, Bin: BuildKitDir(t), root: t.TempDir()}
 	b.Addr = "unix://" + filepath.Join(b.root, "bk.sock")
 	if err := os.WriteFile(filepath.Join(b.root, "buildkitd.toml"), fmt.Appendf(nil, buildkitdConfig, mirror), 0o600); err != nil {
 		t.Fatal(err)
@@ -52,6 +52,12 @@ func StartBuildKit(t testing.TB, mirror string) *BuildKit {
 	b.Start()
 	t.Cleanup(b.Stop)
 	return b
+}
+
+// BuildKitDir returns the directory of buildkitd and buildctl.
+func BuildKitDir(t testing.TB) string {
+	t.Helper()
+	return builtProgramsDir(t, "github.com/moby/buildkit")
 }
 
 // builtProgramsDir returns the directory of the programs that .ci/buildkit has built from a module.

@@ -4,36 +4,57 @@ package processtest
 
 import (
 	"encoding/json"
+	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/bench"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/dockertest"
 )
 
-// The benchmarks that the manual quotes, in a small form. A busy machine may miss their targets.
-func TestManualBenchmarks(t *testing.T) {
+// Every section of weir bench runs and measures something. Whether it meets its targets depends on the machine.
+func TestEveryBenchSection(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
-	t.Parallel() // its load lasts only a moment
-	cmd := exec.Command(binary, strings.Fields("bench --only distance,sizing --quick --profile wan --round-trip 50ms --load-for 300ms --workers 120 -o json")...)
-	var progress strings.Builder
-	cmd.Stderr = &progress
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, &progress)
+	t.Parallel() // its load lasts only moments
+	const small = "--smoke --log-store wal --in-flight 16 --profile wan --round-trip 50ms --load-for 300ms --workers 120 -o json"
+	sections, _ := bench.Sections()
+	for _, section := range sections {
+		t.Run(section, func(t *testing.T) {
+			t.Parallel()
+			cmd := exec.Command(binary, strings.Fields("bench --only "+section+" "+small)...)
+			if section == "dockerfile" {
+				cmd.Env = append(os.Environ(), "PATH="+dockertest.BuildKitDir(t)+":"+os.Getenv("PATH"))
+			}
+			var progress strings.Builder
+			cmd.Stderr = &progress
+			out, err := cmd.Output()
+			if err != nil && strings.Contains(progress.String(), "this section needs") {
+				testenv.Missing(t, progress.String())
+			}
+			var figures []bench.Figure
+			if err == nil {
+				err = json.Unmarshal(out, &figures)
+			}
+			if err != nil {
+				t.Fatalf("%v\n%s", err, &progress)
+			}
+			if !slices.ContainsFunc(figures, func(f bench.Figure) bool { return f.Section == section && f.Value > 0 }) {
+				t.Errorf("nothing was measured:\n%s", out)
+			}
+			for _, f := range figures {
+				if f.Want == "a working cluster" || f.Name == "leases lost" && f.Value > 0 || f.Name == "wan, 50ms: commit" && f.Value < 0.05 {
+					t.Errorf("want a working cluster, no lost lease, and commits that take a round trip: %+v", f)
+				}
+			}
+		})
 	}
-	var figures []struct {
-		Name  string
-		Value float64
-	}
-	if err := json.Unmarshal(out, &figures); err != nil {
-		t.Fatal(err)
-	}
-	values := map[string]float64{}
-	for _, f := range figures {
-		values[f.Name] = f.Value
-	}
-	if lost, ok := values["leases lost"]; !ok || lost > 0 || values["wan, 50ms: commit"] < 0.05 {
-		t.Errorf("want no lost lease, and commits that take a round trip:\n%s", out)
+}
+
+func TestBenchRefusesUnknownSections(t *testing.T) {
+	if out, err := exec.Command(binary, "bench", "--only", "log").CombinedOutput(); err == nil || !strings.Contains(string(out), `there is no section "log"`) {
+		t.Errorf("%v\n%s", err, out)
 	}
 }

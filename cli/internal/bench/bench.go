@@ -22,6 +22,7 @@ type Options struct {
 	Dir    string   // "" makes a temporary one and removes it
 	Only   []string // sections; nil: all except optInSections
 	Quick  bool     // measure less, for a first impression
+	Smoke  bool     // measure so little that the figures only show that a section works
 	Stores []string // Raft log stores to measure; nil: all
 	Loads  []int    // jobs in flight to measure lifecycles at; nil: 64, 256 and 1024
 	JSON   bool     // one document instead of a table
@@ -51,6 +52,8 @@ var sections = []section{
 	{"logs", "throughput of build logs", (*bench).measureLogs},
 	{"queue", "a queue of a million jobs", (*bench).measureQueue},
 	{"planner", "the scheduler's decisions, without a cluster", (*bench).measurePlanner},
+	{"obuilder", "cached OBuilder jobs on a large repository; needs root", (*bench).measureOBuilder},
+	{"dockerfile", "cached Dockerfiles on it; needs root and BuildKit", (*bench).measureDockerfile},
 	{"distance", "nodes that are far apart", (*bench).measureDistance},
 	{"sizing", "thousands of workers and a long queue", (*bench).measureSizing},
 }
@@ -79,6 +82,12 @@ type bench struct {
 // Run measures and prints the results. It fails if a measurement fails, but not if a figure misses
 // its target.
 func Run(ctx context.Context, o Options) (err error) {
+	names, _ := Sections()
+	for _, name := range o.Only {
+		if !slices.Contains(names, name) {
+			return fmt.Errorf("there is no section %q (--only): choose from %s", name, strings.Join(names, ", "))
+		}
+	}
 	b := &bench{Options: o, out: textPrinter{o.Out}}
 	if o.JSON {
 		b.out = &jsonPrinter{w: o.Out}
@@ -97,7 +106,12 @@ func Run(ctx context.Context, o Options) (err error) {
 		b.current = s.name
 		b.out.printSection(s.name, s.description)
 		started := time.Now()
-		if err := s.run(b, ctx); err != nil {
+		err := s.run(b, ctx)
+		if errors.Is(err, errMissingPrerequisite) && len(o.Only) == 0 {
+			b.printNote("%s was skipped: %v", s.name, err)
+			continue
+		}
+		if err != nil {
 			return fmt.Errorf("measure %s: %w", s.name, err)
 		}
 		b.printNote("%s took %v", s.name, time.Since(started).Round(time.Second))
@@ -146,9 +160,12 @@ func (b *bench) makeDir(name string) (string, error) {
 	return dir, os.Chmod(dir, 0o755) // jobs may run as another user
 }
 
-// fullOrQuick returns the full or the quick size of a run.
+// fullOrQuick returns the full or the quick size of a run. A smoke run has a tenth of the quick size.
 func (b *bench) fullOrQuick(full, quick int) int {
-	if b.Quick {
+	switch {
+	case b.Smoke:
+		return (quick + 9) / 10
+	case b.Quick:
 		return quick
 	}
 	return full

@@ -51,6 +51,9 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 // measureIdleNodes watches the nodes for a while and prints the worst. It first waits until they
 // have finished their work and, after many jobs, returned memory.
 func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what string, rest time.Duration, wantMB, wantCPU float64) error {
+	if b.Smoke {
+		rest = 0
+	}
 	if err := retry.Sleep(ctx, rest); err != nil {
 		return err
 	}
