@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // admitPeer brings a node that asks to join one step closer to being a voter: it replaces a dead
@@ -83,14 +85,14 @@ func (n *Node) moveMember(ctx context.Context, m Member, p Peer) error {
 	}
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
-			if other := peerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {
+			if other := identity.PeerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
 			}
 		}
 		if m.Voter {
-			return r.AddVoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
+			return r.AddVoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // queryTimeout bounds one question to one node.
@@ -136,7 +137,7 @@ func (n *Node) mustAnnounce() (must, known bool) {
 	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
 			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
-			return s.Address != n.self.raftAddress() || s.Suffrage != raft.Voter && seeks, true
+			return s.Address != identity.RaftAddress(n.self) || s.Suffrage != raft.Voter && seeks, true
 		}
 	}
 	return !n.hasState && !byHand, n.hasState || !byHand

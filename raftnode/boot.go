@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // bootstrapPollInterval is how often an empty node asks the others.
@@ -113,7 +114,7 @@ func decideBootstrap(self Peer, expect int, own *timings, answers []helloAnswer)
 	}
 	maps.DeleteFunc(known, func(old ClusterID, _ string) bool {
 		for other := range known {
-			if other.isRecoveryOf(old) {
+			if identity.IsRecoveryOf(other, old) {
 				return true
 			}
 		}
@@ -243,7 +244,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	}
 	var c raft.Configuration
 	for _, v := range voters {
-		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(v.ID), Address: v.raftAddress()})
+		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(v.ID), Address: identity.RaftAddress(v)})
 	}
 	if err := raft.BootstrapCluster(n.raftConfig(nil), n.logs, n.stable, n.snapshots, nil, c); err != nil {
 		return fmt.Errorf("write the first entry: %w", err)

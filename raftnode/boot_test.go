@@ -16,8 +16,8 @@ import (
 )
 
 func TestDecide(t *testing.T) {
-	a, b, c := Peer{"a", "na", "h:1"}, Peer{"b", "nb", "h:2"}, Peer{"c", "nc", "h:3"}
-	d, e := Peer{"d", "nd", "h:4"}, Peer{"e", "ne", "h:5"}
+	a, b, c := Peer{ID: "a", Name: "na", Address: "h:1"}, Peer{ID: "b", Name: "nb", Address: "h:2"}, Peer{ID: "c", Name: "nc", Address: "h:3"}
+	d, e := Peer{ID: "d", Name: "nd", Address: "h:4"}, Peer{ID: "e", Name: "ne", Address: "h:5"}
 	empty5 := func(p Peer) helloAnswer { return helloAnswer{address: p.Address, peer: p, expect: 5} }
 	empty := func(p Peer) helloAnswer { return helloAnswer{address: p.Address, peer: p, expect: 3} }
 	silent := helloAnswer{address: "h:9", err: errors.New("refused")}
@@ -38,7 +38,7 @@ func TestDecide(t *testing.T) {
 		"a known cluster wins over everything":  {a, 3, []helloAnswer{empty(b), silent, of(c, "K")}, "join K"},
 		"also over others' settings":            {a, 3, []helloAnswer{empty5(b), {address: "h:2", peer: d, timings: WAN.sharedTimings()}, of(c, "K")}, "join K"},
 		"a wiped majority waits for the rest":   {a, 3, []helloAnswer{empty(b), silent}, "every join address has answered"},
-		"even when enough empty ones are there": {a, 2, []helloAnswer{empty(Peer{"b", "nb", "h:2"}), silent}, "with the same --bootstrap-expect"},
+		"even when enough empty ones are there": {a, 2, []helloAnswer{empty(Peer{ID: "b", Name: "nb", Address: "h:2"}), silent}, "with the same --bootstrap-expect"},
 		"alone":                                 {a, 1, nil, "make na"},
 		"alone with a silent other":             {a, 1, []helloAnswer{silent}, "every join address"},
 		"never makes one":                       {a, 0, []helloAnswer{empty(b)}, "makes none"},
@@ -51,7 +51,7 @@ func TestDecide(t *testing.T) {
 		"five, and the smallest id makes it":    {a, 5, []helloAnswer{empty5(e), empty5(c), empty5(d), empty5(b)}, "make na nb nc nd ne"},
 		"four of five":                          {a, 5, []helloAnswer{empty5(b), empty5(c), empty5(d)}, "4 of the 5 expected"},
 		"five, one of them silent":              {a, 5, []helloAnswer{empty5(b), empty5(c), empty5(d), silent}, "every join address"},
-		"a name twice":                          {a, 3, []helloAnswer{empty(Peer{"z", "na", "h:4"})}, "refuse"},
+		"a name twice":                          {a, 3, []helloAnswer{empty(Peer{ID: "z", Name: "na", Address: "h:4"})}, "refuse"},
 	} {
 		d := decideBootstrap(test.self, test.expect, Local.sharedTimings(), test.answers)
 		got := d.waits

@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/google/uuid"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // dataDir is a node's data directory, with its identity and its stores. Only one process uses
@@ -81,7 +83,7 @@ func (d *dataDir) clusterID() (ClusterID, error) {
 // setClusterID first makes earlier releases refuse the directory if they would not understand
 // the id.
 func (d *dataDir) setClusterID(id ClusterID) error {
-	if id.recoveryCount() > 0 {
+	if identity.RecoveryCount(id) > 0 {
 		path := filepath.Join(d.path, formatFile)
 		if err := writeDurably(path, []byte(markedFormat)); err != nil {
 			return explainDisk("write", path, err)
@@ -112,7 +114,7 @@ func (d *dataDir) readID(name string) (string, error) {
 		return "", explainDisk("read", path, err)
 	}
 	id := strings.TrimSpace(string(b))
-	if !ClusterID(id).isValid() {
+	if !identity.IsValid(ClusterID(id)) {
 		return "", fmt.Errorf("read %s: %q is not an id: restore the file, or %s", path, id, ResetHint)
 	}
 	return id, nil

@@ -5,6 +5,8 @@ import (
 	"fmt"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // The errors of a proposal. After all but ErrUnknownOutcome, the command was not
@@ -30,7 +32,7 @@ var ErrRefused = errors.New("refused")
 var ErrNoMember = errors.New("no such member")
 
 // ErrWrongCluster means that a node belongs to another cluster.
-var ErrWrongCluster = errors.New("wrong cluster")
+var ErrWrongCluster = identity.ErrWrongCluster
 
 // ConfigError is a mistake in a node's configuration: starting the node again unchanged does
 // not help.

@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // keepProposing has a write under way for as long as the returned function is
@@ -184,7 +185,7 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	<-term.Done()
 	old.faults.Fail(nil) // as on a full disk, where a vote still fits
 	ask := func() error {
-		return old.node.wire.RequestPreVote(raft.ServerID(other.ID), other.raftAddress(), &raft.RequestPreVoteRequest{
+		return old.node.wire.RequestPreVote(raft.ServerID(other.ID), identity.RaftAddress(other), &raft.RequestPreVoteRequest{
 			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax},
 		}, &raft.RequestPreVoteResponse{})
 	}

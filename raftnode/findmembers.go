@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 const (
@@ -113,7 +114,7 @@ func (n *Node) noteHint(id NodeID, address string) {
 func (n *Node) storedPeers() (peers []Peer) {
 	if r := n.raft.Load(); r != nil {
 		for _, s := range configuredServers(r) {
-			peers = append(peers, peerOf(s))
+			peers = append(peers, identity.PeerOf(s))
 		}
 	}
 	return peers

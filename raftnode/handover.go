@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // Transfer makes the member with that id or name the leader. If to is empty, it tries the
@@ -126,8 +128,8 @@ func (n *Node) sendTimeoutNow(ctx context.Context, r *raft.Raft, m Member) error
 	self := raft.ServerID(n.self.ID)
 	told := make(chan error, 1)
 	n.transfers.Go(func() {
-		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), m.raftAddress(), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
-			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.wire.EncodePeer(self, n.self.raftAddress()),
+		told <- n.wire.TimeoutNow(raft.ServerID(m.ID), identity.RaftAddress(m.Peer), &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self), Addr: n.wire.EncodePeer(self, identity.RaftAddress(n.self)),
 		}}, new(raft.TimeoutNowResponse))
 	})
 	timeout := 2 * n.config.Profile.Election

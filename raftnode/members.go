@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // Member is one server of the cluster's configuration.
@@ -51,7 +53,7 @@ func (n *Node) Members() []Member {
 	leading, gossip := r.State() == raft.Leader, n.gossip.Load()
 	var members []Member
 	for _, s := range configuredServers(r) {
-		m := Member{Peer: n.addresses.withCurrentAddress(peerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
+		m := Member{Peer: n.addresses.withCurrentAddress(identity.PeerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
 		if m.ID == n.self.ID {
 			m.Address = n.self.Address
 		}
@@ -97,7 +99,7 @@ func configuredServers(r *raft.Raft) []raft.Server {
 
 func (n *Node) otherVoters() (peers []Peer) {
 	for _, s := range n.voterServers() {
-		peers = append(peers, n.addresses.withCurrentAddress(peerOf(s)))
+		peers = append(peers, n.addresses.withCurrentAddress(identity.PeerOf(s)))
 	}
 	return peers
 }
@@ -177,14 +179,14 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	action, detail := "add", "address="+p.Address
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
-			switch other := peerOf(s); {
+			switch other := identity.PeerOf(s); {
 			case other.ID == p.ID:
 				action, detail = "move", movedFrom(other, p)
 			case n.isInTheWay(other, p):
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}
-		return r.AddNonvoter(raft.ServerID(p.ID), p.raftAddress(), 0, changeTimeout), nil
+		return r.AddNonvoter(raft.ServerID(p.ID), identity.RaftAddress(p), 0, changeTimeout), nil
 	})
 	if err != nil {
 		return err
@@ -206,12 +208,12 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 				return nil, nil
 			}
 			if !n.isAlive(id) {
-				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, peerOf(s))
+				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, identity.PeerOf(s))
 			}
 			if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > maxPromotionLag {
-				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, peerOf(s), behind)
+				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, identity.PeerOf(s), behind)
 			}
-			promoted = peerOf(s)
+			promoted = identity.PeerOf(s)
 			return r.AddVoter(s.ID, s.Address, 0, changeTimeout), nil
 		}
 		return nil, fmt.Errorf("%w: %s", ErrNoMember, id)
@@ -318,6 +320,6 @@ func (n *Node) Leader() (Peer, bool) {
 	if address == "" {
 		return Peer{}, false
 	}
-	p, err := parsePeer(address)
+	p, err := identity.ParsePeer(address)
 	return p, err == nil
 }

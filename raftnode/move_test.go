@@ -10,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 func (n *testNode) takeNewAddress() {
@@ -37,7 +38,7 @@ func (c *testCluster) awaitStoredAddresses() {
 	eventually(c.t, "the new addresses", func() error {
 		for _, n := range running {
 			for _, other := range running {
-				if stored := configuredServers(n.node.raft.Load()); !strings.Contains(fmt.Sprint(stored), string(other.node.self.raftAddress())) {
+				if stored := configuredServers(n.node.raft.Load()); !strings.Contains(fmt.Sprint(stored), string(identity.RaftAddress(other.node.self))) {
 					return fmt.Errorf("%s has %v, without %s", n.name, stored, other.node.self)
 				}
 			}
@@ -158,7 +159,7 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 		t.Fatalf("a node with another name counts as %s", found)
 	}
 	seeker.node.addresses.recordMove(stored, moved.addr) // as if n2 had been there a moment ago
-	if _, err := seeker.node.stream.Dial(stored.raftAddress(), patient.RPC); err == nil {
+	if _, err := seeker.node.stream.Dial(identity.RaftAddress(stored), patient.RPC); err == nil {
 		t.Error("Raft is connected to a node with another name")
 	}
 }
@@ -193,7 +194,7 @@ func TestMoveRefusesACopyOfARunningMember(t *testing.T) {
 
 func TestFoundAddressYieldsToTheConfiguration(t *testing.T) {
 	var book addressBook
-	first, later := Peer{"id", "n1", "a:1"}, Peer{"id", "n1", "c:1"}
+	first, later := Peer{ID: "id", Name: "n1", Address: "a:1"}, Peer{ID: "id", Name: "n1", Address: "c:1"}
 	book.recordMove(first, "b:1")
 	if got := book.withCurrentAddress(later); got != later {
 		t.Errorf("the configuration has %s, the book %s", later, got)

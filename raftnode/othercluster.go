@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // recoveryCheckInterval is how often a node looks for a recovery of its cluster that it has missed.
@@ -57,15 +59,15 @@ func (n *Node) compareOnce(ctx context.Context, starting bool, said *repeatFilte
 	for _, a := range answers {
 		switch {
 		case a.cluster == "" || a.cluster == own:
-		case a.cluster.isRecoveryOf(own) && n.raft.Load().LastIndex() == 0: // it has waited for this
+		case identity.IsRecoveryOf(a.cluster, own) && n.raft.Load().LastIndex() == 0: // it has waited for this
 			n.log.Info("the cluster was recovered; joining it", "cluster", a.cluster)
 			return n.adoptCluster(a.cluster)
-		case a.cluster.isRecoveryOf(own):
+		case identity.IsRecoveryOf(a.cluster, own):
 			return configError("data directory %s: %w: the cluster lost its majority and was recovered, and this node's data is from before: "+
 				"if 'weir server recover --member' listed this node, run the same command here, otherwise 'weir server reset'; then start the node (%s has cluster id %s, this node %s)",
 				n.config.DataDir, ErrWrongCluster, a.peer, a.cluster, own)
-		case own.isRecoveryOf(a.cluster) && !said.shouldLog(a.peer.Name):
-		case own.isRecoveryOf(a.cluster):
+		case identity.IsRecoveryOf(own, a.cluster) && !said.shouldLog(a.peer.Name):
+		case identity.IsRecoveryOf(own, a.cluster):
 			n.log.Warn("a node still runs with data from before this cluster was recovered: run 'weir server reset' there", "node", a.peer)
 		case starting && a.cluster.Origin() == own.Origin():
 			return configError("data directory %s: %w: the cluster was recovered both here and on %s: keep one of the two, and run 'weir server reset' on the other",

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // stream opens and accepts raft/1 connections. It refuses nodes of other clusters, and
@@ -204,7 +205,7 @@ var _ raft.StreamLayer = (*stream)(nil)
 
 // Dial opens a connection for Raft's messages.
 func (s *stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
-	to, err := parsePeer(address)
+	to, err := identity.ParsePeer(address)
 	if err != nil {
 		return nil, err
 	}
@@ -232,7 +233,7 @@ func (s *stream) Close() error {
 }
 
 // Addr is this node's address in the Raft configuration.
-func (s *stream) Addr() net.Addr { return peerAddr(s.self.raftAddress()) }
+func (s *stream) Addr() net.Addr { return peerAddr(identity.RaftAddress(s.self)) }
 
 type peerAddr string
 

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // Survivor is the data of a stopped node whose cluster has permanently lost its majority.
@@ -27,16 +29,6 @@ type Survivor struct {
 	node  *Node
 	close func() error
 }
-
-// LogEnd is the last entry of a log.
-type LogEnd struct{ Term, Index uint64 }
-
-// After compares two logs as Raft does in an election.
-func (e LogEnd) After(other LogEnd) bool {
-	return e.Term > other.Term || e.Term == other.Term && e.Index > other.Index
-}
-
-func (e LogEnd) String() string { return fmt.Sprintf("entry %d in term %d", e.Index, e.Term) }
 
 // OpenSurvivor opens the data directory of a stopped node, and applies its snapshot and log to the
 // machine. The configuration must have DataDir and LogStore; Name and Advertise are used if the
@@ -83,7 +75,7 @@ func (s *Survivor) loadState(state *replica) (err error) {
 	}
 	s.Cluster, s.Self = n.clusterID, n.self
 	for _, m := range members.Servers {
-		p := peerOf(m)
+		p := identity.PeerOf(m)
 		s.Members = append(s.Members, Member{Peer: p, Voter: m.Suffrage == raft.Voter, Contact: -1})
 		if p.ID == s.Self.ID {
 			s.Self = p
@@ -148,7 +140,7 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
 	// The id comes first: with the old one, this node could lead at the same time as an old member.
-	next := s.Cluster.afterRecovery(LogEnd{s.LastTerm, s.Last})
+	next := identity.AfterRecovery(s.Cluster, LogEnd{Term: s.LastTerm, Index: s.Last})
 	if err := n.dir.setClusterID(next); err != nil {
 		return "", err
 	}
@@ -161,10 +153,10 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 	if err := n.stable.store.SetUint64(termKey, term); err != nil {
 		return "", explainStore("write", stable, err)
 	}
-	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: s.Self.raftAddress()}}}
+	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: identity.RaftAddress(s.Self)}}}
 	for _, m := range s.Members {
 		if m.ID != s.Self.ID && slices.Contains(others, m.Name) {
-			members.Servers = append(members.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(m.ID), Address: m.raftAddress()})
+			members.Servers = append(members.Servers, raft.Server{Suffrage: raft.Nonvoter, ID: raft.ServerID(m.ID), Address: identity.RaftAddress(m.Peer)})
 		}
 	}
 	entries := []*raft.Log{{Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members)}}

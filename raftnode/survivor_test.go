@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // A cluster goes on with one node of three. The others come back with their old data, and
@@ -35,7 +36,7 @@ func TestRecoverALostMajority(t *testing.T) {
 		after, err := s.Recover(nil, []byte("recovered"))
 		must(t, errors.Join(err, s.Close()))
 		kept, ok := after.RecoveredFrom(before)
-		if !ok || kept != (LogEnd{s.LastTerm, s.Last}) || !after.isRecoveryOf(before) || after.Origin() != string(before) {
+		if !ok || kept != (LogEnd{Term: s.LastTerm, Index: s.Last}) || !identity.IsRecoveryOf(after, before) || after.Origin() != string(before) {
 			t.Errorf("cluster %s has become %s", before, after)
 		}
 

@@ -1,4 +1,4 @@
-package raftnode
+package identity
 
 import (
 	"fmt"
@@ -19,10 +19,10 @@ type Peer struct {
 	Address string // host:port
 }
 
-// raftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. It tells
+// RaftAddress returns the peer's address in the Raft configuration, NAME@HOST:PORT/ID. It tells
 // every node the name, and the dialer the id, so that a node that lost its disk cannot be mistaken for
 // the old one.
-func (p Peer) raftAddress() raft.ServerAddress {
+func RaftAddress(p Peer) raft.ServerAddress {
 	return raft.ServerAddress(p.Name + "@" + p.Address + "/" + string(p.ID))
 }
 
@@ -33,7 +33,8 @@ func (p Peer) String() string {
 	return p.Name + " (" + p.Address + ")"
 }
 
-func parsePeer(a raft.ServerAddress) (Peer, error) {
+// ParsePeer is the inverse of RaftAddress.
+func ParsePeer(a raft.ServerAddress) (Peer, error) {
 	name, rest, ok := strings.Cut(string(a), "@")
 	address, id, ok2 := strings.Cut(rest, "/")
 	if !ok || !ok2 {
@@ -45,9 +46,9 @@ func parsePeer(a raft.ServerAddress) (Peer, error) {
 	return Peer{ID: NodeID(id), Name: name, Address: address}, nil
 }
 
-// peerOf converts a server of the Raft configuration.
-func peerOf(s raft.Server) Peer {
-	p, err := parsePeer(s.Address)
+// PeerOf converts a server of the Raft configuration.
+func PeerOf(s raft.Server) Peer {
+	p, err := ParsePeer(s.Address)
 	if err != nil {
 		return Peer{ID: NodeID(s.ID), Name: string(s.ID), Address: string(s.Address)}
 	}
