@@ -8,18 +8,17 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 // tally is a machine that remembers every command, in order. A command's result
@@ -82,31 +81,6 @@ func (s tallySnapshot) WriteTo(w io.Writer) (total int64, err error) {
 
 func (tallySnapshot) Release() {}
 
-// testCA makes the certificates of one cluster.
-type testCA struct {
-	authority *mtls.Authority
-	dir       string
-}
-
-func newTestCA(t testing.TB) *testCA {
-	a, err := mtls.NewAuthority("test", time.Hour)
-	must(t, err)
-	ca := &testCA{a, t.TempDir()}
-	must(t, a.Save(filepath.Join(ca.dir, "ca.pem"), filepath.Join(ca.dir, "ca.key")))
-	return ca
-}
-
-// issue returns a loaded identity for a node on loopback.
-func (ca *testCA) issue(t testing.TB, name string) *mtls.Node {
-	pair, err := ca.authority.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"127.0.0.1", "127.0.0.2", "127.0.0.3", "127.0.0.4"}, Valid: time.Hour})
-	must(t, err)
-	files := mtls.Files{Cert: filepath.Join(ca.dir, name+".pem"), Key: filepath.Join(ca.dir, name+".key"), CA: filepath.Join(ca.dir, "ca.pem")}
-	must(t, pair.Save(files.Cert, files.Key))
-	node, err := mtls.LoadNode(files, hclog.NewNullLogger())
-	must(t, err)
-	return node
-}
-
 // patient is Local with a lease that a crowded machine does not lose by chance.
 var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second}
 
@@ -119,7 +93,7 @@ func steady(c *Config) {
 // testCluster is several nodes in this process, with real ports, TLS and disks.
 type testCluster struct {
 	t     testing.TB
-	ca    *testCA
+	ca    *nodetest.CA
 	net   *testNet
 	nodes []*testNode
 	tune  func(*Config)
@@ -147,7 +121,7 @@ type testNode struct {
 
 // newTestCluster makes n nodes that are not started.
 func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
-	c := &testCluster{t: t, ca: newTestCA(t), net: newTestNet(), tune: tune}
+	c := &testCluster{t: t, ca: nodetest.NewCA(t), net: newTestNet(), tune: tune}
 	t.Cleanup(func() {
 		for _, n := range c.nodes {
 			n.faults.Resume()
@@ -170,7 +144,7 @@ func newTestCluster(t testing.TB, n int, tune func(*Config)) *testCluster {
 func (c *testCluster) add(name string) *testNode {
 	addr, err := freeport.Find("127.0.0.1")
 	must(c.t, err)
-	n := &testNode{cluster: c, name: name, addr: addr, dir: c.t.TempDir(), tls: c.ca.issue(c.t, name), faults: &Faults{}}
+	n := &testNode{cluster: c, name: name, addr: addr, dir: c.t.TempDir(), tls: c.ca.Issue(c.t, name), faults: &Faults{}}
 	c.nodes = append(c.nodes, n)
 	return n
 }
@@ -193,19 +167,12 @@ func (n *testNode) config() Config {
 	c := Config{
 		DataDir: n.dir, Name: n.name, Advertise: n.addr, Join: n.cluster.addresses(), BootstrapExpect: len(n.cluster.nodes),
 		Profile: patient, DialTLS: n.tls.ClientConfig, Dial: n.cluster.net.dialer(n.addr), Faults: n.faults,
-		Logger: testLogger(n.name), Audit: n.audited,
+		Logger: nodetest.Logger(n.name), Audit: n.audited,
 	}
 	if n.cluster.tune != nil {
 		n.cluster.tune(&c)
 	}
 	return c
-}
-
-func testLogger(name string) hclog.Logger {
-	if os.Getenv("RAFTNODE_LOG") == "" {
-		return hclog.NewNullLogger()
-	}
-	return hclog.New(&hclog.LoggerOptions{Name: name, Level: hclog.LevelFromString(os.Getenv("RAFTNODE_LOG")), Output: os.Stderr})
 }
 
 func (n *testNode) audited(_, what string) {
@@ -414,28 +381,4 @@ func (c *testCluster) voters(want ...string) {
 	})
 }
 
-func must(t testing.TB, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
-
-// eventually waits for a condition, generously.
-func eventually(t testing.TB, what string, condition func() error) {
-	t.Helper()
-	deadline := time.After(30 * time.Second)
-	every := time.NewTicker(5 * time.Millisecond)
-	defer every.Stop()
-	for {
-		err := condition()
-		if err == nil {
-			return
-		}
-		select {
-		case <-deadline:
-			t.Fatalf("waiting for %s: %v", what, err)
-		case <-every.C:
-		}
-	}
-}
+var must, eventually = nodetest.Must, nodetest.Eventually

@@ -8,13 +8,14 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 // A caller that does not trust this node's CA says so with an alert, and the node
 // keeps a line of it: somebody has a capability or a ca.pem of another cluster.
 func TestCallerThatDistrustsTheNodeIsAudited(t *testing.T) {
 	t.Parallel()
-	ca, other := newTestCA(t), newTestCA(t)
+	ca, other := nodetest.NewCA(t), nodetest.NewCA(t)
 	var mu sync.Mutex
 	var audited []string
 	m := startMux(t, ca, func(remote, what string) {
@@ -23,9 +24,9 @@ func TestCallerThatDistrustsTheNodeIsAudited(t *testing.T) {
 		audited = append(audited, remote+" "+what)
 	})
 	address := m.tcp.Addr().String()
-	stranger := other.issue(t, "stranger")
+	stranger := other.Issue(t, "stranger")
 	for name, config := range map[string]*tls.Config{
-		"a client with another pin":  mtls.PinnedConfig([]mtls.Pin{mtls.Fingerprint(other.authority.Cert)}, address, mtls.ProtoGRPC),
+		"a client with another pin":  mtls.PinnedConfig([]mtls.Pin{mtls.Fingerprint(other.Authority.Cert)}, address, mtls.ProtoGRPC),
 		"a node of another cluster":  stranger.ClientConfig(mtls.ProtoGRPC),
 		"such a node, speaking Raft": stranger.ClientConfig(mtls.ProtoRaft),
 	} {

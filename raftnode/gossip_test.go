@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 func TestGossipKey(t *testing.T) {
@@ -196,7 +197,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 	var running sync.WaitGroup
 	t.Cleanup(func() { stop(); running.Wait() })
 	for i, a := range addresses {
-		g := newGossip(Peer{ID: NodeID(fmt.Sprint("node ", i)), Name: fmt.Sprint("n", i), Address: a}, "", testLogger("gossip"), func() []Peer { return nil })
+		g := newGossip(Peer{ID: NodeID(fmt.Sprint("node ", i)), Name: fmt.Sprint("n", i), Address: a}, "", nodetest.Logger("gossip"), func() []Peer { return nil })
 		c, err := g.memberlistConfig(&Config{GossipKeyFile: key, GossipListen: a, GossipJoin: addresses, Advertise: a, Profile: patient})
 		must(t, err)
 		c.ProbeInterval, c.ProbeTimeout, c.GossipToTheDeadTime = 100*time.Millisecond, 50*time.Millisecond, time.Second

@@ -8,11 +8,12 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 func TestHandshakeFloodDoesNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	node := newTestCA(t).issue(t, "n1")
+	node := nodetest.NewCA(t).Issue(t, "n1")
 	two := func() *rate.Limiter { return rate.NewLimiter(0, 2) }
 	l, err := tls.Listen("tcp", "127.0.0.1:0", paceHandshakes(node.ServerConfig(), two))
 	must(t, err)

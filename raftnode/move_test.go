@@ -143,7 +143,7 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 	stored := moved.node.self
 	seeker.takeNewAddress()
 	moved.takeNewAddress()
-	moved.name, moved.tls = "other", c.ca.issue(t, "other") // with the data of n2
+	moved.name, moved.tls = "other", c.ca.Issue(t, "other") // with the data of n2
 	seeker.start()
 	moved.start()
 	eventually(t, "advice that fits a move", func() error {

@@ -21,13 +21,14 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 // startMux serves one mux until the test ends.
-func startMux(t *testing.T, ca *testCA, audit func(string, string)) *Mux {
+func startMux(t *testing.T, ca *nodetest.CA, audit func(string, string)) *Mux {
 	tcp, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	m := NewMux(tcp, ca.issue(t, "server").ServerConfig(), hclog.NewNullLogger(), audit)
+	m := NewMux(tcp, ca.Issue(t, "server").ServerConfig(), hclog.NewNullLogger(), audit)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- m.Run(ctx) }()
@@ -37,9 +38,9 @@ func startMux(t *testing.T, ca *testCA, audit func(string, string)) *Mux {
 
 func TestMuxDispatchesByProtocol(t *testing.T) {
 	t.Parallel()
-	ca := newTestCA(t)
+	ca := nodetest.NewCA(t)
 	m := startMux(t, ca, nil)
-	node := ca.issue(t, "client")
+	node := ca.Issue(t, "client")
 	for protocol, listener := range map[string]net.Listener{mtls.ProtoGRPC: m.GRPC(), mtls.ProtoRaft: m.Raft()} {
 		conn, err := (&tls.Dialer{Config: node.ClientConfig(protocol)}).Dial("tcp", m.tcp.Addr().String())
 		must(t, err)
@@ -55,14 +56,14 @@ func TestMuxDispatchesByProtocol(t *testing.T) {
 
 func TestSilentConnectionsDelayNobody(t *testing.T) {
 	t.Parallel()
-	ca := newTestCA(t)
+	ca := nodetest.NewCA(t)
 	m := startMux(t, ca, nil)
 	for range 50 {
 		silent, err := net.Dial("tcp", m.tcp.Addr().String())
 		must(t, err)
 		defer silent.Close()
 	}
-	conn, err := (&tls.Dialer{Config: ca.issue(t, "client").ClientConfig(mtls.ProtoRaft)}).Dial("tcp", m.tcp.Addr().String())
+	conn, err := (&tls.Dialer{Config: ca.Issue(t, "client").ClientConfig(mtls.ProtoRaft)}).Dial("tcp", m.tcp.Addr().String())
 	must(t, err)
 	defer conn.Close()
 	accepted, err := m.Raft().Accept()
@@ -72,7 +73,7 @@ func TestSilentConnectionsDelayNobody(t *testing.T) {
 
 func TestRaftWithoutANodeCertificateIsRefusedWithAnAlert(t *testing.T) {
 	t.Parallel()
-	ca := newTestCA(t)
+	ca := nodetest.NewCA(t)
 	var mu sync.Mutex
 	var audited []string
 	m := startMux(t, ca, func(_, what string) {
@@ -80,11 +81,11 @@ func TestRaftWithoutANodeCertificateIsRefusedWithAnAlert(t *testing.T) {
 		defer mu.Unlock()
 		audited = append(audited, what)
 	})
-	pair, err := ca.authority.Issue(mtls.Request{Role: mtls.RoleClient, Name: "someone", Valid: time.Hour})
+	pair, err := ca.Authority.Issue(mtls.Request{Role: mtls.RoleClient, Name: "someone", Valid: time.Hour})
 	must(t, err)
 	client, err := pair.TLS()
 	must(t, err)
-	base := ca.issue(t, "x").ClientConfig(mtls.ProtoRaft)
+	base := ca.Issue(t, "x").ClientConfig(mtls.ProtoRaft)
 	for name, certs := range map[string][]tls.Certificate{"none": nil, "of a client": {client}} {
 		config := &tls.Config{RootCAs: base.RootCAs, NextProtos: []string{mtls.ProtoRaft}, Certificates: certs}
 		conn, err := (&tls.Dialer{Config: config}).Dial("tcp", m.tcp.Addr().String())
@@ -108,9 +109,9 @@ func TestRaftWithoutANodeCertificateIsRefusedWithAnAlert(t *testing.T) {
 
 func TestMuxRefusesOtherProtocols(t *testing.T) {
 	t.Parallel()
-	ca := newTestCA(t)
+	ca := nodetest.NewCA(t)
 	m := startMux(t, ca, nil)
-	config := ca.issue(t, "x").ClientConfig("something/1")
+	config := ca.Issue(t, "x").ClientConfig("something/1")
 	if conn, err := (&tls.Dialer{Config: config}).Dial("tcp", m.tcp.Addr().String()); err == nil {
 		conn.Close()
 		t.Fatal("an unknown protocol was accepted")

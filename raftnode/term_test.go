@@ -11,11 +11,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 // newTerms of a node that is never asked for anything but its metrics.
 func testTerms(lead func(context.Context) error) *terms {
-	return newTerms(&Node{log: testLogger("t"), metrics: newMetrics(nil), contacts: &contacts{}}, lead)
+	return newTerms(&Node{log: nodetest.Logger("t"), metrics: newMetrics(nil), contacts: &contacts{}}, lead)
 }
 
 func TestTermWaitsForTheOneBefore(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
 // gatedLog makes a write wait if it has an entry after the index allowed.
@@ -42,7 +44,7 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 	var wires []*transport
 	for _, id := range []raft.ServerID{"leader", "follower"} {
 		tcp, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
-			Logger: testLogger(string(id)), MaxPool: 4, MaxRPCsInFlight: 1, Timeout: time.Minute,
+			Logger: nodetest.Logger(string(id)), MaxPool: 4, MaxRPCsInFlight: 1, Timeout: time.Minute,
 		})
 		must(t, err)
 		t.Cleanup(func() { _ = tcp.Close() })
@@ -51,7 +53,7 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 	}
 	start := func(id raft.ServerID, logs raft.LogStore, wire raft.Transport) *raft.Raft {
 		c := raft.DefaultConfig()
-		c.LocalID, c.Logger = id, testLogger(string(id))
+		c.LocalID, c.Logger = id, nodetest.Logger(string(id))
 		c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = time.Hour, time.Hour, time.Hour
 		stable, snapshots := raft.NewInmemStore(), raft.NewInmemSnapshotStore()
 		must(t, raft.BootstrapCluster(c, logs, stable, snapshots, wire, members))
