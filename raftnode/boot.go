@@ -17,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // bootstrapPollInterval is how often an empty node asks the others.
@@ -235,7 +236,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 		if v.ID == n.self.ID {
 			continue
 		}
-		if err := n.stream.sendRequest(ask, v, forClaim, cluster); err != nil {
+		if err := n.stream.SendRequest(ask, v, transport.ForClaim, cluster); err != nil {
 			return fmt.Errorf("%s did not agree to join the new cluster: %w", v, err)
 		}
 	}

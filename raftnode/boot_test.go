@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 func TestDecide(t *testing.T) {
@@ -222,7 +223,7 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	stranger.start()
 	own := c.nodes[0].node.ClusterID()
 	to := Peer{ID: c.nodes[0].node.ID(), Name: "n1", Address: c.nodes[0].addr}
-	err := stranger.node.stream.sendRequest(t.Context(), to, forRaft, foreign)
+	err := stranger.node.stream.SendRequest(t.Context(), to, transport.ForRaft, foreign)
 	if !errors.Is(err, ErrWrongCluster) || !strings.Contains(err.Error(), string(own)) || !strings.Contains(err.Error(), string(foreign)) {
 		t.Fatalf("the error does not name both clusters: %v", err)
 	}

@@ -177,13 +177,3 @@ func (n *Node) hasApplied(index uint64) bool {
 	}
 	return true
 }
-
-// SetHeartbeatHandler implements raft.Transport.
-func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(func(call raft.RPC) {
-		if m, ok := call.Command.(*raft.AppendEntriesRequest); ok {
-			t.catchUp.recordHeartbeat(m.Term)
-		}
-		handle(call)
-	})
-}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/raftnode/internal/identity"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // Transfer makes the member with that id or name the leader. If to is empty, it tries the
@@ -110,7 +111,7 @@ func (n *Node) fitToLead(ctx context.Context, m Member) error {
 	again := time.NewTicker(probeTimeout / 10)
 	defer again.Stop()
 	for {
-		err := n.stream.sendRequest(ctx, m.Peer, forProbe, n.currentClusterID())
+		err := n.stream.SendRequest(ctx, m.Peer, transport.ForProbe, n.currentClusterID())
 		if err == nil {
 			return nil
 		}

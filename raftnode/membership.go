@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // MembershipServer serves a node's Membership service. The server's interceptor authorizes calls;
@@ -221,7 +222,7 @@ func callerIs(ctx context.Context, name string) error {
 	p, _ := peer.FromContext(ctx)
 	own := certifiedName(p)
 	if own == "" {
-		return status.Error(codes.Unauthenticated, errNotANode.Error())
+		return status.Error(codes.Unauthenticated, transport.ErrNotANode.Error())
 	}
 	if own != name {
 		return status.Errorf(codes.PermissionDenied, "the certificate is for node %q, but the caller's name is %q: start it with --name %s, or give it a certificate of its own", own, name, own)

@@ -149,7 +149,7 @@ func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
 	eventually(t, "advice that fits a move", func() error {
 		seeker.node.mu.Lock()
 		defer seeker.node.mu.Unlock()
-		if report := seeker.node.boot; !strings.Contains(report, "have moved into --join") || strings.Contains(report, "restore") || !moved.node.raftRuns() {
+		if report := seeker.node.boot; !strings.Contains(report, "have moved into --join") || strings.Contains(report, "restore") || moved.node.raft.Load() == nil {
 			return errors.New(report)
 		}
 		return nil
@@ -178,7 +178,7 @@ func TestMoveRefusesACopyOfARunningMember(t *testing.T) {
 	twin.dir = copied
 	twin.start()
 	eventually(t, "the copy to run", func() error {
-		if !twin.node.raftRuns() {
+		if twin.node.raft.Load() == nil {
 			return errors.New("not yet")
 		}
 		return nil

@@ -1,7 +1,6 @@
 package raftnode
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -12,6 +11,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // stopTimeout is how long a stopping node waits for a disk that hangs, or for another node to
@@ -43,8 +44,8 @@ type Node struct {
 	addresses addressBook
 	removed   atomic.Bool // the leader says that this node is not a member
 	prober    *prober
-	stream    *stream
-	wire      *transport // Raft's messages, once it runs
+	stream    *transport.Stream
+	wire      *transport.Wire // Raft's messages, once it runs
 	transfers sync.WaitGroup
 	following leaderWatches
 	profiles  *profiles
@@ -81,12 +82,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n.logs.metrics, n.stable.metrics = n.metrics, n.metrics
 	n.contacts = &contacts{}
 	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
-	n.stream = &stream{
-		self: n.self, listener: config.Raft, dialTLS: config.DialTLS, dial: config.Dial, timeout: config.Profile.RPC,
-		log: n.log.Named("stream"), audit: config.Audit, metrics: n.metrics, profiles: n.profiles, addresses: &n.addresses, node: n,
-		conns: make(chan *trackedConn),
-	}
-	n.stream.life, n.stream.end = context.WithCancel(context.Background())
+	n.stream = n.newStream()
 	n.replica = &replica{
 		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics, unreadable: config.Unreadable,
 		persist: persistOptions{filepath.Join(config.DataDir, snapshotDir), config.SnapshotRate, n.stopping},
@@ -217,10 +213,6 @@ func (n *Node) currentClusterID() ClusterID {
 	defer n.mu.Unlock()
 	return n.clusterID
 }
-
-func (n *Node) raftRuns() bool { return n.raft.Load() != nil }
-
-func (n *Node) probeDisk(ctx context.Context) error { return n.stable.probeDisk(ctx) }
 
 func (n *Node) isLeading() bool {
 	r := n.raft.Load()

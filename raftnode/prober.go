@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // prober asks the other voters whether their disks work. Heartbeats do not show that, because
@@ -40,7 +42,7 @@ func (p *prober) probeVoters() {
 	for _, v := range p.node.otherVoters() {
 		voters.Go(func() {
 			asked := time.Now()
-			if p.node.stream.sendRequest(ctx, v, forProbe, p.node.currentClusterID()) == nil {
+			if p.node.stream.SendRequest(ctx, v, transport.ForProbe, p.node.currentClusterID()) == nil {
 				p.recordConfirmation(asked)
 			}
 		})

@@ -9,16 +9,12 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
 // timings are the timeouts that all nodes should share. They are nil for a node of a release
 // that does not send them.
-type timings struct {
-	Profile     string `json:"profile"`
-	HeartbeatMS int64  `json:"heartbeat_ms"`
-	ElectionMS  int64  `json:"election_ms"`
-	LeaseMS     int64  `json:"lease_ms"`
-}
+type timings transport.Timings
 
 func (p Profile) sharedTimings() *timings {
 	return &timings{p.Name, p.Heartbeat.Milliseconds(), p.Election.Milliseconds(), p.Lease.Milliseconds()}

@@ -36,8 +36,8 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	defer func() { parts.Wait(); n.prober.rounds.Wait(); n.transfers.Wait() }()
 	defer n.beginStop()
 	defer stop()
-	defer n.stream.end()
-	parts.Go(n.stream.run)
+	defer n.stream.Close()
+	parts.Go(n.stream.Run)
 	if n.config.GossipKeyFile != "" {
 		switch g, err := n.startGossip(); {
 		case err == nil:
@@ -98,7 +98,7 @@ func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	if err != nil {
 		return nil, err
 	}
-	n.wire = &transport{n.newTransport(), n.contacts, n.catchUp, n.standsBack}
+	n.wire = n.newWire()
 	snapshots := &watchedSnapshots{SnapshotStore: n.snapshots}
 	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, snapshots, n.wire)
 	if err != nil {
@@ -139,16 +139,6 @@ func (n *Node) recoverUnreadable(err *error) {
 	*err = explainStore("read", n.config.logPath(), unreadable)
 }
 
-func (n *Node) newTransport() *raft.NetworkTransport {
-	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: 4, Timeout: n.config.Profile.RPC,
-		// Pipelining stops replication permanently after an error in a follower's
-		// store, while its heartbeats look healthy.
-		MaxRPCsInFlight:         1,
-		MsgpackUseNewTimeFormat: true,
-	})
-}
-
 func (n *Node) raftConfig(notify chan<- bool) *raft.Config {
 	c := raft.DefaultConfig()
 	p := n.config.Profile
@@ -185,7 +175,7 @@ func (n *Node) awaitFuture(ctx context.Context, timeout time.Duration, f raft.Fu
 func (n *Node) stopRaft(r *raft.Raft) error {
 	n.beginStop()
 	stopped := r.Shutdown()
-	n.stream.end() // ends calls that still wait for an answer
+	_ = n.stream.Close() // ends calls that still wait for an answer
 	err := n.awaitFuture(context.Background(), stopTimeout, stopped)
 	if err != nil {
 		err = fmt.Errorf("stop raft: %w", err)

@@ -1,46 +1,77 @@
 package raftnode
 
 import (
-	"errors"
+	"context"
+	"crypto/tls"
+	"net"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"golang.org/x/time/rate"
+	"google.golang.org/grpc/credentials"
+
+	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-// transport is Raft's own transport over the stream. It records which members answer.
-type transport struct {
-	*raft.NetworkTransport
-	contacts           *contacts
-	catchUp            *catchUp
-	shouldSkipElection func() bool
+// Mux serves gRPC and Raft on one TLS port: the protocol that the client names in the handshake
+// (ALPN) decides. Its methods GRPC and Raft return the two listeners, and Run serves them.
+type Mux = transport.Mux
+
+// NewMux takes over a TCP listener. The configuration must offer both protocols and verify a
+// client's certificate if there is one. audit is called for refused connections.
+func NewMux(tcp net.Listener, config *tls.Config, log hclog.Logger, audit func(remote, what string)) *Mux {
+	return transport.NewMux(tcp, config, log, audit)
 }
 
-// AppendEntries implements raft.Transport.
-func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	truncateAppend(req)
-	asked := time.Now()
-	err := t.NetworkTransport.AppendEntries(id, to, req, resp)
-	if err == nil && resp.Term <= req.Term {
-		match := uint64(0)
-		if resp.Success {
-			match = req.PrevLogEntry + uint64(len(req.Entries))
-		}
-		t.contacts.recordAnswer(NodeID(id), req.Term, asked, match)
+// ServerCredentials are for a gRPC server behind a Mux, which has already made the handshake.
+// Handlers find the client's certificate, if any, in the peer's credentials.TLSInfo.
+func ServerCredentials() credentials.TransportCredentials { return transport.ServerCredentials() }
+
+// NewAdmission returns a limit for handshakes, or other work of about a millisecond, that leaves
+// most of each processor to heartbeats and commits.
+func NewAdmission() *rate.Limiter { return transport.NewAdmission() }
+
+func (n *Node) newStream() *transport.Stream {
+	c := &n.config
+	return transport.NewStream(transport.Config{
+		Self: n.self, Timings: (*transport.Timings)(n.profiles.own), Node: streamHost{n},
+		Listener: c.Raft, Dial: c.Dial, DialTLS: c.DialTLS, DialTimeout: c.Profile.RPC,
+		Logger: n.log.Named("stream"), Audit: c.Audit, Refused: n.metrics.refused,
+	})
+}
+
+func (n *Node) newWire() *transport.Wire {
+	return &transport.Wire{
+		NetworkTransport: raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+			Stream: n.stream, Logger: newRaftLogger(n.log.Named("transport")), MaxPool: 4, Timeout: n.config.Profile.RPC,
+			// Pipelining stops replication permanently after an error in a follower's
+			// store, while its heartbeats look healthy.
+			MaxRPCsInFlight:         1,
+			MsgpackUseNewTimeFormat: true,
+		}),
+		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
 	}
-	return err
 }
 
-// RequestPreVote implements raft.WithPreVote.
-func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if t.shouldSkipElection() {
-		return errors.New("not sent: this node's disk has just failed, so another one should lead")
-	}
-	return t.NetworkTransport.RequestPreVote(id, to, req, resp)
-}
-
-// shouldSkipElection reports whether this node has just stepped down because of its disk. It is the first to notice
-// that there is no leader, so it would keep winning. The others need up to three timeouts to notice.
-func (n *Node) standsBack() bool {
+// shouldSkipElection reports whether this node has just stepped down because of its disk. It is the first
+// to notice that there is no leader, so it would keep winning. The others need up to three timeouts.
+func (n *Node) shouldSkipElection() bool {
 	at := n.logs.gaveUp.Load()
 	return at != nil && time.Since(*at) < 6*n.config.Profile.Election
+}
+
+// streamHost implements transport.Host without adding its methods to Node's API.
+type streamHost struct{ n *Node }
+
+func (h streamHost) ClusterID() ClusterID                { return h.n.currentClusterID() }
+func (h streamHost) IsRaftRunning() bool                 { return h.n.raft.Load() != nil }
+func (h streamHost) AcceptClaim(c ClusterID) error       { return h.n.acceptClaim(c) }
+func (h streamHost) RecordInvitation(c ClusterID) error  { return h.n.recordInvitation(c) }
+func (h streamHost) ProbeDisk(ctx context.Context) error { return h.n.stable.probeDisk(ctx) }
+func (h streamHost) WithCurrentAddress(p Peer) Peer      { return h.n.addresses.withCurrentAddress(p) }
+func (h streamHost) HasMoved(p Peer) bool                { return h.n.addresses.hasFound(p) }
+
+func (h streamHost) RecordTimings(id NodeID, name string, t *transport.Timings) {
+	h.n.profiles.recordTimings(id, name, (*timings)(t))
 }

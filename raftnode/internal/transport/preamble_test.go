@@ -1,4 +1,4 @@
-package raftnode
+package transport
 
 import (
 	"bytes"
@@ -6,14 +6,16 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // FuzzPreamble reads what a stranger may begin a connection with. What was read can be
 // written, and reads the same; what follows the preamble is left for Raft.
 func FuzzPreamble(f *testing.F) {
 	for _, p := range []preamble{
-		{For: forRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2", Timings: &timings{}},
-		{For: forProbe}, {For: forClaim, Name: strings.Repeat("n", 300)},
+		{For: ForRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2", Timings: &Timings{}},
+		{For: ForProbe}, {For: ForClaim, Name: strings.Repeat("n", 300)},
 	} {
 		var b bytes.Buffer
 		if err := writeFrame(&b, p); err != nil {
@@ -50,8 +52,8 @@ func FuzzReply(f *testing.F) {
 		f.Add(b.Bytes())
 	}
 	f.Fuzz(func(t *testing.T, answer []byte) {
-		p := preamble{For: forRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2"}
-		reply, err := exchangePreamble(&talk{answer: bytes.NewReader(answer)}, p, Peer{ID: "n2"})
+		p := preamble{For: ForRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2"}
+		reply, err := exchangePreamble(&talk{answer: bytes.NewReader(answer)}, p, identity.Peer{ID: "n2"})
 		if agreed := reply.ID == "n2" && reply.Refused == "" && (reply.Cluster == "" || reply.Cluster == "c1"); err == nil && !agreed {
 			t.Errorf("%+v was taken for a yes", reply)
 		}

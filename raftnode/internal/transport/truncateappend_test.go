@@ -1,4 +1,4 @@
-package raftnode
+package transport
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
@@ -41,14 +42,14 @@ func (l *gatedLog) allowUpTo(index uint64) {
 // Their timeouts are so long that a busy machine changes nothing.
 func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower *raft.Raft) {
 	members := raft.Configuration{Servers: []raft.Server{{ID: "down", Address: "without a port"}}}
-	var wires []*transport
+	var wires []*Wire
 	for _, id := range []raft.ServerID{"leader", "follower"} {
 		tcp, err := raft.NewTCPTransportWithConfig("127.0.0.1:0", nil, &raft.NetworkTransportConfig{
 			Logger: nodetest.Logger(string(id)), MaxPool: 4, MaxRPCsInFlight: 1, Timeout: time.Minute,
 		})
 		must(t, err)
 		t.Cleanup(func() { _ = tcp.Close() })
-		wires = append(wires, &transport{tcp, &contacts{}, &catchUp{}, func() bool { return false }})
+		wires = append(wires, &Wire{tcp, func(identity.NodeID, uint64, time.Time, uint64) {}, func(uint64) {}, func() bool { return false }})
 		members.Servers = append(members.Servers, raft.Server{ID: id, Address: tcp.LocalAddr()})
 	}
 	start := func(id raft.ServerID, logs raft.LogStore, wire raft.Transport) *raft.Raft {

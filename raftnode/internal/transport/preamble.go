@@ -1,4 +1,4 @@
-package raftnode
+package transport
 
 import (
 	"encoding/binary"
@@ -8,35 +8,46 @@ import (
 	"math"
 
 	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
 // After the TLS handshake of a raft/1 connection the dialer says who it is, which node
 // it expects and what it wants. The other side agrees or says why not. Both messages
 // are JSON, after a length of two bytes.
 
-// purpose is what a raft/1 connection is for.
-type purpose string
+// Purpose is what a raft/1 connection is for.
+type Purpose string
 
+// The purposes.
 const (
-	forRaft  purpose = "raft"  // Raft's own messages follow
-	forProbe purpose = "probe" // the other side answers once its disk has written
-	forClaim purpose = "claim" // asks an empty node to join a new cluster
+	ForRaft  Purpose = "raft"  // Raft's own messages follow
+	ForProbe Purpose = "probe" // the other side answers once its disk has written
+	ForClaim Purpose = "claim" // asks an empty node to join a new cluster
 )
 
+// Timings are the timeouts that a node runs with. Old releases send none.
+type Timings struct {
+	Profile     string `json:"profile"`
+	HeartbeatMS int64  `json:"heartbeat_ms"`
+	ElectionMS  int64  `json:"election_ms"`
+	LeaseMS     int64  `json:"lease_ms"`
+}
+
 type preamble struct {
-	For     purpose   `json:"for"`
-	Cluster ClusterID `json:"cluster"`
-	ID      NodeID    `json:"id"`
-	Name    string    `json:"name"`
-	To      NodeID    `json:"to"`
-	Timings *timings  `json:"timings,omitempty"`
+	For     Purpose            `json:"for"`
+	Cluster identity.ClusterID `json:"cluster"`
+	ID      identity.NodeID    `json:"id"`
+	Name    string             `json:"name"`
+	To      identity.NodeID    `json:"to"`
+	Timings *Timings           `json:"timings,omitempty"`
 }
 
 type preambleReply struct {
-	Cluster ClusterID `json:"cluster"`
-	ID      NodeID    `json:"id"`
-	Refused string    `json:"refused,omitempty"`
-	Timings *timings  `json:"timings,omitempty"`
+	Cluster identity.ClusterID `json:"cluster"`
+	ID      identity.NodeID    `json:"id"`
+	Refused string             `json:"refused,omitempty"`
+	Timings *Timings           `json:"timings,omitempty"`
 }
 
 // maxRefusal is how many bytes of a refusal are sent. The text may quote the caller, and JSON
@@ -51,7 +62,7 @@ func refusalText(err error) string {
 // refusalLogLevel is the level at which a refusal is logged. Probes are refused for as long as a disk
 // stalls, which is logged separately.
 func (p preamble) refusalLogLevel() hclog.Level {
-	if p.For == forProbe {
+	if p.For == ForProbe {
 		return hclog.Debug
 	}
 	return hclog.Warn
@@ -82,7 +93,7 @@ func readFrame(r io.Reader, v any) error {
 }
 
 // exchangePreamble sends the preamble and returns the reply once the other side has agreed.
-func exchangePreamble(conn io.ReadWriter, p preamble, to Peer) (reply preambleReply, err error) {
+func exchangePreamble(conn io.ReadWriter, p preamble, to identity.Peer) (reply preambleReply, err error) {
 	if err := writeFrame(conn, p); err != nil {
 		return reply, fmt.Errorf("greet %s: %w", to, err)
 	}
@@ -90,8 +101,8 @@ func exchangePreamble(conn io.ReadWriter, p preamble, to Peer) (reply preambleRe
 		return reply, fmt.Errorf("greet %s: %w", to, err)
 	}
 	switch {
-	case reply.Cluster != "" && p.Cluster != reply.Cluster && p.For != forClaim:
-		return reply, fmt.Errorf("%s: %w: it belongs to cluster %s, this node to %s", to, ErrWrongCluster, reply.Cluster, p.Cluster)
+	case reply.Cluster != "" && p.Cluster != reply.Cluster && p.For != ForClaim:
+		return reply, fmt.Errorf("%s: %w: it belongs to cluster %s, this node to %s", to, identity.ErrWrongCluster, reply.Cluster, p.Cluster)
 	case reply.ID != p.To:
 		return reply, fmt.Errorf("%s now has node id %s, not %s: it has another data directory", to, reply.ID, p.To)
 	case reply.Refused != "":

@@ -1,4 +1,4 @@
-package raftnode
+package transport
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -63,7 +64,8 @@ func (m *Mux) Run(ctx context.Context) error {
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	slots := make(chan struct{}, maxHandshakes)
-	for failures := 0; ; {
+	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second}
+	for {
 		conn, err := m.tcp.Accept()
 		switch {
 		case ctx.Err() != nil:
@@ -74,12 +76,11 @@ func (m *Mux) Run(ctx context.Context) error {
 		case errors.Is(err, net.ErrClosed):
 			return fmt.Errorf("accept connections on %s: %w", m.tcp.Addr(), err)
 		case err != nil: // out of file descriptors, most likely
-			failures++
 			m.log.Warn("cannot accept a connection", "error", err)
-			time.Sleep(retryDelay(failures))
+			time.Sleep(backoff.Next())
 			continue
 		}
-		failures = 0
+		backoff.Reset()
 		slots <- struct{}{}
 		handshakes.Go(func() {
 			conn, listener := m.handshakeAndRoute(ctx, conn)
@@ -120,7 +121,7 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *m
 	}
 	conn.NetConn().Close()
 	switch problem, ok := errors.AsType[*mtls.Error](mtls.Classify(err)); {
-	case errors.Is(err, errNotANode):
+	case errors.Is(err, ErrNotANode):
 		m.log.Debug("raft connection refused", "remote", raw.RemoteAddr(), "error", err)
 		m.audit(raw.RemoteAddr().String(), err.Error())
 	case ok && isCertRejection(problem.Problem):
@@ -168,7 +169,8 @@ func aboutCertificates(p mtls.Problem) bool {
 	return p != mtls.NotTLS && p != mtls.RefusedProtocol
 }
 
-var errNotANode = errors.New("the Raft protocol needs a certificate of this cluster's CA with the node role: make one with `weir tls cert create`")
+// ErrNotANode refuses a caller without a node certificate.
+var ErrNotANode = errors.New("the Raft protocol needs a certificate of this cluster's CA with the node role: make one with `weir tls cert create`")
 
 // demandNodeForRaft makes the handshake fail, with an alert, for Raft callers without a node
 // certificate.
@@ -190,7 +192,7 @@ func demandNodeForRaft(config *tls.Config) *tls.Config {
 		also := c.VerifyConnection
 		c.VerifyConnection = func(state tls.ConnectionState) error {
 			if state.NegotiatedProtocol == mtls.ProtoRaft && (len(state.VerifiedChains) == 0 || !mtls.IsNode(state.PeerCertificates[0])) {
-				return errNotANode
+				return ErrNotANode
 			}
 			if also != nil {
 				return also(state)

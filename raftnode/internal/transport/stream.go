@@ -1,0 +1,265 @@
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/raftnode/internal/identity"
+)
+
+// Config is what a Stream needs from its node. All fields are required.
+type Config struct {
+	Self    identity.Peer
+	Timings *Timings // sent to every peer
+	Node    Host
+
+	Listener    net.Listener // Mux.Raft
+	Dial        func(ctx context.Context, network, address string) (net.Conn, error)
+	DialTLS     func(protocol string) *tls.Config
+	DialTimeout time.Duration
+
+	Logger  hclog.Logger
+	Audit   func(remote, what string)
+	Refused *prometheus.CounterVec // counts refused connections by reason
+}
+
+// Host gives a Stream access to its node.
+type Host interface {
+	// ClusterID is empty until the node belongs to a cluster.
+	ClusterID() identity.ClusterID
+	IsRaftRunning() bool
+	// AcceptClaim asks an empty node to join a cluster that is being made.
+	AcceptClaim(identity.ClusterID) error
+	// RecordInvitation tells an empty node that a cluster lists it. The error is the caller's answer.
+	RecordInvitation(identity.ClusterID) error
+	// ProbeDisk returns once the node's disk has completed a write.
+	ProbeDisk(context.Context) error
+	RecordTimings(id identity.NodeID, name string, t *Timings)
+	// WithCurrentAddress returns a member of Raft's configuration with the address to dial.
+	WithCurrentAddress(stored identity.Peer) identity.Peer
+	// HasMoved reports whether p's address is one that Raft's configuration does not have yet.
+	HasMoved(p identity.Peer) bool
+}
+
+// Stream opens and accepts raft/1 connections. It refuses nodes of other clusters, and
+// connections meant for another node.
+type Stream struct {
+	config Config
+
+	conns chan *trackedConn // for Raft
+	life  context.Context   // of every connection
+	end   context.CancelFunc
+}
+
+// NewStream returns a stream that accepts connections once Run is called.
+func NewStream(config Config) *Stream {
+	s := &Stream{config: config, conns: make(chan *trackedConn)}
+	s.life, s.end = context.WithCancel(context.Background())
+	return s
+}
+
+// preambleTimeout limits how long either side of a new connection may take to say who it is.
+const preambleTimeout = 5 * time.Second
+
+// Run accepts connections until the stream is closed.
+func (s *Stream) Run() {
+	defer context.AfterFunc(s.life, func() { s.config.Listener.Close() })()
+	var greetings sync.WaitGroup
+	defer greetings.Wait()
+	for {
+		conn, err := s.config.Listener.Accept()
+		if err != nil {
+			return
+		}
+		greetings.Go(func() {
+			tracked := s.trackConn(conn)
+			if !s.serveConn(tracked) {
+				tracked.Close()
+			}
+		})
+	}
+}
+
+// serveConn answers one connection and reports whether Raft has taken it over.
+func (s *Stream) serveConn(conn *trackedConn) bool {
+	_ = conn.SetDeadline(time.Now().Add(preambleTimeout)) // a dead connection fails to read
+	var p preamble
+	if err := readFrame(conn, &p); err != nil {
+		s.config.Logger.Debug("raft connection without a preamble", "remote", conn.RemoteAddr(), "error", err)
+		return false
+	}
+	err := s.admitConn(p, conn)
+	reply := preambleReply{Cluster: s.config.Node.ClusterID(), ID: s.config.Self.ID, Timings: s.config.Timings}
+	if err != nil {
+		reply.Refused = refusalText(err)
+		s.config.Logger.Log(p.refusalLogLevel(), "raft connection refused", "remote", conn.RemoteAddr(), "node", p.Name, "node_id", p.ID, "error", err)
+	} else {
+		s.config.Node.RecordTimings(p.ID, p.Name, p.Timings)
+	}
+	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft {
+		return false
+	}
+	_ = conn.SetDeadline(time.Time{}) // Raft notices a dead connection itself
+	select {
+	case s.conns <- conn:
+		return true
+	case <-s.life.Done():
+		return false
+	}
+}
+
+func (s *Stream) admitConn(p preamble, conn *trackedConn) error {
+	if err := s.checkName(p, conn); err != nil {
+		s.recordRefusal("name", conn, err)
+		return err
+	}
+	own := s.config.Node.ClusterID()
+	switch {
+	case p.To != s.config.Self.ID:
+		s.config.Refused.WithLabelValues("identity").Inc()
+		return fmt.Errorf("this is node %s, not %s", s.config.Self.ID, p.To)
+	case p.For == ForClaim:
+		return s.config.Node.AcceptClaim(p.Cluster)
+	case own == "":
+		return s.config.Node.RecordInvitation(p.Cluster)
+	case p.Cluster != own:
+		err := fmt.Errorf("%w: this node belongs to cluster %s, the caller to %s", identity.ErrWrongCluster, own, p.Cluster)
+		s.recordRefusal("cluster", conn, err)
+		return err
+	case p.For == ForProbe:
+		return s.config.Node.ProbeDisk(s.life)
+	case p.For != ForRaft:
+		return fmt.Errorf("unknown purpose %q: upgrade this node", p.For)
+	case !s.config.Node.IsRaftRunning():
+		return errors.New("this node is still starting")
+	}
+	return nil
+}
+
+func (s *Stream) recordRefusal(why string, conn net.Conn, err error) {
+	s.config.Refused.WithLabelValues(why).Inc()
+	s.config.Audit(conn.RemoteAddr().String(), "raft connection refused: "+err.Error())
+}
+
+// trackedConn is closed with the stream. Raft would wait for answers on the connections that it
+// opened, and leave open those that it accepted.
+type trackedConn struct {
+	net.Conn
+	untrack func() bool
+}
+
+func (s *Stream) trackConn(conn net.Conn) *trackedConn {
+	return &trackedConn{Conn: conn, untrack: context.AfterFunc(s.life, func() { conn.Close() })}
+}
+
+func (c *trackedConn) Close() error {
+	c.untrack()
+	return c.Conn.Close()
+}
+
+// checkName compares the caller's name with the one in its certificate.
+func (s *Stream) checkName(p preamble, conn *trackedConn) error {
+	c, ok := conn.Conn.(interface{ ConnectionState() tls.ConnectionState })
+	if !ok || len(c.ConnectionState().PeerCertificates) == 0 {
+		return ErrNotANode
+	}
+	if name := mtls.NodeName(c.ConnectionState().PeerCertificates[0]); name != p.Name {
+		return fmt.Errorf("the certificate is for node %q, but the caller's name is %q", name, p.Name)
+	}
+	return nil
+}
+
+// dialPeer dials a peer and returns once the peer has agreed to the purpose.
+func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, cluster identity.ClusterID) (net.Conn, error) {
+	raw, err := s.config.Dial(ctx, "tcp", to.Address)
+	if err != nil {
+		return nil, err
+	}
+	config := s.config.DialTLS(mtls.ProtoRaft)
+	if config.ServerName == "" {
+		config.ServerName, _, _ = net.SplitHostPort(to.Address)
+	}
+	conn := tls.Client(raw, config)
+	stop := context.AfterFunc(ctx, func() { raw.Close() })
+	err = conn.HandshakeContext(ctx)
+	if err == nil && s.config.Node.HasMoved(to) { // at its stored address, a member may have a new name
+		if name := mtls.NodeName(conn.ConnectionState().PeerCertificates[0]); name != to.Name {
+			err = fmt.Errorf("node %s answers at %s, not %s", name, to.Address, to.Name)
+		}
+	}
+	if err == nil {
+		var reply preambleReply
+		reply, err = exchangePreamble(conn, preamble{For: want, Cluster: cluster, ID: s.config.Self.ID, Name: s.config.Self.Name, To: to.ID, Timings: s.config.Timings}, to)
+		if err == nil {
+			s.config.Node.RecordTimings(to.ID, to.Name, reply.Timings)
+		}
+	}
+	if !stop() && err == nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		raw.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+// SendRequest is for purposes that are done once the peer has agreed.
+func (s *Stream) SendRequest(ctx context.Context, to identity.Peer, want Purpose, cluster identity.ClusterID) error {
+	conn, err := s.dialPeer(ctx, to, want, cluster)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+var _ raft.StreamLayer = (*Stream)(nil)
+
+// Dial opens a connection for Raft's messages.
+func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	to, err := identity.ParsePeer(address)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(s.life, min(timeout, s.config.DialTimeout))
+	defer cancel()
+	conn, err := s.dialPeer(ctx, s.config.Node.WithCurrentAddress(to), ForRaft, s.config.Node.ClusterID())
+	if err != nil {
+		return nil, err
+	}
+	return s.trackConn(&callConn{Conn: conn}), nil
+}
+
+// Accept returns the next connection that carries Raft's messages.
+func (s *Stream) Accept() (net.Conn, error) {
+	select {
+	case c := <-s.conns:
+		return c, nil
+	case <-s.life.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// Close ends Run and all connections. It never fails, and may be called again.
+func (s *Stream) Close() error {
+	s.end()
+	return nil
+}
+
+// Addr is this node's address in the Raft configuration.
+func (s *Stream) Addr() net.Addr { return peerAddr(identity.RaftAddress(s.config.Self)) }
+
+type peerAddr string
+
+func (peerAddr) Network() string  { return "weir" }
+func (a peerAddr) String() string { return string(a) }
