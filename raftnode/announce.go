@@ -69,7 +69,7 @@ func (n *Node) foundAddresses(listed []string) []string {
 		return nil
 	}
 	var addresses []string
-	for _, p := range g.livePeers() {
+	for _, p := range g.LivePeers() {
 		if !slices.Contains(listed, p.Address) {
 			addresses = append(addresses, p.Address)
 		}

@@ -50,7 +50,7 @@ func (n *Node) Members() []Member {
 		return nil
 	}
 	_, leader := r.LeaderWithID()
-	leading, gossip := r.State() == raft.Leader, n.gossip.Load()
+	leading, g := r.State() == raft.Leader, n.gossip.Load()
 	var members []Member
 	for _, s := range configuredServers(r) {
 		m := Member{Peer: n.addresses.withCurrentAddress(identity.PeerOf(s)), Voter: s.Suffrage == raft.Voter, Leader: s.ID == leader, Contact: -1}
@@ -59,8 +59,8 @@ func (n *Node) Members() []Member {
 		}
 		if leading {
 			n.addContact(&m, r.CommitIndex())
-		} else if gossip != nil {
-			m.Health = gossip.healthOf(m.ID)
+		} else if g != nil {
+			m.Health = healthByGossip(g, m.ID)
 		}
 		members = append(members, m)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/weirbuild/weir/raftnode/internal/gossip"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -52,7 +53,7 @@ type Node struct {
 	catchUp   *catchUp
 	term      atomic.Pointer[term] // nil: it does not lead
 	raft      atomic.Pointer[raft.Raft]
-	gossip    atomic.Pointer[gossip] // nil: there is none
+	gossip    atomic.Pointer[gossip.Gossip] // nil: there is none
 	metrics   *metrics
 
 	fitness  fitness

@@ -41,8 +41,8 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	if n.config.GossipKeyFile != "" {
 		switch g, err := n.startGossip(); {
 		case err == nil:
-			defer g.stop()
-			parts.Go(func() { g.run(work) })
+			defer g.Stop()
+			parts.Go(func() { g.Run(work) })
 		case n.config.GossipOptional:
 			n.log.Warn("running without gossip: set --gossip-listen, or --gossip=false", "error", err)
 		default:
