@@ -133,7 +133,7 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 
 // mustAnnounce reports whether this node has to ask, and whether that is known yet.
 func (n *Node) mustAnnounce() (must, known bool) {
-	byHand := n.dir.byHand()
+	byHand := n.store.WasAddedByHand()
 	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
 			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)

@@ -59,7 +59,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 	for {
 		if cluster, byHand := n.pendingInvitation(); cluster != "" {
 			if byHand {
-				if err := n.dir.setByHand(); err != nil {
+				if err := n.store.MarkAddedByHand(); err != nil {
 					return err
 				}
 			}
@@ -173,7 +173,7 @@ func describeWait(waits string, answers []helloAnswer) string {
 
 // adoptCluster makes this node part of a cluster.
 func (n *Node) adoptCluster(cluster ClusterID) error {
-	if err := n.dir.setClusterID(cluster); err != nil {
+	if err := n.store.SetClusterID(cluster); err != nil {
 		return err
 	}
 	n.mu.Lock()
@@ -247,7 +247,7 @@ func (n *Node) makeCluster(ctx context.Context, voters []Peer) error {
 	for _, v := range voters {
 		c.Servers = append(c.Servers, raft.Server{ID: raft.ServerID(v.ID), Address: identity.RaftAddress(v)})
 	}
-	if err := raft.BootstrapCluster(n.raftConfig(nil), n.logs, n.stable, n.snapshots, nil, c); err != nil {
+	if err := raft.BootstrapCluster(n.raftConfig(nil), n.store.Log(), n.store.Stable(), n.store.Snapshots, nil, c); err != nil {
 		return fmt.Errorf("write the first entry: %w", err)
 	}
 	n.log.Info("made a new cluster", "cluster", cluster, "voters", fmt.Sprint(voters))

@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -219,7 +220,7 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	stranger.kill()
 
 	foreign := ClusterID("11111111-1111-4111-8111-111111111111")
-	must(t, (&dataDir{path: stranger.dir}).setClusterID(foreign))
+	must(t, storage.WriteIDs(stranger.dir, stranger.node.ID(), foreign))
 	stranger.start()
 	own := c.nodes[0].node.ClusterID()
 	to := Peer{ID: c.nodes[0].node.ID(), Name: "n1", Address: c.nodes[0].addr}

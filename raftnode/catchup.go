@@ -167,7 +167,7 @@ func (n *Node) hasApplied(index uint64) bool {
 	}
 	for ; index > n.replica.applied.Load(); index-- {
 		var l raft.Log
-		err := n.logs.GetLog(index, &l)
+		err := n.store.Log().GetLog(index, &l)
 		if errors.Is(err, raft.ErrLogNotFound) {
 			return true // it came with a snapshot
 		}

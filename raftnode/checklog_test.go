@@ -3,12 +3,16 @@ package raftnode
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
+	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // afterASnapshot is a cluster of three in which one node was away, has installed the
@@ -37,21 +41,23 @@ func afterASnapshot(t *testing.T, tune func(*Config)) (c *testCluster, late *tes
 }
 
 // change changes the log of a node that is stopped, as the disk has it.
-func (n *testNode) change(do func(store logStore, first, last uint64) error) {
+func (n *testNode) change(do func(store raft.LogStore, first, last uint64) error) {
 	config := n.config()
-	store, err := config.openLog()
+	store, err := storage.Open(storage.Config{DataDir: n.dir, LogStore: config.LogStore, WALSegment: config.walSegment, Logger: config.Logger})
 	must(n.cluster.t, err)
-	first, last, err := logRange(store)
+	log := store.OfflineLog()
+	first, err := log.FirstIndex()
 	must(n.cluster.t, err)
-	must(n.cluster.t, do(store, first, last))
-	must(n.cluster.t, store.Close())
+	last, err := log.LastIndex()
+	must(n.cluster.t, err)
+	must(n.cluster.t, errors.Join(do(log, first, last), store.Close()))
 }
 
 func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
-		late.change(func(store logStore, first, last uint64) error {
+		late.change(func(store raft.LogStore, first, last uint64) error {
 			for index := first; index <= last; index++ {
 				if err := store.GetLog(index, &raft.Log{}); err != nil {
 					return fmt.Errorf("entry %d of %d to %d: %w", index, first, last, err)
@@ -71,11 +77,11 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c, late := afterASnapshot(t, func(*Config) {})
-	late.change(func(store logStore, _, _ uint64) error {
+	late.change(func(store raft.LogStore, _, _ uint64) error {
 		return store.StoreLogs([]*raft.Log{{Index: 7, Term: 1, Data: []byte("old")}, {Index: 8, Term: 1, Data: []byte("old")}})
 	})
 	late.start()
-	if first, err := late.node.logs.FirstIndex(); err != nil || first <= 8 {
+	if first, err := late.node.store.Log().FirstIndex(); err != nil || first <= 8 {
 		t.Fatalf("the log begins at entry %d, %v", first, err)
 	}
 	c.propose("started again")
@@ -86,16 +92,15 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 func TestKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
 	stores(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
-		late.change(func(store logStore, first, last uint64) error {
+		late.change(func(store raft.LogStore, first, last uint64) error {
 			if err := store.DeleteRange(first, last); err != nil {
 				return err
 			}
 			return store.StoreLogs([]*raft.Log{{Index: 7, Term: 1, Data: []byte("old")}, {Index: 8, Term: 1, Data: []byte("old")}})
 		})
-		config := late.config()
-		stable, err := config.openStable()
+		stable, err := raftboltdb.NewBoltStore(filepath.Join(late.dir, "stable.db"))
 		must(t, err)
-		must(t, errors.Join(stable.SetUint64(floorKey, 8), stable.Close()))
+		must(t, errors.Join(stable.SetUint64([]byte("weir-log-floor"), 8), stable.Close()))
 		late.start()
 		c.propose("started again")
 		c.converge("started again")
@@ -105,9 +110,11 @@ func TestKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
 func TestLogThatLacksEntriesIsRefused(t *testing.T) {
 	t.Parallel()
 	_, late := afterASnapshot(t, func(*Config) {})
-	snapshot := late.snapshots()[0].Index
+	snapshot, sound := late.snapshots()[0].Index, late.dir
 	for name, old := range map[string]uint64{"behind the snapshot": snapshot + 1, "from within the snapshot on": snapshot - 1} {
-		late.change(func(store logStore, first, last uint64) error {
+		late.dir = t.TempDir()
+		must(t, os.CopyFS(late.dir, os.DirFS(sound)))
+		late.change(func(store raft.LogStore, first, last uint64) error {
 			return errors.Join(store.DeleteRange(first, last),
 				store.StoreLogs([]*raft.Log{{Index: old, Term: 1}, {Index: snapshot + 200, Term: 1}}))
 		})

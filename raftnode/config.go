@@ -16,6 +16,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // Machine is the replicated state. The node calls it from one goroutine at a
@@ -71,8 +72,8 @@ func ProfileByName(name string) (Profile, error) {
 
 // The log stores.
 const (
-	Bolt = "bolt"
-	WAL  = "wal"
+	Bolt = storage.Bolt
+	WAL  = storage.WAL
 )
 
 // MaxCommand is the largest command that can be proposed, in bytes.

@@ -1,12 +1,9 @@
 package raftnode
 
 import (
-	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -19,15 +16,15 @@ func TestDataDirRefusals(t *testing.T) {
 		damage func(dir string) error
 		want   string
 	}{
-		"node id lost":         {func(d string) error { return os.Remove(filepath.Join(d, nodeIDFile)) }, nodeIDFile + " is missing"},
-		"cluster id lost":      {func(d string) error { return os.Remove(filepath.Join(d, clusterIDFile)) }, clusterIDFile + " is missing"},
-		"node id scrambled":    {func(d string) error { return os.WriteFile(filepath.Join(d, nodeIDFile), []byte("x"), 0o600) }, "is not an id"},
-		"log store cut off":    {func(d string) error { return os.Truncate(filepath.Join(d, boltLogFile), 4096*2) }, boltLogFile},
-		"log store garbage":    {func(d string) error { return os.WriteFile(filepath.Join(d, boltLogFile), make([]byte, 9000), 0o600) }, "damaged"},
-		"stable store garbage": {func(d string) error { return os.WriteFile(filepath.Join(d, stableFile), make([]byte, 9000), 0o600) }, "damaged"},
-		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, boltLogFile), 0) }, "but had reached entry"},
-		"stable store gone":    {func(d string) error { return os.Remove(filepath.Join(d, stableFile)) }, "has no term"},
-		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, boltLogFile)) }, "but had reached entry"},
+		"node id lost":         {func(d string) error { return os.Remove(filepath.Join(d, "node-id")) }, "node-id is missing"},
+		"cluster id lost":      {func(d string) error { return os.Remove(filepath.Join(d, "cluster-id")) }, "cluster-id is missing"},
+		"node id scrambled":    {func(d string) error { return os.WriteFile(filepath.Join(d, "node-id"), []byte("x"), 0o600) }, "is not an id"},
+		"log store cut off":    {func(d string) error { return os.Truncate(filepath.Join(d, "log.db"), 4096*2) }, "log.db"},
+		"log store garbage":    {func(d string) error { return os.WriteFile(filepath.Join(d, "log.db"), make([]byte, 9000), 0o600) }, "damaged"},
+		"stable store garbage": {func(d string) error { return os.WriteFile(filepath.Join(d, "stable.db"), make([]byte, 9000), 0o600) }, "damaged"},
+		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, "log.db"), 0) }, "but had reached entry"},
+		"stable store gone":    {func(d string) error { return os.Remove(filepath.Join(d, "stable.db")) }, "has no term"},
+		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, "log.db")) }, "but had reached entry"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 1, nil)
@@ -40,28 +37,6 @@ func TestDataDirRefusals(t *testing.T) {
 				t.Fatalf("%v, want %q and the file's path", err, test.want)
 			}
 		})
-	}
-}
-
-func TestDataDirBelongsToOneProcess(t *testing.T) {
-	t.Parallel()
-	dir := t.TempDir()
-	d, err := openDataDir(dir)
-	must(t, err)
-	if _, err := openDataDir(dir); err == nil || !strings.Contains(err.Error(), "another process") {
-		t.Fatal(err)
-	}
-	must(t, d.close())
-}
-
-func TestDiskErrorsNameTheWayOut(t *testing.T) {
-	for err, want := range map[error]string{
-		syscall.ENOSPC: "the disk is full", syscall.EROFS: "read-only", syscall.EACCES: "must own", errors.New("bad page"): "weir server reset",
-	} {
-		got := explainStore("open store", "/d/log.db", fmt.Errorf("open: %w", err)).Error()
-		if !strings.Contains(got, want) || !strings.Contains(got, "/d/log.db") {
-			t.Errorf("%v: %s", err, got)
-		}
 	}
 }
 

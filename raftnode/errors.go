@@ -7,6 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/raftnode/internal/identity"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // The errors of a proposal. After all but ErrUnknownOutcome, the command was not
@@ -21,7 +22,7 @@ var (
 	// ErrTooLarge: the command is larger than MaxCommand.
 	ErrTooLarge = fmt.Errorf("the command is larger than %d bytes", MaxCommand)
 	// ErrClosed: the node has been stopped.
-	ErrClosed = errors.New("the node has been stopped")
+	ErrClosed = storage.ErrClosed
 )
 
 // ErrRefused means that a membership change would harm the cluster or is not possible now; the
@@ -36,14 +37,11 @@ var ErrWrongCluster = identity.ErrWrongCluster
 
 // ConfigError is a mistake in a node's configuration: starting the node again unchanged does
 // not help.
-type ConfigError struct{ Err error }
+type ConfigError = storage.ConfigError
 
-func (e *ConfigError) Error() string { return e.Err.Error() }
-
-// Unwrap returns the error itself.
-func (e *ConfigError) Unwrap() error { return e.Err }
-
-func configError(format string, args ...any) error { return &ConfigError{fmt.Errorf(format, args...)} }
+func configError(format string, args ...any) error {
+	return &ConfigError{Err: fmt.Errorf(format, args...)}
+}
 
 // translateProposalError translates Raft's error of a proposal.
 func translateProposalError(err error) error {

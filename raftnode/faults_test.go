@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -119,7 +118,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 			t.Errorf("%d commands were committed without a disk", now-committed)
 		}
 		for _, n := range c.nodes {
-			if counter(t, n.node.metrics.givenUp) > 0 {
+			if !n.node.store.LastGiveUp().IsZero() {
 				t.Errorf("%s stepped down though no other disk works", n.name)
 			}
 			n.faults.Resume()
@@ -192,7 +191,6 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	if err := ask(); err == nil || !strings.Contains(err.Error(), "disk has just failed") {
 		t.Errorf("it asked for a vote: %v", err)
 	}
-	old.node.logs.gaveUp.Store(new(time.Now().Add(-time.Minute)))
 	eventually(t, "a request for a vote, later", ask)
 }
 
@@ -203,84 +201,4 @@ func counter(t *testing.T, c prometheus.Collector) float64 {
 	families, err := r.Gather()
 	must(t, err)
 	return families[0].Metric[0].GetCounter().GetValue()
-}
-
-// testLeadership is the leadership of a node whose peers' disks work. It leads, or not.
-type testLeadership struct{ leads bool }
-
-func (o *testLeadership) isLeading() bool { return o.leads }
-func (*testLeadership) askOthers()        {}
-func (*testLeadership) othersWrite() bool { return true }
-
-// newGuard returns a guarded log of its own, with faults.
-func newGuard(t *testing.T, store string, leading leadership) (*guardedLog, *Faults) {
-	faults := &Faults{}
-	c := Config{DataDir: t.TempDir(), LogStore: store, Faults: faults, Logger: hclog.NewNullLogger()}
-	g := &guardedLog{
-		open: c.openLog, monotonic: store == WAL, deadline: 50 * time.Millisecond, leadership: leading, health: &diskHealth{},
-		metrics: newMetrics(nil), log: c.Logger, closing: make(chan struct{}),
-	}
-	var err error
-	g.store, err = c.openLog()
-	must(t, err)
-	t.Cleanup(func() { close(g.closing); faults.Resume(); must(t, g.close()) })
-	return g, faults
-}
-
-func entries(term uint64, first, last uint64) (logs []*raft.Log) {
-	for i := first; i <= last; i++ {
-		logs = append(logs, &raft.Log{Index: i, Term: term, Data: []byte("x")})
-	}
-	return logs
-}
-
-func TestAbandonedAppendLeavesNothingBehind(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
-		c := Config{}
-		tune(&c)
-		leading := &testLeadership{}
-		g, faults := newGuard(t, c.LogStore, leading)
-		must(t, g.StoreLogs(entries(1, 1, 3)))
-		leading.leads = true
-		faults.Stall()
-		if err := g.StoreLogs(entries(1, 4, 6)); !errors.Is(err, errStalled) {
-			t.Fatal(err)
-		}
-		faults.Resume()
-		leading.leads = false // now a follower of the next leader, whose log is shorter
-		must(t, g.StoreLogs(entries(2, 4, 4)))
-		last, err := g.LastIndex()
-		must(t, err)
-		var l raft.Log
-		must(t, g.GetLog(4, &l))
-		if last != 4 || l.Term != 2 {
-			t.Fatalf("the log ends at %d, entry 4 is of term %d", last, l.Term)
-		}
-	})
-}
-
-func TestFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
-		c := Config{}
-		tune(&c)
-		g, faults := newGuard(t, c.LogStore, &testLeadership{})
-		failures := 5
-		faults.Fail(func() error {
-			if failures--; failures >= 0 {
-				return syscall.EIO
-			}
-			return nil
-		})
-		must(t, g.StoreLogs(entries(1, 1, 1)))
-		must(t, g.StoreLogs(entries(1, 2, 700)))
-		must(t, g.DeleteRange(1, 300))
-		must(t, g.DeleteRange(400, 700))
-		first, err := g.FirstIndex()
-		must(t, err)
-		last, err := g.LastIndex()
-		must(t, err)
-		if first != 301 || last != 399 {
-			t.Fatalf("entries %d to %d are left", first, last)
-		}
-	})
 }

@@ -3,16 +3,13 @@ package raftnode
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/peer"
 
-	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
@@ -149,17 +146,10 @@ func (n *Node) saveAddresses(ctx context.Context) {
 		if len(now) == 0 || slices.Equal(now, saved) {
 			continue
 		}
-		if err := n.dir.writeID(addressesFile, strings.Join(now, "\n")); err == nil {
+		if err := n.store.SaveAddresses(now); err == nil {
 			saved = now
 		} else if said.shouldLog("") {
 			n.log.Warn("cannot save the members' addresses; trying again", "error", err)
 		}
 	}
-}
-
-// StoredAddresses returns where a stopped node last knew the other members to be, even if its
-// log is damaged. The result is empty if that cannot be read.
-func StoredAddresses(dir string) []string {
-	text, _ := smallfile.Read(filepath.Join(dir, addressesFile))
-	return slices.DeleteFunc(strings.Fields(string(text)), func(a string) bool { return checkHostPort(a) != nil })
 }

@@ -16,7 +16,7 @@ func TestDataDirOfALaterReleaseIsRefused(t *testing.T) {
 	c.propose("a")
 	n := c.nodes[0]
 	must(t, n.shutdown())
-	marker, log := filepath.Join(n.dir, formatFile), filepath.Join(n.dir, boltLogFile)
+	marker, log := filepath.Join(n.dir, "format"), filepath.Join(n.dir, "log.db")
 	kept, err := os.ReadFile(log)
 	must(t, err)
 	must(t, os.WriteFile(log, []byte("a store of another kind"), 0o600))

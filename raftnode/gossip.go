@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/gossipkey"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // WriteGossipKey makes the key that all nodes of a cluster share. It does not overwrite a file.
@@ -23,21 +24,17 @@ func WriteGossipKey(path string) error { return gossipkey.Create(path) }
 func ReadGossipKey(path string) ([]byte, error) {
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil, explainDisk("read gossip key", path, err)
+		return nil, storage.ExplainDisk("read gossip key", path, err)
 	}
 	if info.Mode().Perm()&0o007 != 0 {
 		return nil, fmt.Errorf("gossip key %s can be read by others (mode %04o): run chmod 600 %s, or mount it with mode 0440", path, info.Mode().Perm(), path)
 	}
 	text, err := smallfile.Read(path)
 	if err != nil {
-		return nil, explainDisk("read gossip key", path, err)
+		return nil, storage.ExplainDisk("read gossip key", path, err)
 	}
 	return gossipkey.Parse(path, text)
 }
-
-// keyringFile is in the data directory once the gossip keys have been changed. It then takes
-// precedence over the configured key.
-const keyringFile = "gossip-keys.json"
 
 // gossipConfig reads the key file.
 func (n *Node) gossipConfig(log hclog.Logger) (gossip.Config, error) {
@@ -46,7 +43,7 @@ func (n *Node) gossipConfig(log hclog.Logger) (gossip.Config, error) {
 	return gossip.Config{
 		Self: n.self, Version: c.Version, Members: n.otherVoters,
 		Listen: c.GossipListen, Seeds: c.GossipJoin, Join: c.Join,
-		Key: key, KeyFile: c.GossipKeyFile, KeyringFile: filepath.Join(c.DataDir, keyringFile),
+		Key: key, KeyFile: c.GossipKeyFile, KeyringFile: filepath.Join(c.DataDir, storage.KeyringFile),
 		WAN: c.Profile.Name == WAN.Name, CallTimeout: c.Profile.RPC, Logger: log,
 	}, err
 }

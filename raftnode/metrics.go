@@ -14,11 +14,7 @@ type metrics struct {
 	batch    prometheus.Histogram
 	terms    prometheus.Counter
 	leaders  prometheus.Counter
-	store    *prometheus.HistogramVec
-	stalls   prometheus.Counter
-	givenUp  prometheus.Counter
 	unheard  prometheus.Counter
-	reopened prometheus.Counter
 	snapshot prometheus.Histogram
 	restore  prometheus.Histogram
 	refused  *prometheus.CounterVec
@@ -37,11 +33,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		batch:    f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_entry_commands", Help: "Commands per log entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 14)}),
 		terms:    f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_terms_led_total", Help: "Times this node became the leader."}),
 		leaders:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_leader_changes_total", Help: "Changes of leader that this node has seen."}),
-		store:    f.NewHistogramVec(prometheus.HistogramOpts{Name: "weir_raft_store_seconds", Help: "Time of writes to the log and stable stores, by operation.", Buckets: prometheus.ExponentialBuckets(0.0001, 2, 17)}, []string{"op"}),
-		stalls:   f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_stalls_total", Help: "Log writes that missed their deadline."}),
-		givenUp:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_given_up_total", Help: "Late log writes that made this leader step down."}),
 		unheard:  f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_probes_unanswered_total", Help: "Times this leader's store hung and no other voter had a working one, so that it kept waiting."}),
-		reopened: f.NewCounter(prometheus.CounterOpts{Name: "weir_raft_store_reopened_total", Help: "Times a store was reopened after an error."}),
 		snapshot: f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_snapshot_seconds", Help: "Time to write a snapshot, in the background.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 14)}),
 		restore:  f.NewHistogram(prometheus.HistogramOpts{Name: "weir_raft_restore_seconds", Help: "Time to restore the state from a snapshot.", Buckets: prometheus.ExponentialBuckets(0.01, 2, 14)}),
 		refused:  f.NewCounterVec(prometheus.CounterOpts{Name: "weir_raft_connections_refused_total", Help: "Connections from other nodes that were refused, by reason."}, []string{"why"}),

@@ -1,18 +1,16 @@
 package raftnode
 
 import (
-	"errors"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/raftnode/internal/gossip"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
@@ -30,13 +28,9 @@ type Node struct {
 	self   Peer
 	log    hclog.Logger
 
-	dir       *dataDir
-	health    *diskHealth
-	logs      *guardedLog
-	stable    *guardedStable
-	snapshots *raft.FileSnapshotStore
-	hasState  bool
-	stopping  chan struct{} // closed when the stores are to give up
+	store    *storage.Store
+	hasState bool
+	stopping chan struct{} // closed when the stores are to give up
 
 	replica   *replica
 	proposer  *proposer
@@ -76,118 +70,32 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}
 	n.changing <- struct{}{}
 	n.fitness.ended = make(chan struct{})
-	if err := n.openStores(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open node %q: %w", config.Name, err), n.closeStores())
+	if err := n.openStore(); err != nil {
+		return nil, fmt.Errorf("open node %q: %w", config.Name, err)
 	}
 	n.metrics = newMetrics(config.Registerer)
-	n.logs.metrics, n.stable.metrics = n.metrics, n.metrics
 	n.contacts = &contacts{}
 	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
 	n.stream = n.newStream()
 	n.replica = &replica{
 		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics, unreadable: config.Unreadable,
-		persist: persistOptions{filepath.Join(config.DataDir, snapshotDir), config.SnapshotRate, n.stopping},
-		newest:  &newestSnapshot{store: n.snapshots},
+		persist: persistOptions{n.store.SnapshotPath(), config.SnapshotRate, n.stopping},
+		newest:  &newestSnapshot{store: n.store.Snapshots},
 	}
 	n.proposer = newProposer(config.ProposeTimeout, n.metrics)
 	n.verifier = newVerifier(n)
 	n.prober = &prober{node: n}
-	n.logs.leadership = n
 	if config.Registerer != nil {
+		n.store.RegisterMetrics(config.Registerer)
 		n.metrics.registerGauges(n)
 	}
 	return n, nil
 }
 
-func (n *Node) openStores() (err error) {
-	c := &n.config
-	if n.dir, err = openDataDir(c.DataDir); err != nil {
-		return err
-	}
-	n.health = &diskHealth{}
-	n.logs = &guardedLog{
-		open: c.openLog, monotonic: c.LogStore == WAL, deadline: c.StoreDeadline,
-		health: n.health, log: n.log.Named("store"), closing: n.stopping,
-	}
-	if err := CheckStore(c.DataDir, c.LogStore); err != nil {
-		return err
-	}
-	if n.logs.store, err = c.openLog(); err != nil {
-		return err
-	}
-	n.stable = &guardedStable{
-		open: c.openStable, settle: n.logs.awaitAbandonedWrites, deadline: c.StoreDeadline,
-		health: n.health, log: n.log.Named("store"), closing: n.stopping, probing: make(chan struct{}, 1),
-	}
-	n.stable.probing <- struct{}{}
-	if n.stable.store, err = c.openStable(); err != nil {
-		return err
-	}
-	if n.snapshots, err = openSnapshots(c.DataDir, n.log.Named("snapshots")); err != nil {
-		return err
-	}
-	stable := filepath.Join(c.DataDir, stableFile)
-	known, err := readFloor(n.stable.store, stable)
-	if err != nil {
-		return err
-	}
-	last, snapshot, err := checkLog(c.logPath(), n.logs.store, n.snapshots, known)
-	if err != nil {
-		return err
-	}
-	if n.hasState = last > 0 || snapshot > 0; n.hasState {
-		if err := checkTerm(n.stable.store, stable); err != nil {
-			return err
-		}
-	}
-	if n.fitness.why, err = n.dir.readUnfit(); err != nil {
-		return err
-	}
-	n.logs.floor = &minLastIndex{stable: n.stable, index: known}
-	n.logs.floor.raiseTo(last)
-	return n.resolveIDs()
-}
-
-// resolveIDs determines the ids of this node and its cluster.
-func (n *Node) resolveIDs() error {
-	id, err := n.dir.nodeID(n.hasState)
-	if err != nil {
-		return err
-	}
-	n.self = Peer{ID: id, Name: n.config.Name, Address: n.config.Advertise}
-	if n.clusterID, err = n.dir.clusterID(); err != nil || n.clusterID != "" || !n.hasState {
-		return err
-	}
-	// A crash right after bootstrap wrote the first entry: nobody can know of
-	// that cluster yet, so its id can still be chosen.
-	if last, err := n.logs.LastIndex(); err != nil || last > 1 {
-		return errors.Join(err, fmt.Errorf("%s is missing, but the directory has a node's data: copy the file from another node of the cluster",
-			filepath.Join(n.config.DataDir, clusterIDFile)))
-	}
-	n.clusterID = ClusterID(uuid.NewString())
-	return n.dir.setClusterID(n.clusterID)
-}
-
-func (n *Node) closeStores() error {
-	var errs []error
-	last := func() {}
-	if n.logs != nil {
-		last = n.logs.noteFloor()
-		errs = append(errs, n.logs.close())
-	}
-	if n.stable != nil && n.stable.store != nil {
-		errs = append(errs, n.stable.close(last))
-	}
-	if n.dir != nil {
-		errs = append(errs, n.dir.close())
-	}
-	return errors.Join(errs...)
-}
-
 // Close releases a node that was not run. Run closes the node itself.
 func (n *Node) Close() error {
 	n.beginStop()
-	return n.closeStores()
+	return n.store.Close()
 }
 
 func (n *Node) beginStop() {
@@ -219,7 +127,3 @@ func (n *Node) isLeading() bool {
 	r := n.raft.Load()
 	return r != nil && r.State() == raft.Leader
 }
-
-func (n *Node) askOthers() { n.prober.startRound() }
-
-func (n *Node) othersWrite() bool { return n.prober.hasConfirmation(time.Second) }

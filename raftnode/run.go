@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"math"
-	"path/filepath"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -16,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // Run makes or joins the cluster and then takes part in it until ctx ends. For each term that
@@ -31,7 +31,7 @@ import (
 func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (err error) {
 	defer dial.OwnLookups()()
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
-	defer func() { err = errors.Join(err, n.closeStores()) }()
+	defer func() { err = errors.Join(err, n.store.Close()) }()
 	var parts sync.WaitGroup
 	defer func() { parts.Wait(); n.prober.rounds.Wait(); n.transfers.Wait() }()
 	defer n.beginStop()
@@ -94,16 +94,16 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 
 func (n *Node) startRaft(notify chan<- bool) (r *raft.Raft, err error) {
 	defer n.recoverUnreadable(&err)
-	cache, err := raft.NewLogCache(logCache, n.logs)
+	cache, err := raft.NewLogCache(logCache, n.store.Log())
 	if err != nil {
 		return nil, err
 	}
 	n.wire = n.newWire()
-	snapshots := &watchedSnapshots{SnapshotStore: n.snapshots}
-	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.stable, snapshots, n.wire)
+	snapshots := &watchedSnapshots{SnapshotStore: n.store.Snapshots}
+	r, err = raft.NewRaft(n.raftConfig(notify), n.replica, cache, n.store.Stable(), snapshots, n.wire)
 	if err != nil {
 		if n.replica.refused == nil && snapshots.tried.Load() && n.Applied() == 0 { // Raft could restore none
-			err = explainStore("read snapshots in", filepath.Join(n.config.DataDir, snapshotDir), err)
+			err = storage.ExplainStore("read snapshots in", n.store.SnapshotPath(), err)
 		}
 		return nil, cmp.Or(n.replica.refused, err)
 	}
@@ -136,7 +136,7 @@ func (n *Node) recoverUnreadable(err *error) {
 	if _, bug := p.(runtime.Error); !ok || bug {
 		panic(p)
 	}
-	*err = explainStore("read", n.config.logPath(), unreadable)
+	*err = storage.ExplainStore("read", n.store.LogPath(), unreadable)
 }
 
 func (n *Node) raftConfig(notify chan<- bool) *raft.Config {

@@ -17,7 +17,7 @@ import (
 )
 
 func (n *testNode) snapshots() []*raft.SnapshotMeta {
-	metas, err := n.node.snapshots.List()
+	metas, err := n.node.store.Snapshots.List()
 	must(n.cluster.t, err)
 	return metas
 }
@@ -69,7 +69,7 @@ func TestDamagedSnapshotsAreReported(t *testing.T) {
 	n := c.nodes[0]
 	c.propose("a")
 	must(t, n.node.SnapshotNow(t.Context()))
-	state := filepath.Join(n.dir, snapshotDir, n.snapshots()[0].ID, "state.bin")
+	state := filepath.Join(n.dir, "snapshots", n.snapshots()[0].ID, "state.bin")
 	must(t, n.shutdown())
 	must(t, os.WriteFile(state, []byte("damaged"), 0o600))
 	n.start()
@@ -204,7 +204,7 @@ func TestBrokenNewestSnapshotIsReported(t *testing.T) {
 	must(t, n.node.SnapshotNow(t.Context()))
 	id := n.snapshots()[0].ID
 	must(t, n.shutdown())
-	must(t, os.Remove(filepath.Join(n.dir, snapshotDir, id, "meta.json")))
+	must(t, os.Remove(filepath.Join(n.dir, "snapshots", id, "meta.json")))
 	if err := n.tryStart(); err == nil || !strings.Contains(err.Error(), "begins at entry") {
 		t.Fatal(err)
 	}

@@ -66,7 +66,7 @@ func (n *Node) Status() Status {
 	if r.State() == raft.Follower && !member {
 		s.State = "joining"
 	}
-	s.Disk, s.Snapshot = n.health.String(), n.replica.newest.get()
+	s.Disk, s.Snapshot = n.store.DiskProblems(), n.replica.newest.get()
 	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
 	s.Ready = s.Why == ""
 	return s

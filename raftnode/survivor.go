@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/weirbuild/weir/raftnode/internal/identity"
+	"github.com/weirbuild/weir/raftnode/internal/storage"
 )
 
 // Survivor is the data of a stopped node whose cluster has permanently lost its majority.
@@ -35,17 +36,17 @@ type Survivor struct {
 // node is no longer a member. The caller closes the survivor.
 func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 	c.setDefaults()
-	if !isThere(filepath.Join(c.DataDir, nodeIDFile)) {
+	if !storage.HasNodeID(c.DataDir) {
 		return nil, configError("%s has no node's data: give the --data-dir of the node", c.DataDir)
 	}
 	s := &Survivor{node: &Node{config: c, log: c.Logger, stopping: make(chan struct{}), metrics: newMetrics(nil)}}
 	s.close = sync.OnceValue(s.node.Close)
-	err := s.node.openStores()
-	if err == nil {
-		err = s.loadState(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
+	if err := s.node.openStore(); err != nil {
+		return nil, err
 	}
+	err := s.loadState(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
 	if err != nil {
-		return nil, errors.Join(err, s.node.closeStores())
+		return nil, errors.Join(err, s.node.store.Close())
 	}
 	return s, nil
 }
@@ -86,13 +87,13 @@ func (s *Survivor) loadState(state *replica) (err error) {
 
 // restoreSnapshot reads the newest snapshot that can be read, as Raft does at a start.
 func (s *Survivor) restoreSnapshot(state *replica) (members raft.Configuration, err error) {
-	metas, err := s.node.snapshots.List()
+	metas, err := s.node.store.Snapshots.List()
 	if err != nil {
 		return members, fmt.Errorf("list snapshots: %w", err)
 	}
 	var damaged error
 	for _, meta := range metas {
-		_, source, err := s.node.snapshots.Open(meta.ID)
+		_, source, err := s.node.store.Snapshots.Open(meta.ID)
 		if err == nil {
 			err = errors.Join(state.Restore(source), source.Close())
 		}
@@ -100,23 +101,23 @@ func (s *Survivor) restoreSnapshot(state *replica) (members raft.Configuration, 
 			s.Snapshot, s.Last, s.LastTerm, s.Committed = meta.Index, meta.Index, meta.Term, meta.Index
 			return meta.Configuration, nil
 		}
-		damaged = explainStore("read snapshot", filepath.Join(s.node.config.DataDir, snapshotDir, meta.ID), err)
+		damaged = storage.ExplainStore("read snapshot", filepath.Join(s.node.store.SnapshotPath(), meta.ID), err)
 	}
 	return members, damaged
 }
 
 // replayLog applies the log after the snapshot.
 func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error {
-	log, path := s.node.logs.store, s.node.config.logPath()
+	log, path := s.node.store.OfflineLog(), s.node.store.LogPath()
 	last, err := log.LastIndex()
 	if err != nil {
-		return explainStore("read log store", path, err)
+		return storage.ExplainStore("read log store", path, err)
 	}
 	inFlight := make([]uint64, 0, maxEntriesInFlight+1) // the newest commands
 	for index := s.Snapshot + 1; index <= last; index++ {
 		var l raft.Log
 		if err := log.GetLog(index, &l); err != nil {
-			return explainStore("read log store", path, fmt.Errorf("entry %d: %w", index, err))
+			return storage.ExplainStore("read log store", path, fmt.Errorf("entry %d: %w", index, err))
 		}
 		switch l.Type {
 		case raft.LogConfiguration:
@@ -141,17 +142,12 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 	n := s.node
 	// The id comes first: with the old one, this node could lead at the same time as an old member.
 	next := identity.AfterRecovery(s.Cluster, LogEnd{Term: s.LastTerm, Index: s.Last})
-	if err := n.dir.setClusterID(next); err != nil {
+	if err := n.store.SetClusterID(next); err != nil {
 		return "", err
 	}
-	stable := filepath.Join(n.config.DataDir, stableFile)
-	term, err := n.stable.store.GetUint64(termKey)
+	term, err := n.store.AdvanceTerm(s.LastTerm)
 	if err != nil {
-		return "", explainStore("read", stable, err)
-	}
-	term = max(term, s.LastTerm) + 1
-	if err := n.stable.store.SetUint64(termKey, term); err != nil {
-		return "", explainStore("write", stable, err)
+		return "", err
 	}
 	members := raft.Configuration{Servers: []raft.Server{{ID: raft.ServerID(s.Self.ID), Address: identity.RaftAddress(s.Self)}}}
 	for _, m := range s.Members {
@@ -166,8 +162,8 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 	for i, l := range entries {
 		l.Index, l.Term, l.AppendedAt = s.Last+1+uint64(i), term, time.Now()
 	}
-	if err := n.logs.store.StoreLogs(entries); err != nil { // all or none
-		return "", explainStore("write log store", n.config.logPath(), err)
+	if err := n.store.OfflineLog().StoreLogs(entries); err != nil { // all or none
+		return "", storage.ExplainStore("write log store", n.store.LogPath(), err)
 	}
 	return next, nil
 }
@@ -182,14 +178,7 @@ func (s *Survivor) Follow(recovered ClusterID, now time.Time) (kept string, err 
 	if kept, err = Reset(s.node.config.DataDir, now); err != nil {
 		return "", err
 	}
-	d, err := lockDataDir(s.node.config.DataDir)
-	if err != nil {
-		return "", err
-	}
-	if err = d.setClusterID(recovered); err == nil {
-		err = d.writeID(nodeIDFile, string(s.Self.ID))
-	}
-	return kept, errors.Join(err, d.close())
+	return kept, storage.WriteIDs(s.node.config.DataDir, s.Self.ID, recovered)
 }
 
 func batchOf(commands [][]byte) (b batch) {

@@ -57,8 +57,7 @@ func (n *Node) newWire() *transport.Wire {
 // shouldSkipElection reports whether this node has just stepped down because of its disk. It is the first
 // to notice that there is no leader, so it would keep winning. The others need up to three timeouts.
 func (n *Node) shouldSkipElection() bool {
-	at := n.logs.gaveUp.Load()
-	return at != nil && time.Since(*at) < 6*n.config.Profile.Election
+	return time.Since(n.store.LastGiveUp()) < 6*n.config.Profile.Election
 }
 
 // streamHost implements transport.Host without adding its methods to Node's API.
@@ -68,7 +67,7 @@ func (h streamHost) ClusterID() ClusterID                { return h.n.currentClu
 func (h streamHost) IsRaftRunning() bool                 { return h.n.raft.Load() != nil }
 func (h streamHost) AcceptClaim(c ClusterID) error       { return h.n.acceptClaim(c) }
 func (h streamHost) RecordInvitation(c ClusterID) error  { return h.n.recordInvitation(c) }
-func (h streamHost) ProbeDisk(ctx context.Context) error { return h.n.stable.probeDisk(ctx) }
+func (h streamHost) ProbeDisk(ctx context.Context) error { return h.n.store.ProbeDisk(ctx) }
 func (h streamHost) WithCurrentAddress(p Peer) Peer      { return h.n.addresses.withCurrentAddress(p) }
 func (h streamHost) HasMoved(p Peer) bool                { return h.n.addresses.hasFound(p) }
 

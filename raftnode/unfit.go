@@ -3,14 +3,8 @@ package raftnode
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
-	"strings"
 	"sync"
 )
-
-// unfitFile says why the node's state cannot be trusted. A reset moves it away.
-const unfitFile = "unfit"
 
 var errUnfit = errors.New("this node's state cannot be trusted")
 
@@ -19,18 +13,6 @@ type fitness struct {
 	mu    sync.Mutex
 	why   string        // why not; empty: it can
 	ended chan struct{} // closed when that changes while the node runs
-}
-
-func (d *dataDir) readUnfit() (string, error) {
-	path := filepath.Join(d.path, unfitFile)
-	b, err := os.ReadFile(path)
-	if errors.Is(err, os.ErrNotExist) {
-		return "", nil
-	}
-	if err != nil {
-		return "", explainDisk("read", path, err)
-	}
-	return strings.TrimSpace(string(b)), nil
 }
 
 // Distrust makes this node unfit to serve and to lead until it is reset, also after a restart. It
@@ -43,11 +25,7 @@ func (n *Node) Distrust(why string) error {
 	}
 	n.fitness.why = why
 	close(n.fitness.ended)
-	path := filepath.Join(n.config.DataDir, unfitFile)
-	if err := writeDurably(path, []byte(why+"\n")); err != nil {
-		return explainDisk("write", path, err)
-	}
-	return nil
+	return n.store.MarkUnfit(why)
 }
 
 // Unfit returns why this node must not serve, or "".

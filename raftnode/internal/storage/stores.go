@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -14,7 +14,6 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
 	"go.etcd.io/bbolt"
-	bolterrors "go.etcd.io/bbolt/errors"
 
 	"github.com/weirbuild/weir/internal/owndir"
 )
@@ -80,17 +79,17 @@ func (c *Config) openWAL(dir string) (w *wal.WAL, err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(dir, &err)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return nil, explainDisk("make log store", dir, err)
+		return nil, ExplainDisk("make log store", dir, err)
 	}
 	if err := checkBolt(filepath.Join(dir, metadb.FileName)); err != nil {
 		return nil, err
 	}
 	segment := walSegment
-	if c.walSegment > 0 {
-		segment = c.walSegment
+	if c.WALSegment > 0 {
+		segment = c.WALSegment
 	}
 	if w, err = openSegments(dir, segment, c.Logger.Named("wal")); err != nil {
-		return nil, explainStore("open log store", dir, err)
+		return nil, ExplainStore("open log store", dir, err)
 	}
 	return w, nil
 }
@@ -117,7 +116,7 @@ func openBolt(path string) (store *raftboltdb.BoltStore, err error) {
 		MsgpackUseNewTimeFormat: true,
 	})
 	if err != nil {
-		return nil, explainStore("open store", path, err)
+		return nil, ExplainStore("open store", path, err)
 	}
 	return store, nil
 }
@@ -133,16 +132,16 @@ func checkBolt(path string) (err error) {
 		return nil
 	}
 	if err != nil {
-		return explainDisk("open store", path, err)
+		return ExplainDisk("open store", path, err)
 	}
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{Timeout: time.Second, ReadOnly: true})
 	if err != nil {
-		return explainStore("open store", path, err)
+		return ExplainStore("open store", path, err)
 	}
 	defer db.Close()
 	return db.View(func(tx *bbolt.Tx) error {
 		if tx.Size() > info.Size() {
-			return explainStore("open store", path, fmt.Errorf("it is cut off: %d bytes of %d", info.Size(), tx.Size()))
+			return ExplainStore("open store", path, fmt.Errorf("it is cut off: %d bytes of %d", info.Size(), tx.Size()))
 		}
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })
@@ -157,7 +156,7 @@ func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error
 	}
 	store, err := raft.NewFileSnapshotStoreWithLogger(dir, retainedSnapshots, log)
 	if err != nil {
-		return nil, explainDisk("open snapshots in", dir, err)
+		return nil, ExplainDisk("open snapshots in", dir, err)
 	}
 	entries, err := os.ReadDir(path)
 	for _, e := range entries {
@@ -166,26 +165,15 @@ func openSnapshots(dir string, log hclog.Logger) (*raft.FileSnapshotStore, error
 		}
 	}
 	if err != nil {
-		return nil, explainDisk("clean snapshots in", path, err)
+		return nil, ExplainDisk("clean snapshots in", path, err)
 	}
 	return store, nil
-}
-
-// explainStore adds to the error of an unusable store what the operator can do.
-func explainStore(operation, path string, err error) error {
-	if errors.Is(err, bolterrors.ErrTimeout) {
-		return fmt.Errorf("%s %s: another process has it open", operation, path)
-	}
-	if explained := explainDisk(operation, path, err); explained.Error() != fmt.Sprintf("%s %s: %v", operation, path, err) {
-		return explained
-	}
-	return fmt.Errorf("%s %s: %w: it is damaged: %s", operation, path, err, ResetHint)
 }
 
 // recoverCorruption turns a store's panic about damaged pages into an error.
 func recoverCorruption(path string, err *error) {
 	if p := recover(); p != nil {
-		*err = explainStore("read", path, fmt.Errorf("%v", p))
+		*err = ExplainStore("read", path, fmt.Errorf("%v", p))
 	}
 }
 
@@ -194,12 +182,4 @@ func recoverCorruption(path string, err *error) {
 func faultsAsPanics() (undo func()) {
 	old := debug.SetPanicOnFault(true)
 	return func() { debug.SetPanicOnFault(old) }
-}
-
-// logPath is where the log store is.
-func (c *Config) logPath() string {
-	if c.LogStore == WAL {
-		return filepath.Join(c.DataDir, walLogDir)
-	}
-	return filepath.Join(c.DataDir, boltLogFile)
 }

@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -9,6 +9,8 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // errStalled is the error of a leader's write that takes too long: the leader steps down.
@@ -25,31 +27,32 @@ type guardedLog struct {
 	open       func() (logStore, error)
 	monotonic  bool // the store itself refuses gaps, and deletes whole files
 	deadline   time.Duration
-	leadership leadership
+	leadership Leadership
 	health     *diskHealth
 	metrics    *metrics
 	log        hclog.Logger
-	closing    chan struct{}
+	closing    <-chan struct{}
 	floor      *minLastIndex // nil until the node's stores are known to be sound
 
 	gaveUp atomic.Pointer[time.Time] // when this node last stepped down because of its disk
 
-	writing sync.Mutex // held by the one writer; guards the next three
+	writing sync.Mutex // held by the one writer; guards the next four
 	failed  int        // times in a row
-	broken  uint64     // entries from here on were left by failed writes; 0: none
+	backoff retry.Backoff
+	broken  uint64 // entries from here on were left by failed writes; 0: none
 	writer  sync.WaitGroup
 
 	mu    sync.RWMutex // guards store; held for writing only to replace it
 	store logStore     // nil: to be opened again
 }
 
-// leadership gives the guard access to this node's role.
-type leadership interface {
-	isLeading() bool
-	// askOthers makes the other voters write to their disks, in the background.
-	askOthers()
-	// othersWrite reports whether one of them did so within the last second.
-	othersWrite() bool
+// Leadership tells the log store about this node's role.
+type Leadership interface {
+	IsLeading() bool
+	// ProbeOtherDisks makes the other voters write to their disks, in the background.
+	ProbeOtherDisks()
+	// HasOtherWorkingDisk reports whether one of them did so within the last second.
+	HasOtherWorkingDisk() bool
 }
 
 // IsMonotonic makes Raft delete the old log after it has installed a snapshot of the leader,
@@ -70,7 +73,7 @@ func (g *guardedLog) LastIndex() (index uint64, err error) {
 func (g *guardedLog) GetLog(index uint64, l *raft.Log) error {
 	err := g.readWithRetries(func(s logStore) error { return s.GetLog(index, l) })
 	if errors.Is(err, errChecksum) {
-		return explainStore("read", "log store", fmt.Errorf("entry %d: %w", index, err))
+		return ExplainStore("read", "log store", fmt.Errorf("entry %d: %w", index, err))
 	}
 	return err
 }
@@ -147,14 +150,14 @@ func (g *guardedLog) writeAndWait(w *write) error {
 		}
 		if waited := time.Since(begun); waited >= g.deadline {
 			g.reportSlowWrite(w, waited)
-			if w.first > 0 && g.leadership.isLeading() && g.leadership.othersWrite() && w.giveUp() {
+			if w.first > 0 && g.leadership.IsLeading() && g.leadership.HasOtherWorkingDisk() && w.giveUp() {
 				g.metrics.givenUp.Inc()
 				g.gaveUp.Store(new(time.Now()))
 				return fmt.Errorf("append to the log: %w", errStalled)
 			}
 		}
-		if g.leadership.isLeading() {
-			g.leadership.askOthers()
+		if g.leadership.IsLeading() {
+			g.leadership.ProbeOtherDisks()
 		}
 		pause.Reset(min(g.deadline/2, 200*time.Millisecond))
 		if waited := time.Since(begun); waited < g.deadline {
@@ -254,12 +257,14 @@ func (g *guardedLog) reopenStore() error {
 
 // setFailed records a failed attempt and waits before the next one.
 func (g *guardedLog) setFailed(w *write, err error) {
-	g.failed++
+	if g.failed++; g.failed == 1 {
+		g.backoff = newBackoff()
+	}
 	if g.health.markFailing("log store", err.Error()) {
 		g.log.Warn("the log store failed; trying again", "op", w.op, "error", err)
 	}
 	select {
-	case <-time.After(retryDelay(g.failed)):
+	case <-time.After(g.backoff.Next()):
 	case <-w.abandoned:
 	case <-g.closing:
 	}
@@ -286,7 +291,7 @@ func (g *guardedLog) isStopping() bool {
 const readTimeout = 10 * time.Second
 
 func (g *guardedLog) readWithRetries(do func(logStore) error) error {
-	for begun, tries := time.Now(), 1; ; tries++ {
+	for begun, backoff := time.Now(), newBackoff(); ; {
 		g.mu.RLock()
 		err := errors.New("the store is being opened again")
 		if g.store != nil {
@@ -297,10 +302,10 @@ func (g *guardedLog) readWithRetries(do func(logStore) error) error {
 			return err
 		}
 		if time.Since(begun) > readTimeout {
-			return explainStore("read", "log store", err)
+			return ExplainStore("read", "log store", err)
 		}
 		select {
-		case <-time.After(retryDelay(tries)):
+		case <-time.After(backoff.Next()):
 		case <-g.closing:
 		}
 	}
@@ -346,7 +351,5 @@ func (g *guardedLog) close() error {
 	return g.store.Close()
 }
 
-// retryDelay is the pause after the given number of failures in a row.
-func retryDelay(failures int) time.Duration {
-	return min(10*time.Millisecond<<min(failures, 10), time.Second)
-}
+// newBackoff returns the pauses between attempts on a failing store.
+func newBackoff() retry.Backoff { return retry.Backoff{Min: 20 * time.Millisecond, Max: time.Second} }

@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -28,7 +28,7 @@ type minLastIndex struct {
 func readFloor(stable stableStore, path string) (uint64, error) {
 	index, err := stable.GetUint64(floorKey)
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
-		return 0, explainStore("read", path, err)
+		return 0, ExplainStore("read", path, err)
 	}
 	return index, nil
 }
@@ -38,7 +38,7 @@ func checkFloor(path string, last, snapshot, floor uint64) error {
 	if max(last, snapshot) >= floor {
 		return nil
 	}
-	return explainStore("read log store", path,
+	return ExplainStore("read log store", path,
 		fmt.Errorf("it ends at entry %d, but had reached entry %d, which no snapshot in %s contains", last, floor, snapshotDir))
 }
 
@@ -50,7 +50,7 @@ func checkTerm(stable stableStore, path string) error {
 		err = errors.New("it has no term, but the log has entries")
 	}
 	if err != nil {
-		return explainStore("read", path, err)
+		return ExplainStore("read", path, err)
 	}
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"context"
@@ -19,7 +19,7 @@ type guardedStable struct {
 	health   *diskHealth
 	metrics  *metrics
 	log      hclog.Logger
-	closing  chan struct{}
+	closing  <-chan struct{}
 
 	mu    sync.RWMutex // guards store; held for writing only to replace it
 	store stableStore
@@ -59,6 +59,7 @@ func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error
 	begun := time.Now()
 	late := time.AfterFunc(g.deadline, func() { g.health.markFailing("stable store", "a write has not finished") })
 	defer late.Stop()
+	backoff := newBackoff()
 	for failures := 1; ; failures++ {
 		err := g.tryOnStore(do)
 		if err == nil {
@@ -73,7 +74,7 @@ func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error
 			g.log.Warn("the stable store failed; trying again", "error", err)
 		}
 		select {
-		case <-time.After(retryDelay(failures)):
+		case <-time.After(backoff.Next()):
 		case <-g.closing:
 			return g.shutdownError(key)
 		}

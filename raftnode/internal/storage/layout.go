@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -26,7 +26,7 @@ func explainClaim(operation, dir string, err error) error {
 	if _, refused := errors.AsType[*owndir.RefusedError](err); refused {
 		return configError("--data-dir: %w", err)
 	}
-	return explainDisk(operation, dir, err)
+	return ExplainDisk(operation, dir, err)
 }
 
 // CheckReset refuses a directory in which Reset would move files that no node made. others are the

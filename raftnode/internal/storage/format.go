@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -29,7 +29,7 @@ func (d *dataDir) checkFormat() error {
 		return nil
 	}
 	if err != nil {
-		return explainDisk("read", path, err)
+		return ExplainDisk("read", path, err)
 	}
 	number, release, _ := strings.Cut(strings.TrimSpace(string(b)), " ")
 	found, err := strconv.Atoi(number)

@@ -1,4 +1,4 @@
-package raftnode
+package storage
 
 import (
 	"errors"
@@ -22,21 +22,21 @@ func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, fl
 	}
 	first, last, err := logRange(store)
 	if err != nil {
-		return 0, 0, explainStore("read log store", path, err)
+		return 0, 0, ExplainStore("read log store", path, err)
 	}
 	if first > snapshot+1 {
-		return 0, 0, explainStore("read log store", path,
+		return 0, 0, ExplainStore("read log store", path,
 			fmt.Errorf("it begins at entry %d, but the newest readable snapshot in %s ends at %d", first, snapshotDir, snapshot))
 	}
 	next, err := readLog(store, first, last, snapshot)
 	if err != nil {
-		return 0, 0, explainStore("read log store", path, err)
+		return 0, 0, ExplainStore("read log store", path, err)
 	}
 	if err := checkFloor(path, last, snapshot, floor); err != nil || next <= first || last == 0 {
 		return last, snapshot, err
 	}
 	if err := dropReplaced(store, first, min(next-1, last), snapshots, metas[0].ID); err != nil {
-		return 0, 0, explainStore("clean log store", path, err)
+		return 0, 0, ExplainStore("clean log store", path, err)
 	}
 	_, last, err = logRange(store)
 	return last, snapshot, err
