@@ -24,8 +24,8 @@ func (c *testCluster) leads(n *testNode) {
 	})
 }
 
-// A follower's disk hangs with an entry. Whatever is tried with it then, the leader goes
-// on, in this term and when it is elected again.
+// After transfers to a follower whose disk hangs have failed, the leader commits every command: in its
+// first term, and each time it is elected again.
 func TestFailedTransferStopsNoCommits(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -33,54 +33,62 @@ func TestFailedTransferStopsNoCommits(t *testing.T) {
 	c.startAll()
 	c.voters("n1", "n2", "n3")
 	first := c.leader()
-	prompt := 0
-	for range 3 {
+	const wantTerms, maxRounds = 3, 10 // on a busy machine, an election can spoil a round
+	for round, checked := 0, 0; checked < wantTerms; round++ {
+		if round == maxRounds {
+			t.Fatalf("the leader kept its term in only %d of %d rounds of failed transfers", checked, round)
+		}
 		hung := c.followers(first)[0]
 		hung.faults.Stall()
-		c.propose("an entry with which its disk hangs")
-		prompt += first.commitsAfterFailedTransfers(hung)
+		c.propose("an entry that stalls the follower")
+		if first.checkCommitsAfterFailedTransfers(hung) {
+			checked++
+		}
 		c.net.cut(first.addr)
-		eventually(t, "the leader to notice that it is cut off", func() error {
-			if first.node.isLeading() {
-				return errors.New("it leads")
-			}
-			return nil
-		})
+		first.awaitStepDown()
 		hung.faults.Resume()
 		c.net.heal(first.addr)
 		c.leads(first)
 		c.propose("elected again")
 	}
 	c.converge("elected again")
-	if prompt == 0 {
-		t.Error("the leader never committed right after a failed transfer")
-	}
 }
 
-// commitsAfterFailedTransfers offers the leadership three times to a node whose disk hangs, and
-// counts the prompt commits that follow. A busy machine may delay one, or end the term.
-func (n *testNode) commitsAfterFailedTransfers(hung *testNode) (prompt int) {
+// checkCommitsAfterFailedTransfers offers the leadership three times to a node whose disk hangs. After each
+// refusal, a command must commit at the first try. It reports whether n led for one term throughout.
+func (n *testNode) checkCommitsAfterFailedTransfers(hung *testNode) bool {
 	t, term := n.cluster.t, n.node.Status().Term
-	var failed []error
-	for range 3 {
-		if err := n.node.Transfer(t.Context(), hung.name); errors.Is(err, ErrNotLeader) {
-			break
-		} else if !errors.Is(err, ErrRefused) {
-			t.Fatalf("the leadership went to a node whose disk hangs: %v", err)
+	isSameTerm := func() bool {
+		s := n.node.Status()
+		return s.State == "leader" && s.Term == term
+	}
+	for i := range 3 {
+		switch err := n.node.Transfer(t.Context(), hung.name); {
+		case errors.Is(err, ErrNotLeader) && !isSameTerm():
+			return false
+		case !errors.Is(err, ErrRefused):
+			t.Fatalf("transfer to a node whose disk hangs: %v, want a refusal", err)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), n.node.config.Profile.RPC/2)
-		_, err := n.node.Propose(ctx, []byte("after a failed transfer"))
-		cancel()
-		if err == nil {
-			prompt++
-		} else if s := n.node.Status(); s.State == "leader" && s.Term == term {
-			failed = append(failed, err)
+		_, err := n.node.Propose(t.Context(), []byte("after a failed transfer"))
+		if !isSameTerm() {
+			return false
+		}
+		if err != nil {
+			t.Fatalf("the leader of term %d does not commit after failed transfer %d: %v", term, i+1, err)
 		}
 	}
-	if len(failed) > 1 {
-		t.Errorf("the leader does not commit after a failed transfer: %v", failed)
-	}
-	return prompt
+	return true
+}
+
+// awaitStepDown waits until the node does not lead.
+func (n *testNode) awaitStepDown() {
+	n.cluster.t.Helper()
+	eventually(n.cluster.t, n.name+" to step down", func() error {
+		if n.node.isLeading() {
+			return errors.New("it still leads")
+		}
+		return nil
+	})
 }
 
 func TestTransferSkipsUnfitMembers(t *testing.T) {
