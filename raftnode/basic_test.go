@@ -233,7 +233,6 @@ func TestProposalsOfACutOffLeaderAreUnknown(t *testing.T) {
 }
 
 func TestVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()
@@ -252,7 +251,6 @@ func TestVerifiedReadShowsWhatWasAcknowledged(t *testing.T) {
 }
 
 func TestTransfer(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
 	c.startAll()

@@ -114,7 +114,6 @@ func TestAddMemberSaysWhatIsMissing(t *testing.T) {
 }
 
 func TestAddMemberByHand(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()

@@ -136,7 +136,6 @@ func TestMoveToTheAddressOfAStoppedMemberKeepsThatMember(t *testing.T) {
 }
 
 func TestMovedMemberMustHaveItsCertificate(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := stoppedCluster(t, 3)
 	seeker, moved := c.nodes[0], c.nodes[1]

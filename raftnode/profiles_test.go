@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // slower is another profile than patient, that works with it.
@@ -34,7 +32,6 @@ func (n *testNode) warns(want string) error {
 }
 
 func TestNodeWithAnotherProfileDoesNotJoin(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	profile := map[string]Profile{"n2": slower}
 	c := mixedCluster(t, 1, profile)
@@ -62,7 +59,6 @@ func TestNodeWithAnotherProfileDoesNotJoin(t *testing.T) {
 }
 
 func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	profile := map[string]Profile{}
 	c := mixedCluster(t, 3, profile)

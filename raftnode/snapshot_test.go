@@ -123,7 +123,6 @@ func TestSnapshotsAreTakenWhenDue(t *testing.T) {
 // A snapshot right after a membership change, without a command in between: Raft
 // alone would refuse it.
 func TestSnapshotAfterAConfigurationEntry(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c := newTestCluster(t, 1, nil)
 	c.startAll()

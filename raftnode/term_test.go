@@ -143,7 +143,6 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 }
 
 func TestObserverSeesEveryEntryOnEveryNode(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	var mu sync.Mutex
 	seen := map[string][]any{}

@@ -38,7 +38,6 @@ func TestGossipListensOnlyAtItsHostName(t *testing.T) {
 
 // Behind NAT, the advertised name stands for an address that the machine does not have.
 func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	const public = "203.0.113.7" // reserved for documentation
 	if isLocalAddress(public) {
 		t.Skip("this machine can listen at any address")

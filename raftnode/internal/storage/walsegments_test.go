@@ -76,7 +76,6 @@ func (w *testWAL) sealed() (file string, size int64) {
 
 // A node may stop at the very moment at which a segment is full, compacted or not.
 func TestWALContinuesAfterSealedSegment(t *testing.T) {
-	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
 		w, met := &testWAL{t: t, dir: t.TempDir(), first: 1}, 0
