@@ -49,9 +49,9 @@ func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 	return n.AddNonvoter(ctx, p)
 }
 
-// isInTheWay reports whether another member, as stored, has p's name or address. A member that has
+// hasNameOrAddressOf reports whether another member, as stored, has p's name or address. A member that has
 // proved to be at an address may take it: the other one has left, as when two swap.
-func (n *Node) isInTheWay(other, p Peer) bool {
+func (n *Node) hasNameOrAddressOf(other, p Peer) bool {
 	isProved := n.addresses.hasFound(p) || p == n.self && !n.isAlive(other.ID)
 	other = n.addresses.withCurrentAddress(other)
 	if other.ID == n.self.ID {
@@ -85,7 +85,7 @@ func (n *Node) moveMember(ctx context.Context, m Member, p Peer) error {
 	}
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
-			if other := identity.PeerOf(s); other.ID != p.ID && n.isInTheWay(other, p) {
+			if other := identity.PeerOf(s); other.ID != p.ID && n.hasNameOrAddressOf(other, p) {
 				return nil, fmt.Errorf("%w: %s has that name or address", ErrRefused, other)
 			}
 		}

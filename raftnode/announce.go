@@ -47,9 +47,9 @@ func (n *Node) callAny(ctx context.Context, address string, f func(context.Conte
 	return f(ctx, pb.NewMembershipClient(conn))
 }
 
-// askAll sends Hello to every join address and to every address that gossip has found, all at
+// queryJoinAddresses sends Hello to every join address and to every address that gossip has found, all at
 // once. It drops the errors of the latter.
-func (n *Node) askAll(ctx context.Context) []helloAnswer {
+func (n *Node) queryJoinAddresses(ctx context.Context) []helloAnswer {
 	listed := slices.DeleteFunc(slices.Clone(n.config.Join), func(a string) bool { return a == n.self.Address })
 	found := n.foundAddresses(listed)
 	answers := make([]helloAnswer, len(listed)+len(found))
@@ -189,9 +189,9 @@ func (n *Node) askToJoin(ctx context.Context) (report string, noVote bool) {
 // removalCheckInterval is how often a node without a leader asks whether it was removed.
 const removalCheckInterval = 2 * time.Second
 
-// noticeRemoval finds out whether this node was removed while it was down: nobody sends it the
+// watchForRemoval finds out whether this node was removed while it was down: nobody sends it the
 // entry that removed it.
-func (n *Node) noticeRemoval(ctx context.Context) {
+func (n *Node) watchForRemoval(ctx context.Context) {
 	look := time.NewTimer(removalCheckInterval)
 	defer look.Stop()
 	for ; ; look.Reset(removalCheckInterval) {

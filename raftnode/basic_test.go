@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// stores runs a test over both log stores.
-func stores(t *testing.T, test func(t *testing.T, tune func(*Config))) {
+// withEachStore runs a test over both log stores.
+func withEachStore(t *testing.T, test func(t *testing.T, tune func(*Config))) {
 	for _, store := range []string{Bolt, WAL} {
 		t.Run(store, func(t *testing.T) {
 			t.Parallel()
@@ -23,7 +23,7 @@ func stores(t *testing.T, test func(t *testing.T, tune func(*Config))) {
 
 func TestThreeNodesMakeOneClusterAndSurviveTheirLeader(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		first := c.leader()
@@ -69,7 +69,7 @@ func TestFiveNodesMakeOneClusterAndSurviveTwo(t *testing.T) {
 }
 
 func TestSingleNode(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 1, tune)
 		c.startAll()
 		c.propose("a")
@@ -107,20 +107,20 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	c.propose("a")
 	c.converge("a")
 	leader := c.leader()
-	var heirs []Member
-	eventually(t, "two heirs", func() error {
-		if heirs = leader.node.transferCandidates(); len(heirs) != 2 {
-			return fmt.Errorf("%v", heirs)
+	var candidates []Member
+	eventually(t, "two candidates", func() error {
+		if candidates = leader.node.transferCandidates(); len(candidates) != 2 {
+			return fmt.Errorf("%v", candidates)
 		}
 		return nil
 	})
 	node := func(m Member) *testNode {
 		return c.nodes[slices.IndexFunc(c.nodes, func(n *testNode) bool { return n.name == m.Name })]
 	}
-	node(heirs[0]).faults.Stall() // it answers, and cannot stand for election
+	node(candidates[0]).faults.Stall() // it answers, and cannot stand for election
 	must(t, leader.node.Transfer(t.Context(), ""))
-	eventually(t, heirs[1].Name+" to lead", func() error {
-		if s := node(heirs[1]).node.Status(); !s.Leads {
+	eventually(t, candidates[1].Name+" to lead", func() error {
+		if s := node(candidates[1]).node.Status(); !s.Leads {
 			return fmt.Errorf("%+v", s)
 		}
 		return nil
@@ -154,7 +154,7 @@ func TestLeadershipGoesToALiveNode(t *testing.T) {
 
 func TestProposalsAreAnsweredByPosition(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); steady(c) })
 		c.startAll()
 		leader := c.leader()
@@ -256,7 +256,7 @@ func TestTransfer(t *testing.T) {
 	c.startAll()
 	leader := c.leader()
 	to := c.followers(leader)[1]
-	c.leads(to)
+	c.makeLeader(to)
 	eventually(t, "a leader to refuse an unknown member", func() error {
 		if err := c.leader().node.Transfer(t.Context(), "nobody"); !errors.Is(err, ErrNoMember) || !strings.Contains(err.Error(), "weir raft list") {
 			return fmt.Errorf("it says %v", err)

@@ -14,7 +14,7 @@ import (
 
 // Any split of the same commands into entries gives the same results, in the
 // same order.
-func TestAnySplitGivesTheSameResults(t *testing.T) {
+func TestBatchBoundariesDoNotChangeResults(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		commands := make([]proposal, rng.IntN(40))

@@ -65,7 +65,7 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 			}
 			return n.adoptCluster(cluster)
 		}
-		answers := n.askAll(ctx)
+		answers := n.queryJoinAddresses(ctx)
 		d := decideBootstrap(n.self, n.config.BootstrapExpect, n.profiles.own, answers)
 		switch {
 		case d.refuse != nil:

@@ -17,7 +17,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/transport"
 )
 
-func TestDecide(t *testing.T) {
+func TestDecideBootstrap(t *testing.T) {
 	a, b, c := Peer{ID: "a", Name: "na", Address: "h:1"}, Peer{ID: "b", Name: "nb", Address: "h:2"}, Peer{ID: "c", Name: "nc", Address: "h:3"}
 	d, e := Peer{ID: "d", Name: "nd", Address: "h:4"}, Peer{ID: "e", Name: "ne", Address: "h:5"}
 	empty5 := func(p Peer) helloAnswer { return helloAnswer{address: p.Address, peer: p, expect: 5} }
@@ -75,7 +75,7 @@ func TestDecide(t *testing.T) {
 }
 
 // An even number of nodes is made a cluster of, with a warning, once.
-func TestEvenNumberOfNodesIsWarnedOf(t *testing.T) {
+func TestBootstrapWarnsOfAnEvenNumberOfNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	for expect, want := range map[int]int{1: 0, 2: 2} {
@@ -125,7 +125,7 @@ func TestEmptyNodeAgreesToOneClusterAtATime(t *testing.T) {
 
 func TestWipedNodeIsReplaced(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		leader := c.leader()
@@ -372,7 +372,7 @@ func TestRemoveKeepsALiveMajority(t *testing.T) {
 }
 
 // A node that was removed says so, and what brings it back, also after a start.
-func TestRemovedNodeSaysSo(t *testing.T) {
+func TestRemovedNodeReportsItsRemoval(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for what, down := range map[string]bool{"removed alive": false, "removed while it was down": true} {
 		t.Run(what, func(t *testing.T) { removedNodeSaysSo(t, down) })

@@ -20,11 +20,11 @@ type catchUp struct {
 	silence time.Duration // of the leader, after which the node may have missed entries
 	wake    chan struct{} // signals that the leader has to be asked
 
-	mu    sync.Mutex
-	term  uint64    // of the leader that is followed
-	heard time.Time // its last heartbeat
-	came  int       // how often the node has begun to follow a leader
-	goal  uint64    // the entry to be applied; 0: not known yet
+	mu      sync.Mutex
+	term    uint64    // of the leader that is followed
+	heard   time.Time // its last heartbeat
+	follows int       // how often the node has begun to follow a leader
+	goal    uint64    // the entry to be applied; 0: not known yet
 }
 
 func newCatchUp(p Profile) *catchUp {
@@ -40,7 +40,7 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 	}
 	now := time.Now()
 	if term > c.term || now.Sub(c.heard) > c.silence {
-		c.came++
+		c.follows++
 		c.goal = 0
 		select {
 		case c.wake <- struct{}{}:
@@ -54,7 +54,7 @@ func (c *catchUp) recordHeartbeat(term uint64) {
 func (c *catchUp) followCount() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.came
+	return c.follows
 }
 
 // targetIndex returns the entry that must be applied, or why it is not known. After a long silence
@@ -77,16 +77,16 @@ func (c *catchUp) targetIndex() (goal uint64, why string) {
 func (c *catchUp) setTarget(came int, last uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.came != came {
+	if c.follows != came {
 		return false
 	}
 	c.goal = last
 	return true
 }
 
-// askCommitted asks the leader for its last entry whenever this node begins to follow one,
+// fetchCatchUpTargets asks the leader for its last entry whenever this node begins to follow one,
 // until ctx ends.
-func (n *Node) askCommitted(ctx context.Context) {
+func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 	for {
 		select {
 		case <-n.catchUp.wake:
@@ -150,8 +150,8 @@ func (n *Node) leaderLastIndex(ctx context.Context) (index uint64) {
 	return index
 }
 
-// catchingUp returns why this follower is not ready yet, or "" if it is.
-func (n *Node) catchingUp(applied uint64) string {
+// catchUpReason returns why this follower is not ready yet, or "" if it is.
+func (n *Node) catchUpReason(applied uint64) string {
 	goal, why := n.catchUp.targetIndex()
 	if why == "" && !n.hasApplied(goal) {
 		why = fmt.Sprintf("catching up: this node must apply entries up to %d and has applied %d", goal, applied)

@@ -42,7 +42,7 @@ func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 			late.readyWith(1)
 			back := away(late)
 			for range 30 {
-				c.propose(noise(50 << 10))
+				c.propose(randomCommand(50 << 10))
 			}
 			if name == "partitioned" {
 				eventually(t, "the node to miss its leader", func() error {
@@ -52,7 +52,7 @@ func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 					return nil
 				})
 			}
-			c.net.slow(1 << 20)
+			c.net.limitRate(1 << 20)
 			back()
 			late.readyWith(31)
 		})

@@ -15,7 +15,7 @@ import (
 // in the same order everywhere.
 func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		seed := uint64(time.Now().UnixNano())
 		t.Logf("seed %d", seed)
 		rng := rand.New(rand.NewPCG(seed, 0))
@@ -24,7 +24,7 @@ func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 		c.leader()
 		stop := c.keepProposing()
 		for range 5 {
-			c.harm(c.nodes[rng.IntN(len(c.nodes))], rng)
+			c.injectFault(c.nodes[rng.IntN(len(c.nodes))], rng)
 		}
 		acknowledged := stop()
 		c.propose("the end")
@@ -37,8 +37,8 @@ func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	})
 }
 
-// harm does something to a node for a while.
-func (c *testCluster) harm(n *testNode, rng *rand.Rand) {
+// injectFault does something to a node for a while.
+func (c *testCluster) injectFault(n *testNode, rng *rand.Rand) {
 	lasts := time.After(time.Duration(200+rng.IntN(700)) * time.Millisecond)
 	switch rng.IntN(3) {
 	case 0:

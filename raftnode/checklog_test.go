@@ -40,8 +40,8 @@ func afterASnapshot(t *testing.T, tune func(*Config)) (c *testCluster, late *tes
 	return c, late
 }
 
-// change changes the log of a node that is stopped, as the disk has it.
-func (n *testNode) change(do func(store raft.LogStore, first, last uint64) error) {
+// changeLog changes the log of a node that is stopped, as the disk has it.
+func (n *testNode) changeLog(do func(store raft.LogStore, first, last uint64) error) {
 	config := n.config()
 	store, err := storage.Open(storage.Config{DataDir: n.dir, LogStore: config.LogStore, WALSegment: config.walSegment, Logger: config.Logger})
 	must(n.cluster.t, err)
@@ -55,9 +55,9 @@ func (n *testNode) change(do func(store raft.LogStore, first, last uint64) error
 
 func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
-		late.change(func(store raft.LogStore, first, last uint64) error {
+		late.changeLog(func(store raft.LogStore, first, last uint64) error {
 			for index := first; index <= last; index++ {
 				if err := store.GetLog(index, &raft.Log{}); err != nil {
 					return fmt.Errorf("entry %d of %d to %d: %w", index, first, last, err)
@@ -77,7 +77,7 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
 	c, late := afterASnapshot(t, func(*Config) {})
-	late.change(func(store raft.LogStore, _, _ uint64) error {
+	late.changeLog(func(store raft.LogStore, _, _ uint64) error {
 		return store.StoreLogs([]*raft.Log{{Index: 7, Term: 1, Data: []byte("old")}, {Index: 8, Term: 1, Data: []byte("old")}})
 	})
 	late.start()
@@ -90,9 +90,9 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 
 // The node was killed between the installing of a snapshot and the deleting of its log.
 func TestKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)
-		late.change(func(store raft.LogStore, first, last uint64) error {
+		late.changeLog(func(store raft.LogStore, first, last uint64) error {
 			if err := store.DeleteRange(first, last); err != nil {
 				return err
 			}
@@ -114,7 +114,7 @@ func TestLogThatLacksEntriesIsRefused(t *testing.T) {
 	for name, old := range map[string]uint64{"behind the snapshot": snapshot + 1, "from within the snapshot on": snapshot - 1} {
 		late.dir = t.TempDir()
 		must(t, os.CopyFS(late.dir, os.DirFS(sound)))
-		late.change(func(store raft.LogStore, first, last uint64) error {
+		late.changeLog(func(store raft.LogStore, first, last uint64) error {
 			return errors.Join(store.DeleteRange(first, last),
 				store.StoreLogs([]*raft.Log{{Index: old, Term: 1}, {Index: snapshot + 200, Term: 1}}))
 		})

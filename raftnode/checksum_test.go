@@ -24,7 +24,7 @@ func TestChecksumDetectsFlippedBit(t *testing.T) {
 			must(t, n.shutdown())
 			must(t, n.tryStart()) // sound as it is
 			must(t, n.shutdown())
-			if turned := turnBits(t, n.dir, "recognizable"); turned == 0 {
+			if turned := flipBits(t, n.dir, "recognizable"); turned == 0 {
 				t.Fatal("no file holds the payload")
 			}
 			err := n.tryStart()
@@ -35,8 +35,8 @@ func TestChecksumDetectsFlippedBit(t *testing.T) {
 	}
 }
 
-// turnBits turns a bit of each place below dir that holds text.
-func turnBits(t *testing.T, dir, text string) (turned int) {
+// flipBits turns a bit of each place below dir that holds text.
+func flipBits(t *testing.T, dir, text string) (turned int) {
 	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {
 			return err

@@ -145,7 +145,7 @@ type DialFunc func(ctx context.Context, network, address string) (net.Conn, erro
 
 var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 
-func (c *Config) validate() error {
+func (c *Config) validateAndSetDefaults() error {
 	switch {
 	case c.DataDir == "":
 		return errors.New("the data directory is missing")

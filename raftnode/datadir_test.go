@@ -42,8 +42,8 @@ func TestDataDirRefusals(t *testing.T) {
 
 // A node that is started with another log store would begin a new log, and forget what
 // it has acknowledged.
-func TestLogStoreOfANodeStays(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+func TestLogStoreKindCannotChange(t *testing.T) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		var other bool
 		c := newTestCluster(t, 1, func(c *Config) {
 			tune(c)

@@ -69,7 +69,7 @@ func (c *testCluster) stallLeaderUntilItGivesUp() (old *testNode, term uint64) {
 
 func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		stop := c.keepProposing()
@@ -98,7 +98,7 @@ func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
 
 func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		stop := c.keepProposing()
@@ -118,9 +118,9 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 			return nil
 		})
 		// Now it decides again and again whether to give up, and asks the others.
-		asked, committed := counter(t, leader.node.metrics.unheard), len(leader.applied())
+		asked, committed := readCounter(t, leader.node.metrics.unheard), len(leader.applied())
 		eventually(t, "the others' silence, for 5 s in all", func() error {
-			n, long := counter(t, leader.node.metrics.unheard)-asked, time.Since(stalled)
+			n, long := readCounter(t, leader.node.metrics.unheard)-asked, time.Since(stalled)
 			if leader.node.isLeading() && (n < 3 || long < 5*time.Second) {
 				return fmt.Errorf("asked %v times in vain for %v", n, long)
 			}
@@ -141,7 +141,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 }
 
 func TestFollowerWithStoreErrorsCatchesUp(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		leader := c.leader()
@@ -206,8 +206,8 @@ func TestLeaderThatGaveUpForItsDiskAsksForNoVotes(t *testing.T) {
 	eventually(t, "a request for a vote, later", ask)
 }
 
-// counter reads a counter.
-func counter(t *testing.T, c prometheus.Collector) float64 {
+// readCounter reads a counter.
+func readCounter(t *testing.T, c prometheus.Collector) float64 {
 	r := prometheus.NewRegistry()
 	must(t, r.Register(c))
 	families, err := r.Gather()

@@ -21,7 +21,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	if r == nil || r.State() != raft.Leader {
 		return ErrNotLeader
 	}
-	done, err := n.holdMembers(ctx)
+	done, err := n.lockMembership(ctx)
 	if err != nil {
 		return err
 	}
@@ -68,9 +68,9 @@ func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) 
 
 // transferCandidates returns the other voters that answer, the most up-to-date one first.
 func (n *Node) transferCandidates() []Member {
-	heirs := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.isAlive(m.ID) })
-	slices.SortStableFunc(heirs, func(a, b Member) int { return cmp.Compare(b.Match, a.Match) })
-	return heirs
+	candidates := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.isAlive(m.ID) })
+	slices.SortStableFunc(candidates, func(a, b Member) int { return cmp.Compare(b.Match, a.Match) })
+	return candidates
 }
 
 // transferTo transfers leadership to a member: it waits until the member has the whole log, then
@@ -79,7 +79,7 @@ func (n *Node) transferCandidates() []Member {
 // Raft's own LeadershipTransfer does the same and is not used: after two that failed, a node
 // that is elected again can refuse every entry until it restarts.
 func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
-	if err := n.fitToLead(ctx, m); err != nil {
+	if err := n.checkFitToLead(ctx, m); err != nil {
 		return err
 	}
 	timeout := n.config.Profile.Election
@@ -96,9 +96,9 @@ func (n *Node) transferTo(ctx context.Context, r *raft.Raft, m Member) error {
 	return n.sendTimeoutNow(ctx, r, m)
 }
 
-// fitToLead also checks the member's disk: heartbeats never touch it, and a candidate has to
+// checkFitToLead also checks the member's disk: heartbeats never touch it, and a candidate has to
 // write before it gets votes.
-func (n *Node) fitToLead(ctx context.Context, m Member) error {
+func (n *Node) checkFitToLead(ctx context.Context, m Member) error {
 	commit := n.raft.Load().CommitIndex()
 	switch {
 	case !n.isAlive(m.ID):

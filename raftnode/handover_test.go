@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// leads waits until a node leads, whoever does now.
-func (c *testCluster) leads(n *testNode) {
+// makeLeader waits until a node leads, whoever does now.
+func (c *testCluster) makeLeader(n *testNode) {
 	c.t.Helper()
 	eventually(c.t, n.name+" to lead", func() error {
 		now := c.leader()
@@ -48,7 +48,7 @@ func TestFailedTransferStopsNoCommits(t *testing.T) {
 		first.awaitStepDown()
 		hung.faults.Resume()
 		c.net.heal(first.addr)
-		c.leads(first)
+		c.makeLeader(first)
 		c.propose("elected again")
 	}
 	c.converge("elected again")
@@ -132,15 +132,15 @@ func TestProposalsDuringTransfers(t *testing.T) {
 	first := c.leader()
 	f := startFlood(first)
 	for range 4 {
-		settled := f.settled.Load()
+		settled := f.acknowledged.Load()
 		eventually(t, "commits under way", func() error {
-			if f.settled.Load() < settled+500 {
+			if f.acknowledged.Load() < settled+500 {
 				return errors.New("too few")
 			}
 			return nil
 		})
 		must(t, first.node.Transfer(t.Context(), ""))
-		c.leads(first)
+		c.makeLeader(first)
 	}
 	must(t, first.shutdown())
 	f.callers.Wait()

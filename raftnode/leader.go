@@ -95,7 +95,7 @@ func (t *terms) serveTerms(ctx context.Context) {
 func (t *terms) serveTerm(won *term) {
 	defer won.end(errLeadershipLost)
 	n := t.node
-	if !t.awaitBarrier(won) || !n.mayLead(won.ctx) {
+	if !t.awaitBarrier(won) || !n.awaitClusterComparison(won.ctx) {
 		return
 	}
 	n.term.Store(won)

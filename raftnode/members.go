@@ -127,12 +127,12 @@ func (n *Node) findMember(idOrName string) (Member, error) {
 }
 
 // changeMembership makes one membership change. The callback gets the current configuration. Only
-// holdMembers keeps that from changing, because Raft does not expose the index that it would check.
+// lockMembership keeps that from changing, because Raft does not expose the index that it would check.
 func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error)) error {
 	if n.term.Load() == nil {
 		return ErrNotLeader
 	}
-	done, err := n.holdMembers(ctx)
+	done, err := n.lockMembership(ctx)
 	if err != nil {
 		return err
 	}
@@ -149,8 +149,8 @@ func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now
 	return err
 }
 
-// holdMembers prevents other changes of the members or the leader until done is called.
-func (n *Node) holdMembers(ctx context.Context) (done func(), err error) {
+// lockMembership prevents other changes of the members or the leader until done is called.
+func (n *Node) lockMembership(ctx context.Context) (done func(), err error) {
 	select {
 	case <-n.changing:
 		return func() { n.changing <- struct{}{} }, nil
@@ -182,7 +182,7 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 			switch other := identity.PeerOf(s); {
 			case other.ID == p.ID:
 				action, detail = "move", movedFrom(other, p)
-			case n.isInTheWay(other, p):
+			case n.hasNameOrAddressOf(other, p):
 				return nil, fmt.Errorf("%w: %s has that name or address: remove it first", ErrRefused, other)
 			}
 		}

@@ -34,7 +34,7 @@ const maxSkew = 30 * time.Second
 
 // Hello describes this node and the cluster that it knows.
 func (s *MembershipServer) Hello(ctx context.Context, r *pb.HelloRequest) (*pb.HelloReply, error) {
-	if err := callerIs(ctx, r.Name); err != nil {
+	if err := checkCallerName(ctx, r.Name); err != nil {
 		return nil, err
 	}
 	s.node.noteHint(NodeID(r.NodeId), r.Address)
@@ -72,7 +72,7 @@ func statusLine(s Status) string {
 // Join brings the caller one step closer to being a voter. The caller repeats it until it is
 // one.
 func (s *MembershipServer) Join(ctx context.Context, r *pb.JoinRequest) (*pb.JoinReply, error) {
-	if err := callerIs(ctx, r.Name); err != nil {
+	if err := checkCallerName(ctx, r.Name); err != nil {
 		return nil, err
 	}
 	if err := s.sameCluster(ctx); err != nil {
@@ -217,8 +217,8 @@ func (s *MembershipServer) TransferLeadership(ctx context.Context, r *pb.Transfe
 	}
 }
 
-// callerIs compares the name in a request with the caller's certificate.
-func callerIs(ctx context.Context, name string) error {
+// checkCallerName compares the name in a request with the caller's certificate.
+func checkCallerName(ctx context.Context, name string) error {
 	p, _ := peer.FromContext(ctx)
 	own := certifiedName(p)
 	if own == "" {

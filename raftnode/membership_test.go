@@ -18,7 +18,7 @@ import (
 )
 
 // dial returns the membership service of a node, for a caller with that identity.
-func (n *testNode) membership(as *mtls.Node) pb.MembershipClient {
+func (n *testNode) dialMembership(as *mtls.Node) pb.MembershipClient {
 	conn, err := grpc.NewClient("passthrough:///"+n.addr, grpc.WithTransportCredentials(as.Dialing()))
 	must(n.cluster.t, err)
 	n.cluster.t.Cleanup(func() { conn.Close() })
@@ -32,7 +32,7 @@ func TestMembershipService(t *testing.T) {
 	c.startAll()
 	leader := c.leader()
 	others := c.followers(leader)
-	call := func(n *testNode) pb.MembershipClient { return n.membership(others[0].tls) }
+	call := func(n *testNode) pb.MembershipClient { return n.dialMembership(others[0].tls) }
 
 	hello, err := call(leader).Hello(t.Context(), &pb.HelloRequest{Name: others[0].name, NowMs: time.Now().UnixMilli()})
 	must(t, err)
@@ -87,7 +87,7 @@ func TestFailedTransferIsRefusedWithItsReason(t *testing.T) {
 	away := c.followers(leader)[0]
 	c.net.cut(away.addr)
 	defer c.net.heal(away.addr)
-	_, err := leader.membership(leader.tls).TransferLeadership(t.Context(), &pb.TransferLeadershipRequest{To: away.name})
+	_, err := leader.dialMembership(leader.tls).TransferLeadership(t.Context(), &pb.TransferLeadershipRequest{To: away.name})
 	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "leadership was not transferred: ") {
 		t.Fatalf("transfer to a node that is cut off: %v", err)
 	}
@@ -106,7 +106,7 @@ func TestAddMemberSaysWhatIsMissing(t *testing.T) {
 		"name":    {NodeId: "x", Address: "127.0.0.1:1"},
 		"address": {NodeId: "x", Name: "n2"},
 	} {
-		_, err := node.membership(node.tls).AddMember(t.Context(), req)
+		_, err := node.dialMembership(node.tls).AddMember(t.Context(), req)
 		if status.Code(err) != codes.InvalidArgument || !strings.Contains(err.Error(), want) {
 			t.Errorf("without %s: %v", want, err)
 		}
@@ -128,7 +128,7 @@ func TestAddMemberByHand(t *testing.T) {
 		}
 		return nil
 	})
-	m, err := first.membership(first.tls).AddMember(t.Context(), &pb.AddMemberRequest{
+	m, err := first.dialMembership(first.tls).AddMember(t.Context(), &pb.AddMemberRequest{
 		NodeId: string(added.node.ID()), Name: "n2", Address: added.addr, Voter: true,
 	})
 	must(t, err)

@@ -33,15 +33,15 @@ func (n *testNet) set(addr string, broken bool) {
 func (n *testNet) cut(addr string)  { n.set(addr, true) }
 func (n *testNet) heal(addr string) { n.set(addr, false) }
 
-// slow makes each connection as slow as a link between sites; 0: not at all.
-func (n *testNet) slow(rate int) {
+// limitRate makes each connection as slow as a link between sites; 0: not at all.
+func (n *testNet) limitRate(rate int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.rate = rate
 }
 
-// takes says how long so many bytes are on their way.
-func (n *testNet) takes(bytes int) time.Duration {
+// transferTime says how long so many bytes are on their way.
+func (n *testNet) transferTime(bytes int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.rate == 0 {
@@ -50,8 +50,8 @@ func (n *testNet) takes(bytes int) time.Duration {
 	return time.Duration(bytes) * time.Second / time.Duration(n.rate)
 }
 
-// blocked says whether packets between the two vanish, and when to ask again.
-func (n *testNet) blocked(a, b string) (bool, <-chan struct{}) {
+// isBlocked says whether packets between the two vanish, and when to ask again.
+func (n *testNet) isBlocked(a, b string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.broken[a] || n.broken[b], n.change
@@ -61,7 +61,7 @@ func (n *testNet) blocked(a, b string) (bool, <-chan struct{}) {
 func (n *testNet) dialer(from string) DialFunc {
 	return func(ctx context.Context, network, to string) (net.Conn, error) {
 		for {
-			blocked, change := n.blocked(from, to)
+			blocked, change := n.isBlocked(from, to)
 			if !blocked {
 				break
 			}
@@ -91,10 +91,10 @@ type testConn struct {
 	deadline time.Time
 }
 
-// pass returns when packets flow.
-func (c *testConn) pass() error {
+// awaitLink returns when packets flow.
+func (c *testConn) awaitLink() error {
 	for {
-		blocked, change := c.net.blocked(c.from, c.to)
+		blocked, change := c.net.isBlocked(c.from, c.to)
 		if !blocked {
 			return nil
 		}
@@ -117,17 +117,17 @@ func (c *testConn) pass() error {
 
 func (c *testConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if wait := c.pass(); wait != nil {
+	if wait := c.awaitLink(); wait != nil {
 		return 0, wait
 	}
 	return n, err
 }
 
 func (c *testConn) Write(p []byte) (int, error) {
-	if err := c.pass(); err != nil {
+	if err := c.awaitLink(); err != nil {
 		return 0, err
 	}
-	if delay := c.net.takes(len(p)); delay > 0 {
+	if delay := c.net.transferTime(len(p)); delay > 0 {
 		<-time.After(delay)
 	}
 	return c.Conn.Write(p)

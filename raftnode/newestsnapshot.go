@@ -34,7 +34,7 @@ func (n *newestSnapshot) reloadInfo() {
 	}
 }
 
-func (n *newestSnapshot) get() SnapshotInfo {
+func (n *newestSnapshot) currentInfo() SnapshotInfo {
 	if info := n.info.Load(); info != nil {
 		return *info
 	}

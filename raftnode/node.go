@@ -64,7 +64,7 @@ type Node struct {
 
 // Open opens the node's identity and stores. It makes no connections.
 func Open(config Config, machine Machine) (*Node, error) {
-	if err := config.validate(); err != nil {
+	if err := config.validateAndSetDefaults(); err != nil {
 		return nil, configError("open node %q: %w", config.Name, err)
 	}
 	n := &Node{config: config, log: config.Logger, stopping: make(chan struct{}), compared: make(chan struct{}), changing: make(chan struct{}, 1)}

@@ -36,9 +36,9 @@ func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 	}
 }
 
-// mayLead waits until the other nodes were asked. Members from before a recovery that come back
+// awaitClusterComparison waits until the other nodes were asked. Members from before a recovery that come back
 // together could otherwise elect a leader that accepts commands for a moment.
-func (n *Node) mayLead(term context.Context) bool {
+func (n *Node) awaitClusterComparison(term context.Context) bool {
 	select {
 	case <-n.compared:
 		return true

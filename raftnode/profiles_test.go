@@ -23,7 +23,7 @@ func mixedCluster(t *testing.T, nodes int, profile map[string]Profile) *testClus
 	})
 }
 
-func (n *testNode) warns(want string) error {
+func (n *testNode) checkWarning(want string) error {
 	s := n.node.Status()
 	if want == "" && s.Warning == "" || want != "" && strings.Contains(s.Warning, want) {
 		return nil
@@ -83,13 +83,13 @@ func TestProfileIsChangedOnOneNodeAfterTheOther(t *testing.T) {
 		eventually(t, "a warning", func() error {
 			leader := c.leader()
 			if leader == n { // then it has the others to complain of
-				return leader.warns("node n2 runs profile patient (300 ms), node n3 runs profile patient")
+				return leader.checkWarning("node n2 runs profile patient (300 ms), node n3 runs profile patient")
 			}
-			return leader.warns("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + profileMismatchHint)
+			return leader.checkWarning("node n1 runs profile slower (400 ms), this node runs patient (300 ms): " + profileMismatchHint)
 		})
 	}
 	c.voters("n1", "n2", "n3")
 	for _, n := range c.nodes {
-		eventually(t, "the end of the warnings", func() error { return n.warns("") })
+		eventually(t, "the end of the warnings", func() error { return n.checkWarning("") })
 	}
 }

@@ -169,9 +169,9 @@ func (p *proposer) recycleBatch(b batch) {
 	}
 }
 
-// run commits proposals until ctx ends, and refuses those that still wait then. It returns once
+// commitProposals commits proposals until ctx ends, and refuses those that still wait then. It returns once
 // every proposal has been answered.
-func (p *proposer) run(ctx context.Context, r *raft.Raft) {
+func (p *proposer) commitProposals(ctx context.Context, r *raft.Raft) {
 	p.mu.Lock()
 	p.open = true
 	p.mu.Unlock()

@@ -55,11 +55,11 @@ func (n *Node) Run(ctx context.Context, lead func(term context.Context) error) (
 	} else if err != nil {
 		return fmt.Errorf("start node %s: %w", n.self, err)
 	}
-	return n.takePart(ctx, work, &parts, newTerms(n, n.whileFit(lead)))
+	return n.runRaft(ctx, work, &parts, newTerms(n, n.whileFit(lead)))
 }
 
-// takePart runs Raft until ctx ends. Its helpers run until work ends.
-func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms *terms) error {
+// runRaft runs Raft until ctx ends. Its helpers run until work ends.
+func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *terms) error {
 	notify := make(chan bool, 16)
 	r, err := n.startRaft(notify)
 	if err != nil {
@@ -71,14 +71,14 @@ func (n *Node) takePart(ctx, work context.Context, parts *sync.WaitGroup, terms 
 	for _, part := range []func(){
 		func() { terms.watchLeadership(work, notify) },
 		func() { terms.serveTerms(work) },
-		func() { n.proposer.run(work, r) },
-		func() { n.verifier.run(work, r) },
+		func() { n.proposer.commitProposals(work, r) },
+		func() { n.verifier.serveRounds(work, r) },
 		func() { n.announceUntilVoter(work) },
 		func() { n.findMembers(work) },
 		func() { n.saveAddresses(work) },
-		func() { n.noticeRemoval(work) },
+		func() { n.watchForRemoval(work) },
 		func() { n.followLeaders(work, r) },
-		func() { n.askCommitted(work) },
+		func() { n.fetchCatchUpTargets(work) },
 		func() { n.snapshotWhenDue(work, r) },
 		func() { n.compareClusters(work, foreign) },
 	} {

@@ -8,8 +8,8 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// noise is a command that no compression makes smaller.
-func noise(size int) string {
+// randomCommand is a command that no compression makes smaller.
+func randomCommand(size int) string {
 	b := make([]byte, size)
 	_, _ = rand.Read(b)
 	return string(b)
@@ -35,9 +35,9 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 		late := c.followers(c.leader())[0]
 		late.kill()
 		for range 80 {
-			c.propose(noise(50 << 10))
+			c.propose(randomCommand(50 << 10))
 		}
-		c.net.slow(500 << 10)
+		c.net.limitRate(500 << 10)
 		late.start()
 		late.catchesUp(80)
 	})
@@ -48,10 +48,10 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 		late := c.followers(c.leader())[0]
 		late.kill()
 		for range 10 {
-			c.propose(noise(50 << 10))
+			c.propose(randomCommand(50 << 10))
 		}
 		c.snapshotAll()
-		c.net.slow(200 << 10)
+		c.net.limitRate(200 << 10)
 		late.start()
 		late.catchesUp(10)
 	})

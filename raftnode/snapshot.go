@@ -24,7 +24,7 @@ type snapshotHeader struct {
 
 const headerSize = len(snapshotMagic) + 16
 
-func (h snapshotHeader) encode() []byte {
+func (h snapshotHeader) encodeHeader() []byte {
 	b := append(make([]byte, 0, headerSize), snapshotMagic[:]...)
 	b = binary.BigEndian.AppendUint64(b, h.index)
 	return binary.BigEndian.AppendUint64(b, h.bytes)
@@ -84,7 +84,7 @@ func (p *persister) Persist(sink raft.SnapshotSink) error {
 }
 
 func (p *persister) writeSnapshot(w io.Writer) error {
-	if _, err := w.Write(snapshotHeader{p.index, p.bytes}.encode()); err != nil {
+	if _, err := w.Write(snapshotHeader{p.index, p.bytes}.encodeHeader()); err != nil {
 		return err
 	}
 	// Use one goroutine: concurrent commits need the other cores.

@@ -23,7 +23,7 @@ func (n *testNode) snapshots() []*raft.SnapshotMeta {
 }
 
 func TestSnapshotAndRestart(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 1, func(c *Config) { tune(c); c.TrailingLogs = 1 })
 		c.startAll()
 		n := c.nodes[0]
@@ -81,7 +81,7 @@ func TestDamagedSnapshotsAreReported(t *testing.T) {
 }
 
 func TestFollowerFarBehindGetsASnapshot(t *testing.T) {
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 1; c.walSegment = 64 << 10 })
 		c.startAll()
 		leader := c.leader()
@@ -133,7 +133,7 @@ func TestSnapshotAfterAConfigurationEntry(t *testing.T) {
 	eventually(t, "a snapshot", func() error { return c.leader().node.SnapshotNow(t.Context()) })
 }
 
-func TestDueTakesTurns(t *testing.T) {
+func TestSnapshotsOfNodesAreStaggered(t *testing.T) {
 	const every = 900
 	for phase, want := range map[float64][]uint64{0: {900, 1800, 2700}, 1.0 / 3: {300, 1200, 2100}, 2.0 / 3: {600, 1500, 2400}} {
 		var at []uint64

@@ -66,7 +66,7 @@ func (n *Node) Status() Status {
 	if r.State() == raft.Follower && !member {
 		s.State = "joining"
 	}
-	s.Disk, s.Snapshot = n.store.DiskProblems(), n.replica.newest.get()
+	s.Disk, s.Snapshot = n.store.DiskProblems(), n.replica.newest.currentInfo()
 	s.Why, s.Warning = n.notReadyReason(s, member), n.profiles.mismatchWarning(s)
 	s.Ready = s.Why == ""
 	return s
@@ -106,7 +106,7 @@ func (n *Node) notReadyReason(s Status, member bool) string {
 	case s.Commit > s.Applied+maxLag:
 		return fmt.Sprintf("catching up: %d committed entries still to apply", s.Commit-s.Applied)
 	case s.State != "leader":
-		return n.catchingUp(s.Applied)
+		return n.catchUpReason(s.Applied)
 	}
 	return ""
 }

@@ -22,9 +22,9 @@ type asked struct {
 // flood proposes to one node from several callers, a window of commands each,
 // until the node has been stopped.
 type flood struct {
-	node    *testNode
-	callers sync.WaitGroup
-	settled atomic.Int64 // acknowledged
+	node         *testNode
+	callers      sync.WaitGroup
+	acknowledged atomic.Int64 // acknowledged
 
 	mu  sync.Mutex
 	all []*asked
@@ -57,7 +57,7 @@ func (f *flood) propose(node *Node, caller string) {
 			case a.answers.Add(1) > 1:
 				return // told of below
 			case err == nil:
-				f.settled.Add(1)
+				f.acknowledged.Add(1)
 			case errors.Is(err, ErrClosed):
 				once.Do(func() { close(closed) })
 			case errors.Is(err, ErrNotLeader): // and so for the next million, until the node has stopped
@@ -113,7 +113,7 @@ func TestProposalsAreAnsweredOnceWhenTheNodeStops(t *testing.T) {
 			leader := c.leader()
 			f := startFlood(leader)
 			eventually(t, "commits under way", func() error {
-				if n := f.settled.Load(); n < 2000 {
+				if n := f.acknowledged.Load(); n < 2000 {
 					return fmt.Errorf("%d are acknowledged", n)
 				}
 				return nil
@@ -122,7 +122,7 @@ func TestProposalsAreAnsweredOnceWhenTheNodeStops(t *testing.T) {
 				c.net.cut(leader.addr)
 				before := int64(-1)
 				eventually(t, "an entry that nobody confirms", func() error {
-					now := int64(f.settled.Load())
+					now := int64(f.acknowledged.Load())
 					if now != before {
 						before = now
 						return errors.New("commits go on")

@@ -16,7 +16,7 @@ import (
 // although they are a majority of the old cluster, they have no say before they are reset.
 func TestRecoverALostMajority(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	stores(t, func(t *testing.T, tune func(*Config)) {
+	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c := newTestCluster(t, 3, tune)
 		c.startAll()
 		c.propose("a")

@@ -41,7 +41,7 @@ func (n *Node) Verify(ctx context.Context) error {
 	}
 }
 
-func (v *verifier) run(ctx context.Context, r *raft.Raft) {
+func (v *verifier) serveRounds(ctx context.Context, r *raft.Raft) {
 	var waiting []chan error
 	for {
 		select {

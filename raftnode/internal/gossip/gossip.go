@@ -203,7 +203,7 @@ func (g *Gossip) missingAddresses(ctx context.Context) (addresses []string) {
 // after a long partition each side believes the other dead and would not contact it again.
 const (
 	rejoinInterval = time.Second
-	healEvery      = 10 * rejoinInterval
+	healInterval   = 10 * rejoinInterval
 )
 
 // Run joins the nodes that this node does not see, until ctx ends.
@@ -211,7 +211,7 @@ func (g *Gossip) Run(ctx context.Context) {
 	every := time.NewTicker(rejoinInterval)
 	defer every.Stop()
 	for looked := (time.Time{}); ; {
-		if g.list.NumMembers() < 2 || time.Since(looked) >= healEvery {
+		if g.list.NumMembers() < 2 || time.Since(looked) >= healInterval {
 			g.joinMissing(ctx)
 			looked = time.Now()
 		}

@@ -54,25 +54,27 @@ func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
 	}
 }
 
-// halves is gossip's way between nodes of which, while it is split, each reaches those of
+// partitionedTransport is gossip's way between nodes of which, while it is split, each reaches those of
 // its own half.
-type halves struct {
+type partitionedTransport struct {
 	*memberlist.NetTransport
 	split *atomic.Bool
 	own   []string
 }
 
-func (h *halves) cut(address string) bool { return h.split.Load() && !slices.Contains(h.own, address) }
+func (h *partitionedTransport) isCutOff(address string) bool {
+	return h.split.Load() && !slices.Contains(h.own, address)
+}
 
-func (h *halves) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
-	if h.cut(to.Addr) {
+func (h *partitionedTransport) WriteToAddress(b []byte, to memberlist.Address) (time.Time, error) {
+	if h.isCutOff(to.Addr) {
 		return time.Now(), nil // it is lost
 	}
 	return h.NetTransport.WriteToAddress(b, to)
 }
 
-func (h *halves) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	if h.cut(to.Addr) {
+func (h *partitionedTransport) DialAddressTimeout(to memberlist.Address, timeout time.Duration) (net.Conn, error) {
+	if h.isCutOff(to.Addr) {
 		return nil, errors.New("no way there")
 	}
 	return h.NetTransport.DialAddressTimeout(to, timeout)
@@ -104,7 +106,7 @@ func TestGossipHealsAfterALongPartition(t *testing.T) {
 		c.ProbeInterval, c.ProbeTimeout, c.GossipToTheDeadTime = 100*time.Millisecond, 50*time.Millisecond, time.Second
 		udp, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{c.BindAddr}, BindPort: c.BindPort, Logger: c.Logger})
 		must(t, err)
-		c.Transport = &halves{udp, &split, addresses[i/2*2:][:2]}
+		c.Transport = &partitionedTransport{udp, &split, addresses[i/2*2:][:2]}
 		g.list, err = memberlist.Create(c)
 		must(t, err)
 		t.Cleanup(func() { _ = g.list.Shutdown() })

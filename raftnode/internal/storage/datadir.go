@@ -43,7 +43,7 @@ func openDataDir(path string) (*dataDir, error) {
 		return nil, err
 	}
 	if err := d.checkFormat(); err != nil {
-		return nil, errors.Join(err, d.close())
+		return nil, errors.Join(err, d.releaseLock())
 	}
 	return d, nil
 }
@@ -63,7 +63,7 @@ func lockDataDir(path string) (*dataDir, error) {
 	return &dataDir{path: path, lock: lock}, nil
 }
 
-func (d *dataDir) close() error { return d.lock.Close() }
+func (d *dataDir) releaseLock() error { return d.lock.Close() }
 
 // nodeID returns the node's identity, which is made with the directory. A lost identity is not
 // replaced if the directory has state: a new identity must not inherit the old one's votes.
@@ -77,7 +77,7 @@ func (d *dataDir) nodeID(hasState bool) (identity.NodeID, error) {
 			filepath.Join(d.path, nodeIDFile), ResetHint)
 	}
 	id = uuid.NewString()
-	return identity.NodeID(id), d.writeID(nodeIDFile, id)
+	return identity.NodeID(id), d.writeLine(nodeIDFile, id)
 }
 
 func (d *dataDir) clusterID() (identity.ClusterID, error) {
@@ -94,7 +94,7 @@ func (d *dataDir) setClusterID(id identity.ClusterID) error {
 			return ExplainDisk("write", path, err)
 		}
 	}
-	return d.writeID(clusterIDFile, string(id))
+	return d.writeLine(clusterIDFile, string(id))
 }
 
 // readID returns "" when there is no such file.
@@ -114,8 +114,8 @@ func (d *dataDir) readID(name string) (string, error) {
 	return id, nil
 }
 
-// writeID writes the file so that a crash leaves the old one or the new one.
-func (d *dataDir) writeID(name, id string) error {
+// writeLine writes the file so that a crash leaves the old one or the new one.
+func (d *dataDir) writeLine(name, id string) error {
 	path := filepath.Join(d.path, name)
 	if err := writeDurably(path, []byte(id+"\n")); err != nil {
 		return ExplainDisk("write", path, err)

@@ -20,7 +20,7 @@ func TestDataDirBelongsToOneProcess(t *testing.T) {
 	if _, err := openDataDir(dir); err == nil || !strings.Contains(err.Error(), "another process") {
 		t.Fatal(err)
 	}
-	must(t, d.close())
+	must(t, d.releaseLock())
 }
 
 func TestDiskErrorsNameTheWayOut(t *testing.T) {

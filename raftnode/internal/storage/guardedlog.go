@@ -317,9 +317,9 @@ func (g *guardedLog) awaitAbandonedWrites() {
 	defer g.writing.Unlock()
 }
 
-// noteFloor returns a function that records in the stable store how far the log is. The
+// floorRecorder returns a function that records in the stable store how far the log is. The
 // stopping node calls it last. It does nothing while the disk has trouble.
-func (g *guardedLog) noteFloor() func() {
+func (g *guardedLog) floorRecorder() func() {
 	if g.floor == nil || g.health.String() != "" || !g.writing.TryLock() {
 		return func() {}
 	}
@@ -334,8 +334,8 @@ func (g *guardedLog) noteFloor() func() {
 	return func() { g.floor.raiseTo(last) }
 }
 
-// close waits at most a moment for a write that hangs.
-func (g *guardedLog) close() error {
+// closeStore waits at most a moment for a write that hangs.
+func (g *guardedLog) closeStore() error {
 	ended := make(chan struct{})
 	go func() { g.writer.Wait(); close(ended) }()
 	select {

@@ -30,7 +30,7 @@ func newGuard(t *testing.T, store string, leading Leadership) (*guardedLog, *Fau
 	var err error
 	g.store, err = c.openLog()
 	must(t, err)
-	t.Cleanup(func() { close(closing); faults.Resume(); must(t, g.close()) })
+	t.Cleanup(func() { close(closing); faults.Resume(); must(t, g.closeStore()) })
 	return g, faults
 }
 
@@ -42,7 +42,7 @@ func withEachStore(t *testing.T, test func(t *testing.T, store string)) {
 	}
 }
 
-func entries(term uint64, first, last uint64) (logs []*raft.Log) {
+func makeEntries(term uint64, first, last uint64) (logs []*raft.Log) {
 	for i := first; i <= last; i++ {
 		logs = append(logs, &raft.Log{Index: i, Term: term, Data: []byte("x")})
 	}
@@ -53,15 +53,15 @@ func TestAbandonedAppendLeavesNothingBehind(t *testing.T) {
 	withEachStore(t, func(t *testing.T, store string) {
 		leading := &testLeadership{}
 		g, faults := newGuard(t, store, leading)
-		must(t, g.StoreLogs(entries(1, 1, 3)))
+		must(t, g.StoreLogs(makeEntries(1, 1, 3)))
 		leading.leads = true
 		faults.Stall()
-		if err := g.StoreLogs(entries(1, 4, 6)); !errors.Is(err, errStalled) {
+		if err := g.StoreLogs(makeEntries(1, 4, 6)); !errors.Is(err, errStalled) {
 			t.Fatal(err)
 		}
 		faults.Resume()
 		leading.leads = false // now a follower of the next leader, whose log is shorter
-		must(t, g.StoreLogs(entries(2, 4, 4)))
+		must(t, g.StoreLogs(makeEntries(2, 4, 4)))
 		last, err := g.LastIndex()
 		must(t, err)
 		var l raft.Log
@@ -82,8 +82,8 @@ func TestFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
 			}
 			return nil
 		})
-		must(t, g.StoreLogs(entries(1, 1, 1)))
-		must(t, g.StoreLogs(entries(1, 2, 700)))
+		must(t, g.StoreLogs(makeEntries(1, 1, 1)))
+		must(t, g.StoreLogs(makeEntries(1, 2, 700)))
 		must(t, g.DeleteRange(1, 300))
 		must(t, g.DeleteRange(400, 700))
 		first, err := g.FirstIndex()

@@ -13,13 +13,13 @@ import (
 // guardedStable is the stable store, which holds Raft's term and vote. Raft cannot handle its
 // errors, so a write is tried again until it succeeds.
 type guardedStable struct {
-	open     func() (stableStore, error)
-	settle   func() // waits until no write to the log store hangs
-	deadline time.Duration
-	health   *diskHealth
-	metrics  *metrics
-	log      hclog.Logger
-	closing  <-chan struct{}
+	open           func() (stableStore, error)
+	awaitLogWrites func() // waits until no write to the log store hangs
+	deadline       time.Duration
+	health         *diskHealth
+	metrics        *metrics
+	log            hclog.Logger
+	closing        <-chan struct{}
 
 	mu    sync.RWMutex // guards store; held for writing only to replace it
 	store stableStore
@@ -55,7 +55,7 @@ func (g *guardedStable) SetUint64(key []byte, value uint64) error {
 // retryWrite returns an error only when the node stops. While the log store hangs it waits as well,
 // so that the node does not win an election and then fail to lead.
 func (g *guardedStable) retryWrite(key []byte, do func(stableStore) error) error {
-	g.settle()
+	g.awaitLogWrites()
 	begun := time.Now()
 	late := time.AfterFunc(g.deadline, func() { g.health.markFailing("stable store", "a write has not finished") })
 	defer late.Stop()
@@ -133,8 +133,8 @@ func (g *guardedStable) probeDisk(ctx context.Context) error {
 	}
 }
 
-// close performs a last write and waits at most a moment for it.
-func (g *guardedStable) close(last func()) error {
+// closeStore performs a last write and waits at most a moment for it.
+func (g *guardedStable) closeStore(last func()) error {
 	ended := make(chan error, 1)
 	go func() {
 		last()

@@ -19,7 +19,7 @@ var (
 )
 
 // isInDataDir reports whether a node has run in the parent of dir. Its id serves as the mark.
-func isInDataDir(dir string) bool { return isThere(filepath.Join(filepath.Dir(dir), nodeIDFile)) }
+func isInDataDir(dir string) bool { return fileExists(filepath.Join(filepath.Dir(dir), nodeIDFile)) }
 
 // explainClaim makes a refused directory a mistake in the configuration.
 func explainClaim(operation, dir string, err error) error {
@@ -32,7 +32,7 @@ func explainClaim(operation, dir string, err error) error {
 // CheckReset refuses a directory in which Reset would move files that no node made. others are the
 // layouts of further directories, by name.
 func CheckReset(dir string, others map[string]owndir.Layout) error {
-	if !isThere(filepath.Join(dir, nodeIDFile)) && !isThere(filepath.Join(dir, stableFile)) && !isThere(filepath.Join(dir, lockFile)) {
+	if !fileExists(filepath.Join(dir, nodeIDFile)) && !fileExists(filepath.Join(dir, stableFile)) && !fileExists(filepath.Join(dir, lockFile)) {
 		return configError("%s has no node's data: check --data-dir", dir)
 	}
 	err := errors.Join(checkOnlyOwn(filepath.Join(dir, snapshotDir), snapshotLayout), checkOnlyOwn(filepath.Join(dir, walLogDir), walLayout))

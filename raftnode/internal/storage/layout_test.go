@@ -19,8 +19,8 @@ func TestDataDirKeepsOtherPeoplesFiles(t *testing.T) {
 	}
 	must(t, os.WriteFile(filepath.Join(dir, nodeIDFile), nil, 0o600))
 	_, err = openSnapshots(dir, hclog.NewNullLogger())
-	if err != nil || !isThere(theirs) || isThere(unfinished) {
-		t.Errorf("in a node's directory: %v; their file is there: %t, the unfinished snapshot: %t", err, isThere(theirs), isThere(unfinished))
+	if err != nil || !fileExists(theirs) || fileExists(unfinished) {
+		t.Errorf("in a node's directory: %v; their file is there: %t, the unfinished snapshot: %t", err, fileExists(theirs), fileExists(unfinished))
 	}
 	if CheckReset(dir, nil) == nil {
 		t.Error("a reset would remove somebody's snapshots")

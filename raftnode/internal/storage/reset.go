@@ -25,7 +25,7 @@ func Reset(dir string, now time.Time, others ...string) (kept string, err error)
 	if err != nil {
 		return "", err
 	}
-	defer func() { err = errors.Join(err, d.close()) }()
+	defer func() { err = errors.Join(err, d.releaseLock()) }()
 	kept = filepath.Join(dir, "before-reset-"+now.UTC().Format("20060102T150405Z"))
 	if err := os.Mkdir(kept, 0o700); err != nil {
 		return "", ExplainDisk("make directory", kept, err)
@@ -56,7 +56,7 @@ func StoredNodeID(dir string) identity.NodeID {
 }
 
 // HasNodeID reports whether a node has run in dir.
-func HasNodeID(dir string) bool { return isThere(filepath.Join(dir, nodeIDFile)) }
+func HasNodeID(dir string) bool { return fileExists(filepath.Join(dir, nodeIDFile)) }
 
 // StoredAddresses returns what SaveAddresses wrote, or nothing if that cannot be read.
 func StoredAddresses(dir string) []string {
@@ -71,7 +71,7 @@ func WriteIDs(dir string, node identity.NodeID, cluster identity.ClusterID) erro
 		return err
 	}
 	if err = d.setClusterID(cluster); err == nil {
-		err = d.writeID(nodeIDFile, string(node))
+		err = d.writeLine(nodeIDFile, string(node))
 	}
-	return errors.Join(err, d.close())
+	return errors.Join(err, d.releaseLock())
 }

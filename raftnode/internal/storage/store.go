@@ -80,7 +80,7 @@ func (s *Store) openStores() (err error) {
 		return err
 	}
 	s.stable = &guardedStable{
-		open: c.openStable, settle: s.log.awaitAbandonedWrites, deadline: c.Deadline,
+		open: c.openStable, awaitLogWrites: s.log.awaitAbandonedWrites, deadline: c.Deadline,
 		health: &s.health, metrics: m, log: log, closing: c.Stopping, probing: make(chan struct{}, 1),
 	}
 	s.stable.probing <- struct{}{}
@@ -140,14 +140,14 @@ func (s *Store) Close() error {
 	var errs []error
 	last := func() {}
 	if s.log != nil {
-		last = s.log.noteFloor()
-		errs = append(errs, s.log.close())
+		last = s.log.floorRecorder()
+		errs = append(errs, s.log.closeStore())
 	}
 	if s.stable != nil && s.stable.store != nil {
-		errs = append(errs, s.stable.close(last))
+		errs = append(errs, s.stable.closeStore(last))
 	}
 	if s.dir != nil {
-		errs = append(errs, s.dir.close())
+		errs = append(errs, s.dir.releaseLock())
 	}
 	return errors.Join(errs...)
 }
@@ -205,16 +205,16 @@ func (s *Store) SetClusterID(id identity.ClusterID) error { return s.dir.setClus
 
 // MarkAddedByHand records that an operator added this node, so it does not ask to become a voter.
 func (s *Store) MarkAddedByHand() error {
-	return s.dir.writeID(byHandFile, "This node was added with 'weir raft add'. That also decides whether it votes.")
+	return s.dir.writeLine(byHandFile, "This node was added with 'weir raft add'. That also decides whether it votes.")
 }
 
 // WasAddedByHand reports whether MarkAddedByHand was ever called.
-func (s *Store) WasAddedByHand() bool { return isThere(filepath.Join(s.dir.path, byHandFile)) }
+func (s *Store) WasAddedByHand() bool { return fileExists(filepath.Join(s.dir.path, byHandFile)) }
 
 // MarkUnfit records why the node's state cannot be trusted, until a reset.
-func (s *Store) MarkUnfit(why string) error { return s.dir.writeID(unfitFile, why) }
+func (s *Store) MarkUnfit(why string) error { return s.dir.writeLine(unfitFile, why) }
 
 // SaveAddresses records the other members' addresses for StoredAddresses.
 func (s *Store) SaveAddresses(addresses []string) error {
-	return s.dir.writeID(addressesFile, strings.Join(addresses, "\n"))
+	return s.dir.writeLine(addressesFile, strings.Join(addresses, "\n"))
 }

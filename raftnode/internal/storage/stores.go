@@ -64,13 +64,13 @@ func CheckStore(dir, store string) error {
 	if store == WAL {
 		own, other, kind = segments, bolt, Bolt
 	}
-	if isThere(own) || !isThere(other) {
+	if fileExists(own) || !fileExists(other) {
 		return nil
 	}
 	return configError("%s has this node's log, in a %s store: start the node with --log-store %s; to change the store, reset one node after the other ('weir server reset') and let each join again", other, kind, kind)
 }
 
-func isThere(path string) bool {
+func fileExists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/hashicorp/raft-wal/types"
 )
 
-// errSealed means that the last segment of a wal is full and there is no next one.
-var errSealed = errors.New("the last segment is sealed")
+// errLastSegmentFull means that the last segment of a wal is full and there is no next one.
+var errLastSegmentFull = errors.New("the last segment is sealed")
 
 // openSegments opens a wal that accepts entries. The library seals a segment with the write
 // that fills it, and begins the next one a moment later. If the node ends between the two, or
@@ -26,7 +26,7 @@ var errSealed = errors.New("the last segment is sealed")
 // the missing segment.
 func openSegments(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	w, err := tryOpen(dir, size, log)
-	if !errors.Is(err, errSealed) {
+	if !errors.Is(err, errLastSegmentFull) {
 		return w, err
 	}
 	if err := beginSegment(dir); err != nil {
@@ -40,7 +40,7 @@ func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	meta := &metadb.BoltMetaDB{}
 	w, err := wal.Open(dir, wal.WithSegmentFiler(files), wal.WithMetaStore(meta), wal.WithSegmentSize(size), wal.WithLogger(log))
 	if err != nil { // close what it left open: the next try would wait for it
-		return nil, errors.Join(err, files.close(), meta.Close())
+		return nil, errors.Join(err, files.closeOpened(), meta.Close())
 	}
 	files.opened = nil
 	return w, nil
@@ -69,12 +69,12 @@ func (f *segmentFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter,
 	}
 	f.opened = append(f.opened, w)
 	if sealed, _, err := w.Sealed(); sealed || err != nil {
-		return nil, errors.Join(err, errSealed)
+		return nil, errors.Join(err, errLastSegmentFull)
 	}
 	return w, nil
 }
 
-func (f *segmentFiles) close() (err error) {
+func (f *segmentFiles) closeOpened() (err error) {
 	for _, o := range f.opened {
 		err = errors.Join(err, o.Close())
 	}

@@ -25,7 +25,7 @@ type testWAL struct {
 	has   [][]byte // from entry 1 on
 }
 
-func (w *testWAL) with(do func(*wal.WAL)) {
+func (w *testWAL) withOpenLog(do func(*wal.WAL)) {
 	w.t.Helper()
 	l, err := openSegments(w.dir, testSegment, hclog.NewNullLogger())
 	if err != nil {
@@ -43,12 +43,12 @@ func (w *testWAL) write(sizes ...int) {
 		w.has = append(w.has, bytes.Repeat([]byte{byte(len(w.has))}, size))
 		logs = append(logs, &raft.Log{Index: uint64(len(w.has)), Term: 1, Data: w.has[len(w.has)-1]})
 	}
-	w.with(func(l *wal.WAL) { must(w.t, l.StoreLogs(logs)) })
+	w.withOpenLog(func(l *wal.WAL) { must(w.t, l.StoreLogs(logs)) })
 }
 
 func (w *testWAL) check() {
 	w.t.Helper()
-	w.with(func(l *wal.WAL) {
+	w.withOpenLog(func(l *wal.WAL) {
 		if last, err := l.LastIndex(); err != nil || last != uint64(len(w.has)) {
 			w.t.Fatalf("the last entry is %d, %v, want %d", last, err, len(w.has))
 		}
@@ -61,8 +61,8 @@ func (w *testWAL) check() {
 	})
 }
 
-// sealed says whether a segment is full and has none behind it, and which.
-func (w *testWAL) sealed() (file string, size int64) {
+// fullLastSegment says whether a segment is full and has none behind it, and which.
+func (w *testWAL) fullLastSegment() (file string, size int64) {
 	w.t.Helper()
 	names, err := filepath.Glob(w.dir + "/*.wal")
 	must(w.t, err)
@@ -75,17 +75,17 @@ func (w *testWAL) sealed() (file string, size int64) {
 }
 
 // A node may stop at the very moment at which a segment is full, compacted or not.
-func TestWALContinuesAfterSealedSegment(t *testing.T) {
+func TestWALContinuesAfterFullSegment(t *testing.T) {
 	t.Parallel()
 	for _, compact := range []bool{false, true} {
 		w, met := &testWAL{t: t, dir: t.TempDir(), first: 1}, 0
 		for i := range 150 {
 			w.write(900+i, 7)
-			if file, _ := w.sealed(); file != "" {
+			if file, _ := w.fullLastSegment(); file != "" {
 				met++
 			}
 			if compact && i%4 == 3 {
-				w.with(func(l *wal.WAL) { must(t, l.DeleteRange(w.first, w.first+5)) })
+				w.withOpenLog(func(l *wal.WAL) { must(t, l.DeleteRange(w.first, w.first+5)) })
 				w.first += 6
 			}
 			w.check()
@@ -105,7 +105,7 @@ func TestWALContinuesInTornSegment(t *testing.T) {
 	file, size := "", int64(0)
 	for i := 0; file == ""; i++ {
 		whole.write(16, 1100, 16, 8)
-		file, size = whole.sealed()
+		file, size = whole.fullLastSegment()
 	}
 	acknowledged := whole.has[:len(whole.has)-4]
 	for cut := size - 1; cut > testSegment; cut = max(cut-11, testSegment) {

@@ -12,11 +12,11 @@ import (
 
 // ServerCredentials are for a gRPC server behind a Mux, which has already made the handshake.
 // Handlers find the client's certificate, if any, in the peer's credentials.TLSInfo.
-func ServerCredentials() credentials.TransportCredentials { return handshaken{} }
+func ServerCredentials() credentials.TransportCredentials { return muxCredentials{} }
 
-type handshaken struct{}
+type muxCredentials struct{}
 
-func (handshaken) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (muxCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	c, ok := conn.(*tls.Conn)
 	if !ok || !c.ConnectionState().HandshakeComplete {
 		return nil, nil, fmt.Errorf("connection from %s has no TLS: it must come from the mux", conn.RemoteAddr())
@@ -27,14 +27,14 @@ func (handshaken) ServerHandshake(conn net.Conn) (net.Conn, credentials.AuthInfo
 	}, nil
 }
 
-func (handshaken) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
+func (muxCredentials) ClientHandshake(context.Context, string, net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	return nil, nil, errors.New("these credentials are for servers only")
 }
 
-func (handshaken) Info() credentials.ProtocolInfo {
+func (muxCredentials) Info() credentials.ProtocolInfo {
 	return credentials.ProtocolInfo{SecurityProtocol: "tls"}
 }
 
-func (handshaken) Clone() credentials.TransportCredentials { return handshaken{} }
+func (muxCredentials) Clone() credentials.TransportCredentials { return muxCredentials{} }
 
-func (handshaken) OverrideServerName(string) error { return nil }
+func (muxCredentials) OverrideServerName(string) error { return nil }

@@ -59,8 +59,8 @@ func (m *Mux) Raft() net.Listener { return &m.raft }
 // Run accepts connections until ctx ends, then closes the listener and waits
 // for the handshakes.
 func (m *Mux) Run(ctx context.Context) error {
-	defer context.AfterFunc(ctx, m.close)()
-	defer m.close()
+	defer context.AfterFunc(ctx, m.closeListeners)()
+	defer m.closeListeners()
 	var handshakes sync.WaitGroup
 	defer handshakes.Wait()
 	slots := make(chan struct{}, maxHandshakes)
@@ -92,7 +92,7 @@ func (m *Mux) Run(ctx context.Context) error {
 	}
 }
 
-func (m *Mux) close() {
+func (m *Mux) closeListeners() {
 	m.stop.Do(func() {
 		m.tcp.Close()
 		m.grpc.Close()
@@ -126,7 +126,7 @@ func (m *Mux) handshakeAndRoute(ctx context.Context, raw net.Conn) (net.Conn, *m
 		m.audit(raw.RemoteAddr().String(), err.Error())
 	case ok && isCertRejection(problem.Problem):
 		m.audit(raw.RemoteAddr().String(), distrusted)
-	case ok && aboutCertificates(problem.Problem):
+	case ok && isAboutCertificates(problem.Problem):
 		m.audit(raw.RemoteAddr().String(), mtls.Explain(problem))
 	default:
 		m.log.Debug("TLS handshake refused", "remote", raw.RemoteAddr(), "error", err)
@@ -163,9 +163,9 @@ func isCertRejection(p mtls.Problem) bool {
 	return p == mtls.RefusedCertificate || p == mtls.RefusedOtherCA
 }
 
-// aboutCertificates separates failures that concern a certificate, the caller's or this node's,
+// isAboutCertificates separates failures that concern a certificate, the caller's or this node's,
 // from the noise of an open port.
-func aboutCertificates(p mtls.Problem) bool {
+func isAboutCertificates(p mtls.Problem) bool {
 	return p != mtls.NotTLS && p != mtls.RefusedProtocol
 }
 

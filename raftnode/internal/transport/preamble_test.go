@@ -53,20 +53,20 @@ func FuzzReply(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, answer []byte) {
 		p := preamble{For: ForRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2"}
-		reply, err := exchangePreamble(&talk{answer: bytes.NewReader(answer)}, p, identity.Peer{ID: "n2"})
+		reply, err := exchangePreamble(&scriptedConn{answer: bytes.NewReader(answer)}, p, identity.Peer{ID: "n2"})
 		if agreed := reply.ID == "n2" && reply.Refused == "" && (reply.Cluster == "" || reply.Cluster == "c1"); err == nil && !agreed {
 			t.Errorf("%+v was taken for a yes", reply)
 		}
 	})
 }
 
-// talk is a connection on which one side has said all it will.
-type talk struct {
+// scriptedConn is a connection on which one side has said all it will.
+type scriptedConn struct {
 	bytes.Buffer // what is said to it
 	answer       *bytes.Reader
 }
 
-func (c *talk) Read(p []byte) (int, error) { return c.answer.Read(p) }
+func (c *scriptedConn) Read(p []byte) (int, error) { return c.answer.Read(p) }
 
 // A refusal quotes the caller, who may have said much: it still arrives as one frame.
 func TestLongRefusalArrives(t *testing.T) {
