@@ -90,15 +90,15 @@ func TestGracefulStopHandsOver(t *testing.T) {
 	if term.Err() == nil { // by the handover or by the stop, whichever is noticed first
 		t.Fatal("the term has not ended")
 	}
-	// The next leader stood for election at once, before anybody missed the first. That
-	// one may have heard of a later term without its number, so the others are asked.
+	// The next leader started its election at once, before any timeout. The old leader may have stepped down
+	// without learning the new term, so ask the others.
 	if !slices.ContainsFunc(c.followers(first), func(n *testNode) bool { return n.node.Status().Term > number }) {
 		t.Fatalf("%s stopped while it led, in term %d", first.name, number)
 	}
 	c.propose("a")
 }
 
-// Where the node that is asked first cannot take over, another one does.
+// If the first candidate cannot take over, another one does.
 func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -127,7 +127,7 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	})
 }
 
-// The leadership does not go to a dead node, though Raft may know of no difference.
+// Leadership does not go to a dead node, even if its log is as complete as the others'.
 func TestLeadershipGoesToALiveNode(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -43,7 +43,7 @@ func TestDecideBootstrap(t *testing.T) {
 		"even when enough empty ones are there": {a, 2, []helloAnswer{empty(Peer{ID: "b", Name: "nb", Address: "h:2"}), silent}, "with the same --bootstrap-expect"},
 		"alone":                                 {a, 1, nil, "make na"},
 		"alone with a silent other":             {a, 1, []helloAnswer{silent}, "every join address"},
-		"never makes one":                       {a, 0, []helloAnswer{empty(b)}, "makes none"},
+		"never makes one":                       {a, 0, []helloAnswer{empty(b)}, "does not create one"},
 		"is added by hand":                      {a, 0, nil, "weir raft add a h:1 --name na"},
 		"two clusters":                          {a, 3, []helloAnswer{of(b, "K"), of(c, "L")}, "belong to 2 different clusters"},
 		"a cluster before and after a recovery": {a, 3, []helloAnswer{of(b, "K"), of(c, "K.1-ab")}, "join K.1-ab"},
@@ -74,7 +74,7 @@ func TestDecideBootstrap(t *testing.T) {
 	}
 }
 
-// An even number of nodes is made a cluster of, with a warning, once.
+// An even number of nodes forms a cluster, with a warning at the first start only.
 func TestBootstrapWarnsOfAnEvenNumberOfNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -200,7 +200,7 @@ func TestTwoWipedNodesOfThreeMakeNoSecondCluster(t *testing.T) {
 		t.Fatalf("the survivor leads: %+v", s)
 	}
 
-	// A second disk that comes back saves all.
+	// Restoring a second disk brings the cluster back.
 	c.nodes[0].kill()
 	must(t, os.RemoveAll(c.nodes[0].dir))
 	must(t, os.CopyFS(c.nodes[0].dir, os.DirFS(backup)))
@@ -313,7 +313,7 @@ func TestMovedNodeIsFoundAgain(t *testing.T) {
 	})
 }
 
-// A moved node asks no further once a node says that it is done.
+// A moved node stops asking once any node confirms the move, so only the leader may confirm it.
 func TestFollowerDoesNotConfirmAMove(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 3, nil)
@@ -371,7 +371,7 @@ func TestRemoveKeepsALiveMajority(t *testing.T) {
 	c.nodes = append(live, dead)
 }
 
-// A node that was removed says so, and what brings it back, also after a start.
+// A removed node reports its removal and how to rejoin, also after a restart.
 func TestRemovedNodeReportsItsRemoval(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for what, down := range map[string]bool{"removed alive": false, "removed while it was down": true} {

@@ -74,10 +74,10 @@ func (c *catchUp) targetIndex() (goal uint64, why string) {
 
 // setTarget stores the leader's answer. It returns false if the node has begun to follow a leader
 // again since it asked.
-func (c *catchUp) setTarget(came int, last uint64) bool {
+func (c *catchUp) setTarget(follows int, last uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.follows != came {
+	if c.follows != follows {
 		return false
 	}
 	c.goal = last
@@ -94,8 +94,8 @@ func (n *Node) fetchCatchUpTargets(ctx context.Context) {
 			return
 		}
 		for !n.isLeading() {
-			came := n.catchUp.followCount()
-			if last := n.leaderLastIndex(ctx); last > 0 && n.catchUp.setTarget(came, last) {
+			follows := n.catchUp.followCount()
+			if last := n.leaderLastIndex(ctx); last > 0 && n.catchUp.setTarget(follows, last) {
 				break
 			}
 			select {

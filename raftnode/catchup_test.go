@@ -59,7 +59,7 @@ func TestNodeThatWasAwayIsReadyOnceItHasWhatWasCommitted(t *testing.T) {
 	}
 }
 
-// A process that was frozen still knows its leader when it goes on.
+// A frozen process still knows its leader when it resumes.
 func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCatchUp(Default)
@@ -81,9 +81,9 @@ func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 		}
 		<-time.After(Default.Heartbeat + time.Millisecond) // in the bubble's own time
 		answered(false)                                    // Raft may know its leader again, by an append
-		came := c.followCount()
+		follows := c.followCount()
 		c.recordHeartbeat(1)
-		if c.setTarget(came, 7) {
+		if c.setTarget(follows, 7) {
 			t.Fatal("it takes an answer from before the pause")
 		}
 		answered(false)
@@ -94,7 +94,7 @@ func TestFrozenNodeMustAskAnewWhatIsCommitted(t *testing.T) {
 	})
 }
 
-// busy is the service of nodes that the layers above do not call ready yet.
+// busy is the service of a node whose upper layers do not report it ready yet.
 type busy struct{ pb.MembershipServer }
 
 func (b busy) Status(ctx context.Context, r *pb.StatusRequest) (*pb.NodeStatus, error) {

@@ -37,7 +37,7 @@ func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	})
 }
 
-// injectFault does something to a node for a while.
+// injectFault disturbs a node for a while.
 func (c *testCluster) injectFault(n *testNode, rng *rand.Rand) {
 	lasts := time.After(time.Duration(200+rng.IntN(700)) * time.Millisecond)
 	switch rng.IntN(3) {

@@ -71,8 +71,8 @@ func TestNodeStartsAgainAfterTheLeadersSnapshot(t *testing.T) {
 	})
 }
 
-// Earlier releases left the old entries in a bolt log, with a gap behind them. They may be
-// others than the cluster's.
+// Earlier releases left the old entries in a bolt log, followed by a gap. They may differ from the
+// cluster's.
 func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -88,7 +88,7 @@ func TestEntriesBeforeAnInstalledSnapshotAreDeletedAtTheStart(t *testing.T) {
 	c.converge("started again")
 }
 
-// The node was killed between the installing of a snapshot and the deleting of its log.
+// The node was killed after it installed a snapshot, but before it deleted its log.
 func TestKillAfterInstallingASnapshotIsRepairedAtTheStart(t *testing.T) {
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {
 		c, late := afterASnapshot(t, tune)

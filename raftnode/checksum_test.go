@@ -9,8 +9,7 @@ import (
 	"testing"
 )
 
-// A bit that a disk has turned in an entry's payload is found at the next start,
-// with either store.
+// A flipped bit in an entry's payload is found at the next start, with either store.
 func TestChecksumDetectsFlippedBit(t *testing.T) {
 	t.Parallel()
 	for _, store := range []string{Bolt, WAL} {
@@ -35,7 +34,7 @@ func TestChecksumDetectsFlippedBit(t *testing.T) {
 	}
 }
 
-// flipBits turns a bit of each place below dir that holds text.
+// flipBits flips one bit in each occurrence of text in the files below dir.
 func flipBits(t *testing.T, dir, text string) (turned int) {
 	must(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() {

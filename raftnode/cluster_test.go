@@ -81,11 +81,10 @@ func (s tallySnapshot) WriteTo(w io.Writer) (total int64, err error) {
 
 func (tallySnapshot) Release() {}
 
-// patient is Local with a lease that a crowded machine does not lose by chance.
+// patient is like Local, with a lease long enough for a busy machine.
 var patient = Profile{"patient", 300 * time.Millisecond, 300 * time.Millisecond, 300 * time.Millisecond, time.Second}
 
-// steady is for tests whose leader must not lose the leadership by itself, however crowded
-// the machine is. Its elections take longer.
+// steady is for tests whose leader must keep its lease on a very busy machine. Its elections take longer.
 func steady(c *Config) {
 	c.Profile = Profile{"steady", time.Second, time.Second, time.Second, 2 * time.Second}
 }
@@ -234,7 +233,7 @@ func (n *testNode) shutdown() error {
 	return err
 }
 
-// kill stops the node without a word to the others.
+// kill stops the node without notifying the others.
 func (n *testNode) kill() {
 	n.cluster.net.cut(n.addr)
 	n.faults.Resume()
@@ -248,8 +247,7 @@ func (n *testNode) wipe() {
 	must(n.cluster.t, os.RemoveAll(n.dir))
 }
 
-// leader waits until one of the nodes that run leads and the others of
-// them follow it and have answered it.
+// leader waits until one running node leads, and the other running nodes follow it and have answered it.
 func (c *testCluster) leader(except ...*testNode) *testNode {
 	c.t.Helper()
 	var found *testNode
@@ -318,8 +316,7 @@ func (n *testNode) applied() []string {
 	return commands
 }
 
-// converge waits until every running node has applied the same commands, these
-// among them.
+// converge waits until all running nodes have applied the same commands, including want.
 func (c *testCluster) converge(want ...string) {
 	c.t.Helper()
 	eventually(c.t, "the same state everywhere", func() error {

@@ -51,9 +51,9 @@ type Profile struct {
 	RPC       time.Duration // longest wait for one answer of another node
 }
 
-// The profiles: for nodes in one site, the safe choice, and for nodes tens of
-// milliseconds apart. The lease is as long as a follower waits: with a shorter one,
-// leaders on busy machines step down although everybody still hears them.
+// The profiles: Local is for nodes at one site, Default is the safe choice, and WAN is for nodes tens of
+// milliseconds apart. The lease equals the heartbeat timeout: with a shorter one, leaders on busy machines
+// step down although their followers still hear them.
 var (
 	Local   = Profile{"local", 200 * time.Millisecond, 200 * time.Millisecond, 200 * time.Millisecond, time.Second}
 	Default = Profile{"default", 500 * time.Millisecond, 500 * time.Millisecond, 500 * time.Millisecond, 3 * time.Second}
@@ -114,11 +114,11 @@ type Config struct {
 	// ApplyObserver is called after each applied entry, in order, outside the
 	// lock, on every node. It must not block, nor keep results.
 	ApplyObserver func(index uint64, results []any)
-	// MembersChanged is told of each change of the members that this node has made as the
+	// MembersChanged is called for each change of the members that this node has made as the
 	// leader, in the context of the call that asked for it. An error is the caller's answer.
 	MembersChanged func(ctx context.Context, change MemberChange) error
-	// MayVote is asked before a member that joins gets its vote. With ErrNoVote, the member stops
-	// asking and serves without one. With any other error, it asks again. Nil: every member may.
+	// MayVote is called before a joining member is promoted. After ErrNoVote, the member stops asking and
+	// serves as a non-voter. After any other error, it asks again. Nil promotes every member.
 	MayVote func(NodeID) error
 	// Unreadable is called with the reason why this program can never apply a log entry. If it is nil,
 	// or returns, the node panics.
@@ -132,7 +132,7 @@ type Config struct {
 	GossipJoin     []string // host:port of other nodes' gossip; empty: the hosts of Join, at this node's port
 
 	Version    string       // announced to the others
-	Revision   *pb.Revision // told with the status
+	Revision   *pb.Revision // reported in the status
 	Logger     hclog.Logger
 	Registerer prometheus.Registerer
 }
@@ -214,7 +214,7 @@ func checkHostPort(address string) error {
 		return fmt.Errorf("%q needs a host and a port that other nodes can dial", address)
 	}
 	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		return fmt.Errorf("%q stands for all addresses of the machine: give one that other nodes can dial", address)
+		return fmt.Errorf("%q is a wildcard address: give one that other nodes can dial", address)
 	}
 	return nil
 }

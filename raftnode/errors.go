@@ -51,7 +51,7 @@ func translateProposalError(err error) error {
 	case errors.Is(err, raft.ErrNotLeader):
 		return ErrNotLeader
 	case errors.Is(err, raft.ErrEnqueueTimeout):
-		return fmt.Errorf("%w: the log has accepted none for too long", ErrBusy)
+		return fmt.Errorf("%w: timed out waiting for the log to accept a command", ErrBusy)
 	default:
 		return fmt.Errorf("%w: %v", ErrUnknownOutcome, err) // not %w: the cause alone could mean that nothing happened
 	}

@@ -17,8 +17,7 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// keepProposing has a write under way for as long as the returned function is
-// not called: a disk that hangs is noticed by writes.
+// keepProposing proposes commands until stop is called, because only a write notices a disk that hangs.
 func (c *testCluster) keepProposing() (stop func() (acknowledged []string)) {
 	quit := make(chan struct{})
 	var acknowledged []string
@@ -79,7 +78,7 @@ func TestLeaderWithAStalledDiskStepsDown(t *testing.T) {
 			t.Errorf("the next leader has term %d, want one after %d", next, term)
 		}
 		c.propose("after")
-		eventually(t, "its confession", func() error {
+		eventually(t, "the node to report its disk", func() error {
 			if why := old.node.Status().Why; !strings.Contains(why, "log store") {
 				return fmt.Errorf("the stalled node is ready, or says %q", why)
 			}
@@ -108,7 +107,7 @@ func TestDisksThatStallTogetherResumeAlone(t *testing.T) {
 		for _, n := range c.nodes {
 			n.faults.Stall()
 		}
-		for i := range maxEntriesInFlight { // one that waits for the others has nothing more to write
+		for i := range maxEntriesInFlight { // a leader that only waits for followers would not write
 			leader.node.ProposeAsync(fmt.Appendf(nil, "more%d", i), func(any, error) {})
 		}
 		eventually(t, "the notice", func() error {
@@ -158,7 +157,7 @@ func TestFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 		}
 		follower.faults.Fail(func() error { return syscall.ENOSPC })
 		c.propose("while it is full")
-		eventually(t, "its confession", func() error {
+		eventually(t, "the node to report its disk", func() error {
 			if s := follower.node.Status(); s.Ready || !strings.Contains(s.Why, "no space") {
 				return fmt.Errorf("%+v", s)
 			}

@@ -40,8 +40,7 @@ func freePort(t *testing.T) string {
 	return addr
 }
 
-// Where gossip finds the others, each node need be told of one only; and none once
-// they are a cluster.
+// With gossip, a node needs only one join address, and none once it is a member.
 func TestGossipNeedsOneAddress(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
@@ -75,8 +74,7 @@ func TestGossipNeedsOneAddress(t *testing.T) {
 	})
 }
 
-// A node that knows no address but one of gossip joins the cluster, and a
-// follower sees who is gone.
+// A node that knows only a gossip address joins the cluster, and a follower notices a stopped node.
 func TestGossipFindsTheCluster(t *testing.T) {
 	t.Parallel()
 	key := filepath.Join(t.TempDir(), "gossip.key")

@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// makeLeader waits until a node leads, whoever does now.
+// makeLeader transfers leadership to n, and waits until it leads.
 func (c *testCluster) makeLeader(n *testNode) {
 	c.t.Helper()
 	eventually(c.t, n.name+" to lead", func() error {
@@ -122,7 +122,7 @@ func TestTransferSkipsUnfitMembers(t *testing.T) {
 	c.converge("a")
 }
 
-// Proposals wait while the leadership is handed over. Each is answered once, and truly.
+// Proposals wait during a handover. Each gets exactly one answer, and it is correct.
 func TestProposalsDuringTransfers(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -25,7 +25,7 @@ type replica struct {
 	applied  atomic.Uint64 // index of the last entry that the machine has seen
 	bytes    atomic.Uint64 // of all entries since the cluster began: the same on every node
 	commands [][]byte      // reused between entries; only Raft's own goroutine applies
-	refused  error         // why the machine refused the last snapshot; at a start, Raft's own error does not say
+	refused  error         // why the machine refused the last snapshot; at a start, Raft's own error omits the reason
 
 	mu sync.RWMutex // guards the machine's state
 }

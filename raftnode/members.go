@@ -142,7 +142,7 @@ func (n *Node) changeMembership(ctx context.Context, what func(r *raft.Raft, now
 	if err != nil || future == nil {
 		return err
 	}
-	err = n.awaitFuture(context.WithoutCancel(ctx), changeTimeout, future) // the change goes on even if the caller has gone
+	err = n.awaitFuture(context.WithoutCancel(ctx), changeTimeout, future) // the change continues even if the caller gives up
 	if errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	}
@@ -224,7 +224,7 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 	return n.reportChange(ctx, "promote", promoted, "now a voter")
 }
 
-// Demote takes a member's vote. It refuses what Remove refuses, and a leader leaves its own
+// Demote makes a voter a non-voter. It refuses what Remove refuses, and a leader leaves its own
 // demotion to the next one in the same way.
 func (n *Node) Demote(ctx context.Context, id NodeID, force bool) error {
 	if err := n.pollVoters(ctx); err != nil {
@@ -305,7 +305,7 @@ func (n *Node) mayRemove(now []raft.Server, m Member, force bool) error {
 		return fmt.Errorf("%w: without %s, only %d of the %d remaining voters answer, and a majority needs %d: restart or add nodes first",
 			ErrRefused, m.Peer, live, voters, majority)
 	case !force && n.isAlive(m.ID) && live == majority && voters > 1:
-		return fmt.Errorf("%w: %s works, and without it the cluster could not survive the loss of another node: add a node first, or use --force", ErrRefused, m.Peer)
+		return fmt.Errorf("%w: %s is healthy, and without it the cluster could not survive the loss of another node: add a node first, or use --force", ErrRefused, m.Peer)
 	}
 	return nil
 }

@@ -151,7 +151,7 @@ func (s *MembershipServer) AddMember(ctx context.Context, r *pb.AddMemberRequest
 	case p.ID == "":
 		return nil, status.Error(codes.InvalidArgument, "the node id is missing: give the one that the node reports")
 	case !validName.MatchString(p.Name):
-		return nil, status.Errorf(codes.InvalidArgument, "%q is not a node name: give the name of the node itself", p.Name)
+		return nil, status.Errorf(codes.InvalidArgument, "%q is not a node name: give the node's own --name", p.Name)
 	}
 	if err := checkHostPort(p.Address); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

@@ -8,9 +8,8 @@ import (
 	"time"
 )
 
-// testNet is the network between the nodes of a test. A node that is cut off
-// neither reaches the others nor is reached: packets vanish, as they do behind a
-// dead switch, and what waits goes on when it heals.
+// testNet is the network between the nodes of a test. Packets to and from a node that is cut off vanish, as
+// behind a dead switch. Blocked calls continue when it heals.
 type testNet struct {
 	mu     sync.Mutex
 	rate   int // bytes per second of each connection; 0: no limit
@@ -40,7 +39,7 @@ func (n *testNet) limitRate(rate int) {
 	n.rate = rate
 }
 
-// transferTime says how long so many bytes are on their way.
+// transferTime returns how long the link takes to carry that many bytes.
 func (n *testNet) transferTime(bytes int) time.Duration {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -50,7 +49,8 @@ func (n *testNet) transferTime(bytes int) time.Duration {
 	return time.Duration(bytes) * time.Second / time.Duration(n.rate)
 }
 
-// isBlocked says whether packets between the two vanish, and when to ask again.
+// isBlocked reports whether packets between the two vanish. The channel is closed when that may have
+// changed.
 func (n *testNet) isBlocked(a, b string) (bool, <-chan struct{}) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

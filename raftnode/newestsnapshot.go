@@ -21,7 +21,7 @@ type newestSnapshot struct {
 	info  atomic.Pointer[SnapshotInfo]
 }
 
-// reloadInfo reads the store again. Call it whenever there is another snapshot.
+// reloadInfo reads the store again. Call it after each new snapshot.
 func (n *newestSnapshot) reloadInfo() {
 	list, err := n.store.List()
 	if err != nil || len(list) == 0 {

@@ -30,7 +30,7 @@ type Node struct {
 
 	store    *storage.Store
 	hasState bool
-	stopping chan struct{} // closed when the stores are to give up
+	stopping chan struct{} // closed when the stores must stop retrying
 
 	replica   *replica
 	proposer  *proposer
@@ -56,7 +56,7 @@ type Node struct {
 
 	mu        sync.Mutex
 	clusterID ClusterID
-	claimed   ClusterID // a cluster in the making that this empty node agreed to join
+	claimed   ClusterID // a cluster being created that this empty node agreed to join
 	claimedAt time.Time
 	invited   ClusterID // a cluster that has this empty node among its members
 	boot      string    // what the node is doing until Raft runs

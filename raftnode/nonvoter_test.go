@@ -111,7 +111,7 @@ func TestMembersWithoutAVoteConfirmNoLeader(t *testing.T) {
 	}
 }
 
-// An answer to what was asked before a read began confirms nothing for that read.
+// The answer to a request that was sent before a read began does not confirm that read.
 func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -12,9 +12,9 @@ import (
 // recoveryCheckInterval is how often a node looks for a recovery of its cluster that it has missed.
 const recoveryCheckInterval = 5 * time.Second
 
-// compareClusters asks the other nodes which cluster they belong to. It reports an error, with
-// which this node has to stop, if a join address belongs to another cluster when the node starts,
-// or if the cluster was recovered without this node, at any time.
+// compareClusters asks the other nodes which cluster they belong to. It sends an error that stops the node
+// if a join address belongs to another cluster at startup, or if the cluster is ever recovered without this
+// node.
 func (n *Node) compareClusters(ctx context.Context, foreign chan<- error) {
 	again := time.NewTicker(recoveryCheckInterval)
 	defer again.Stop()

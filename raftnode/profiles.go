@@ -20,8 +20,8 @@ func (p Profile) sharedTimings() *timings {
 	return &timings{p.Name, p.Heartbeat.Milliseconds(), p.Election.Milliseconds(), p.Lease.Milliseconds()}
 }
 
-// toProto gives half of the heartbeat timeout as the lease. It was that in release 0.1.0, whose
-// leaders refuse a new node with another lease.
+// toProto reports half of the heartbeat timeout as the lease. Release 0.1.0 used that value, and its
+// leaders refuse a new node with a different one.
 func (t *timings) toProto() *pb.Timings {
 	return &pb.Timings{Profile: t.Profile, HeartbeatMs: t.HeartbeatMS, ElectionMs: t.ElectionMS, LeaseMs: t.HeartbeatMS / 2}
 }
@@ -34,8 +34,8 @@ func timingsOf(t *pb.Timings) *timings {
 	return &timings{t.Profile, t.HeartbeatMs, t.ElectionMs, t.LeaseMs}
 }
 
-// differsFrom reports whether two nodes have different profiles. An unknown one does not differ, nor
-// does the same profile of another release.
+// differsFrom reports whether two nodes run different profiles. It compares only names, because a profile's
+// values may change between releases. Unknown timings never differ.
 func (t *timings) differsFrom(other *timings) bool {
 	return t != nil && other != nil && t.Profile != other.Profile
 }

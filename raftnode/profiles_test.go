@@ -10,10 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// slower is another profile than patient, that works with it.
+// slower differs from patient, but can run in the same cluster.
 var slower = Profile{"slower", 400 * time.Millisecond, 400 * time.Millisecond, 400 * time.Millisecond, time.Second}
 
-// mixedCluster is a cluster of which each node runs the profile under its name.
+// mixedCluster returns a cluster in which each node runs the profile given for its name.
 func mixedCluster(t *testing.T, nodes int, profile map[string]Profile) *testCluster {
 	return newTestCluster(t, nodes, func(c *Config) {
 		if p, ok := profile[c.Name]; ok {

@@ -41,7 +41,7 @@ type proposer struct {
 	count   int     // commands in them
 	bytes   int
 	spare   []proposal
-	open    bool // while run is running
+	open    bool // while commitProposals runs
 	closed  bool
 
 	wake  chan struct{}

@@ -37,7 +37,7 @@ func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error
 		return h, nil, fmt.Errorf("read snapshot header: %w", err)
 	}
 	if [8]byte(b[:8]) != snapshotMagic {
-		return h, nil, errors.New("read snapshot header: it has another version: upgrade this node")
+		return h, nil, errors.New("read snapshot header: unknown format version: upgrade this node")
 	}
 	h.index, h.bytes = binary.BigEndian.Uint64(b[8:]), binary.BigEndian.Uint64(b[16:])
 	z, err := zstd.NewReader(r, zstd.WithDecoderConcurrency(1))
@@ -47,7 +47,7 @@ func openSnapshot(r io.Reader) (h snapshotHeader, state io.ReadCloser, err error
 	return h, z.IOReadCloser(), nil
 }
 
-// persistOptions say how a snapshot is written.
+// persistOptions describe how a snapshot is written.
 type persistOptions struct {
 	dir  string          // of the snapshot store
 	rate int64           // bytes per second
@@ -157,7 +157,7 @@ const syncChunkBytes = 2 << 20
 // pacedWriter writes no faster than its rate, and syncs small portions.
 type pacedWriter struct {
 	to       io.Writer
-	file     string // where it ends up
+	file     string // the file behind to
 	pace     pacer
 	unsynced int64
 }

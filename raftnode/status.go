@@ -15,7 +15,7 @@ type Status struct {
 	ClusterID ClusterID
 
 	State       string // leader, follower, candidate; joining, waiting before Raft runs; stopped
-	Leads       bool   // leads, and has applied all that came before
+	Leads       bool   // leads, and has applied all entries of earlier terms
 	Term        uint64
 	Leader      Peer // empty: none is known
 	LastIndex   uint64

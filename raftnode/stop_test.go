@@ -55,7 +55,7 @@ func (f *flood) propose(node *Node, caller string) {
 		node.ProposeAsync([]byte(a.command), func(_ any, err error) {
 			switch {
 			case a.answers.Add(1) > 1:
-				return // told of below
+				return // reported below
 			case err == nil:
 				f.acknowledged.Add(1)
 			case errors.Is(err, ErrClosed):
@@ -71,7 +71,7 @@ func (f *flood) propose(node *Node, caller string) {
 	}
 }
 
-// verify checks the answers against the state in which the cluster goes on.
+// verify checks the answers against the cluster's final state.
 func (f *flood) verify(t *testing.T, state []string) (unknown int) {
 	t.Helper()
 	times := map[string]int{}
@@ -99,7 +99,7 @@ func (f *flood) verify(t *testing.T, state []string) (unknown int) {
 	return unknown
 }
 
-// A node that stops owes an answer to every proposal: one, and a true one.
+// A stopping node answers every proposal exactly once, and correctly.
 func TestProposalsAreAnsweredOnceWhenTheNodeStops(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	for name, test := range map[string]struct {

@@ -12,8 +12,8 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// A cluster goes on with one node of three. The others come back with their old data, and
-// although they are a majority of the old cluster, they have no say before they are reset.
+// A cluster is recovered from one node of three. The others return with their old data. Although they are a
+// majority of the old cluster, they cannot take part until they are reset.
 func TestRecoverALostMajority(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {

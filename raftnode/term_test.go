@@ -96,8 +96,8 @@ func TestLeaderWhoseWorkEndsHandsOver(t *testing.T) {
 	<-ended
 }
 
-// A leader whose work has ended, and from whom nobody can take over, works on; and
-// it tries to hand over again when that has ended too.
+// A leader whose work has ended restarts it if no other node can take over, and tries another handover when
+// it ends again.
 func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

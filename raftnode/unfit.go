@@ -8,7 +8,7 @@ import (
 
 var errUnfit = errors.New("this node's state cannot be trusted")
 
-// fitness is whether the node's state can be trusted.
+// fitness records whether the node's state can be trusted.
 type fitness struct {
 	mu    sync.Mutex
 	why   string        // why not; empty: it can

@@ -54,8 +54,7 @@ func TestGossipListensEverywhereIfItsNameIsElsewhere(t *testing.T) {
 	}
 }
 
-// partitionedTransport is gossip's way between nodes of which, while it is split, each reaches those of
-// its own half.
+// partitionedTransport reaches only the nodes of its own half while split is set.
 type partitionedTransport struct {
 	*memberlist.NetTransport
 	split *atomic.Bool
@@ -80,7 +79,7 @@ func (h *partitionedTransport) DialAddressTimeout(to memberlist.Address, timeout
 	return h.NetTransport.DialAddressTimeout(to, timeout)
 }
 
-// After a long partition each half holds the other's nodes for dead.
+// After a long partition, each half considers the other's nodes dead.
 func TestGossipHealsAfterALongPartition(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 // ErrClosed is the error of a write that was given up because the node stops.
 var ErrClosed = errors.New("the node has been stopped")
 
-// ResetHint is the way out for a node whose data cannot be used.
+// ResetHint is the advice for a node whose data cannot be used.
 const ResetHint = "run 'weir server reset', then start the node: it copies the data from the other nodes"
 
 // ConfigError is a mistake in a node's configuration: starting the node again unchanged does

@@ -33,7 +33,7 @@ func (f *Faults) Resume() {
 	}
 }
 
-// Fail makes each write return the error of fail, if there is one. Fail(nil) ends that.
+// Fail makes each write return the error of fail, if there is one. Fail(nil) restores normal writes.
 func (f *Faults) Fail(fail func() error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -49,7 +49,7 @@ func StoredClusterID(dir string) identity.ClusterID {
 	return id
 }
 
-// StoredNodeID is the same for the node's own id.
+// StoredNodeID returns the id of a stopped node, or "" if that cannot be read.
 func StoredNodeID(dir string) identity.NodeID {
 	id, _ := (&dataDir{path: dir}).readID(nodeIDFile) // it may be damaged
 	return identity.NodeID(id)

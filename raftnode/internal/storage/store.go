@@ -32,7 +32,7 @@ type Config struct {
 	Logger   hclog.Logger
 
 	Leadership Leadership      // asked when a write to the log is slow
-	Stopping   <-chan struct{} // closed when failed writes are to be given up
+	Stopping   <-chan struct{} // closed when failed writes must no longer be retried
 
 	Faults     *Faults // for tests; nil: none
 	WALSegment int     // size of a segment, for tests; 0: the default

@@ -18,12 +18,12 @@ import (
 )
 
 // errLastSegmentFull means that the last segment of a wal is full and there is no next one.
-var errLastSegmentFull = errors.New("the last segment is sealed")
+var errLastSegmentFull = errors.New("the last segment is full")
 
-// openSegments opens a wal that accepts entries. The library seals a segment with the write
-// that fills it, and begins the next one a moment later. If the node ends between the two, or
-// its disk is full just then, the log would never accept an entry again. openSegments begins
-// the missing segment.
+// openSegments opens a wal that accepts entries. The library marks a segment as full (its method Sealed)
+// with the write that fills it, and begins the next one a moment later. If the node dies between the two,
+// or its disk is full just then, the log would never accept an entry again. openSegments begins the missing
+// segment.
 func openSegments(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	w, err := tryOpen(dir, size, log)
 	if !errors.Is(err, errLastSegmentFull) {
@@ -46,7 +46,7 @@ func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	return w, nil
 }
 
-// segmentFiles are the files that a wal opens. They refuse a sealed last segment.
+// segmentFiles are the files that a wal opens. They refuse a full last segment.
 type segmentFiles struct {
 	*segment.Filer
 	opened []io.Closer
@@ -68,7 +68,7 @@ func (f *segmentFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter,
 		return nil, err
 	}
 	f.opened = append(f.opened, w)
-	if sealed, _, err := w.Sealed(); sealed || err != nil {
+	if full, _, err := w.Sealed(); full || err != nil {
 		return nil, errors.Join(err, errLastSegmentFull)
 	}
 	return w, nil
@@ -88,8 +88,8 @@ type tail interface {
 	OffsetForFrame(index uint64) (uint32, error)
 }
 
-// beginSegment begins the segment after a sealed one. If the index of the sealed segment is
-// torn, it removes the seal instead: the write that made it was never acknowledged.
+// beginSegment begins the segment after a full one. If the index of the full segment is torn, it removes
+// that index instead: the write that made it was never acknowledged.
 func beginSegment(dir string) (err error) {
 	meta := &metadb.BoltMetaDB{}
 	state, err := meta.Load(dir)

@@ -61,7 +61,7 @@ func (w *testWAL) check() {
 	})
 }
 
-// fullLastSegment says whether a segment is full and has none behind it, and which.
+// fullLastSegment returns the last segment if it is full, or "".
 func (w *testWAL) fullLastSegment() (file string, size int64) {
 	w.t.Helper()
 	names, err := filepath.Glob(w.dir + "/*.wal")
@@ -96,8 +96,8 @@ func TestWALContinuesAfterFullSegment(t *testing.T) {
 	}
 }
 
-// The write that fills a segment may be cut off anywhere, by a crash or a full disk. It
-// was not acknowledged then; all before it was. What is left of it may look like entries.
+// A crash or a full disk may cut off the write that fills a segment at any byte. Only the earlier writes
+// were acknowledged, and the remains of this one may look like entries.
 func TestWALContinuesInTornSegment(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()

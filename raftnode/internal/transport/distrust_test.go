@@ -11,8 +11,8 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/nodetest"
 )
 
-// A caller that does not trust this node's CA says so with an alert, and the node
-// keeps a line of it: somebody has a capability or a ca.pem of another cluster.
+// A caller that does not trust this node's CA sends an alert, and the node audits it: the caller probably
+// has a capability or a ca.pem of another cluster.
 func TestCallerThatDistrustsTheNodeIsAudited(t *testing.T) {
 	t.Parallel()
 	ca, other := nodetest.NewCA(t), nodetest.NewCA(t)

@@ -163,8 +163,8 @@ func isCertRejection(p mtls.Problem) bool {
 	return p == mtls.RefusedCertificate || p == mtls.RefusedOtherCA
 }
 
-// isAboutCertificates separates failures that concern a certificate, the caller's or this node's,
-// from the noise of an open port.
+// isAboutCertificates reports whether a failure concerns the caller's or this node's certificate,
+// rather than being the noise of an open port.
 func isAboutCertificates(p mtls.Problem) bool {
 	return p != mtls.NotTLS && p != mtls.RefusedProtocol
 }

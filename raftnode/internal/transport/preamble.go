@@ -16,7 +16,7 @@ import (
 // it expects and what it wants. The other side agrees or says why not. Both messages
 // are JSON, after a length of two bytes.
 
-// Purpose is what a raft/1 connection is for.
+// Purpose says why a raft/1 connection is opened.
 type Purpose string
 
 // The purposes.
@@ -104,7 +104,7 @@ func exchangePreamble(conn io.ReadWriter, p preamble, to identity.Peer) (reply p
 	case reply.Cluster != "" && p.Cluster != reply.Cluster && p.For != ForClaim:
 		return reply, fmt.Errorf("%s: %w: it belongs to cluster %s, this node to %s", to, identity.ErrWrongCluster, reply.Cluster, p.Cluster)
 	case reply.ID != p.To:
-		return reply, fmt.Errorf("%s now has node id %s, not %s: it has another data directory", to, reply.ID, p.To)
+		return reply, fmt.Errorf("%s now has node id %s, not %s: its data directory was replaced", to, reply.ID, p.To)
 	case reply.Refused != "":
 		return reply, fmt.Errorf("%s refused: %s", to, reply.Refused)
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/weirbuild/weir/raftnode/internal/identity"
 )
 
-// FuzzPreamble reads what a stranger may begin a connection with. What was read can be
-// written, and reads the same; what follows the preamble is left for Raft.
+// FuzzPreamble reads arbitrary first bytes of a connection. A preamble survives a round trip, and the bytes
+// after it are left for Raft.
 func FuzzPreamble(f *testing.F) {
 	for _, p := range []preamble{
 		{For: ForRaft, Cluster: "c1", ID: "n1", Name: "weir-1", To: "n2", Timings: &Timings{}},
@@ -42,7 +42,7 @@ func FuzzPreamble(f *testing.F) {
 	})
 }
 
-// FuzzReply reads what whoever answers at a node's address may say to a preamble.
+// FuzzReply reads arbitrary replies to a preamble.
 func FuzzReply(f *testing.F) {
 	for _, r := range []preambleReply{{Cluster: "c1", ID: "n2"}, {Cluster: "c2", ID: "n2"}, {ID: "n2", Refused: "this node is still starting"}, {ID: "n3"}} {
 		var b bytes.Buffer
@@ -60,7 +60,7 @@ func FuzzReply(f *testing.F) {
 	})
 }
 
-// scriptedConn is a connection on which one side has said all it will.
+// scriptedConn is a connection whose peer has already sent its whole answer.
 type scriptedConn struct {
 	bytes.Buffer // what is said to it
 	answer       *bytes.Reader
@@ -68,7 +68,7 @@ type scriptedConn struct {
 
 func (c *scriptedConn) Read(p []byte) (int, error) { return c.answer.Read(p) }
 
-// A refusal quotes the caller, who may have said much: it still arrives as one frame.
+// A refusal may quote a long message of the caller, and must still fit into one frame.
 func TestLongRefusalArrives(t *testing.T) {
 	var b bytes.Buffer
 	if err := writeFrame(&b, preambleReply{ID: "n2", Refused: refusalText(errors.New(strings.Repeat("\x01", 60_000)))}); err != nil {

@@ -11,8 +11,8 @@ import (
 // 16 MiB. Over a slow link they would arrive too late every time.
 const maxAppend = 1 << 20
 
-// truncateAppend removes the entries after maxAppend. Raft looks in the request for what was sent, and
-// continues from there.
+// truncateAppend removes the entries after maxAppend. Raft reads the request again after sending
+// it, and continues after its last entry.
 func truncateAppend(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range r.Entries {

@@ -214,7 +214,7 @@ func (s *Stream) dialPeer(ctx context.Context, to identity.Peer, want Purpose, c
 	return conn, nil
 }
 
-// SendRequest is for purposes that are done once the peer has agreed.
+// SendRequest dials a peer, waits until it agrees to the purpose, and closes the connection.
 func (s *Stream) SendRequest(ctx context.Context, to identity.Peer, want Purpose, cluster identity.ClusterID) error {
 	conn, err := s.dialPeer(ctx, to, want, cluster)
 	if err != nil {

@@ -17,7 +17,7 @@ type Wire struct {
 	OnAnswer func(id identity.NodeID, term uint64, asked time.Time, match uint64)
 	// OnHeartbeat is called for each heartbeat of a leader.
 	OnHeartbeat func(term uint64)
-	// ShouldSkipElection reports whether pre-votes are to be dropped.
+	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
 }
 
