@@ -16,7 +16,7 @@ stop() {
 }
 trap stop EXIT
 
-# Like NoNewPrivileges in weir-server.service.
+# Like NoNewPrivileges in ../systemd/weir-server.service.
 confined=()
 if command -v setpriv >/dev/null; then confined=(setpriv --no-new-privs); fi
 
@@ -76,10 +76,5 @@ if command -v curl >/dev/null; then
 		has 'weir_raft_ready 1' --cacert "$dir/tls/n1/ca.pem" "https://$(address $((i + 10)))/metrics"
 	done
 	has 'weir_worker_attempts_total{outcome="succeeded"} 1' "http://$(address 20)/metrics"
-fi
-if command -v systemd-analyze >/dev/null; then
-	sed "s|/usr/local/bin/weir|$WEIR|; s|^User=.*|User=root|" weir-server.service >"$dir/weir-server.service"
-	sed "s|/usr/local/bin/weir|$WEIR|" weir-worker.service >"$dir/weir-worker.service"
-	systemd-analyze verify "$dir"/weir-*.service || { echo "cluster3: the units are wrong" >&2; exit 1; }
 fi
 echo "cluster3: three nodes, a worker and a build from these files"
