@@ -177,10 +177,10 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	return executors, nil
 }
 
-// cloneMaintenanceInterval is how often the clone cache is packed and pruned.
+// cloneMaintenanceInterval is how often the clone cache is pruned.
 const cloneMaintenanceInterval = time.Hour
 
-// maintainClones packs and prunes the git clones until ctx ends.
+// maintainClones prunes the git clones until ctx ends.
 func (x *Engines) maintainClones(ctx context.Context) {
 	tick := time.NewTicker(cloneMaintenanceInterval)
 	defer tick.Stop()
@@ -190,7 +190,7 @@ func (x *Engines) maintainClones(ctx context.Context) {
 			return
 		case <-tick.C:
 			if err := x.source.Maintain(ctx); err != nil && ctx.Err() == nil {
-				x.log.Warn("could not pack or prune git clones", "error", err)
+				x.log.Warn("could not prune git clones", "error", err)
 			}
 		}
 	}
