@@ -68,7 +68,7 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	log.Info("Dockerfile builds are enabled", "engine", what)
 	work := filepath.Join(env.WorkDir, "docker")
 	e, err := docker.New(docker.Config{Secrets: x.openSecrets(work, log), WorkDir: work, Engine: engine, Source: x.source, JobUser: x.jobUser,
-		PassEnv: x.cfg.PassEnv, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace, Log: log, Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})
+		PassEnv: x.cfg.PassEnv, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace, Trash: env.Trash, Log: log, Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})
 	if err != nil {
 		return nil, err
 	}

@@ -57,7 +57,7 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	}
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
-		Limits: x.limits}
+		Limits: x.limits, Trash: env.Trash}
 	for _, text := range o.mirrors {
 		m, err := fetch.ParseMirror(text)
 		if err != nil {
@@ -88,7 +88,7 @@ func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	e, err := job.New(job.Config{WorkDir: filepath.Join(env.WorkDir, "obuilder"), Builder: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
-		PassEnv: x.cfg.PassEnv, Log: x.obuilder.log})
+		PassEnv: x.cfg.PassEnv, Trash: env.Trash, Log: x.obuilder.log})
 	return Executors{"obuilder": e}, err
 }
 
@@ -98,7 +98,7 @@ func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	e, err := sandbox.New(sandbox.Config{WorkDir: filepath.Join(env.WorkDir, "sandbox"), Engine: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
-		PassEnv: x.cfg.PassEnv, Grace: x.cfg.Grace, Log: env.Logger.Named("sandbox")})
+		PassEnv: x.cfg.PassEnv, Grace: x.cfg.Grace, Trash: env.Trash, Log: env.Logger.Named("sandbox")})
 	return Executors{"sandbox": e}, err
 }
 

@@ -82,6 +82,9 @@ func (b *BuildKit) Ping(ctx context.Context) error {
 // Build implements Engine. It also pushes the image: a separate push could resolve base tags again,
 // and push an image that was never logged.
 func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
+	if err := r.renewFileTimes(); err != nil {
+		return err
+	}
 	n := &outputParser{out: out, request: r, stepLogs: b.stepLogs, pushes: r.Job.GetPush() != "", onStep: func(step string) {
 		if m := pinnedBase.FindStringSubmatch(step); m != nil && r.OnBaseImage != nil {
 			r.OnBaseImage(m[1])
@@ -162,6 +165,7 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 	defer func() { err = withCleanupError(err, b.history.removeRecords(ctx, mark)) }()
 	exit, err := b.runner.Run(ctx, supervise.Command{Argv: append(args, "--opt", markOption+"="+mark), Env: slices.Concat(basicEnv(), r.passedEnv(), []string{"DOCKER_CONFIG=" + r.ConfigDir(), "HOME=" + r.Scratch}),
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
+	n.endPulls()
 	n.recordLoggedSteps()
 	switch {
 	case err != nil:

@@ -11,11 +11,13 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source"
 )
 
@@ -24,6 +26,7 @@ func prepareCheckout(ctx context.Context, a *source.Attempt, spec *pb.JobSpec, o
 	if spec.GetGit() == nil {
 		return a.Empty()
 	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	err := a.Fill(ctx, spec.GetGit(), spec.GetDocker().GetIncludeGit(), out)
 	if err == nil && !spec.GetDocker().GetIncludeGit() {
 		err = a.DropGit()
@@ -64,6 +67,26 @@ func replaceFile(file, text string) error {
 	}
 	_, err = f.WriteString(text)
 	return errors.Join(err, f.Chmod(0o644), f.Close())
+}
+
+// renewFileTimes gives the context's files and the Dockerfile a time that no other build has. BuildKit
+// keeps the last context of any client, and takes a file with the same path, size and time for unchanged.
+// The kernel gives the same time to all files that it writes within some milliseconds.
+func (r Request) renewFileTimes() error {
+	now := time.Now()
+	err := filepath.WalkDir(r.Context, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || !d.Type().IsRegular() {
+			return err
+		}
+		return os.Chtimes(path, now, now)
+	})
+	if err == nil {
+		err = os.Chtimes(r.Dockerfile, now, now)
+	}
+	if err != nil {
+		return fmt.Errorf("set the times of the build context: %w", err)
+	}
+	return nil
 }
 
 // describeSources lists the inputs of a step that uses the context, apart from the preceding steps.

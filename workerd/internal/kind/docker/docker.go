@@ -20,9 +20,11 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/mask"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -32,6 +34,7 @@ type Config struct {
 	Engine    Engine
 	Source    *git.Source
 	JobUser   *supervise.User // user that checks out; nil: the worker's own
+	Trash     *trash.Bin      // deletes checkouts after the result; nil: before it
 	PassEnv   []string        // names of the worker's variables that steps may ask for
 	AllowPush []string        // jobs may push to these repositories and those below them
 	Grace     time.Duration   // between SIGTERM and SIGKILL for the engine's program
@@ -69,7 +72,7 @@ func New(c Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Trash: c.Trash, Log: c.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -166,6 +169,7 @@ func (e *Executor) buildAndPush(ctx context.Context, r Request, out io.Writer) (
 			e.cfg.Metrics.observePush(begun, err)
 		}
 	}()
+	r.BeginPull = func() func() { return phase.Begin(ctx, phase.Pulling) }
 	var bases []string
 	based := r.OnBaseImage
 	r.Logged, r.OnBaseImage = map[string]bool{}, func(image string) { bases = append(bases, image) }

@@ -41,16 +41,17 @@ type Request struct {
 	Context      string // a directory that only the worker can reach
 	Dockerfile   string // a file, in the context or not
 	Job          *pb.DockerJob
-	Pull         bool               // resolve the tags of base images again
-	ShmBytes     int64              // size of /dev/shm in steps; 0: the engine's default
-	MaskedValues [][]byte           // values that must not appear in anything kept of the build
-	Sources      string             // identifies the context and the build arguments; see describeSources
-	OnBaseImage  func(image string) // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
-	OnPush       func()             // called when a push begins; may be nil
-	Scratch      string             // a private directory of the build
-	Secrets      []string           // ids of the secrets that steps may use
-	SecretDir    string             // a private directory in memory with a file for each secret; "": no secrets
-	Passed       []string           // variables of the worker, NAME=VALUE, that steps may use like secrets
+	Pull         bool                // resolve the tags of base images again
+	ShmBytes     int64               // size of /dev/shm in steps; 0: the engine's default
+	MaskedValues [][]byte            // values that must not appear in anything kept of the build
+	Sources      string              // identifies the context and the build arguments; see describeSources
+	OnBaseImage  func(image string)  // called with each base image, NAME@DIGEST, if the engine knows it; may be nil
+	OnPush       func()              // called when a push begins; may be nil
+	BeginPull    func() (end func()) // called when the engine begins to resolve or pull a base image; may be nil
+	Scratch      string              // a private directory of the build
+	Secrets      []string            // ids of the secrets that steps may use
+	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
+	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets
 
 	CacheScope string          // step results and cache mounts are shared only with builds of this scope
 	Logged     map[string]bool // what earlier tries of this build have logged; nil: there is only one try

@@ -74,6 +74,7 @@ type stepState struct {
 	cached    bool
 	errorText string
 	replayed  bool
+	endPull   func() // set while the step resolves or pulls a base image
 
 	masker *mask.Writer // masks its output before it is interleaved with that of other steps
 	log    bytes.Buffer // the beginning of its masked output
@@ -176,6 +177,7 @@ func (n *outputParser) updateSteps(r progress) {
 		}
 		s := n.steps[v.Digest] // a step's last entry has its current state
 		s.completed, s.cached, s.errorText = v.Completed != nil, v.Cached, v.Error
+		n.trackPull(s, v.Started != nil && !s.completed)
 	}
 }
 

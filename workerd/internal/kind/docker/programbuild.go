@@ -104,6 +104,9 @@ func (p *Program) buildOnce(ctx context.Context, r Request, out io.Writer) error
 
 // buildWithBuildKit runs docker for a build with BuildKit, and records the base images in found.
 func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseImageScanner, out io.Writer) error {
+	if err := r.renewFileTimes(); err != nil {
+		return err
+	}
 	n := &outputParser{out: out, request: r, onStep: found.parseStepName}
 	var progress io.Writer = &plainParser{to: n}
 	switch {
@@ -113,6 +116,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 		n.out, progress = io.Discard, io.MultiWriter(out, progress)
 	}
 	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
+	n.endPulls()
 	n.recordLoggedSteps()
 	if err != nil || ok {
 		return err

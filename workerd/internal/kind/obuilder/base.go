@@ -10,10 +10,13 @@ import (
 	"runtime"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // useBaseImage starts a spec from an image and its environment.
 func (b *build) useBaseImage(ctx context.Context, c *buildState, image string) error {
+	defer phase.Begin(ctx, phase.Pulling)()
 	if err := b.out.writeNote("(from %s)", image); err != nil {
 		return err
 	}

@@ -15,8 +15,10 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -33,6 +35,7 @@ type Config struct {
 	Builder Builder
 	Source  *git.Source     // nil: jobs with a repository fail
 	JobUser *supervise.User // user that checks out; nil: the worker's own
+	Trash   *trash.Bin      // deletes checkouts after the result; nil: before it
 	PassEnv []string        // names of the worker's variables that builds see
 	Log     hclog.Logger
 }
@@ -48,7 +51,7 @@ var _ executor.Checked = (*Executor)(nil)
 
 // New creates the work directory, and removes what an earlier worker left in it.
 func New(c Config) (*Executor, error) {
-	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Log: c.Log})
+	area, err := source.Open(source.Config{WorkDir: c.WorkDir, Source: c.Source, JobUser: c.JobUser, Trash: c.Trash, Log: c.Log})
 	if err != nil {
 		return nil, err
 	}
@@ -133,11 +136,13 @@ func (r repository) Fingerprint(ctx context.Context, selections []git.Selection,
 	if len(selections) == 0 && len(r.repo.GetCommits()) > 1 {
 		return nil, nil // no cached copy can show that the commits merge, and a conflict must fail the job
 	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	return r.attempt.Fingerprint(ctx, r.repo, selections, out)
 }
 
 // Checkout implements obuilder.LazyContext.
 func (r repository) Checkout(ctx context.Context, out io.Writer) (string, error) {
+	defer phase.Begin(ctx, phase.CheckingOut)()
 	if err := r.attempt.Fill(ctx, r.repo, false, out); err != nil {
 		return "", err
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/trash"
 )
 
 // Kinds of stores.
@@ -36,6 +37,7 @@ type Config struct {
 	FastSync bool // in builds, calls such as fsync do nothing
 	Scoped   bool // builds have scopes: remove older caches without one
 	Limits   obuilder.Limits
+	Trash    *trash.Bin // deletes discarded trees in the background; nil: at once
 	Metrics  prometheus.Registerer
 }
 
@@ -67,7 +69,7 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
 	}
-	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store")); err != nil {
+	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store"), c.Trash); err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
 	}
 	if c.Scoped {
@@ -91,23 +93,26 @@ func (e *Engine) Overlay() bool {
 	return ok
 }
 
-func openStore(kind, dir string) (s obuilder.Store, lesser, err error) {
+func openStore(kind, dir string, bin *trash.Bin) (_ obuilder.Store, lesser, err error) {
 	kind, err = resolveStoreKind(kind, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	if kind != Copy {
-		s, lesser = overlay.Open(dir)
-		if lesser == nil {
+		var s *overlay.Store
+		if s, lesser = overlay.Open(dir); lesser == nil {
+			s.UseTrash(bin)
 			return s, nil, recordStoreKind(dir, Overlay)
 		}
 		if kind == Overlay {
 			return nil, nil, lesser
 		}
 	}
-	if s, err = copystore.Open(dir); err != nil {
+	s, err := copystore.Open(dir)
+	if err != nil {
 		return nil, nil, errors.Join(lesser, err)
 	}
+	s.UseTrash(bin)
 	return s, lesser, recordStoreKind(dir, Copy)
 }
 

@@ -1,0 +1,27 @@
+//go:build linux
+
+package docker
+
+import "regexp"
+
+// pullStep matches the names of the steps in which BuildKit resolves or pulls an image.
+var pullStep = regexp.MustCompile(`^(\[[^\]]*\] )?(FROM |load metadata for |resolve image config for |docker-image://)`)
+
+// trackPull tells the request when such a step starts or stops running. BuildKit runs a step again
+// when it needs the image's layers.
+func (n *outputParser) trackPull(s *stepState, running bool) {
+	switch {
+	case !running && s.endPull != nil:
+		s.endPull()
+		s.endPull = nil
+	case running && s.endPull == nil && n.request.BeginPull != nil && pullStep.MatchString(s.name):
+		s.endPull = n.request.BeginPull()
+	}
+}
+
+// endPulls ends the pulls that a build has left unfinished.
+func (n *outputParser) endPulls() {
+	for _, s := range n.steps {
+		n.trackPull(s, false)
+	}
+}
