@@ -331,7 +331,7 @@ func testLog(t testing.TB, dir string, level hclog.Level) hclog.Logger {
 	t.Cleanup(func() {
 		file.Close()
 		if text, err := os.ReadFile(path); err == nil && t.Failed() {
-			t.Logf("the nodes' log:\n%s", text)
+			_, _ = fmt.Fprintf(t.Output(), "the nodes' log:\n%s", text) // it cannot fail
 		}
 	})
 	return hclog.New(&hclog.LoggerOptions{Output: file, Level: level, TimeFormat: "15:04:05.000"})

@@ -132,7 +132,7 @@ func (w *world) dumpLogsOnFailure() {
 			continue
 		}
 		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-		w.t.Logf("the end of %s:\n%s", file, strings.Join(lines[max(0, len(lines)-60):], "\n"))
+		fmt.Fprintf(w.t.Output(), "the end of %s:\n%s\n", file, strings.Join(lines[max(0, len(lines)-60):], "\n"))
 	}
 }
 

@@ -1,6 +1,6 @@
 // Report reads the output of go test -json and prints what plain go test would: a line for each package, and
-// the output of failed tests and builds. It ends with the number of skipped tests for each reason. It exits
-// with 1 if anything failed, or if no package was tested.
+// the output of failed tests and builds. It ends with the number of skipped tests for each reason, and each
+// failed test's last messages. It exits with 1 if anything failed, or if no package was tested.
 package main
 
 import (
@@ -32,6 +32,7 @@ type report struct {
 	running  map[string]map[string][]string // the output so far, by package and test
 	skipped  map[string]int                 // by reason
 	failed   []string                       // packages and tests
+	causes   []string                       // the last messages of the failed tests
 	passed   int                            // tests
 	packages int                            // that have ended
 }
@@ -56,7 +57,7 @@ func writeReport(out io.Writer, in io.Reader) error {
 	case lines.Err() != nil:
 		return fmt.Errorf("read the output of go test: %w", lines.Err())
 	case len(r.failed) > 0:
-		return errors.New(strings.Join(r.failed, "\n      "))
+		return errors.New(strings.Join(slices.Concat(r.failed, r.causes), "\n      "))
 	case r.packages == 0:
 		return errors.New("go test reported no package")
 	}
@@ -101,6 +102,7 @@ func (r *report) endTest(e event, output []string) {
 		r.skipped[findSkipReason(output)]++
 	case "fail":
 		r.printf("%s", strings.Join(output, ""))
+		r.noteCauses(e.Test, output)
 	}
 }
 
@@ -113,6 +115,7 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 		// A panic or a timeout leaves its message with a test that never ended.
 		for _, test := range slices.Sorted(maps.Keys(tests)) {
 			r.printf("%s", strings.Join(tests[test], ""))
+			r.noteCauses(test, tests[test])
 		}
 	} else if len(own) > 0 {
 		own = own[len(own)-1:] // the line with "ok"
@@ -121,6 +124,29 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 }
 
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.+)`)
+
+// causeLine matches the first line of a test's message, or of a crash.
+var causeLine = regexp.MustCompile(`^(\s+\S+\.go:\d+: |panic: |fatal error: )`)
+
+// noteCauses keeps a failed test's last messages for the very end, since CI may show only that. The output
+// does not tell t.Error from t.Log, so tests write the logs that they dump after a failure to t.Output.
+func (r *report) noteCauses(test string, output []string) {
+	const maxMessages, maxLength = 3, 400
+	var messages []string
+	for i, line := range output {
+		if !causeLine.MatchString(line) {
+			continue
+		}
+		for _, next := range output[i+1:] {
+			if len(line) > maxLength || !strings.HasPrefix(next, "        ") { // the message's other lines
+				break
+			}
+			line += next
+		}
+		messages = append(messages, fmt.Sprintf("%s: %.*s", test, maxLength, strings.Join(strings.Fields(line), " ")))
+	}
+	r.causes = append(r.causes, messages[max(0, len(messages)-maxMessages):]...)
+}
 
 // findSkipReason returns the last message that a skipped test logged.
 func findSkipReason(output []string) string {

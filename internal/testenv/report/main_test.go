@@ -11,13 +11,14 @@ import (
 func TestReportOfRealRuns(t *testing.T) {
 	for name, c := range map[string]struct {
 		body, want string
-		fails      bool
+		ending     string // of the error; empty: none
 	}{
-		"pass":        {`t.Log("hidden")`, "ok  \texample", false},
-		"skip":        {`for range 2 { t.Run("", func(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }) }`, "    2  needs root\n", false},
-		"failure":     {`t.Error("wrong sum")`, "wrong sum", true},
-		"crash":       {`go func() { panic("broken") }(); select {}`, "panic: broken", true},
-		"build error": {`missing()`, "undefined: missing", true},
+		"pass":        {`t.Log("hidden")`, "ok  \texample", ""},
+		"skip":        {`for range 2 { t.Run("", func(t *testing.T) { t.Log("hidden"); t.Skip("needs root") }) }`, "    2  needs root\n", ""},
+		"failure":     {`t.Error("wrong sum")`, "wrong sum", "TestA: a_test.go:3: wrong sum"},
+		"long output": {`t.Error("wrong\nsum"); for range 99 { t.Output().Write([]byte("dump\n")) }`, "dump", "TestA: a_test.go:3: wrong sum"},
+		"crash":       {`go func() { panic("broken") }(); select {}`, "panic: broken", "TestA: panic: broken"},
+		"build error": {`missing()`, "undefined: missing", "example"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -34,8 +35,11 @@ func TestReportOfRealRuns(t *testing.T) {
 			events, _ := cmd.Output() // some runs are meant to fail
 			var out strings.Builder
 			err := writeReport(&out, strings.NewReader(string(events)))
-			if got := out.String(); (err != nil) != c.fails || !strings.Contains(got, c.want) || strings.Contains(got, "hidden") {
-				t.Errorf("got error %v, want failure %t and %q in:\n%s", err, c.fails, c.want, got)
+			if got := out.String(); !strings.Contains(got, c.want) || strings.Contains(got, "hidden") {
+				t.Errorf("want %q in:\n%s", c.want, got)
+			}
+			if (err == nil) != (c.ending == "") || err != nil && !strings.HasSuffix(err.Error(), c.ending) {
+				t.Errorf("got error %v, want one that ends with %q", err, c.ending)
 			}
 		})
 	}
