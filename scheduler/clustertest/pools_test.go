@@ -137,3 +137,32 @@ func TestAJobAsksForNoMoreThanItsPoolAllows(t *testing.T) {
 		}
 	}
 }
+
+// The leader's planner learns of a change after its caller does. Answers include the change all the same.
+func TestAnswersIncludeTheLastChange(t *testing.T) {
+	c := Start(t, Options{Nodes: 1})
+	ci, admin, ctx := c.Client(c.NewClient("ci")), c.Client(c.Admin).Admin(), c.Context()
+	var g errgroup.Group
+	g.SetLimit(8) // keeps the planner busy
+	for i := range 64 {
+		g.Go(func() error {
+			pool := fmt.Sprint("p", i)
+			if _, err := admin.CreatePool(ctx, &pb.CreatePoolRequest{Name: pool}); err != nil {
+				return err
+			}
+			if _, err := admin.ShowPool(ctx, &pb.ShowPoolRequest{Name: pool}); err != nil {
+				return fmt.Errorf("show the new pool: %w", err)
+			}
+			made, err := ci.Submit(ctx, submit(pool, pool, "ok", "1"))
+			if err != nil {
+				return err
+			}
+			reply, err := ci.Jobs().Explain(ctx, &pb.ExplainRequest{Id: made.Job})
+			if err == nil && reply.Why != "no worker of the pool is connected" {
+				return fmt.Errorf("job %d is explained as %q", made.Job, reply.Why)
+			}
+			return err
+		})
+	}
+	c.must(g.Wait())
+}

@@ -118,6 +118,9 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 	if err != nil {
 		return nil, err
 	}
+	if err := s.Leader.AwaitPlanner(ctx); err != nil {
+		return nil, err
+	}
 	ahead, why, details, err := s.Leader.Explain(fsm.JobID(req.Id))
 	if err != nil {
 		return nil, err

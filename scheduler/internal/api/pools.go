@@ -255,6 +255,11 @@ func (s *Server) ListWorkers(ctx context.Context, req *pb.ListWorkersRequest) (*
 		return nil, err
 	}
 	if s.Forwarder.Leads() {
+		if !req.Stale { // a worker that was just paused is listed as paused
+			if err := s.Leader.AwaitPlanner(ctx); err != nil {
+				return nil, err
+			}
+		}
 		known = s.Leader.Workers(req.Pool)
 	}
 	reply := &pb.ListWorkersReply{}

@@ -27,6 +27,7 @@ type Leader interface {
 	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
 	Page(ctx context.Context, pool, worker, page string) ([]byte, error)
 	Update(pool, worker, boot string) (fresh, over bool, err error)
+	AwaitPlanner(ctx context.Context) error
 	Explain(id fsm.JobID) (ahead int, why string, details []string, err error)
 	Why(id fsm.JobID, since time.Time) (ahead int, why string, err error)
 }

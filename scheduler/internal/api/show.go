@@ -31,6 +31,9 @@ func (s *Server) ShowPool(ctx context.Context, req *pb.ShowPoolRequest) (*pb.Poo
 	if limit == 0 {
 		limit = defaultShown
 	}
+	if err := s.Leader.AwaitPlanner(ctx); err != nil {
+		return nil, err
+	}
 	view, err := s.Leader.ShowPool(req.Name, limit)
 	if err != nil {
 		return nil, err
@@ -47,6 +50,9 @@ func (s *Server) ShowWorker(ctx context.Context, req *pb.ShowWorkerRequest) (*pb
 	limit := min(int(req.Limit), maxWorkerJobs)
 	if limit == 0 {
 		limit = maxWorkerJobs
+	}
+	if err := s.Leader.AwaitPlanner(ctx); err != nil {
+		return nil, err
 	}
 	return s.Leader.ShowWorker(req.Pool, req.Name, limit)
 }

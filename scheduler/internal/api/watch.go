@@ -43,6 +43,9 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 	if err := s.Store.Read(ctx, func(*fsm.State) {}); err != nil {
 		return err
 	}
+	if job, refusal := s.localJob(uint64(w.id)); refusal == nil && job.Waiting() {
+		_ = s.Leader.AwaitPlanner(ctx) // otherwise the first event may lack the reason, which a later one brings
+	}
 	for since := time.Now(); ; since = s.watches.lastRefresh() {
 		job, refusal := s.localJob(uint64(w.id))
 		if refusal != nil {

@@ -78,7 +78,7 @@ func TestWhySharesOneWorkerScan(t *testing.T) {
 	expect(first, before)
 	expect(time.Now(), after)
 	expect(first, after)
-	if _, why, _, err := c.leader.Explain(id); err != nil || why != after {
+	if _, why, _, err := c.explain(id); err != nil || why != after {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 }

@@ -19,7 +19,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	if g := old.awaitGrant(); g.Job != uint64(plain) {
 		t.Fatalf("granted job %d, want %d", g.Job, plain)
 	}
-	if _, why, _, err := c.leader.Explain(waits); err != nil || why != "no connected worker of the pool supports --pull: upgrade the workers" {
+	if _, why, _, err := c.explain(waits); err != nil || why != "no connected worker of the pool supports --pull: upgrade the workers" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 	h := workerHello("new", 4)

@@ -38,6 +38,9 @@ type exclusion struct {
 // handleProposalResult processes the outcome of a proposal. The lock is held.
 func (t *term) handleProposalResult(n proposalResult) {
 	switch {
+	case n.caughtUp != nil:
+		close(n.caughtUp) // the waiter gets the lock only after this round has planned
+		return
 	case n.ticked:
 		t.ticking, t.due = false, t.store.Now()+retryDelay.Milliseconds()
 		if n.err == nil {

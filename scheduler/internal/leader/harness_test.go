@@ -159,16 +159,17 @@ func (c *cluster) awaitFinished(id fsm.JobID, want pb.OutcomeKind) {
 
 // awaitLoopRound waits until the loop has processed all earlier events.
 func (c *cluster) awaitLoopRound() {
-	t := c.term()
-	t.mu.Lock()
-	t.ticking = true // pretend that a Tick is in flight
-	t.mu.Unlock()
-	t.results.add(proposalResult{ticked: true})
-	c.eventually("the loop goes round", func() bool {
-		t.mu.Lock()
-		defer t.mu.Unlock()
-		return !t.ticking
-	})
+	c.t.Helper()
+	if err := c.leader.AwaitPlanner(c.t.Context()); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// explain asks the leader about a job as the API does.
+func (c *cluster) explain(id fsm.JobID) (ahead int, why string, details []string, err error) {
+	c.t.Helper()
+	c.awaitLoopRound()
+	return c.leader.Explain(id)
 }
 
 func isRefusal(err error, kind fsm.Kind) bool {

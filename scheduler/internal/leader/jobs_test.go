@@ -100,7 +100,7 @@ func TestStatus(t *testing.T) {
 	why := func(want string) {
 		t.Helper()
 		w.expectNothingSent()
-		if _, why, _, err := c.leader.Explain(id); err != nil || !strings.Contains(why, want) {
+		if _, why, _, err := c.explain(id); err != nil || !strings.Contains(why, want) {
 			t.Errorf("why: %q, %v; want %q", why, err, want)
 		}
 	}
@@ -147,7 +147,7 @@ func TestNeeds(t *testing.T) {
 	}
 	labelled := c.submit(&pb.JobSpec{Labels: []*pb.Label{{Name: "arch", Value: "arm64"}}})
 	small.expectNothingSent()
-	if _, why, _, _ := c.leader.Explain(labelled); !strings.Contains(why, "4 of 4 slots in use") {
+	if _, why, _, _ := c.explain(labelled); !strings.Contains(why, "4 of 4 slots in use") {
 		t.Errorf("why: %q", why)
 	}
 	large.finish(uint64(c.job(wide).Lease), pb.OutcomeKind_OUTCOME_FAILED)
@@ -156,7 +156,7 @@ func TestNeeds(t *testing.T) {
 	}
 	nowhere := c.submit(&pb.JobSpec{Labels: []*pb.Label{{Name: "os", Value: "plan9"}}})
 	small.expectNothingSent()
-	if _, why, _, _ := c.leader.Explain(nowhere); why != "no connected worker of the pool has label os=plan9" {
+	if _, why, _, _ := c.explain(nowhere); why != "no connected worker of the pool has label os=plan9" {
 		t.Errorf("why: %q", why)
 	}
 }
@@ -166,7 +166,7 @@ func TestExplain(t *testing.T) {
 	id := c.submit(&pb.JobSpec{})
 	next := c.submit(&pb.JobSpec{})
 	explain := func(id fsm.JobID) string {
-		ahead, why, details, err := c.leader.Explain(id)
+		ahead, why, details, err := c.explain(id)
 		return fmt.Sprintf("%d: %s %v %v", ahead, why, details, err)
 	}
 	c.awaitLoopRound()
@@ -188,7 +188,7 @@ func TestExplain(t *testing.T) {
 	if got := explain(next); got != "0: the job has finished: failed [] <nil>" {
 		t.Error(got)
 	}
-	if _, _, _, err := c.leader.Explain(999); !isRefusal(err, fsm.NotFound) {
+	if _, _, _, err := c.explain(999); !isRefusal(err, fsm.NotFound) {
 		t.Errorf("a job that never was: %v", err)
 	}
 }
@@ -226,8 +226,7 @@ func TestNewPoolLoadsClientLimits(t *testing.T) {
 	h := workerHello("w", 2)
 	h.Pool = "new"
 	c.connect(h).awaitGrant()
-	c.awaitLoopRound()
-	if _, why, _, err := c.leader.Explain(jobs[1]); err != nil || why != "client ci has reached its limit of 1 running job in this pool" {
+	if _, why, _, err := c.explain(jobs[1]); err != nil || why != "client ci has reached its limit of 1 running job in this pool" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 }

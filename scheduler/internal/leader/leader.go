@@ -172,6 +172,25 @@ func (l *Leader) Worker(pool, name string) (found *pb.Worker) {
 	return found
 }
 
+// AwaitPlanner returns once the planners have seen every command that this node had applied at the
+// call. Until then Explain, ShowPool, ShowWorker and Workers may describe an earlier state.
+func (l *Leader) AwaitPlanner(ctx context.Context) error {
+	t, err := l.currentTerm()
+	if err != nil {
+		return err
+	}
+	caughtUp := make(chan struct{})
+	t.results.add(proposalResult{caughtUp: caughtUp})
+	select {
+	case <-caughtUp:
+		return nil
+	case <-t.leadership.Done():
+		return errLeadershipLost
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
 // Explain says why a job waits, or where it runs, and how many jobs are ahead of
 // it. For an unknown job the error is a *fsm.Refusal.
 func (l *Leader) Explain(id fsm.JobID) (ahead int, why string, details []string, err error) {

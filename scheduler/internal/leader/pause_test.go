@@ -40,7 +40,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 		} else {
 			release(false)
 		}
-		if _, why, _, err := c.leader.Explain(waits); err != nil || why != `the only suitable worker, "w", is paused by an operator: new disk` {
+		if _, why, _, err := c.explain(waits); err != nil || why != `the only suitable worker, "w", is paused by an operator: new disk` {
 			t.Errorf("%s: explained as %q, %v", when, why, err)
 		}
 		if shown := c.leader.Workers("p")[0]; shown.State != "paused" || shown.Pause.GetReason() != "new disk" {
@@ -77,8 +77,7 @@ func TestPausedPoolStartsNothing(t *testing.T) {
 	for range 2 {
 		jobs = append(jobs, c.submit(&pb.JobSpec{}))
 	}
-	c.awaitLoopRound()
-	if _, why, _, err := c.leader.Explain(jobs[0]); err != nil || why != "its pool is paused by an operator: moving house" {
+	if _, why, _, err := c.explain(jobs[0]); err != nil || why != "its pool is paused by an operator: moving house" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 	for _, id := range jobs {

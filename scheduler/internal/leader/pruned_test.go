@@ -38,8 +38,7 @@ func TestPrunedHintsAreForgotten(t *testing.T) {
 	}
 	w.hangUp()
 	id := c.submit(&pb.JobSpec{CacheHint: "h"})
-	c.awaitLoopRound()
-	if _, _, details, err := c.leader.Explain(id); err != nil || !slices.Contains(details, `no worker has a cache for its hint "h"`) {
+	if _, _, details, err := c.explain(id); err != nil || !slices.Contains(details, `no worker has a cache for its hint "h"`) {
 		t.Errorf("explained with %q, %v", details, err)
 	}
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // proposalResult tells the loop how a proposal ended: a grant, a submit with a suggestion, a Tick, the
-// revocation of a lease, or a NoteBegun.
+// revocation of a lease, or a NoteBegun. It also carries the calls of AwaitPlanner.
 type proposalResult struct {
 	pool            *pool
 	job             fsm.JobID
@@ -18,6 +18,7 @@ type proposalResult struct {
 	ticked          bool
 	revokeFailed    fsm.LeaseID   // a lease whose revocation must be retried
 	noteBegunFailed []fsm.LeaseID // leases that must be recorded as begun again
+	caughtUp        chan struct{} // closed once the earlier events are handled
 }
 
 // resultQueue carries proposal results from the committing goroutine to the loop.

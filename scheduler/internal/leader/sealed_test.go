@@ -32,7 +32,7 @@ func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 	if g := other.awaitGrant(); g.Job != uint64(plain) || g.Sealed != nil {
 		t.Fatalf("granted %v, want job %d", g, plain)
 	}
-	if _, why, _, err := c.leader.Explain(waits); err != nil || why != "no connected worker of the pool has key k2, which the job's secrets are encrypted to" {
+	if _, why, _, err := c.explain(waits); err != nil || why != "no connected worker of the pool has key k2, which the job's secrets are encrypted to" {
 		t.Errorf("explained as %q, %v", why, err)
 	}
 	if g := holds("holder", "k1", "k2").awaitGrant(); g.Job != uint64(waits) || string(g.Sealed) != "box" {
