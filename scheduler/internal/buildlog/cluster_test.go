@@ -66,6 +66,7 @@ type node struct {
 	full    atomic.Bool             // its store takes nothing
 	put     atomic.Pointer[func()]  // called once, after its store has taken something
 	mute    atomic.Bool             // it takes questions for logs and never answers
+	misses  atomic.Int32            // how many of the next calls of LogStatus fail
 	behind  atomic.Pointer[Service] // answers questions for logs in its place, from an older state
 	yielded atomic.Int32            // how often it wanted to transfer its leadership
 
@@ -143,6 +144,8 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 	pb.RegisterWorkerServiceServer(n.server, face)
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
+	c.mu.Lock() // the node sees the members only once it is one of them
+	defer c.mu.Unlock()
 	wg.Go(func() { n.server.Serve(listener) })
 	wg.Go(func() { n.Run(ctx) })
 	wg.Go(func() { store.Run(ctx) })
@@ -155,8 +158,6 @@ func (c *cluster) start(id raftnode.NodeID, dir string) *node {
 			c.t.Errorf("close the store of %s: %v", id, err)
 		}
 	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	c.nodes[id] = n
 	c.members = slices.DeleteFunc(c.members, func(m raftnode.Member) bool { return m.ID == id })
 	c.members = append(c.members, raftnode.Member{Peer: raftnode.Peer{ID: id, Name: string(id), Address: n.address}, Voter: true})
@@ -260,7 +261,10 @@ func (d *dialed) Conn(id string) (grpc.ClientConnInterface, error) {
 			return conn, nil
 		}
 		conn, err := grpc.NewClient("passthrough:///"+m.Address, grpc.WithTransportCredentials(insecure.NewCredentials()),
-			grpc.WithConnectParams(grpc.ConnectParams{Backoff: backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 100 * time.Millisecond, Multiplier: 1.5}}))
+			grpc.WithConnectParams(grpc.ConnectParams{
+				Backoff:           backoff.Config{BaseDelay: 20 * time.Millisecond, MaxDelay: 100 * time.Millisecond, Multiplier: 1.5},
+				MinConnectTimeout: 30 * time.Second, // otherwise a handshake gets only as long as the back-off
+			}))
 		if err == nil {
 			d.conns[m.Address] = conn
 		}
@@ -294,6 +298,9 @@ func (f *face) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer
 }
 
 func (f *face) LogStatus(ctx context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {
+	if f.n.misses.Add(-1) >= 0 {
+		return nil, errors.New("missed")
+	}
 	return f.n.Service.LogStatus(ctx, req)
 }
 

@@ -25,7 +25,7 @@ const (
 	// refillPace is the rate, in bytes a second, at which a node copies its missing logs: fast, but
 	// with bandwidth left for Raft on a gigabit network.
 	refillPace     = 80 << 20
-	refillTries    = 5    // of a log that a node says it has and does not send, before it counts as away
+	refillTries    = 5    // of a node that does not answer, or does not send a log, before it counts as away
 	refillPage     = 4000 // logs asked for at a time
 	refillPause    = 200 * time.Millisecond
 	maxRefillPause = 5 * time.Second // at most, between two rounds
@@ -33,7 +33,7 @@ const (
 
 // Missing counts the build logs that a node should have and still lacks.
 type Missing struct {
-	Counted bool // the numbers are known
+	Counted bool // the numbers are known: every node has answered, or counts as away
 	Logs    int  // available on other nodes, and being copied
 	Away    int  // unavailable: the nodes that may have them do not answer
 }
@@ -98,12 +98,18 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		return err
 	}
 	failures := make(map[store.Key]int)
+	silentRounds, hadAll := 0, false
 	for wait, began, first := refillPause, time.Now(), 0; ; {
-		gaps, away := s.findGaps(ctx)
+		gaps, away, silent := s.findGaps(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		now := Missing{Counted: true, Logs: len(gaps), Away: away}
+		// A node that misses one question is not down. If this one were ready now, that one might be
+		// replaced next, with the only copies.
+		if silentRounds++; !silent {
+			silentRounds = 0
+		}
+		now := Missing{Counted: !silent || hadAll || silentRounds >= refillTries, Logs: len(gaps), Away: away}
 		for _, g := range gaps {
 			if failures[g.key] >= refillTries {
 				now.Logs, now.Away = now.Logs-1, now.Away+1
@@ -114,15 +120,17 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		case first == 0 && len(gaps) > 0:
 			first = len(gaps)
 			s.Logger.Warn("copying build logs that this node lacks: do not replace another node until this one is ready", "logs", first)
-		case len(gaps) == 0 && away == 0:
+		case len(gaps) == 0 && away == 0 && now.Counted:
 			if first > 0 {
 				s.Logger.Info("this node has all its build logs again", "logs", first, "took", time.Since(began).Round(time.Millisecond))
 			}
 			return nil
 		}
-		if s.copyHere(ctx, gaps, failures) > 0 {
+		copied := s.copyHere(ctx, gaps, failures)
+		if copied > 0 {
 			wait = refillPause
 		}
+		hadAll = hadAll || !silent && copied == len(gaps)
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
@@ -143,8 +151,9 @@ func (s *Service) awaitCatchUp(ctx context.Context) error {
 }
 
 // findGaps finds the logs that this node lacks, and which nodes have them. away counts the logs
-// that only nodes that do not answer may have. A log that no node has is not a gap.
-func (s *Service) findGaps(ctx context.Context) (found []gap, away int) {
+// that only nodes that do not answer may have. A log that no node has is not a gap. silent
+// reports that the result depends on a node that did not answer.
+func (s *Service) findGaps(ctx context.Context) (found []gap, away int, silent bool) {
 	others, quorum := s.otherVoters()
 	for some := range slices.Chunk(s.listMissingLogs(others, quorum), refillPage) {
 		keys := make([]store.Key, len(some))
@@ -152,13 +161,17 @@ func (s *Service) findGaps(ctx context.Context) (found []gap, away int) {
 			keys[i] = g.key
 		}
 		answers := s.queryLogStatuses(ctx, others, keys)
-		_, askNonvoters := s.otherNonvoters(ctx, others, keys)
+		nonvoters, askNonvoters := s.otherNonvoters(ctx, others, keys)
 		for i, g := range some {
 			if g.from = findSources(g.log, s.statLog(g.key).Size, i, answers); len(g.from) >= quorum {
 				continue
 			}
 			if len(g.from) == 0 && g.log != nil {
 				g.from = findSources(g.log, 0, i, askNonvoters())
+				silent = silent || len(g.from) == 0 && len(askNonvoters()) < len(nonvoters)
+			}
+			if len(g.from) == 0 || g.log == nil { // any node may have more of an incomplete log
+				silent = silent || len(answers) < len(others)
 			}
 			switch {
 			case len(g.from) > 0:
@@ -168,7 +181,7 @@ func (s *Service) findGaps(ctx context.Context) (found []gap, away int) {
 			}
 		}
 	}
-	return found, away
+	return found, away, silent
 }
 
 // listMissingLogs lists, oldest first, the logs that this node lacks or has only in part and for which

@@ -48,8 +48,9 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 	for _, r := range [][2]raftnode.NodeID{{"n1", "n4"}, {"n2", "n5"}, {"n3", "n6"}} {
 		c.replaceNode(r[0], r[1])
 		c.awaitRefill(r[1])
-		// If a peer did not answer, the node is ready but warns of the logs that it could not get.
-		eventually(t, string(r[1])+" to lack no log", func() bool { return c.node(r[1]).Missing() == Missing{Counted: true} })
+		if m := c.node(r[1]).Missing(); m != (Missing{Counted: true}) {
+			t.Errorf("%s lacks %+v", r[1], m)
+		}
 	}
 	for _, n := range c.runningNodes() {
 		for id, text := range all {
@@ -57,6 +58,37 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 		}
 		if got, _, err := n.read(t.Context(), readRequest(lost)); err != nil || got != "last words\n" {
 			t.Errorf("%s has %q of the lost worker's log, %v", n.id, got, err)
+		}
+	}
+}
+
+// The other nodes miss a new node's first questions. It is not ready until it has asked again and
+// has their logs, complete or not.
+func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
+	for _, complete := range []bool{true, false} {
+		c, w := selfish(t)
+		const text = "only copy\n"
+		l, id := w.log()
+		write(t, l, text)
+		if complete {
+			end(t, l)
+			c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+			eventually(t, "the log to be complete", func() bool { return c.logInfo(id) != nil })
+		} else {
+			eventually(t, "the leader to have the text", func() bool { return c.node("n1").statLog(keyFor(id)).Size == int64(len(text)) })
+			w.stop()
+			c.propose(&pb.Command{Op: &pb.Command_ExpireLease{ExpireLease: &pb.ExpireLease{Lease: id.Lease, Why: pb.OutcomeKind_OUTCOME_WORKER_LOST}}})
+		}
+		c.node("n1").resign()
+		for _, old := range []raftnode.NodeID{"n2", "n3"} {
+			c.kill(c.node(old))
+			c.remove(old)
+		}
+		c.node("n1").misses.Store(2)
+		c.start("n4", t.TempDir())
+		c.awaitRefill("n4")
+		if got := c.node("n4").stored(keyFor(id)); got != text {
+			t.Errorf("complete %t: the new node is ready with %q, and lacks %+v", complete, got, c.node("n4").Missing())
 		}
 	}
 }
