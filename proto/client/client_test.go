@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -153,14 +154,15 @@ func TestNoQuorumErrorListsNodeReports(t *testing.T) {
 	dead2.server.Stop()
 	var notices []string
 	cl := c.client(t, Options{RetryFor: 2 * time.Second, Notice: func(l string) { notices = append(notices, l) }})
-	began := time.Now()
-	_, err := cl.Submit(t.Context(), &pb.SubmitRequest{})
+	var err error
+	testenv.Within(t, 2*time.Second+explainTimeout, "the error", func() time.Duration {
+		began := time.Now()
+		_, err = cl.Submit(t.Context(), &pb.SubmitRequest{})
+		return time.Since(began)
+	})
 	var down *UnavailableError
 	if !errors.As(err, &down) {
 		t.Fatalf("got %v, want an UnavailableError", err)
-	}
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("it took %v to say so", took)
 	}
 	if down.Reached() != 1 {
 		t.Errorf("reached %d nodes, want one", down.Reached())

@@ -46,6 +46,11 @@ func candidateStatus() (*pb.NodeStatus, error) {
 func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	t.Parallel()
+	testenv.Within(t, 5*time.Second, "the notice", func() time.Duration { return followThroughOutage(t) })
+}
+
+// followThroughOutage returns how long it took until the user was told what the nodes say.
+func followThroughOutage(t *testing.T) (toldAfter time.Duration) {
 	var back atomic.Bool
 	var lines told
 	lost := time.Now()
@@ -68,8 +73,8 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 		},
 	}
 	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
-		if lines.add(line); strings.Contains(line, "The nodes say") && time.Since(lost) > 5*time.Second {
-			t.Errorf("told after %v", time.Since(lost))
+		if lines.add(line); strings.Contains(line, "The nodes say") {
+			toldAfter = time.Since(lost)
 		}
 	}})
 	if _, err := cl.Follow(t.Context(), &pb.WatchRequest{Id: 1}, &story{}); err != nil {
@@ -80,6 +85,7 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 			t.Errorf("%q was told %d times, want %d: %q", part, n, want, lines.lines)
 		}
 	}
+	return toldAfter
 }
 
 // A node without a leader repeatedly reports that a log is paused. The client shows that once, and does not
@@ -95,15 +101,16 @@ func TestPauseDoesNotCountAsProgress(t *testing.T) {
 		<-time.After(time.Second)
 		return noLeader
 	}}
-	notes, began := 0, time.Now()
-	cl := newCluster(t, node).client(t, Options{RetryFor: retryFor, Notice: func(string) {}})
-	err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error { notes++; return nil })
-	if _, down := errors.AsType[*UnavailableError](err); !down || notes != 1 {
-		t.Errorf("%d notes, then %v", notes, err)
-	}
-	if took := time.Since(began); took < retryFor-time.Second || took > retryFor+5*time.Second {
-		t.Errorf("it took %v", took)
-	}
+	testenv.Within(t, retryFor+3*time.Second, "giving up", func() time.Duration {
+		notes, began := 0, time.Now()
+		cl := newCluster(t, node).client(t, Options{RetryFor: retryFor, Notice: func(string) {}})
+		err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error { notes++; return nil })
+		took := time.Since(began)
+		if _, down := errors.AsType[*UnavailableError](err); !down || notes != 1 || took < retryFor-time.Second {
+			t.Errorf("%d notes, then after %v: %v", notes, took, err)
+		}
+		return took
+	})
 }
 
 // A client that knows only some nodes learns from them that there is a leader: reopening a stream does not

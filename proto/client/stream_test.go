@@ -29,18 +29,18 @@ func TestTailLeavesASilentNode(t *testing.T) {
 	next := &fakeNode{readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
 		return s.Send(&pb.LogData{Attempt: 1, Offset: r.Offset, Data: []byte("one two")[r.Offset:], Complete: true})
 	}}
-	var got bytes.Buffer
-	began := time.Now()
-	err := newCluster(t, silent, next).client(t, Options{}).Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error {
-		got.Write(d.Data)
-		return nil
+	testenv.Within(t, silenceTimeout+statusTimeout+time.Second, "the change of node", func() time.Duration {
+		var got bytes.Buffer
+		cl, began := newCluster(t, silent, next).client(t, Options{}), time.Now()
+		err := cl.Tail(t.Context(), &pb.ReadLogRequest{Job: 1, Follow: true}, func(d *pb.LogData) error {
+			got.Write(d.Data)
+			return nil
+		})
+		if err != nil || got.String() != "one two" {
+			t.Errorf("read %q: %v", got.String(), err)
+		}
+		return time.Since(began)
 	})
-	if err != nil || got.String() != "one two" {
-		t.Errorf("read %q: %v", got.String(), err)
-	}
-	if took := time.Since(began); took > 8*time.Second {
-		t.Errorf("it took %v", took)
-	}
 }
 
 // A node that says nothing because there is nothing to say keeps its stream.
