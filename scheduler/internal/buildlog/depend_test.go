@@ -3,7 +3,6 @@
 package buildlog
 
 import (
-	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -28,17 +27,12 @@ func (n *node) dependentLogs(member raftnode.NodeID) *pb.LogCounts {
 
 func TestDependentLogsAreOnlyCopies(t *testing.T) {
 	c, w := startWithoutRecopy(t)
-	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
-	holders := c.logInfo(id).Holders
-	leader, second := c.node("n1"), c.findRunningNode(holders[slices.IndexFunc(holders, func(id string) bool { return id != "n1" })])
+	c.shipToTwoNodes(w)
+	leader, second, third := c.node("n1"), c.node("n2"), c.node("n3")
 	if got := leader.dependentLogs("n1"); proto.Size(got) != 0 {
 		t.Errorf("with two copies: %v", got)
 	}
 	c.kill(second)
-	third := c.node(map[raftnode.NodeID]raftnode.NodeID{"n2": "n3", "n3": "n2"}[second.id])
-	if err := third.disk.Drop(keyFor(id)); err != nil {
-		t.Fatal(err)
-	}
 	for member, want := range map[raftnode.NodeID]uint32{"n1": 1, second.id: 0, third.id: 0} {
 		if got := leader.dependentLogs(member); got.OnlyCopies != want {
 			t.Errorf("with %s down, %s has %v", second.id, member, got)

@@ -60,11 +60,14 @@ func TestHoldersThatAreDown(t *testing.T) {
 	}
 	t.Logf("after %v: %s", time.Since(begun), last.IncompleteWhy)
 
-	x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n5")} })
-	begun = time.Now()
-	if err := <-x.done; err != nil || !strings.Contains(x.message().GetIncompleteWhy(), "do not answer") || time.Since(begun) > 15*time.Second {
-		t.Errorf("who follows it hears, after %v: %v, %v", time.Since(begun), x.message(), err)
-	}
+	testenv.Within(t, 15*time.Second, "the answer to a follower", func() time.Duration {
+		begun := time.Now()
+		x := followLog(t.Context(), id, func() []*node { return []*node{c.node("n5")} })
+		if err := <-x.done; err != nil || !strings.Contains(x.message().GetIncompleteWhy(), "do not answer") {
+			t.Errorf("a follower gets %v, %v", x.message(), err)
+		}
+		return time.Since(begun)
+	})
 	c.start(away[0], dirs[0])
 	c.node("n5").readComplete(fsm.JobID(id.Job), 1, "kept\n")
 }

@@ -221,11 +221,15 @@ func TestNoLeader(t *testing.T) {
 	c, w := startCluster(t, "n1", "n2", "n3")
 	_, id := w.beginLog()
 	c.kill(c.node("n1"))
-	begun := time.Now()
-	_, _, err := c.node("n2").read(t.Context(), readRequest(id))
-	if took := time.Since(begun); refusalKind(err) != "unavailable" || took < readWait || took > followWait {
-		t.Errorf("without a leader, after %v: %v", took, err)
-	}
+	testenv.Within(t, followWait, "a read without a leader", func() time.Duration {
+		begun := time.Now()
+		_, _, err := c.node("n2").read(t.Context(), readRequest(id))
+		took := time.Since(begun)
+		if refusalKind(err) != "unavailable" || took < readWait {
+			t.Errorf("without a leader, after %v: %v", took, err)
+		}
+		return took
+	})
 }
 
 func TestPassedOnReadGoesNoFurther(t *testing.T) {
@@ -269,10 +273,9 @@ func TestReadPassesASilentHolderOver(t *testing.T) {
 	writeLog(t, l, want)
 	endLog(t, l)
 	log := c.awaitCompleteLog(id)
-	n4 := c.start("n4", t.TempDir())
-	c.findRunningNode(log.Holders[0]).mute.Store(true)
+	c.findRunningNode(log.Holders[0]).mute.Store(true) // before the new node can copy the log from there
 	began := time.Now()
-	n4.readComplete(fsm.JobID(id.Job), 1, want)
+	c.start("n4", t.TempDir()).readComplete(fsm.JobID(id.Job), 1, want)
 	if took := time.Since(began); took < readStallTimeout {
 		t.Errorf("it took %v: nobody has waited for %s, which is silent", took, log.Holders[0])
 	}

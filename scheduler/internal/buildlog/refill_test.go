@@ -3,7 +3,6 @@
 package buildlog
 
 import (
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +24,18 @@ func startWithoutRecopy(t *testing.T) (*cluster, *worker) {
 	c.createPoolAndWorker(nil)
 	c.makeLeader("n1")
 	return c, c.startShipping(spool.Memory(room))
+}
+
+// shipToTwoNodes completes a log that n1 and n2 have, and n3 does not. A node that runs meanwhile may get a
+// third copy at any time.
+func (c *cluster) shipToTwoNodes(w *worker) spool.ID {
+	c.t.Helper()
+	n3 := c.node("n3")
+	c.kill(n3)
+	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
+	c.start("n3", n3.dir)
+	c.awaitRefill("n3")
+	return id
 }
 
 func (c *cluster) awaitRefill(id raftnode.NodeID) {
@@ -66,12 +77,12 @@ func TestDisksReplacedAsSoonAsTheLastNodeIsComplete(t *testing.T) {
 // has their logs, complete or not.
 func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 	for _, complete := range []bool{true, false} {
-		c, w := selfish(t)
+		c, w := startWithoutRecopy(t)
 		const text = "only copy\n"
-		l, id := w.log()
-		write(t, l, text)
+		l, id := w.beginLog()
+		writeLog(t, l, text)
 		if complete {
-			end(t, l)
+			endLog(t, l)
 			c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 			eventually(t, "the log to be complete", func() bool { return c.logInfo(id) != nil })
 		} else {
@@ -142,15 +153,9 @@ func TestLogsThatCannotBeHad(t *testing.T) {
 
 func TestOnlyOn(t *testing.T) {
 	c, w := startWithoutRecopy(t)
-	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
-	holders := c.logInfo(id).Holders
-	keeps, goes := c.findRunningNode(holders[0]), c.findRunningNode(holders[1])
+	c.shipToTwoNodes(w)
+	keeps, goes := c.node("n1"), c.node("n2")
 	for _, n := range c.runningNodes() {
-		if !slices.Contains(holders, string(n.id)) {
-			if err := n.disk.Drop(keyFor(id)); err != nil {
-				t.Fatal(err)
-			}
-		}
 		if lost := n.OnlyOn(t.Context(), string(keeps.id)); lost != 0 {
 			t.Errorf("with two holders %d are only on %s", lost, keeps.id)
 		}

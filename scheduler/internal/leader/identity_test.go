@@ -191,9 +191,9 @@ func TestWorkersList(t *testing.T) {
 	frozen.freeze(true)
 	want := map[string]string{"relayed": "ready", "draining": "draining", "frozen": "silent", "gone": "disconnected"}
 	var list []*pb.Worker
-	c.eventually("one is silent", func() bool {
+	c.eventually("one is silent, and only that one", func() bool {
 		list = c.leader.Workers("")
-		return slices.ContainsFunc(list, func(w *pb.Worker) bool { return w.Name == "frozen" && w.State == "silent" })
+		return !slices.ContainsFunc(list, func(w *pb.Worker) bool { return (w.Name == "frozen") != (w.State == "silent") })
 	})
 	for _, w := range list {
 		if w.State != want[w.Name] || w.Connected != (w.Name != "gone") || w.LastHeardMsAgo == 0 || (w.RelayedBy == "n2") != (w.Name == "relayed") {
