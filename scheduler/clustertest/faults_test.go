@@ -86,6 +86,9 @@ func onEachStore(t *testing.T, test func(*testing.T, *Cluster)) {
 	}
 }
 
+// missedLeaders counts how often a follower has started an election because it no longer heard a leader.
+func (c *Cluster) missedLeaders() int { return strings.Count(c.Log(), "heartbeat timeout reached") }
+
 func TestLeaderCrashes(t *testing.T) {
 	onEachStore(t, func(t *testing.T, c *Cluster) {
 		runWorkload(t, c, 400, func() {
@@ -96,24 +99,24 @@ func TestLeaderCrashes(t *testing.T) {
 				leader.Start()
 			}
 		}).onlyAttempts()
+		if c.missedLeaders() == 0 {
+			t.Error("no follower has logged that it missed the leader, which TestLeaderStops relies on")
+		}
 	})
 }
 
+// A leader that is told to stop hands over: the next one leads before any follower has missed it.
 func TestLeaderStops(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	runWorkload(t, c, 400, func() {
-		leader := c.Leader()
-		begun := time.Now()
-		go leader.cancel()
-		c.Wait("another leader", func() bool {
-			for _, n := range c.Nodes {
-				if n != leader && n.Leads() {
-					return true
-				}
-			}
-			return false
-		})
-		t.Logf("another node led %v after the leader was told to stop", time.Since(begun).Round(time.Millisecond))
+		leader, followers := c.roles()
+		missed := c.missedLeaders()
+		leader.cancel()
+		c.Wait("another leader", func() bool { return slices.ContainsFunc(followers, (*Node).Leads) })
+		if c.missedLeaders() > missed {
+			t.Error("the next leader came from an ordinary election, not from a handover")
+		}
 		leader.Stop()
 		leader.Start()
 	}).onlyAttempts()

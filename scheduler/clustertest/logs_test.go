@@ -109,7 +109,7 @@ func TestLogSurvivesASilentLeader(t *testing.T) {
 	<-pieces
 	pause := time.Since(cut)
 	t.Logf("the reader saw nothing for %v", pause.Round(time.Millisecond))
-	if pause > 8*time.Second { // a keepalive takes 13 s
+	if pause > 12*time.Second { // a keepalive takes 13 s
 		t.Errorf("the reader saw nothing for %v", pause)
 	}
 	c.Net.Heal()

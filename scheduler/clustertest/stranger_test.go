@@ -39,8 +39,9 @@ func TestAStrangerWaitsForANodeToLead(t *testing.T) {
 	c.must(err)
 	logs, err := pb.NewWorkerServiceClient(conn).ShipLogs(unknown)
 	c.must(err)
-	_, err = pb.NewMembershipClient(conn).Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{})
-	c.must(err) // and the streams came before this call
+	c.Wait("the follower to answer a call that came after the streams", func() bool { // it may not know the capability yet
+		return errorOf(pb.NewMembershipClient(conn).Status(withBearerToken(c.Context(), c.Admin), &pb.StatusRequest{})) == nil
+	})
 
 	c.Transfer(c.Client(c.Admin), next)
 	c.must(session.Send(&pb.WorkerMessage{Hello: &pb.WorkerHello{Pool: "p", Name: "stranger", InstanceKey: bytes.Repeat([]byte("k"), 32), Slots: 1, BootId: "b"}}))
