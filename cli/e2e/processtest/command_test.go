@@ -4,7 +4,9 @@ package processtest
 
 import (
 	"bytes"
+	"fmt"
 	"io"
+	"maps"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -136,7 +138,31 @@ func (c *command) wait() answer {
 // command is then run again. A submit must retry without this help.
 func (w *world) weir(capFile string, args ...string) answer {
 	w.t.Helper()
-	return w.repeatWhile(capFile, args, func(a answer) bool { return foundNoLeader(args, a) })
+	return w.repeatWhile(capFile, args, func(a answer) bool { return w.countRepeat(args, a, foundNoLeader(args, a)) })
+}
+
+// repeatedCommands counts, by test, the commands that were run again because the cluster did not answer.
+var repeatedCommands = struct {
+	sync.Mutex
+	byTest map[string]int
+}{byTest: map[string]int{}}
+
+// countRepeat records a command if it is run again, and returns again.
+func (w *world) countRepeat(args []string, a answer, again bool) bool {
+	if again {
+		w.t.Logf("weir %s is run again after: %s", args[0], a.err)
+		repeatedCommands.Lock()
+		defer repeatedCommands.Unlock()
+		repeatedCommands.byTest[w.t.Name()]++
+	}
+	return again
+}
+
+// printRepeats prints the counts, since repeats can hide needless elections. The report of make test shows these lines.
+func printRepeats() {
+	for _, test := range slices.Sorted(maps.Keys(repeatedCommands.byTest)) {
+		fmt.Printf("note: %s: commands run again because the cluster did not answer: %d\n", test, repeatedCommands.byTest[test])
+	}
 }
 
 func foundNoLeader(args []string, a answer) bool {
@@ -180,7 +206,7 @@ func (w *world) waitForExplanation(job uint64, parts ...string) {
 func (w *world) ok(capFile string, args ...string) string {
 	w.t.Helper()
 	a := w.repeatWhile(capFile, args, func(a answer) bool {
-		return foundNoLeader(args, a) || a.code == 3 && repeatable.MatchString(strings.Join(args, " "))
+		return w.countRepeat(args, a, foundNoLeader(args, a) || a.code == 3 && repeatable.MatchString(strings.Join(args, " ")))
 	})
 	if a.code != 0 {
 		w.t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(args, " "), a.code, a.out, a.err)

@@ -117,12 +117,12 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 		d.fill()
 	}
 	again := w.submitUntilRefused(ci)
-	a := w.refusedCommand(ci)
-	t.Logf("with all disks full a submit ended after %v with exit code %d: %s", a.took.Round(time.Millisecond), a.code, a.err)
+	var a answer
+	testenv.Within(t, 5*time.Second+answerWithin, "a submit that retries for 5 s", func() time.Duration {
+		a = w.refusedCommand(ci)
+		return a.took
+	})
 	w.checkRefused(a, 3, "no space left on device", "Make room on these disks")
-	if a.took > 5*time.Second+answerWithin+crowd {
-		t.Errorf("the submit took %v", a.took)
-	}
 	w.waitUntil("weir status to say why", func() bool { return strings.Contains(w.weir(w.adminAt, "status").out, "no space left on device") })
 	for _, d := range disks {
 		d.freeSpace()

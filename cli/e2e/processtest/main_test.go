@@ -61,5 +61,6 @@ func run(m *testing.M) int {
 		fmt.Fprintln(os.Stderr, "build weir:", err)
 		return 1
 	}
+	defer printRepeats()
 	return m.Run()
 }

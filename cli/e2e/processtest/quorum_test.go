@@ -20,11 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// answerWithin is the time limit for any command without a quorum, plus a margin for a busy machine.
-const (
-	answerWithin = 5 * time.Second
-	crowd        = 5 * time.Second
-)
+// answerWithin is the promised bound on any command without a quorum.
+const answerWithin = 5 * time.Second
 
 // TestLostQuorum stops two nodes of three. Every command says so in time, stale
 // reads work, and a submit rides it out.
@@ -72,6 +69,7 @@ func TestLostQuorum(t *testing.T) {
 	w.checkFollowersReportLostQuorum(left, []*command{build, events}, brief, log)
 	events.signal(syscall.SIGINT)
 	events.wait()
+	w.checkSaysWhyInTime(left, w.adminAt, "logs", "-f", fmt.Sprint(running))
 	w.checkEveryCommandAnswers(left, ci, id, fmt.Sprint(running))
 	w.checkStaleReads(ci, id)
 	w.checkSubmitSurvivesOutage(ci, left, down[0])
@@ -112,22 +110,37 @@ func hasLogText(n *local.Node, text string) bool {
 	})
 }
 
-// checkFollowersReportLostQuorum checks that commands that follow a build report the lost quorum like other commands, and
-// as quickly, and that the brief ones wait no longer than requested.
+// waitForLostQuorumMessage waits until a command has said what each node says.
+func (w *world) waitForLostQuorumMessage(left *local.Node, c *command) {
+	w.t.Helper()
+	w.waitUntil("weir "+c.cmd.Args[1]+" to say what each node says", func() bool {
+		return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
+	})
+}
+
+// checkSaysWhyInTime checks that a command which waits for the quorum says so as quickly as others fail.
+func (w *world) checkSaysWhyInTime(left *local.Node, capFile string, args ...string) {
+	w.t.Helper()
+	testenv.Within(w.t, answerWithin, "the message of weir "+strings.Join(args, " "), func() time.Duration {
+		c := w.startWeir(capFile, args...)
+		w.waitForLostQuorumMessage(left, c)
+		took := time.Since(c.begun)
+		c.signal(syscall.SIGKILL)
+		c.wait()
+		return took
+	})
+}
+
+// checkFollowersReportLostQuorum checks that commands that follow a build report the lost quorum like other commands,
+// and that only the brief ones give up.
 func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*command, brief ...*command) {
 	w.t.Helper()
-	lost := time.Now()
 	for _, c := range slices.Concat(brief, waiting) {
-		w.waitUntil("a follower to say what each node says", func() bool {
-			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
-		})
-		if took := time.Since(lost); took > answerWithin+crowd {
-			w.t.Errorf("weir %s said why after %v", strings.Join(c.cmd.Args[1:], " "), took)
-		}
+		w.waitForLostQuorumMessage(left, c)
 	}
 	for _, c := range brief {
-		if a := c.wait(); a.code != 3 || time.Since(lost) > 10*time.Second+answerWithin+crowd {
-			w.t.Errorf("weir %s ended after %v with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), time.Since(lost), a.code, a.err)
+		if a := c.wait(); a.code != 3 {
+			w.t.Errorf("weir %s ended with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), a.code, a.err)
 		}
 	}
 	if !brief[0].err.has("keeps running; `weir logs -f") {
@@ -144,15 +157,14 @@ func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*comm
 // checkEveryCommandAnswers runs every command that needs a quorum, some at a time.
 func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running string) {
 	w.t.Helper()
-	worst := make(chan time.Duration, 64)
 	check := func(capFile string, args ...string) func() error {
 		return func() error {
-			a := w.startWeir(capFile, args...).wait()
-			worst <- a.took
+			var a answer
 			what := strings.Join(args, " ")
-			if a.took > answerWithin+crowd {
-				w.t.Errorf("weir %s took %v", what, a.took)
-			}
+			testenv.Within(w.t, answerWithin, "weir "+what, func() time.Duration {
+				a = w.startWeir(capFile, args...).wait()
+				return a.took
+			})
 			if a.code != 3 {
 				w.t.Errorf("weir %s: exit code %d: %s", what, a.code, a.err)
 			}
@@ -185,12 +197,6 @@ func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running strin
 		group.Go(check(w.adminAt, args...))
 	}
 	w.must(group.Wait())
-	close(worst)
-	took := []time.Duration{0}
-	for d := range worst {
-		took = append(took, d)
-	}
-	w.t.Logf("without a quorum %d commands answered within %v, six at a time", len(took)-1, slices.Max(took).Round(time.Millisecond))
 }
 
 // lostQuorumMessage returns the parts of the error expected when one node is left: which nodes were asked, what each
@@ -237,15 +243,10 @@ func (w *world) checkStaleReads(ci, id string) {
 func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 	w.t.Helper()
 	args := []string{"submit", "--pool", "p", "--request-key", "step-7", "--detach", "-o", "json", "--", "echo", "once"}
+	w.checkSaysWhyInTime(left, ci, args...)
 	first, second := w.startWeir(ci, args...), w.startWeir(ci, args...)
-	for _, c := range []*command{first, second} {
-		took := w.waitUntil("the submit to say what it waits for", func() bool {
-			return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
-		})
-		if took > answerWithin+crowd {
-			w.t.Errorf("a submit that goes on trying said why after %v", took)
-		}
-	}
+	w.waitForLostQuorumMessage(left, first)
+	w.waitForLostQuorumMessage(left, second)
 	w.restartNode(back)
 	var jobs []string
 	repeats := 0

@@ -1,5 +1,6 @@
-// Report reads the output of go test -json and prints what plain go test would: a line for each package, and
-// the output of failed tests and builds. It ends with the number of skipped tests for each reason, and each
+// Report reads the output of go test -json and prints what plain go test would: a line for each package, the
+// lines of its TestMain that begin with "note: ", and the output of failed tests and builds.
+// It ends with the number of skipped tests for each reason, and each
 // failed test's last messages. It exits with 1 if anything failed, or if no package was tested.
 package main
 
@@ -118,7 +119,8 @@ func (r *report) endPackage(e event, tests map[string][]string) {
 			r.noteCauses(test, tests[test])
 		}
 	} else if len(own) > 0 {
-		own = own[len(own)-1:] // the line with "ok"
+		result := own[len(own)-1] // the line with "ok"
+		own = append(slices.DeleteFunc(own, func(line string) bool { return !strings.HasPrefix(line, "note: ") }), result)
 	}
 	r.printf("%s", strings.Join(own, ""))
 }

@@ -52,3 +52,14 @@ func TestIncompleteStreamFails(t *testing.T) {
 		}
 	}
 }
+
+func TestNotesOfAPassingPackageAreShown(t *testing.T) {
+	const events = `{"Action":"output","Package":"a","Output":"PASS\n"}
+{"Action":"output","Package":"a","Output":"note: 2 repeats\n"}
+{"Action":"output","Package":"a","Output":"ok a\n"}
+{"Action":"pass","Package":"a"}`
+	var out strings.Builder
+	if err := writeReport(&out, strings.NewReader(events)); err != nil || !strings.HasPrefix(out.String(), "note: 2 repeats\nok a\n") {
+		t.Errorf("got %q, %v", out.String(), err)
+	}
+}
