@@ -1,5 +1,8 @@
-# make check: validate compose.yaml, if Compose is installed.
+# make check: check compose.yaml as Compose would, and its commands against weir's flags. It needs no Docker.
+WEIR ?= weir
+
 .PHONY: check
 check:
-	@if docker compose version >/dev/null 2>&1; then docker compose config --quiet && echo "compose: compose.yaml is valid"; \
-	  else echo "compose: not checked: docker compose is not installed"; fi
+	@commands=$$(go -C ../../internal/testenv/testdata/composecheck run . "$(CURDIR)/compose.yaml") && [ -n "$$commands" ] && \
+	  echo "$$commands" | while read -r args; do "$(WEIR)" $$args --help >/dev/null || exit 1; done
+	@echo "compose: compose.yaml is valid, and weir knows its flags"
