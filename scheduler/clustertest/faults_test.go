@@ -110,7 +110,7 @@ func TestLeaderStops(t *testing.T) {
 	t.Parallel()
 	c := Start(t, Options{Change: Steady})
 	runWorkload(t, c, 400, func() {
-		leader, followers := c.roles()
+		leader, followers := c.leaderAndFollowers()
 		missed := c.missedLeaders()
 		leader.cancel()
 		c.Wait("another leader", func() bool { return slices.ContainsFunc(followers, (*Node).Leads) })

@@ -83,7 +83,7 @@ func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 		writeLog(t, l, text)
 		if complete {
 			endLog(t, l)
-			c.finish(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+			c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 			eventually(t, "the log to be complete", func() bool { return c.logInfo(id) != nil })
 		} else {
 			eventually(t, "the leader to have the text", func() bool { return c.node("n1").statLog(keyFor(id)).Size == int64(len(text)) })
@@ -98,7 +98,7 @@ func TestMissedQuestionDoesNotMakeANodeReady(t *testing.T) {
 		c.node("n1").misses.Store(2)
 		c.start("n4", t.TempDir())
 		c.awaitRefill("n4")
-		if got := c.node("n4").stored(keyFor(id)); got != text {
+		if got := c.node("n4").storedLog(keyFor(id)); got != text {
 			t.Errorf("complete %t: the new node is ready with %q, and lacks %+v", complete, got, c.node("n4").Missing())
 		}
 	}
