@@ -9,6 +9,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/phasetext"
 )
 
 func newJob(e *env) *cobra.Command {
@@ -141,6 +142,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 	}
 	if j.Outcome != nil {
 		t.Row("outcome", ui.Outcome(j.Outcome)+ui.Why(j.Outcome))
+	}
+	if phases := lastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
+		t.Row("time", phasetext.Format(phases))
 	}
 	for _, out := range outputLines(j) {
 		t.Row("output", out)

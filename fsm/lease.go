@@ -99,7 +99,11 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	out := a.Outcome
 	if !repeat {
 		out = outcomeOf(c.GetOutcome())
-		s.endAttempt(j, out)
+		phases := Phases("")
+		if s.level >= PhasesLevel {
+			phases = phasesOf(c.GetOutcome())
+		}
+		s.endAttemptWithPhases(j, out, phases)
 	}
 	return Result{
 		Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: out,
@@ -127,11 +131,13 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 
 // endAttempt ends the running attempt and frees the worker's slots. retry.go decides what
 // happens to the job.
-func (s *State) endAttempt(j *Job, out *pb.Outcome) {
+func (s *State) endAttempt(j *Job, out *pb.Outcome) { s.endAttemptWithPhases(j, out, "") }
+
+func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
 	next := cloneJobAndAttempts(j)
 	next.Lease = 0
 	a := next.Last()
-	a.Ended, a.Outcome = s.now, out
+	a.Ended, a.Outcome, a.Phases = s.now, out, phases
 	s.learnDuration(j, a)
 	s.holdConcurrencyKey(next, a)
 	s.adjustUsedSlots(j.Pool, a.Worker, j.Slots, -1)

@@ -48,6 +48,7 @@ const (
 	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to its successor
 
 	BundleLevel = 11 // artifacts, uploaded sources and saved caches
+	PhasesLevel = 11 // attempts record where their time went
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

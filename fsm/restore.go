@@ -286,7 +286,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 		}
 		attempts = append(attempts, Attempt{
 			No: AttemptNo(v.GetNumber()), Lease: LeaseID(v.GetLease()), Worker: v.GetWorker(), Key: &key,
-			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: v.GetOutcome(), Log: v.GetLog(),
+			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: withoutPhases(v.GetOutcome()), Phases: phasesOf(v.GetOutcome()), Log: v.GetLog(),
 			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(),
 		})
 	}

@@ -21,6 +21,9 @@ func shownOutcome(j *Job) *pb.Outcome {
 	case pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
 		return &pb.Outcome{Kind: kind, Message: clipText(noAttemptsLeftMessage(j), MaxReasonLen)}
 	}
+	if last != nil && last.Outcome.GetKind() == j.Outcome.GetKind() {
+		return last.Phases.addTo(j.Outcome)
+	}
 	return j.Outcome
 }
 

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
@@ -35,6 +36,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	w.log.Debug("job granted", "lease", a.lease, "job", task.Job, "attempt", task.Attempt)
 	outcome, err := (*pb.Outcome)(nil), refusal
 	left := ""
+	var phases []*pb.Phase
 	task.CacheLeft = func(name string) { left = name }
 	if e := ticket.Wait(); e != nil {
 		w.StatusChanged()
@@ -42,7 +44,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	}
 	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
-		outcome, err = w.executeJob(a, task, exec)
+		outcome, phases, err = w.executeJob(a, task, exec)
 		stopTimeout()
 	} else {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
@@ -54,20 +56,24 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if hint := task.Spec.GetCacheHint(); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), left)
 	}
+	outcome = proto.CloneOf(outcome) // an executor may return the same one to several attempts
+	outcome.Phases = phases
 	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
 }
 
 // executeJob runs the job and writes its log. An error means that the worker is at fault,
 // not the job.
-func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, error) {
+func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, []*pb.Phase, error) {
 	log, err := w.spool.Create(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt})
 	if err != nil {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
-		return nil, err
+		return nil, nil, err
 	}
 	a.setLog(log)
 	w.session.Started(a.lease)
-	outcome, err := runExecutor(a.ctx, exec, task, log)
+	ctx := phase.Start(a.ctx, time.Since(a.granted))
+	outcome, err := runExecutor(ctx, exec, task, log)
+	phases := phase.Spent(ctx)
 	if err == nil {
 		outcome = keepLongOutput(outcome, log, cmp.Or(task.LogLimit, executor.DefaultLogLimit))
 	}
@@ -81,7 +87,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	if err != nil && !errors.Is(err, context.Cause(a.ctx)) {
 		w.log.Warn("could not run job", "lease", a.lease, "job", task.Job, "error", err)
 	}
-	return outcome, err
+	return outcome, phases, err
 }
 
 // keepLongOutput puts an output that is too long for an outcome at the end of the log, and a

@@ -152,9 +152,10 @@ func (t *attemptTable) closeWhenIdle(why string) bool {
 
 // attempt is what this worker knows of one lease.
 type attempt struct {
-	lease uint64
-	grant *pb.Grant
-	slots int
+	lease   uint64
+	grant   *pb.Grant
+	slots   int
+	granted time.Time
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc // with one of executor's causes
@@ -168,7 +169,7 @@ type attempt struct {
 }
 
 func newAttempt(g *pb.Grant) *attempt {
-	a := &attempt{lease: g.Lease, grant: g, kill: make(chan struct{}), turn: make(chan struct{})}
+	a := &attempt{lease: g.Lease, grant: g, granted: time.Now(), kill: make(chan struct{}), turn: make(chan struct{})}
 	a.ctx, a.cancel = context.WithCancelCause(context.Background())
 	return a
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // executorFunc plays the part of a kind of job.
@@ -167,5 +168,23 @@ func TestEndedAndGrace(t *testing.T) {
 	}
 	if o := Failed("%s", strings.Repeat("é", 2000)); len(o.GetMessage()) > maxMessage || !strings.HasSuffix(o.GetMessage(), "...") {
 		t.Errorf("a long message has %d bytes", len(o.GetMessage()))
+	}
+}
+
+func TestLoggedSaysWhereTheTimeWent(t *testing.T) {
+	for name, want := range map[phase.Name]string{
+		phase.Fetching: "Building on w1\nx\nTime: waiting 3s, fetching 1.5s, running 0s\nJob succeeded\n",
+		phase.Running:  "Building on w1\nx\nJob succeeded\n",
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx := phase.Start(t.Context(), 3*time.Second)
+			end := phase.Begin(ctx, name)
+			time.Sleep(1500 * time.Millisecond)
+			end()
+			var log bytes.Buffer
+			if _, err := Logged(says("x", succeeded, nil), "w1").Run(ctx, Task{}, &log); err != nil || log.String() != want {
+				t.Errorf("log %q, want %q; %v", log.String(), want, err)
+			}
+		})
 	}
 }

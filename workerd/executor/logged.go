@@ -7,14 +7,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/phasetext"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
 // Logged begins a log with the worker's name and ends it with how the attempt
-// went, each on a line of its own.
+// went, each on a line of its own. Before the last line it says where the time went, unless the job
+// only waited and ran: the log of a plain command has nothing but its output between the two lines.
 func Logged(next Executor, worker string) Executor { return logged{next, worker} }
 
 type logged struct {
@@ -28,10 +32,18 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		return nil, fmt.Errorf("write log: %w", err)
 	}
 	outcome, err := e.next.Run(ctx, t, log)
+	if phases := phase.Spent(ctx); slices.ContainsFunc(phases, isWorkersPhase) {
+		_ = log.writeLine("Time: " + phasetext.Format(phases)) // the next line reports a broken log
+	}
 	if logErr := log.writeLine(lastLine(outcome, err)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	return outcome, err
+}
+
+// isWorkersPhase reports whether the worker did something for the job in a phase, such as fetching.
+func isWorkersPhase(p *pb.Phase) bool {
+	return p.Name != string(phase.Waiting) && p.Name != string(phase.Running)
 }
 
 // FirstLine returns the first line of every log.

@@ -47,6 +47,9 @@ func TestCustomJobs(t *testing.T) {
 	defer r.serve()()
 	a = submit("test", "--repo", r.url(), "--commit", r.commit).wait()
 	w.checkOutputHas(a, "\nhello from git\nJob succeeded\n")
+	if line := timeLine.FindString(a.out); !strings.Contains(line, ", checking out ") || !strings.Contains(line, ", running ") {
+		w.t.Errorf("the log does not say where the time went:\n%s", a.out)
+	}
 
 	solver := submit("solve")
 	a = solver.wait()

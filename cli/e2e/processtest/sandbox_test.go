@@ -3,6 +3,7 @@
 package processtest
 
 import (
+	"regexp"
 	"strings"
 	"syscall"
 	"testing"
@@ -64,7 +65,10 @@ func TestSandboxJobs(t *testing.T) {
 // checkOutputHas checks that a text is in the output of a command.
 func (w *world) checkOutputHas(a answer, part string) {
 	w.t.Helper()
-	if !strings.Contains(a.out, part) {
+	if !strings.Contains(timeLine.ReplaceAllString(a.out, "$1"), part) {
 		w.t.Errorf("exit code %d, and it does not say %q:\n%s%s", a.code, part, a.err, a.out)
 	}
 }
+
+// timeLine matches the line of a log that says where the time went, which differs in each run.
+var timeLine = regexp.MustCompile(`(?m)^Time: waiting .*\n(Job )`)

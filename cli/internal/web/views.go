@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/phasetext"
 )
 
 var errBadRequest = errors.New("invalid request")
@@ -84,7 +85,7 @@ var templateFuncs = template.FuncMap{
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},
 	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "spelled": switchNames.Replace,
-	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause,
+	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause, "phases": phasetext.Format,
 }
 
 // outcomeCause explains the outcome of an attempt or a job. It returns "" if the state says it all.

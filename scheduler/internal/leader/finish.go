@@ -57,11 +57,12 @@ func (s *session) ackFinish(lease uint64, r fsm.Result, err error) {
 }
 
 // sanitizeOutcome turns an outcome that workers may not report, or that this release does not know,
-// into a worker error, so that the job does not hang forever.
+// into a worker error, so that the job does not hang forever. It drops phases that the state would not store.
 func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
+		o.Phases = fsm.ValidPhases(o.Phases)
 		return o
 	}
 	return &pb.Outcome{

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Name is a phase as users read it: at most 32 lowercase letters and spaces.
@@ -65,14 +67,8 @@ func Begin(ctx context.Context, name Name) (end func()) {
 	}
 }
 
-// Total is the time of one phase.
-type Total struct {
-	Name       string
-	DurationMs int64
-}
-
 // Spent returns the time of each phase that has begun so far, or nil if ctx has no timer.
-func Spent(ctx context.Context) (phases []Total) {
+func Spent(ctx context.Context) (phases []*pb.Phase) {
 	t, ok := ctx.Value(timerKey{}).(*timer)
 	if !ok {
 		return nil
@@ -82,7 +78,7 @@ func Spent(ctx context.Context) (phases []Total) {
 	t.chargeElapsed()
 	for _, name := range order {
 		if spent, begun := t.spent[name]; begun {
-			phases = append(phases, Total{Name: string(name), DurationMs: spent.Milliseconds()})
+			phases = append(phases, &pb.Phase{Name: string(name), DurationMs: spent.Milliseconds()})
 		}
 	}
 	return phases
