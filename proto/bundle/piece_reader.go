@@ -56,9 +56,11 @@ func (r *Reader) planRange(plan []int, start, end int64) []int {
 func (r *Reader) openPieces(ctx context.Context, plan []int) (*pieceReader, error) {
 	largest := int64(usualPieceBytes)
 	for _, piece := range plan {
-		largest = max(largest, r.manifest.Pieces[piece].PlainBytes, r.manifest.Pieces[piece].StoredBytes)
+		// A piece that does not compress grows a little, which should not cost a slot.
+		largest = max(largest, r.manifest.Pieces[piece].PlainBytes, r.manifest.Pieces[piece].StoredBytes*15/16)
 	}
-	slots := int(max(2, bufferedBytes/largest))
+	// Each slot also holds the stored piece, so there is one fewer than in packing.
+	slots := int(max(2, bufferedBytes/largest-1))
 	decoder, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(slots),
 		zstd.WithDecoderMaxMemory(MaxPieceBytes), zstd.WithDecodeAllCapLimit(true))
 	if err != nil {
