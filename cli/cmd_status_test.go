@@ -148,10 +148,10 @@ func TestStatusComparesKeys(t *testing.T) {
 	}
 	for want, change := range map[string]func(*pb.NodeKeys){
 		"": func(k *pb.NodeKeys) { slices.Reverse(k.CaPins); slices.Reverse(k.GossipKeyIds[1:]) },
-		"n1: it trusts different CAs from n2, n3 (bb instead of aa and bb)":    func(k *pb.NodeKeys) { k.CaPins = k.CaPins[1:] },
-		"n1: its list of revoked certificates differs from that of n2, n3": func(k *pb.NodeKeys) { k.RevokedFingerprint = "r2" },
-		"n1: it has different gossip keys from n2, n3 (k3 and":                 func(k *pb.NodeKeys) { slices.Reverse(k.GossipKeyIds) },
-		"n1: it has different gossip keys from n2, n3 (none instead":           func(k *pb.NodeKeys) { k.GossipKeyIds = nil },
+		"n1: it trusts different CAs from n2, n3 (bb instead of aa and bb)": func(k *pb.NodeKeys) { k.CaPins = k.CaPins[1:] },
+		"n1: its list of revoked certificates differs from that of n2, n3":  func(k *pb.NodeKeys) { k.RevokedFingerprint = "r2" },
+		"n1: it has different gossip keys from n2, n3 (k3 and":              func(k *pb.NodeKeys) { slices.Reverse(k.GossipKeyIds) },
+		"n1: it has different gossip keys from n2, n3 (none instead":        func(k *pb.NodeKeys) { k.GossipKeyIds = nil },
 	} {
 		var nodes []*pb.StatusOfNode
 		for i, keys := range []*pb.NodeKeys{usual(), usual(), usual(), nil, nil, nil} { // most are of an older release
