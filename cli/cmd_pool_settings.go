@@ -44,9 +44,14 @@ func (s setting) flagName() string {
 // defaultsToUnlimited reports whether the default is no limit, in which case 0 means the same.
 func (s setting) defaultsToUnlimited() bool { return s.Default == 0 && s.DefaultIs == "" }
 
+// isCacheSharing reports whether the setting is the switch that has a third value, all.
+func (s setting) isCacheSharing() bool { return s.Field == "share_caches" }
+
 // formatValue formats a value in the flag's syntax.
 func (s setting) formatValue(n int64) string {
 	switch _, unit := s.cutUnit(); {
+	case s.isCacheSharing() && n == int64(pb.CacheSharing_CACHE_SHARING_ALL):
+		return "all"
 	case s.IsSwitch():
 		return onOffWord(pb.Switch(n))
 	case unit == "_ms":
@@ -92,6 +97,8 @@ func (f settingFlag) String() string {
 
 func (f settingFlag) Type() string {
 	switch _, unit := f.cutUnit(); {
+	case f.isCacheSharing():
+		return "on|off|all"
 	case f.IsSwitch():
 		return "on|off"
 	case unit == "_ms":
@@ -105,6 +112,8 @@ func (f settingFlag) Type() string {
 func (f settingFlag) Set(text string) (err error) {
 	var n int64
 	switch _, unit := f.cutUnit(); {
+	case f.isCacheSharing() && strings.EqualFold(text, "all"):
+		n = int64(pb.CacheSharing_CACHE_SHARING_ALL)
 	case f.IsSwitch():
 		var s onOff
 		err = s.Set(text)

@@ -150,6 +150,16 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 		return s.setAutopilot(op.SetAutopilot)
 	case *pb.Command_NoteBackup:
 		return s.noteBackup(op.NoteBackup)
+	case *pb.Command_BeginBundle:
+		return s.beginBundle(op.BeginBundle)
+	case *pb.Command_CommitBundle:
+		return s.commitBundle(op.CommitBundle)
+	case *pb.Command_UseBundle:
+		return s.useBundle(op.UseBundle)
+	case *pb.Command_ClearCaches:
+		return s.clearCaches(op.ClearCaches)
+	case *pb.Command_SetCacheReader:
+		return s.setCacheReader(op.SetCacheReader)
 	default:
 		panic(fmt.Sprintf("fsm: unknown command %T; upgrade this node", op))
 	}
@@ -165,6 +175,7 @@ func (s *State) advanceTime(c *pb.Command) {
 	s.expireWaitLimits()
 	s.forgetKeys()
 	s.dropStaleUpload()
+	s.expireBundles()
 }
 
 func (s *State) emitEvent(e Event) { s.events = append(s.events, e) }

@@ -91,6 +91,10 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "client.set", Pool: a.GetPool(), Target: a.GetClient(), Detail: presentFieldsText(a, "client", "pool")}
 	case *pb.Command_SetCacheGroup:
 		return &pb.Change{Action: "client.set-cache-group", Target: op.SetCacheGroup.GetClient(), Detail: "group=" + op.SetCacheGroup.GetGroup()}
+	case *pb.Command_SetCacheReader:
+		return &pb.Change{Action: "client.set-cache-reader", Target: op.SetCacheReader.GetClient(), Detail: "reads=" + op.SetCacheReader.GetReads()}
+	case *pb.Command_ClearCaches:
+		return &pb.Change{Action: "cache.clear", Pool: op.ClearCaches.GetPool(), Target: op.ClearCaches.GetClient()}
 	case *pb.Command_CreateCapability:
 		return capabilityChange(op.CreateCapability.GetCapability())
 	case *pb.Command_RevokeCapability:

@@ -240,6 +240,14 @@ func (b *builder) finishState() (*State, error) {
 			return nil, fmt.Errorf("share of client %s in pool %s: the client does not exist and has no jobs", h.Client, h.Pool)
 		}
 	}
+	for c := range b.s.clients.values() {
+		if _, ok := b.s.Client(c.ReadsCachesOf); c.ReadsCachesOf != "" && !ok {
+			return nil, fmt.Errorf("client %s reads the caches of %s, which does not exist", c.Name, quote(c.ReadsCachesOf))
+		}
+	}
+	if err := b.s.checkJobFiles(); err != nil {
+		return nil, err
+	}
 	return b.s, nil
 }
 

@@ -27,6 +27,7 @@ func (b *builder) addJob(j *Job) error {
 	b.s.jobs.set(j.ID, j)
 	b.s.addClientJob(j.Client, j.ID)
 	b.s.linkJob(j)
+	b.s.countPins(j, +1)
 	if err := b.linkConcurrency(j); err != nil {
 		return err
 	}

@@ -44,6 +44,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 		}
 	}
 	s.clients.del(client.Name)
+	s.dropClientCaches(client)
 	if s.level >= OwnerLevel {
 		s.dropKeys(client.Name)
 	}

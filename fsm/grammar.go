@@ -307,3 +307,14 @@ func sortedUnique(names []string) []string {
 	slices.Sort(out)
 	return slices.Compact(out)
 }
+
+// Limits of bundles. Pools set the limits on their sizes.
+const (
+	MaxInputs       = 64       // of a job
+	MaxPieces       = 8192     // of a bundle
+	MaxPieceBytes   = 17 << 20 // as stored
+	MaxCacheNameLen = 1 << 10
+	MaxBundles      = 1_000_000 // of a client in a pool
+	MaxUploadBytes  = 100 << 30 // the most that a pool may allow in one bundle
+	MaxUploadFiles  = 2_000_000
+)

@@ -38,6 +38,10 @@ func (s *State) rebuildFromRecords() (*State, error) {
 		func() error { return addAll(s.keys.all(), withCopy(b.addRequestKey)) },
 		func() error { return addAll(s.costs.all(), withCopy(b.addCost)) },
 		func() error { return addAll(s.changes.values(), b.addAuditEntry) },
+		func() error {
+			return addAll(s.bundles.values(), func(r *Bundle) error { return b.addBundle(r.Bundle) })
+		},
+		func() error { return addAll(s.cleared.all(), b.addCleared) },
 	} {
 		if err := feed(); err != nil {
 			return nil, err
@@ -95,6 +99,10 @@ func (s *State) compareIndexes(f *State) error {
 		})},
 		{"leases that hold keys", samePairs(s.holds.all(), f.holds.all())},
 		{"request keys by client", samePairs(s.keyCounts.all(), f.keyCounts.all())},
+		{"bundles by key", sameItems(s.bundlesByKey.all(), f.bundlesByKey.all(), equalTo[Bundle])},
+		{"bundles by expiry", sameItems(s.bundlesByExpiry.all(), f.bundlesByExpiry.all(), equalTo[Bundle])},
+		{"pins of bundles", samePairs(s.pins.all(), f.pins.all())},
+		{"use of storage", samePairs(s.storageUse.all(), f.storageUse.all()) && s.nodeStorage == f.nodeStorage},
 	} {
 		if !c.same {
 			return fmt.Errorf("an index does not match the records: %s", c.what)

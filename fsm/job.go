@@ -22,7 +22,11 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	if r != nil {
 		return Result{Refusal: r}
 	}
+	if j.Files, r = s.findJobFiles(c); r != nil {
+		return Result{Refusal: r}
+	}
 	s.acceptJob(j, p, client, c.GetSlidingHour())
+	s.countPins(j, +1)
 	s.rememberKey(j, c.GetKey())
 	if to := c.GetGrantTo(); to != "" {
 		if w, r := s.checkGrant(j, to, c.GetLeashMs()); r == nil {
@@ -158,14 +162,15 @@ func (s *State) cancelJob(c *pb.CancelJob) Result {
 	}
 }
 
-// finishJob records a job's outcome and removes its secrets. next is a copy of j.
+// finishJob records a job's outcome, and gives up its secrets and inputs. next is a copy of j.
 func (s *State) finishJob(j, next *Job, out *pb.Outcome) {
 	next.State = pb.JobState_JOB_STATE_SETTLED
 	next.Outcome = out
 	next.Settled = s.now
 	next.NotBefore = 0
-	next.Sealed = nil
+	next.Sealed, next.Files = nil, nil
 	s.storeJob(j, next)
+	s.countPins(j, -1)
 	s.emitEvent(Event{Kind: JobSettled, Job: j.ID, Pool: j.Pool, Client: j.Client, Worker: j.Worker(), Outcome: out.GetKind()})
 }
 

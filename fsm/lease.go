@@ -146,6 +146,7 @@ func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
 		Client: j.Client, Outcome: out.GetKind(),
 	})
 	s.afterAttempt(j, next, out)
+	s.settleArtifacts(next, a)
 }
 
 // heldAttempt returns the attempt of a lease, if the holder is the worker that got it.

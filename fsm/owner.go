@@ -15,14 +15,21 @@ func (c *Client) Owns(j *Job) bool { return j.Client == c.Name && j.ID >= c.Firs
 // share with nobody.
 func (s *State) CacheScope(j *Job) string {
 	c, ok := s.Client(j.Client)
-	switch {
-	case !ok || !c.Owns(j):
+	if !ok || !c.Owns(j) {
 		return "job/" + j.ID.String()
-	case c.CacheGroup != "":
+	}
+	return c.CacheScope()
+}
+
+// CacheScope returns the scope of the client's jobs.
+func (c *Client) CacheScope() string {
+	if c.CacheGroup != "" {
 		return "group/" + c.CacheGroup
 	}
-	return fmt.Sprintf("client/%s/%d", c.Name, c.FirstJob)
+	return c.ownCacheScope()
 }
+
+func (c *Client) ownCacheScope() string { return fmt.Sprintf("client/%s/%d", c.Name, c.FirstJob) }
 
 // setCacheGroup changes a client's cache group for later attempts.
 func (s *State) setCacheGroup(c *pb.SetCacheGroup) Result {

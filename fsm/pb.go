@@ -27,7 +27,7 @@ func fillJob(m *pb.Job, j *Job) {
 	m.SubmittedMs, m.SettledMs, m.NotBeforeMs, m.FairStartMs = j.Submitted, j.Settled, j.NotBefore, j.FairStart
 	m.CancelRequested = j.Cancel != nil
 	m.CacheHint, m.Urgent, m.Slots = j.Hint, j.Urgent, j.Slots
-	m.Concurrency, m.Priority = concurrencyPB(j), j.Priority
+	m.Concurrency, m.Priority, m.Artifacts = concurrencyPB(j), j.Priority, j.Artifacts()
 	m.Attempts = nil
 	for i := range j.Attempts {
 		m.Attempts = append(m.Attempts, attemptPB(&j.Attempts[i]))
@@ -63,6 +63,7 @@ func ClientPB(c *Client) *pb.Client {
 	return &pb.Client{
 		Name: c.Name, Rate: c.Rate, CreatedMs: c.Created, MaxRunning: int64(c.MaxRunning), MaxQueued: int64(c.MaxQueued),
 		MaxUrgentPerHour: c.MaxUrgentPerHour, Pools: allowancesPB(c.Pools), CacheGroup: c.CacheGroup, FirstJob: uint64(c.FirstJob),
+		ReadsCachesOf: c.ReadsCachesOf,
 	}
 }
 

@@ -74,6 +74,7 @@ func (s *State) updatePool(c *pb.UpdatePool) Result {
 
 func (s *State) setPool(p *Pool) {
 	s.pools.set(p.Name, p)
+	s.updatePoolBundles(p.Name)
 	s.emitEvent(Event{Kind: PoolChanged, Pool: p.Name})
 }
 
@@ -101,6 +102,7 @@ func (s *State) deletePool(c *pb.DeletePool) Result {
 	}
 	s.dropCosts(p.Name)
 	s.dropAllowances(p.Name)
+	s.dropPoolFiles(p.Name)
 	left, _ := s.pools.get(p.Name)
 	gone := *left
 	gone.deleted = true

@@ -52,7 +52,7 @@ func recordLog(t *testing.T, seed uint64, commands int) (log [][]byte, results [
 	t.Helper()
 	s, g := fsm.New(), fsmtest.NewGenerator(seed)
 	for range commands {
-		data, err := proto.Marshal(g.Next(s))
+		data, err := proto.Marshal(g.NextWithBundles(s))
 		if err != nil {
 			t.Fatal(err)
 		}

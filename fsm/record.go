@@ -49,6 +49,7 @@ type Job struct {
 	Cancel    *Cancellation // set if it was cancelled while it ran
 	Settled   int64
 	Outcome   *pb.Outcome // set once it is finished
+	Files     *JobFiles   // nil: it has no source, inputs or artifacts
 }
 
 // Submission holds the values that a job was submitted with.
@@ -196,6 +197,8 @@ type Client struct {
 
 	CacheGroup string // clients with the same group share caches; empty: it shares with nobody
 	FirstJob   JobID  // earlier jobs with its name belong to a removed client; 0: there are none
+
+	ReadsCachesOf string // a client whose caches it may read; empty: none
 }
 
 // Share is a client's part of a pool.

@@ -179,6 +179,11 @@ func (d *decoder) addRecord(m *pb.SnapshotRecord) error {
 		return d.addInSection(10, func() error { return d.b.addAuditEntry(r.Change) })
 	case *pb.SnapshotRecord_Staged:
 		return d.addInSection(11, func() error { return d.b.addStagedPart(r.Staged) })
+	case *pb.SnapshotRecord_Bundle:
+		return d.addInSection(12, func() error { return d.b.addBundle(r.Bundle) })
+	case *pb.SnapshotRecord_Cleared:
+		c := clearedCaches{r.Cleared.GetPool(), r.Cleared.GetCacheScope(), LeaseID(r.Cleared.GetLease())}
+		return d.addInSection(13, func() error { return d.b.addCleared(c) })
 	default:
 		return errors.New("unknown kind of record; upgrade this node")
 	}
@@ -257,6 +262,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 		ID: JobID(v.GetId()), Pool: v.GetPool(), Urgent: v.GetUrgent(), Sealed: m.GetSealed(), State: v.GetState(),
 		FairStart: v.GetFairStartMs(), Charge: m.GetCostMs(), ChargedTo: m.GetChargedToMs(), NotBefore: v.GetNotBeforeMs(),
 		Lease: LeaseID(m.GetLease()), Failures: m.GetFailures(), Attempts: attempts, Settled: v.GetSettledMs(), Outcome: v.GetOutcome(),
+		Files: jobFilesOf(m),
 		Submission: &Submission{
 			Client: v.GetClient(), Spec: m.GetSpec(), SpecSHA256: sum,
 			RequestKey: m.GetRequestKey(), Hint: v.GetCacheHint(),
@@ -304,7 +310,7 @@ func poolOf(m *pb.PoolRecord) *Pool {
 }
 
 func clientOf(m *pb.Client) *Client {
-	return &Client{Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), CacheGroup: m.GetCacheGroup(), FirstJob: JobID(m.GetFirstJob()), Allowance: Allowance{
+	return &Client{Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), CacheGroup: m.GetCacheGroup(), ReadsCachesOf: m.GetReadsCachesOf(), FirstJob: JobID(m.GetFirstJob()), Allowance: Allowance{
 		Rate: m.GetRate(), MaxQueued: int(m.GetMaxQueued()), MaxRunning: int(m.GetMaxRunning()), MaxUrgentPerHour: m.GetMaxUrgentPerHour(),
 	}}
 }

@@ -16,7 +16,7 @@ type Result struct {
 	Lease    LeaseID
 	Attempt  AttemptNo
 	Worker   string
-	ID       string      // of the capability
+	ID       string      // of the capability or the bundle
 	Repeat   bool        // the command was applied before, with this result
 	Recorded bool        // FinishAttempt: the attempt has this lease's own outcome
 	Outcome  *pb.Outcome // recorded for the attempt or the job

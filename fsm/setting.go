@@ -93,6 +93,26 @@ var Settings = []Setting{
 		Help: "`time` to keep finished jobs",
 	},
 	{
+		Field: "max_upload_bytes", Section: "Files", Default: 20 << 30, Max: MaxUploadBytes, Level: BundleLevel,
+		Help: "largest `size` of a job's artifacts, its uploaded directory, or one saved cache",
+	},
+	{
+		Field: "max_upload_files", Section: "Files", Default: 1_000_000, Max: MaxUploadFiles, Level: BundleLevel,
+		Help: "most `files` in each of these",
+	},
+	{
+		Field: "max_stored_per_client_bytes", Section: "Files", Default: 200 << 30, Max: 1 << 50, Level: BundleLevel,
+		Help: "largest `size` of all files that one client stores, compressed",
+	},
+	{
+		Field: "keep_files_for_ms", Section: "Files", Default: 14 * 24 * 3600 * 1000, Max: MaxDuration * 10, Level: BundleLevel,
+		Help: "`time` to keep artifacts, and saved caches that no job uses",
+	},
+	{
+		Field: "share_caches", Section: "Files", Default: on, Max: int64(pb.CacheSharing_CACHE_SHARING_ALL), Level: BundleLevel,
+		Help: "save the directories of --cache for the pool's other workers; with all, the caches of OBuilder specs too",
+	},
+	{
 		Field: "cached_cost_ms", Section: "Choosing workers", Default: 10_000, Max: MaxDuration,
 		Help: "estimated `time` of a job on a worker with its cache",
 	},

@@ -33,6 +33,7 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 	for _, p := range s.stagedUpload().parts {
 		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Staged{Staged: p}})
 	}
+	s.writeBundles(e)
 	if e.err == nil {
 		e.err = e.w.Flush()
 	}
@@ -44,7 +45,8 @@ func (s *State) WriteTo(w io.Writer) (int64, error) {
 
 func (s *State) snapshotHeader() *pb.SnapshotHeader {
 	records := s.pools.len() + s.clients.len() + s.shares.len() + s.caps.len() + s.workers.len() +
-		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts)
+		s.hints.len() + s.jobs.len() + s.keys.len() + s.costs.len() + s.changes.len() + len(s.stagedUpload().parts) +
+		s.bundles.len() + s.cleared.len()
 	return &pb.SnapshotHeader{
 		Version: snapshotVersion, FeatureLevel: s.level, NowMs: s.now, LastJob: uint64(s.lastJob), SkippedJobs: s.skipped,
 		Epoch: s.epoch, LastLease: s.lastLease, LastCapability: s.lastCap, AdminMade: s.adminMade,
@@ -107,6 +109,10 @@ func (s *State) writeJobs(e *encoder) {
 			m.AttemptKeys = append(m.AttemptKeys, j.Attempts[i].Key[:])
 		}
 		m.WaitLimitMs, m.RetryExitCodes, m.ChargedToMs = j.WaitLimit, j.RetryExits, j.ChargedTo
+		m.SourceBundle, m.InputBundles = "", nil
+		if j.Files != nil {
+			m.SourceBundle, m.InputBundles = j.Files.Source, j.Files.Inputs
+		}
 		m.CancelReason = ""
 		if j.Cancel != nil {
 			m.CancelReason = j.Cancel.Reason
@@ -132,6 +138,17 @@ func (s *State) writeCosts(e *encoder) {
 		m.Pool, m.Client, m.Hint, m.Plain = c.Pool, c.Client, c.Hint, c.Plain
 		m.CachedMs, m.UncachedMs, m.UsedMs = c.Cached, c.Uncached, c.Used
 		e.writeRecord(record)
+	}
+}
+
+func (s *State) writeBundles(e *encoder) {
+	for b := range s.bundles.values() {
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Bundle{Bundle: b.Bundle}})
+	}
+	for c := range s.cleared.all() {
+		e.writeRecord(&pb.SnapshotRecord{Record: &pb.SnapshotRecord_Cleared{Cleared: &pb.ClearedRecord{
+			Pool: c.pool, CacheScope: c.scope, Lease: uint64(c.lease),
+		}}})
 	}
 }
 

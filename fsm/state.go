@@ -35,6 +35,8 @@ type State struct {
 	keys    table[*requestKey]
 	costs   table[*Cost]
 	changes dict[uint64, *pb.Change] // the audit, by number
+	bundles dict[string, *Bundle]
+	cleared table[clearedCaches]
 
 	// The fields below are derived from those above. Restore builds them again.
 
@@ -56,6 +58,12 @@ type State struct {
 	keyCounts     dict[string, int]        // by client
 	concurrency   table[*ConcurrencyLimit] // by pool and concurrency key
 	holds         dict[LeaseID, JobID]     // attempts that keep their concurrency key after their lease has ended
+
+	bundlesByKey    table[*Bundle]
+	bundlesByExpiry table[*Bundle]           // those that no job needs
+	pins            dict[string, int]        // by bundle: how often unfinished jobs name it
+	storageUse      dict[string, StorageUse] // by pool and client
+	nodeStorage     StorageUse
 
 	batch   uint64     // number of the current batch; see Begin
 	probe   lookupKeys // keys of Apply's lookups
@@ -129,6 +137,13 @@ func New() *State {
 		keyCounts:     newDict[string, int](),
 		concurrency:   newTable(concurrencyLess),
 		holds:         newDict[LeaseID, JobID](),
+
+		bundles:         newDict[string, *Bundle](),
+		cleared:         newTable(clearedLess),
+		bundlesByKey:    newTable(bundleKeyLess),
+		bundlesByExpiry: newTable(bundleExpiryLess),
+		pins:            newDict[string, int](),
+		storageUse:      newDict[string, StorageUse](),
 	}
 }
 
@@ -165,6 +180,12 @@ func (s *State) Clone() *State {
 	c.keyCounts = s.keyCounts.copy()
 	c.concurrency = s.concurrency.copy()
 	c.holds = s.holds.copy()
+	c.bundles = s.bundles.copy()
+	c.cleared = s.cleared.copy()
+	c.bundlesByKey = s.bundlesByKey.copy()
+	c.bundlesByExpiry = s.bundlesByExpiry.copy()
+	c.pins = s.pins.copy()
+	c.storageUse = s.storageUse.copy()
 	return &c
 }
 

@@ -22,6 +22,7 @@ func (s *State) trimJobs(c *pb.Trim) Result {
 		s.removeJob(j)
 		p, _ := s.pools.get(j.Pool)
 		s.dropPoolIfEmpty(p)
+		s.releaseArtifacts(j)
 		s.emitEvent(Event{Kind: JobTrimmed, Job: j.ID, Pool: j.Pool, Client: j.Client})
 	}
 	return Result{}

@@ -260,14 +260,17 @@ func (s *State) Shares(pool string) iter.Seq[*Share] {
 	return takeWhile(s.shares.ascendFrom(&Share{Pool: pool}), func(h *Share) bool { return pool == "" || h.Pool == pool })
 }
 
-// Due returns when the next back-off or wait limit ends, in ms, or 0 if there is none. A Tick
-// at that time applies it.
+// Due returns when the next back-off or wait limit ends or a bundle expires, in ms, or 0 if there
+// is none. A Tick at that time applies it.
 func (s *State) Due() (due int64) {
 	if j, ok := s.backoff.min(); ok {
 		due = j.NotBefore
 	}
 	if j, ok := s.waitLimits.min(); ok && (due == 0 || j.WaitsUntil() < due) {
 		due = j.WaitsUntil()
+	}
+	if b, ok := s.bundlesByExpiry.min(); ok && (due == 0 || b.expires < due) {
+		due = b.expires
 	}
 	return due
 }

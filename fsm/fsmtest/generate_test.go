@@ -16,7 +16,7 @@ func TestGeneratorReaches(t *testing.T) {
 	for seed := range uint64(20) {
 		s, g := fsm.New(), fsmtest.NewGenerator(seed)
 		for range 1500 {
-			c := g.Next(s)
+			c := g.NextWithBundles(s)
 			r := s.Apply(c)
 			if r.Refusal != nil {
 				refused[r.Refusal.Kind]++

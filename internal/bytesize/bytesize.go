@@ -60,3 +60,13 @@ func (s *Size) Set(text string) error {
 
 // Type names the value in help.
 func (s *Size) Type() string { return "size" }
+
+// Rounded writes a measured number of bytes for people, as in 812 B, 1.5 MiB or 20 GiB.
+func Rounded(n int64) string {
+	for _, u := range units[:len(units)-1] {
+		if n >= u.bytes {
+			return strings.TrimSuffix(strconv.FormatFloat(float64(n)/float64(u.bytes), 'f', 1, 64), ".0") + " " + u.suffix
+		}
+	}
+	return strconv.FormatInt(n, 10) + " B"
+}

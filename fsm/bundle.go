@@ -1,0 +1,321 @@
+package fsm
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	artifactsKind = pb.BundleKind_BUNDLE_ARTIFACTS
+	sourceKind    = pb.BundleKind_BUNDLE_SOURCE
+	cacheKind     = pb.BundleKind_BUNDLE_CACHE
+)
+
+// Bundle is the record of a job's artifacts, an uploaded source or a saved cache. Its pieces are
+// stored outside the state. It must not be modified.
+type Bundle struct {
+	*pb.Bundle
+	Stored int64  // bytes of all its pieces
+	Digest string // of its content; JobSpec.upload names a source by it
+
+	key     bundleKey
+	expires int64 // 0: a job needs it
+}
+
+// bundleKey is what a bundle is looked up by. A cache can have several versions, one for each lease.
+type bundleKey struct {
+	kind  pb.BundleKind
+	pool  string
+	owner string // the client of a source, the scope of a cache
+	name  string // the digest of a source, the name of a cache
+	lease LeaseID
+}
+
+func bundleKeyLess(a, b *Bundle) bool {
+	x, y := a.key, b.key
+	return cmp.Or(cmp.Compare(x.kind, y.kind), cmp.Compare(x.pool, y.pool), cmp.Compare(x.owner, y.owner),
+		cmp.Compare(x.name, y.name), cmp.Compare(x.lease, y.lease)) < 0
+}
+
+// newBundle derives a record from its message.
+func newBundle(m *pb.Bundle) *Bundle {
+	b, sum := &Bundle{Bundle: m}, sha256.New()
+	for _, p := range m.GetManifest().GetPieces() {
+		b.Stored += p.GetStoredBytes()
+		sum.Write(p.GetSha256())
+	}
+	b.Digest = fmt.Sprintf("%x", sum.Sum(nil))
+	b.key = bundleKey{kind: m.Kind, pool: m.Pool, owner: m.CacheScope, name: m.CacheName, lease: LeaseID(m.Lease)}
+	if m.Kind == sourceKind {
+		b.key.owner, b.key.name = m.Client, b.Digest
+	}
+	return b
+}
+
+// withChange returns a changed copy of the record.
+func (b *Bundle) withChange(change func(*pb.Bundle)) *Bundle {
+	next := *b
+	next.Bundle = proto.CloneOf(b.Bundle)
+	change(next.Bundle)
+	return &next
+}
+
+// String names the bundle in messages.
+func (b *Bundle) String() string {
+	switch b.Kind {
+	case artifactsKind:
+		return fmt.Sprintf("the artifacts of job %d", b.Job)
+	case cacheKind:
+		return "the cache " + quote(b.CacheName)
+	}
+	return "the uploaded directory"
+}
+
+// beginBundle reserves room for a bundle. If the same one exists, the result names that one.
+func (s *State) beginBundle(c *pb.BeginBundle) Result {
+	b, r := s.admitBundle(c)
+	if r != nil {
+		return Result{Refusal: r}
+	}
+	old, exists := s.bundlesByKey.get(b)
+	switch {
+	case exists && old.Digest == b.Digest:
+		s.renewBundle(old)
+		return Result{ID: old.Id, Repeat: true}
+	case exists && old.Committed:
+		return refuse(Conflict, "store %v: lease %d has already stored other files", b, b.Lease)
+	}
+	if _, taken := s.bundles.get(b.Id); taken {
+		return refuse(Conflict, "store %v: its id is taken; try again", b)
+	}
+	evicted, r := s.findRoom(b, old, c.GetBudgetBytes())
+	if r != nil {
+		return Result{Refusal: r}
+	}
+	for _, e := range evicted {
+		s.removeBundle(e)
+	}
+	s.linkBundle(b)
+	return Result{ID: b.Id}
+}
+
+// admitBundle makes the record of a new bundle, if its sender may store it.
+func (s *State) admitBundle(c *pb.BeginBundle) (*Bundle, *Refusal) {
+	asked := c.GetBundle()
+	m := &pb.Bundle{
+		Id: asked.GetId(), Kind: asked.GetKind(), Manifest: knownManifest(asked.GetManifest()), InBucket: asked.GetInBucket(),
+		CreatedMs: s.now, UsedMs: s.now,
+	}
+	if m.Kind == sourceKind {
+		if _, ok := s.Client(asked.GetClient()); !ok {
+			return nil, noClient(asked.GetClient())
+		}
+		m.Pool, m.Client = asked.GetPool(), asked.GetClient()
+	} else {
+		j, a, r := s.heldAttempt(LeaseID(asked.GetLease()), c.GetHolder())
+		if r != nil {
+			return nil, r
+		}
+		m.Pool, m.Client, m.Job, m.Lease = j.Pool, j.Client, uint64(j.ID), uint64(a.Lease)
+		if m.Kind == cacheKind {
+			m.CacheScope, m.CacheName = s.CacheScope(j), asked.GetCacheName()
+		}
+	}
+	if err := validateBundle(m); err != nil {
+		return nil, refusal(Invalid, "store files: %v", err)
+	}
+	b := newBundle(m)
+	if r := s.checkStillWanted(b, c.GetHolder()); r != nil {
+		return nil, r
+	}
+	return b, s.checkBundleSize(b)
+}
+
+// knownManifest copies the fields that this version knows.
+func knownManifest(m *pb.Manifest) *pb.Manifest {
+	known := &pb.Manifest{IndexPieces: m.GetIndexPieces(), Files: m.GetFiles(), Bytes: m.GetBytes()}
+	for _, p := range m.GetPieces() {
+		known.Pieces = append(known.Pieces, &pb.Piece{Sha256: slices.Clone(p.GetSha256()), StoredBytes: p.GetStoredBytes(), PlainBytes: p.GetPlainBytes()})
+	}
+	return known
+}
+
+// checkStillWanted refuses artifacts whose lease has ended, and caches that nobody would use.
+func (s *State) checkStillWanted(b *Bundle, holder *pb.Holder) *Refusal {
+	p, ok := s.Pool(b.Pool)
+	if !ok {
+		return noPool(b.Pool)
+	}
+	if b.Kind == sourceKind {
+		return nil
+	}
+	_, a, r := s.heldAttempt(LeaseID(b.Lease), holder)
+	switch {
+	case r != nil:
+		return r
+	case a.Outcome != nil && (b.Kind == artifactsKind || a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED):
+		return refusal(Fenced, "store %v: lease %d has already ended: %s", b, b.Lease, OutcomeName(a.Outcome.GetKind()))
+	case b.Kind == cacheKind:
+		return s.checkCacheWanted(b, p)
+	}
+	return nil
+}
+
+// commitBundle makes a bundle readable. The leader has checked that its pieces are durable.
+func (s *State) commitBundle(c *pb.CommitBundle) Result {
+	b, ok := s.bundles.get(c.GetId())
+	if !ok {
+		return refuse(Expired, "upload %s is unknown: it took too long, or its lease has ended; send the files again", quote(c.GetId()))
+	}
+	if b.Committed {
+		return Result{ID: b.Id, Repeat: true}
+	}
+	if r := s.checkStillWanted(b, c.GetHolder()); r != nil {
+		return Result{Refusal: r}
+	}
+	if b.Kind == cacheKind {
+		s.replaceOlderCaches(b)
+	}
+	s.replaceBundle(b, func(m *pb.Bundle) { m.Committed, m.UsedMs = true, s.now })
+	return Result{ID: b.Id}
+}
+
+// useBundle puts off the expiry of a cache.
+func (s *State) useBundle(c *pb.UseBundle) Result {
+	b, ok := s.bundles.get(c.GetId())
+	if !ok || b.Kind != cacheKind || b.Replaced {
+		return Result{Repeat: true}
+	}
+	s.renewBundle(b)
+	return Result{ID: b.Id}
+}
+
+func (s *State) renewBundle(b *Bundle) {
+	s.replaceBundle(b, func(m *pb.Bundle) { m.UsedMs = s.now })
+}
+
+// replaceBundle changes a record, and works out again when it expires.
+func (s *State) replaceBundle(b *Bundle, change func(*pb.Bundle)) {
+	s.unlinkBundle(b)
+	s.linkBundle(b.withChange(change))
+}
+
+// linkBundle adds a new record to all tables and counts.
+func (s *State) linkBundle(b *Bundle) {
+	b.expires = s.expiryOf(b)
+	s.bundles.set(b.Id, b)
+	s.bundlesByKey.set(b)
+	if b.expires != 0 {
+		s.bundlesByExpiry.set(b)
+	}
+	s.countBundle(b, +1)
+}
+
+func (s *State) unlinkBundle(b *Bundle) {
+	s.bundles.del(b.Id)
+	s.bundlesByKey.del(b)
+	s.bundlesByExpiry.del(b)
+	s.countBundle(b, -1)
+}
+
+// removeBundle removes a bundle that no job needs. The job that made it remembers that it had artifacts.
+func (s *State) removeBundle(b *Bundle) {
+	s.unlinkBundle(b)
+	if j, ok := s.jobs.get(JobID(b.Job)); ok && j.Artifacts().GetBundle() == b.Id {
+		next := cloneJob(j)
+		next.Files = &JobFiles{Artifacts: &pb.Artifacts{Files: j.Artifacts().Files, Bytes: j.Artifacts().Bytes}}
+		s.storeJob(j, next)
+	}
+}
+
+// Bundle returns a bundle, which may not be committed yet.
+func (s *State) Bundle(id string) (*Bundle, bool) { return s.bundles.get(id) }
+
+// Bundles returns the bundles whose ids come after the given one, sorted by id.
+func (s *State) Bundles(after string) iter.Seq[*Bundle] {
+	return func(yield func(*Bundle) bool) {
+		s.bundles.m.Ascend(after, func(id string, b *Bundle) bool { return id == after || yield(b) })
+	}
+}
+
+// bundlesFrom returns the bundles from a key on, for as long as their keys match.
+func (s *State) bundlesFrom(first bundleKey, matches func(bundleKey) bool) iter.Seq[*Bundle] {
+	return takeWhile(s.bundlesByKey.ascendFrom(&Bundle{key: first}), func(b *Bundle) bool { return matches(b.key) })
+}
+
+// poolBundles returns a pool's bundles of the given kinds.
+func (s *State) poolBundles(pool string, kinds ...pb.BundleKind) (all []*Bundle) {
+	for _, kind := range kinds {
+		all = slices.AppendSeq(all, s.bundlesFrom(bundleKey{kind: kind, pool: pool}, func(k bundleKey) bool { return k.kind == kind && k.pool == pool }))
+	}
+	return all
+}
+
+// ValidateBundleID checks the id of a bundle. Stores use it in the names of files.
+func ValidateBundleID(id string) error {
+	if !isHex(id, 32) {
+		return fmt.Errorf("%s is not the id of a bundle", quote(id))
+	}
+	return nil
+}
+
+func isHex(text string, digits int) bool {
+	return len(text) == digits && strings.Trim(text, "0123456789abcdef") == ""
+}
+
+// validateBundle runs all checks that do not need the state.
+func validateBundle(m *pb.Bundle) error {
+	isCache := m.GetKind() == cacheKind
+	switch name := m.GetCacheName(); {
+	case m.GetKind() != artifactsKind && m.GetKind() != sourceKind && !isCache:
+		return errors.New("the bundle is of an unknown kind")
+	case (m.GetKind() == sourceKind) != (m.GetLease() == 0):
+		return errors.New("a source has no lease, and every other bundle has one")
+	case isCache != (name != ""), isCache != (m.GetCacheScope() != ""), m.GetReplaced() && !isCache:
+		return errors.New("a cache has a name and a scope, and no other bundle has")
+	case len(name) > MaxCacheNameLen || strings.ContainsFunc(name, unicode.IsControl):
+		return fmt.Errorf("the name of a cache may have at most %d bytes, and no control character", MaxCacheNameLen)
+	}
+	return cmp.Or(ValidateBundleID(m.GetId()), ValidateName("pool", m.GetPool()), ValidateName("client", m.GetClient()),
+		validateTimes("the bundle", m.GetCreatedMs(), m.GetUsedMs()), validateManifest(m.GetManifest()))
+}
+
+func validateManifest(m *pb.Manifest) error {
+	pieces := m.GetPieces()
+	switch {
+	case len(pieces) == 0 || len(pieces) > MaxPieces:
+		return fmt.Errorf("the bundle has %d pieces, want 1 to %d", len(pieces), MaxPieces)
+	case int(m.GetIndexPieces()) > len(pieces), m.GetFiles() < 0, m.GetBytes() < 0:
+		return errors.New("a number in the bundle's manifest is out of range")
+	}
+	for i, p := range pieces {
+		if len(p.GetSha256()) != sha256.Size || p.GetStoredBytes() <= 0 || p.GetStoredBytes() > MaxPieceBytes || p.GetPlainBytes() < 0 || p.GetPlainBytes() > MaxPieceBytes {
+			return fmt.Errorf("piece %d of the bundle has no SHA-256, or a size that is out of range", i)
+		}
+	}
+	return nil
+}
+
+// addBundle adds a bundle. The jobs come first, because they decide when it expires.
+func (b *builder) addBundle(m *pb.Bundle) error {
+	if err := validateBundle(m); err != nil {
+		return fmt.Errorf("bundle %s: %w", quote(m.GetId()), err)
+	}
+	record := newBundle(m)
+	_, sameKey := b.s.bundlesByKey.get(record)
+	if last, _, ok := b.s.bundles.m.Max(); sameKey || ok && last >= m.Id {
+		return misplacedError("bundle " + m.Id)
+	}
+	b.s.linkBundle(record)
+	return nil
+}

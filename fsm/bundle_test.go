@@ -1,0 +1,257 @@
+package fsm_test
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/fsm/fsmtest"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	minuteMs = 60 * 1000
+	dayMs    = 24 * 60 * minuteMs
+)
+
+// bundleState is a state with pool p, its worker w, and the clients ci and pr.
+type bundleState struct {
+	*fsm.State
+	t      *testing.T
+	holder *pb.Holder
+	budget int64
+	ids    int
+}
+
+func newBundleState(t *testing.T, config *pb.PoolConfig) *bundleState {
+	level := &pb.Command{IssuedAtMs: 1, Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BundleLevel}}}
+	s := fsmtest.State(t, level, fsmtest.CreatePool("p", config), fsmtest.AddClient("ci", 1), fsmtest.AddClient("pr", 1), fsmtest.RegisterWorker("p", "w", 100))
+	return &bundleState{State: s, t: t, holder: fsmtest.Holder("p", "w")}
+}
+
+func (s *bundleState) mustApply(c *pb.Command) fsm.Result {
+	s.t.Helper()
+	r := fsmtest.Apply(s.t, s.State, c)
+	if err := s.Check(); err != nil {
+		s.t.Fatal(err)
+	}
+	return r
+}
+
+func (s *bundleState) wantRefusal(c *pb.Command, kind fsm.Kind, text string) {
+	s.t.Helper()
+	if r := s.Apply(c).Refusal; r == nil || r.Kind != kind || !strings.Contains(r.Message, text) {
+		s.t.Fatalf("got the refusal %v, want %s with %q", r, kind, text)
+	}
+}
+
+func (s *bundleState) wantBundles(ids ...string) {
+	s.t.Helper()
+	var got []string
+	for b := range s.Bundles("") {
+		got = append(got, b.Id)
+	}
+	if slices.Sort(ids); !slices.Equal(got, ids) {
+		s.t.Fatalf("the bundles are %v, want %v", got, ids)
+	}
+}
+
+func (s *bundleState) startJob(client string, change ...func(*pb.SubmitJob)) fsm.Result {
+	s.t.Helper()
+	return s.mustApply(fsmtest.Submit(client, "p", "", append(change, func(c *pb.SubmitJob) { c.GrantTo = "w" })...))
+}
+
+func (s *bundleState) finishJob(job fsm.Result, kind pb.OutcomeKind) {
+	s.t.Helper()
+	s.mustApply(fsmtest.Finish(job.Lease, s.holder, kind))
+}
+
+func (s *bundleState) passTime(ms int64) {
+	s.t.Helper()
+	s.mustApply(fsmtest.At(s.Now()+ms, fsmtest.Tick()))
+}
+
+// beginCommand begins a bundle. A cache is named after its content's first word.
+func (s *bundleState) beginCommand(kind pb.BundleKind, lease fsm.LeaseID, content string, size int64) *pb.Command {
+	s.ids++
+	return fsmtest.BeginBundle(&pb.Bundle{
+		Id: fsmtest.BundleID(fmt.Sprint(s.ids)), Kind: kind, Lease: uint64(lease), Pool: "p", Client: "ci",
+		CacheName: strings.Fields(content)[0], Manifest: fsmtest.Manifest(content, size),
+	}, s.holder, s.budget)
+}
+
+func (s *bundleState) storeBundle(kind pb.BundleKind, lease fsm.LeaseID, content string, size int64) string {
+	s.t.Helper()
+	id := s.mustApply(s.beginCommand(kind, lease, content, size)).ID
+	s.mustApply(fsmtest.CommitBundle(id, s.holder))
+	return id
+}
+
+func withInput(job fsm.JobID) func(*pb.SubmitJob) {
+	return func(c *pb.SubmitJob) { c.Inputs = []uint64{uint64(job)} }
+}
+
+func TestArtifactsBelongToTheAttemptWithTheResult(t *testing.T) {
+	s := newBundleState(t, nil)
+	job := s.startJob("ci")
+	s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "first", 10)
+	s.wantRefusal(fsmtest.Submit("ci", "p", "", withInput(job.Job)), fsm.Refused, "has not finished")
+	s.mustApply(fsmtest.Expire(job.Lease, pb.OutcomeKind_OUTCOME_EVICTED, ""))
+	s.wantBundles()
+
+	job = s.mustApply(fsmtest.Grant(job.Job, "w"))
+	id := s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "second", 10)
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "other", 10), fsm.Conflict, "already stored")
+	s.finishJob(job, pb.OutcomeKind_OUTCOME_FAILED)
+	if b, r := s.ArtifactsOf(job.Job); r != nil || b.Id != id {
+		t.Fatalf("the failed job has the artifacts %v, %v", b, r)
+	}
+}
+
+func TestArtifactsOfAFencedAttemptAreRefused(t *testing.T) {
+	s := newBundleState(t, nil)
+	job := s.startJob("ci")
+	id := s.mustApply(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 10)).ID
+	s.wantRefusal(fsmtest.CommitBundle(id, fsmtest.Holder("p", "other")), fsm.Fenced, "does not belong")
+	s.mustApply(fsmtest.Expire(job.Lease, pb.OutcomeKind_OUTCOME_WORKER_LOST, ""))
+	s.wantRefusal(fsmtest.CommitBundle(id, s.holder), fsm.Expired, "lease has ended")
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 10), fsm.Fenced, "already ended")
+	s.wantBundles()
+}
+
+func TestArtifactsOutliveTheirTimeAndJobWhileAnotherNeedsThem(t *testing.T) {
+	s := newBundleState(t, &pb.PoolConfig{KeepFilesForMs: minuteMs, KeepForMs: dayMs})
+	job := s.startJob("ci")
+	id := s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 10)
+	s.passTime(2 * minuteMs) // the time counts from the result
+	s.finishJob(job, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	user := s.startJob("ci", withInput(job.Job))
+	s.passTime(2 * dayMs)
+	s.mustApply(fsmtest.Trim(job.Job))
+	s.passTime(1)
+	s.wantBundles(id)
+	s.finishJob(user, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	s.passTime(1)
+	s.wantBundles()
+}
+
+func TestArtifactsExpireByThePoolsCurrentSetting(t *testing.T) {
+	s := newBundleState(t, nil)
+	job := s.startJob("ci")
+	s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 10)
+	s.finishJob(job, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	s.mustApply(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{KeepFilesForMs: minuteMs}}}})
+	if due := s.Due(); due != s.Now()+minuteMs {
+		t.Errorf("due at %d, and it is %d", due, s.Now())
+	}
+	s.passTime(minuteMs)
+	s.wantRefusal(fsmtest.Submit("ci", "p", "", withInput(job.Job)), fsm.Expired, "--keep-files-for")
+}
+
+func TestSourceIsStoredOnceAndStaysADayAfterItsJobs(t *testing.T) {
+	s := newBundleState(t, nil)
+	id := s.storeBundle(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", 10)
+	if again := s.storeBundle(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", 10); again != id {
+		t.Errorf("the same tree is stored as %s and %s", id, again)
+	}
+	b, _ := s.Bundle(id)
+	withSource := func(c *pb.SubmitJob) { c.Upload = b.Digest }
+	s.wantRefusal(fsmtest.Submit("pr", "p", "", withSource), fsm.NotFound, "upload it again")
+	job := s.startJob("ci", withSource)
+	s.passTime(3 * dayMs)
+	s.finishJob(job, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	s.passTime(dayMs - 1)
+	s.wantBundles(id)
+	s.passTime(1)
+	s.wantBundles()
+}
+
+func TestCacheOfTheNewestLeaseWins(t *testing.T) {
+	s := newBundleState(t, nil)
+	first, second, third, failed := s.startJob("ci"), s.startJob("ci"), s.startJob("ci"), s.startJob("ci")
+	s.finishJob(failed, pb.OutcomeKind_OUTCOME_FAILED)
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_CACHE, failed.Lease, "go 4", 10), fsm.Fenced, "failed")
+	s.finishJob(second, pb.OutcomeKind_OUTCOME_SUCCEEDED)
+	older := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, second.Lease, "go 2", 10)
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_CACHE, first.Lease, "go 1", 10), fsm.Refused, "newer")
+	newer := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, third.Lease, "go 3", 10)
+	ci, _ := s.Client("ci")
+	if b, ok := s.SavedCache("p", ci.CacheScope(), "go"); !ok || b.Id != newer {
+		t.Errorf("the saved cache is %v", b)
+	}
+	s.wantBundles(older, newer)
+	s.passTime(10 * minuteMs)
+	s.wantBundles(newer)
+}
+
+func TestClearCachesVoidsWhatRunningJobsWouldSave(t *testing.T) {
+	s := newBundleState(t, nil)
+	s.mustApply(fsmtest.SetCacheReader("pr", "ci"))
+	job, reader := s.startJob("ci"), s.startJob("pr")
+	s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "go", 10)
+	own := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, reader.Lease, "go", 10)
+	s.mustApply(fsmtest.ClearCaches("p", "ci"))
+	s.wantBundles(own)
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_CACHE, job.Lease, "go", 10), fsm.Refused, "cleared")
+	j, _ := s.Job(reader.Job)
+	if f := s.GrantFiles(j); f.ClearedAtLease != 0 || f.ReadClearedAtLease != uint64(reader.Lease) || !strings.HasPrefix(f.ReadScope, "client/ci/") {
+		t.Errorf("the reader's worker is told %v", f)
+	}
+	s.mustApply(&pb.Command{Op: &pb.Command_RemoveClient{RemoveClient: &pb.RemoveClient{Name: "ci"}}})
+	s.mustApply(fsmtest.AddClient("ci", 1))
+	if scope := s.ReadScope(j); scope != "" {
+		t.Errorf("pr reads %s of a new client with the old name", scope)
+	}
+}
+
+func TestBundleLimitsEvictCachesAndThenRefuse(t *testing.T) {
+	s := newBundleState(t, &pb.PoolConfig{MaxUploadBytes: 80, MaxStoredPerClientBytes: 100})
+	job, other := s.startJob("ci"), s.startJob("pr")
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 81), fsm.Full, "--max-upload")
+	othersCache := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, other.Lease, "go", 40)
+	used := s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "go", 30)
+	s.storeBundle(pb.BundleKind_BUNDLE_CACHE, job.Lease, "npm", 30)
+	s.passTime(1)
+	s.mustApply(fsmtest.UseBundle(used))
+	artifacts := s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, job.Lease, "a", 60)
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_SOURCE, 0, "tree", 41), fsm.Full, "--max-stored-per-client")
+	s.budget = 100
+	s.wantRefusal(s.beginCommand(pb.BundleKind_BUNDLE_ARTIFACTS, other.Lease, "b", 41), fsm.Full, "--files-budget")
+	s.wantBundles(othersCache, used, artifacts) // a refusal evicts nothing
+	s.wantBundles(artifacts, s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, other.Lease, "b", 40))
+}
+
+// Random commands keep the state sound, and a node that restores a snapshot goes on like the others.
+func TestBundlesUnderRandomCommands(t *testing.T) {
+	reached := map[string]bool{}
+	for seed := range uint64(12) {
+		s, restored, g := fsm.New(), fsm.New(), fsmtest.NewGenerator(seed)
+		for i := range 1500 {
+			c := g.NextWithBundles(s)
+			same := proto.CloneOf(c)
+			if got, want := fsmtest.Render(restored.Apply(same)), fsmtest.Render(s.Apply(c)); got != want {
+				t.Fatalf("seed %d, command %d: after a restore, %v gives %s and not %s", seed, i, c, got, want)
+			}
+			if i%10 != 0 {
+				continue
+			}
+			if err := s.Check(); err != nil || s.Hash() != restored.Hash() {
+				t.Fatalf("seed %d, by command %d: the states differ, or %v", seed, i, err)
+			}
+			if err := restored.Restore(bytes.NewReader(snapshot(t, s))); err != nil {
+				t.Fatalf("seed %d, command %d: %v", seed, i, err)
+			}
+			for b := range s.Bundles("") {
+				reached[fmt.Sprint(b.Kind, b.Committed, b.Replaced)] = true
+			}
+		}
+	}
+	if len(reached) != 7 {
+		t.Errorf("the commands reach only these states of bundles: %v", reached)
+	}
+}

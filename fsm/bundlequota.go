@@ -1,0 +1,185 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// How long bundles stay after their last use, in ms. Pools decide about artifacts and caches.
+const (
+	sourceRetention = 24 * 3600 * 1000 // also of uploads that were never committed
+	transferGrace   = 10 * 60 * 1000   // of a replaced cache; also the age from which an upload may be evicted
+)
+
+// StorageUse counts bundles and the bytes of their pieces.
+type StorageUse struct {
+	Bundles int
+	Bytes   int64
+}
+
+func (u StorageUse) plus(b *Bundle, times int) StorageUse {
+	return StorageUse{u.Bundles + times, u.Bytes + int64(times)*b.Stored}
+}
+
+// StorageOf returns what a client stores in a pool.
+func (s *State) StorageOf(pool, client string) StorageUse {
+	use, _ := s.storageUse.get(pool + "/" + client)
+	return use
+}
+
+// NodeStorage returns what each node has to store: all bundles outside the bucket.
+func (s *State) NodeStorage() StorageUse { return s.nodeStorage }
+
+func (s *State) countBundle(b *Bundle, delta int) {
+	key := b.Pool + "/" + b.Client
+	if use := s.StorageOf(b.Pool, b.Client).plus(b, delta); use.Bundles > 0 {
+		s.storageUse.set(key, use)
+	} else {
+		s.storageUse.del(key)
+	}
+	if !b.InBucket {
+		s.nodeStorage = s.nodeStorage.plus(b, delta)
+	}
+}
+
+func (s *State) checkBundleSize(b *Bundle) *Refusal {
+	p, _ := s.Pool(b.Pool)
+	switch m, limits := b.Manifest, p.Limits(); {
+	case m.Bytes > limits.MaxUploadBytes:
+		return refusal(Full, "store %v: %s is over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload",
+			b, bytesize.Rounded(m.Bytes), p.Name, bytesize.Rounded(limits.MaxUploadBytes))
+	case m.Files > limits.MaxUploadFiles:
+		return refusal(Full, "store %v: %d files are over pool %s's limit of %d; select fewer files, or ask an operator to raise --max-upload-files",
+			b, m.Files, p.Name, limits.MaxUploadFiles)
+	}
+	return nil
+}
+
+// findRoom returns the bundles that must go so that b fits into its client's quota and the nodes'
+// budget. b takes the place of unfinished, if that is not nil.
+func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle, r *Refusal) {
+	p, _ := s.Pool(b.Pool)
+	quota := p.Limits().MaxStoredPerClientBytes
+	own, all := s.StorageOf(b.Pool, b.Client).plus(b, +1), s.nodeStorage.plus(b, +1)
+	isOverQuota := func() bool { return own.Bytes > quota || own.Bundles > MaxBundles }
+	isOverBudget := func() bool { return budget > 0 && !b.InBucket && all.Bytes > budget }
+	isOwn := func(e *Bundle) bool { return e.Pool == b.Pool && e.Client == b.Client }
+	evict := func(e *Bundle) {
+		evicted = append(evicted, e)
+		if isOwn(e) {
+			own = own.plus(e, -1)
+		}
+		if !e.InBucket {
+			all = all.plus(e, -1)
+		}
+	}
+	if unfinished != nil {
+		evict(unfinished)
+	}
+	if !isOverQuota() && !isOverBudget() {
+		return evicted, nil
+	}
+	candidates := slices.DeleteFunc(s.evictableBundles(), func(e *Bundle) bool { return e == unfinished })
+	candidates = slices.DeleteFunc(candidates, func(e *Bundle) bool {
+		if isOverQuota() && isOwn(e) {
+			evict(e)
+			return true
+		}
+		return false
+	})
+	for _, e := range candidates {
+		if isOverBudget() && !e.InBucket {
+			evict(e)
+		}
+	}
+	const advice = "ask an operator to raise %s, or to lower the pool's --keep-files-for"
+	switch needs := fmt.Sprintf("store %v (%s compressed)", b, bytesize.Rounded(b.Stored)); {
+	case own.Bundles > MaxBundles:
+		return nil, refusal(Full, "%s: client %s has reached the limit of %d stored uploads in pool %s; ask an operator to lower the pool's --keep-files-for", needs, b.Client, MaxBundles, b.Pool)
+	case isOverQuota():
+		return nil, refusal(Full, "%s: client %s would exceed its limit of %s of stored files in pool %s; "+advice, needs, b.Client, bytesize.Rounded(quota), b.Pool, "--max-stored-per-client")
+	case isOverBudget():
+		return nil, refusal(Full, "%s: the nodes would exceed their budget of %s for stored files; "+advice, needs, bytesize.Rounded(budget), "the nodes' --files-budget")
+	}
+	return evicted, nil
+}
+
+// evictableBundles returns the bundles that can be made again, in the order in which they should go:
+// replaced caches, then the least recently used.
+func (s *State) evictableBundles() (evictable []*Bundle) {
+	for b := range s.bundlesByExpiry.all() {
+		if b.Kind == cacheKind && b.Committed || b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace {
+			evictable = append(evictable, b)
+		}
+	}
+	lastUse := func(b *Bundle) int64 {
+		if b.Replaced {
+			return 0
+		}
+		return b.UsedMs
+	}
+	slices.SortStableFunc(evictable, func(a, b *Bundle) int { return cmp.Compare(lastUse(a), lastUse(b)) })
+	return evictable
+}
+
+func bundleExpiryLess(a, b *Bundle) bool {
+	return cmp.Or(cmp.Compare(a.expires, b.expires), cmp.Compare(a.Id, b.Id)) < 0
+}
+
+// expiryOf returns when a bundle is removed, or 0 while a job needs it.
+func (s *State) expiryOf(b *Bundle) int64 {
+	if _, isPinned := s.pins.get(b.Id); isPinned {
+		return 0
+	}
+	j, hasJob := s.jobs.get(JobID(b.Job))
+	p, hasPool := s.pools.get(b.Pool)
+	switch {
+	case b.Kind == artifactsKind && hasJob && j.Lease == LeaseID(b.Lease):
+		return 0
+	case b.Kind == artifactsKind && !hasJob, !hasPool:
+		return 1 // at once
+	case b.Kind == sourceKind, !b.Committed:
+		return b.UsedMs + sourceRetention
+	case b.Replaced:
+		return b.UsedMs + transferGrace
+	}
+	return b.UsedMs + p.Limits().KeepFilesForMs
+}
+
+// updateExpiry follows a change of what expiryOf reads outside the bundle's own record.
+func (s *State) updateExpiry(b *Bundle) {
+	if s.expiryOf(b) != b.expires {
+		s.replaceBundle(b, func(*pb.Bundle) {})
+	}
+}
+
+// expireBundles removes the bundles that are due.
+func (s *State) expireBundles() {
+	for range dueBatch {
+		b, ok := s.bundlesByExpiry.min()
+		if !ok || b.expires > s.now {
+			return
+		}
+		s.removeBundle(b)
+	}
+}
+
+// updatePoolBundles follows a change of a pool's settings.
+func (s *State) updatePoolBundles(pool string) {
+	for _, b := range s.poolBundles(pool, artifactsKind, cacheKind) {
+		s.updateExpiry(b)
+	}
+}
+
+// rewindBundles adjusts the times of bundles. It does not update the indexes.
+func (s *State) rewindBundles(t timeChange) {
+	for _, b := range slices.Collect(s.bundles.values()) {
+		if b.UsedMs > t.to {
+			s.bundles.set(b.Id, b.withChange(func(m *pb.Bundle) { t.clampToNow(&m.CreatedMs, &m.UsedMs) }))
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package fsm
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// JobFiles names the bundles of a job. An unfinished job pins its source and its inputs: they are
+// not removed, even if the job that made them is.
+type JobFiles struct {
+	Source    string        // until the job is finished
+	Inputs    []string      // likewise
+	Artifacts *pb.Artifacts // once it is finished
+}
+
+// Artifacts describes the job's artifacts, or is nil if it has none.
+func (j *Job) Artifacts() *pb.Artifacts {
+	if j.Files == nil {
+		return nil
+	}
+	return j.Files.Artifacts
+}
+
+// Needs returns the ids of the bundles that an unfinished job starts from.
+func (j *Job) Needs() []string {
+	switch {
+	case j.Files == nil:
+		return nil
+	case j.Files.Source == "":
+		return j.Files.Inputs
+	}
+	return append(slices.Clip(j.Files.Inputs), j.Files.Source)
+}
+
+// findJobFiles returns the bundles that a submit names, or nil if it names none.
+func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
+	if c.GetUpload() == "" && len(c.GetInputs()) == 0 {
+		return nil, nil
+	}
+	if n := len(c.GetInputs()); n > MaxInputs {
+		return nil, refusal(Invalid, "the job has %d inputs; the limit is %d", n, MaxInputs)
+	}
+	files := new(JobFiles)
+	if digest := c.GetUpload(); digest != "" {
+		b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: sourceKind, pool: c.GetPool(), owner: c.GetClient(), name: digest}})
+		if !ok || !b.Committed {
+			return nil, refusal(NotFound, "client %s has no uploaded directory %s in pool %s: it has expired, or was never uploaded; upload it again", c.GetClient(), quote(digest), c.GetPool())
+		}
+		files.Source = b.Id
+	}
+	for _, id := range c.GetInputs() {
+		b, r := s.ArtifactsOf(JobID(id))
+		if r != nil {
+			return nil, refusal(r.Kind, "--input %d: %s", id, r.Message)
+		}
+		files.Inputs = append(files.Inputs, b.Id)
+	}
+	return files, nil
+}
+
+// ArtifactsOf returns the artifacts of a finished job, or says why there are none.
+func (s *State) ArtifactsOf(id JobID) (*Bundle, *Refusal) {
+	j, r := s.findJob(id)
+	switch {
+	case r != nil:
+		return nil, r
+	case j.State != pb.JobState_JOB_STATE_SETTLED:
+		return nil, refusal(Refused, "job %d has not finished, so it has no artifacts yet; wait for it with weir job wait %[1]d", id)
+	case j.Artifacts() == nil:
+		return nil, refusal(NotFound, "job %d has no artifacts: it was submitted without --artifact, no file matched, or they could not be stored; see weir logs %[1]d", id)
+	}
+	b, ok := s.bundles.get(j.Artifacts().Bundle)
+	if !ok {
+		return nil, refusal(Expired, "the artifacts of job %d have expired after pool %s's --keep-files-for; run the job again", id, j.Pool)
+	}
+	return b, nil
+}
+
+// countPins adds or removes the pins of a job. A bundle counts as used when its pins change, except
+// that artifacts expire by the age of their job.
+func (s *State) countPins(j *Job, delta int) {
+	for _, id := range j.Needs() {
+		n, _ := s.pins.get(id)
+		if n += delta; n > 0 {
+			s.pins.set(id, n)
+		} else {
+			s.pins.del(id)
+		}
+		switch b, ok := s.bundles.get(id); {
+		case !ok: // the builder adds bundles after jobs
+		case b.Kind == sourceKind:
+			s.renewBundle(b)
+		default:
+			s.updateExpiry(b)
+		}
+	}
+}
+
+// settleArtifacts follows the end of an attempt. Its artifacts become the job's if the attempt gave
+// the job its result, and are removed otherwise.
+func (s *State) settleArtifacts(j *Job, a *Attempt) {
+	if s.bundles.len() == 0 {
+		return
+	}
+	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: artifactsKind, pool: j.Pool, lease: a.Lease}})
+	if !ok {
+		return
+	}
+	if !b.Committed || j.State != pb.JobState_JOB_STATE_SETTLED || !isResult(a.Outcome.GetKind()) {
+		s.removeBundle(b)
+		return
+	}
+	next := cloneJob(j)
+	next.Files = &JobFiles{Artifacts: &pb.Artifacts{Bundle: b.Id, Files: b.Manifest.Files, Bytes: b.Manifest.Bytes}}
+	s.storeJob(j, next)
+	s.renewBundle(b)
+}
+
+// releaseArtifacts follows the removal of a job.
+func (s *State) releaseArtifacts(j *Job) {
+	if b, ok := s.bundles.get(j.Artifacts().GetBundle()); ok {
+		s.updateExpiry(b)
+	}
+}
+
+// GrantFiles returns what a job's worker must know about files, or nil below BundleLevel.
+func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
+	p, ok := s.Pool(j.Pool)
+	if !ok || s.level < BundleLevel {
+		return nil
+	}
+	limits := p.Limits()
+	m := &pb.GrantFiles{MaxUploadBytes: limits.MaxUploadBytes, MaxUploadFiles: limits.MaxUploadFiles, ShareCaches: limits.ShareCaches}
+	if j.Files != nil {
+		m.Source, m.Inputs = j.Files.Source, j.Files.Inputs
+	}
+	if m.ReadScope = s.ReadScope(j); m.ReadScope != "" {
+		m.ReadClearedAtLease = uint64(s.clearedAt(j.Pool, m.ReadScope))
+	}
+	if s.cleared.len() > 0 {
+		m.ClearedAtLease = uint64(s.clearedAt(j.Pool, s.CacheScope(j)))
+	}
+	return m
+}
+
+// jobFilesOf returns the files of a job in a snapshot.
+func jobFilesOf(m *pb.JobRecord) *JobFiles {
+	if m.GetSourceBundle() == "" && len(m.GetInputBundles()) == 0 && m.GetJob().GetArtifacts() == nil {
+		return nil
+	}
+	return &JobFiles{Source: m.GetSourceBundle(), Inputs: m.GetInputBundles(), Artifacts: m.GetJob().GetArtifacts()}
+}
+
+// checkJobFiles verifies that the bundles that jobs name exist, and that artifacts belong to their jobs.
+func (s *State) checkJobFiles() error {
+	for j := range s.jobs.values() {
+		if j.Files == nil {
+			continue
+		}
+		if isFinished := j.State == pb.JobState_JOB_STATE_SETTLED; isFinished != (j.Artifacts() != nil) || isFinished != (len(j.Needs()) == 0) {
+			return fmt.Errorf("job %d: a job has inputs only until it is finished, and artifacts only then", j.ID)
+		}
+		ids := j.Needs()
+		if id := j.Artifacts().GetBundle(); id != "" {
+			ids = []string{id}
+		}
+		for _, id := range ids {
+			if b, ok := s.bundles.get(id); !ok || !b.Committed {
+				return fmt.Errorf("job %d: there is no bundle %s", j.ID, quote(id))
+			}
+		}
+	}
+	for b := range s.bundles.values() {
+		if j, ok := s.jobs.get(JobID(b.Job)); ok && b.Kind == artifactsKind && j.Lease != LeaseID(b.Lease) && j.Artifacts().GetBundle() != b.Id {
+			return fmt.Errorf("bundle %s: it is not the artifacts of job %d", b.Id, j.ID)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package fsm
+
+import (
+	"cmp"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// clearedCaches says that the caches that a lease or an earlier one has filled are void. Workers learn
+// it with each grant.
+type clearedCaches struct {
+	pool, scope string
+	lease       LeaseID
+}
+
+func clearedLess(a, b clearedCaches) bool {
+	return cmp.Or(cmp.Compare(a.pool, b.pool), cmp.Compare(a.scope, b.scope)) < 0
+}
+
+func (s *State) clearedAt(pool, scope string) LeaseID {
+	c, _ := s.cleared.get(clearedCaches{pool: pool, scope: scope})
+	return c.lease
+}
+
+// ReadScope returns another scope whose caches the job's builds may start from, or "".
+func (s *State) ReadScope(j *Job) string {
+	c, ok := s.Client(j.Client)
+	if !ok || !c.Owns(j) || c.ReadsCachesOf == "" {
+		return ""
+	}
+	other, _ := s.Client(c.ReadsCachesOf)
+	if scope := other.CacheScope(); scope != c.CacheScope() {
+		return scope
+	}
+	return ""
+}
+
+// SavedCache returns the newest saved version of a cache.
+func (s *State) SavedCache(pool, scope, name string) (*Bundle, bool) {
+	for b := range s.cacheVersions(pool, scope, name) {
+		if b.Committed && !b.Replaced {
+			return b, true
+		}
+	}
+	return nil, false
+}
+
+// SavedCaches returns the newest version of each cache, sorted by pool, scope and name. It begins
+// after the given ones.
+func (s *State) SavedCaches(pool, scope, name string) iter.Seq[*Bundle] {
+	after := bundleKey{kind: cacheKind, pool: pool, owner: scope, name: name, lease: ^LeaseID(0)}
+	return func(yield func(*Bundle) bool) {
+		for b := range s.bundlesFrom(after, func(k bundleKey) bool { return k.kind == cacheKind }) {
+			if b.Committed && !b.Replaced && !yield(b) {
+				return
+			}
+		}
+	}
+}
+
+func (s *State) cacheVersions(pool, scope, name string) iter.Seq[*Bundle] {
+	first := bundleKey{kind: cacheKind, pool: pool, owner: scope, name: name}
+	return s.bundlesFrom(first, func(k bundleKey) bool {
+		k.lease = 0
+		return k == first
+	})
+}
+
+// checkCacheWanted refuses a cache that the pool does not share, or that is out of date.
+func (s *State) checkCacheWanted(b *Bundle, p *Pool) *Refusal {
+	newest, isSaved := s.SavedCache(b.Pool, b.CacheScope, b.CacheName)
+	switch {
+	case p.Limits().ShareCaches == pb.CacheSharing_CACHE_SHARING_OFF:
+		return refusal(Refused, "store %v: pool %s has --share-caches off", b, p.Name)
+	case LeaseID(b.Lease) <= s.clearedAt(b.Pool, b.CacheScope):
+		return refusal(Refused, "store %v: it was cleared after job %d had started", b, b.Job)
+	case isSaved && newest.Lease > b.Lease:
+		return refusal(Refused, "store %v: job %d has saved a newer one", b, newest.Job)
+	}
+	return nil
+}
+
+// replaceOlderCaches makes way for a cache that is being committed. The version before it stays for a
+// while, since a worker may be downloading it. Any others go, so that a busy project keeps two at most.
+func (s *State) replaceOlderCaches(b *Bundle) {
+	for _, old := range slices.Collect(s.cacheVersions(b.Pool, b.CacheScope, b.CacheName)) {
+		switch {
+		case old.Lease >= b.Lease:
+		case old.Committed && !old.Replaced:
+			s.replaceBundle(old, func(m *pb.Bundle) { m.Replaced, m.UsedMs = true, s.now })
+		default:
+			s.removeBundle(old)
+		}
+	}
+}
+
+// clearCaches removes the saved caches of a client's scope, and voids the workers' own copies.
+func (s *State) clearCaches(c *pb.ClearCaches) Result {
+	p, ok := s.Pool(c.GetPool())
+	if !ok {
+		return Result{Refusal: noPool(c.GetPool())}
+	}
+	client, ok := s.Client(c.GetClient())
+	if !ok {
+		return Result{Refusal: noClient(c.GetClient())}
+	}
+	s.dropCaches(p.Name, client.CacheScope())
+	s.cleared.set(clearedCaches{p.Name, client.CacheScope(), LeaseID(s.epoch<<leaseCounterBits | s.lastLease)})
+	return Result{}
+}
+
+func (s *State) dropCaches(pool, scope string) {
+	for _, b := range s.poolBundles(pool, cacheKind) {
+		if b.CacheScope == scope {
+			s.removeBundle(b)
+		}
+	}
+	s.cleared.del(clearedCaches{pool: pool, scope: scope})
+}
+
+// dropPoolFiles removes what only the jobs of a deleted pool could use. Artifacts go with their jobs.
+func (s *State) dropPoolFiles(pool string) {
+	for _, b := range s.poolBundles(pool, sourceKind, cacheKind) {
+		s.removeBundle(b)
+	}
+	for _, c := range slices.Collect(s.cleared.all()) {
+		if c.pool == pool {
+			s.cleared.del(c)
+		}
+	}
+}
+
+// dropClientCaches removes a client's own caches, and others' permission to read them.
+func (s *State) dropClientCaches(c *Client) {
+	for p := range s.pools.values() {
+		s.dropCaches(p.Name, c.ownCacheScope())
+	}
+	for _, reader := range slices.Collect(s.clients.values()) {
+		if reader.ReadsCachesOf == c.Name {
+			next := *reader
+			next.ReadsCachesOf = ""
+			s.setClient(&next)
+		}
+	}
+}
+
+// setCacheReader changes whose caches a client's later attempts may read.
+func (s *State) setCacheReader(c *pb.SetCacheReader) Result {
+	old, ok := s.Client(c.GetClient())
+	if !ok {
+		return Result{Refusal: noClient(c.GetClient())}
+	}
+	switch _, exists := s.Client(c.GetReads()); {
+	case c.GetReads() != "" && !exists:
+		return Result{Refusal: noClient(c.GetReads())}
+	case c.GetReads() == old.Name:
+		return refuse(Invalid, "client %s reads its own caches anyway; name another client", old.Name)
+	case c.GetReads() == old.ReadsCachesOf:
+		return Result{Repeat: true}
+	}
+	next := *old
+	next.ReadsCachesOf = c.GetReads()
+	s.setClient(&next)
+	return Result{}
+}
+
+func (b *builder) addCleared(c clearedCaches) error {
+	what := fmt.Sprintf("cleared caches of %s in pool %s", quote(c.scope), quote(c.pool))
+	if _, ok := b.s.Pool(c.pool); !ok || !b.s.wasGranted(c.lease) {
+		return fmt.Errorf("%s: no such pool or lease", what)
+	}
+	if last, ok := b.s.cleared.t.Max(); ok && !clearedLess(last, c) {
+		return misplacedError(what)
+	}
+	b.s.cleared.load(c)
+	return nil
+}
