@@ -1081,6 +1081,7 @@ type Grant struct {
 	CacheScope    string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // builds with the same scope may share writable caches; empty: unknown
 	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
 	Files         *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                             // absent below feature level 11
+	WaitedMs      int64                  `protobuf:"varint,13,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`      // how long the job waited for this attempt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1197,6 +1198,13 @@ func (x *Grant) GetFiles() *GrantFiles {
 		return x.Files
 	}
 	return nil
+}
+
+func (x *Grant) GetWaitedMs() int64 {
+	if x != nil {
+		return x.WaitedMs
+	}
+	return 0
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -2079,7 +2087,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xd4\x02\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xf1\x02\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2094,7 +2102,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"cacheScope\x12\x19\n" +
 	"\bleash_ms\x18\n" +
 	" \x01(\x03R\aleashMs\x12)\n" +
-	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\"\xc6\x02\n" +
+	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\x12\x1b\n" +
+	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\"\xc6\x02\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +

@@ -35,6 +35,18 @@ func (s *Server) SetCacheGroup(ctx context.Context, req *pb.SetCacheGroupRequest
 	return s.clientNow(req.Client), nil
 }
 
+// SetCacheReader lets a client's builds read the caches of another.
+func (s *Server) SetCacheReader(ctx context.Context, req *pb.SetCacheReaderRequest) (*pb.Client, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	set := &pb.Command_SetCacheReader{SetCacheReader: &pb.SetCacheReader{Client: req.Client, Reads: req.Reads}}
+	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.BundleLevel, Op: set}); err != nil {
+		return nil, err
+	}
+	return s.clientNow(req.Client), nil
+}
+
 // clientNow returns a client as this node knows it.
 func (s *Server) clientNow(name string) *pb.Client {
 	now := &pb.Client{Name: name}

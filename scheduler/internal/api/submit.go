@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -63,6 +64,9 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkPoolLimits(client, req); err != nil {
 		return submission{}, err
 	}
+	if err := s.checkMaySeeInputs(id, req.Spec.Inputs); err != nil {
+		return submission{}, err
+	}
 	slots := max(req.Spec.Slots, 1)
 	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
@@ -76,9 +80,26 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			CacheHint: req.Spec.CacheHint, Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
-			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent,
+			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: req.Spec.Upload, Inputs: req.Spec.Inputs,
 		}}},
 	}, nil
+}
+
+// checkMaySeeInputs refuses inputs whose artifacts the caller may not read. An input that has been
+// removed is left to the state, which still answers a repeated submit.
+func (s *Server) checkMaySeeInputs(id auth.Identity, inputs []uint64) error {
+	for _, input := range inputs {
+		job, refusal := s.localJob(input)
+		switch {
+		case refusal == nil:
+			if err := id.MaySee(job); err != nil {
+				return err
+			}
+		case refusal.Kind != fsm.Expired:
+			return &fsm.Refusal{Kind: refusal.Kind, Message: fmt.Sprintf("--input %d: %s", input, refusal.Message)}
+		}
+	}
+	return nil
 }
 
 func submitLevel(spec *pb.JobSpec) uint32 {

@@ -20,7 +20,11 @@ var accessRows = map[string][]string{
 		pb.JobService_Watch_FullMethodName, pb.JobService_ReadLog_FullMethodName, pb.JobService_WatchSettled_FullMethodName,
 		pb.JobService_WatchEvents_FullMethodName,
 	},
-	"see pools": {pb.AdminService_ListPools_FullMethodName, pb.AdminService_GetPool_FullMethodName},
+	"upload files":      {pb.FileService_BeginUpload_FullMethodName, pb.FileService_PutPiece_FullMethodName, pb.FileService_CommitUpload_FullMethodName},
+	"download files":    {pb.FileService_FindBundle_FullMethodName, pb.FileService_GetPiece_FullMethodName, pb.FileService_SignPiece_FullMethodName},
+	"list saved caches": {pb.FileService_ListCaches_FullMethodName},
+	"clear caches":      {pb.FileService_ClearCaches_FullMethodName},
+	"see pools":         {pb.AdminService_ListPools_FullMethodName, pb.AdminService_GetPool_FullMethodName},
 	"see workers, clients, queues, the audit": {
 		pb.AdminService_ListWorkers_FullMethodName, pb.AdminService_ListClients_FullMethodName,
 		pb.AdminService_ShowWorker_FullMethodName, pb.AdminService_ShowPool_FullMethodName,
@@ -34,7 +38,7 @@ var accessRows = map[string][]string{
 	},
 	"add clients, set their rates, limits and cache groups": {
 		pb.AdminService_AddClient_FullMethodName, pb.AdminService_SetClientRate_FullMethodName, pb.AdminService_SetClientLimit_FullMethodName,
-		pb.AdminService_SetAllowance_FullMethodName, pb.AdminService_SetCacheGroup_FullMethodName,
+		pb.AdminService_SetAllowance_FullMethodName, pb.AdminService_SetCacheGroup_FullMethodName, pb.AdminService_SetCacheReader_FullMethodName,
 	},
 	"change members, autopilot and gossip keys; set the time and the web URL": {
 		pb.Membership_AddMember_FullMethodName, pb.Membership_RemoveMember_FullMethodName, pb.Membership_TransferLeadership_FullMethodName,

@@ -166,6 +166,7 @@ func (f *fixture) serve(t *testing.T) {
 	pb.RegisterMembershipServer(server, pb.UnimplementedMembershipServer{})
 	pb.RegisterNodeServiceServer(server, pb.UnimplementedNodeServiceServer{})
 	pb.RegisterBackupServiceServer(server, pb.UnimplementedBackupServiceServer{})
+	pb.RegisterFileServiceServer(server, pb.UnimplementedFileServiceServer{})
 	var parts sync.WaitGroup
 	parts.Go(func() { _ = mux.Run(ctx) })
 	parts.Go(func() { _ = server.Serve(mux.GRPC()) })

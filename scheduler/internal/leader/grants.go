@@ -127,12 +127,12 @@ func (s *session) supportsJob(j *fsm.Job) bool {
 }
 
 // buildGrant returns what a worker needs to run an attempt. It shares the spec with the state.
-func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string) *pb.Grant {
+func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *pb.GrantFiles) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
 		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool,
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
-		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope,
+		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files,
 	}
 }
 

@@ -166,7 +166,7 @@ func (t *term) reconcileLeases(s *session, hello *pb.WorkerHello) (w *fsm.Worker
 				s.worker.abandonLease(j.Lease)
 				arrival.Disowned = append(arrival.Disowned, j.Lease)
 			case forgotten:
-				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j)))
+				s.sendGrant(buildGrant(j, j.Last(), s.pool, st.CacheScope(j), st.GrantFiles(j)))
 			}
 			s.lastSentLease = max(s.lastSentLease, j.Lease)
 		}

@@ -42,7 +42,8 @@ type subject struct {
 	pool   *fsm.Pool
 	worker *fsm.Worker
 
-	cacheScope string // of a job whose lease was granted
+	cacheScope string         // of a job whose lease was granted
+	files      *pb.GrantFiles // likewise
 }
 
 // proposal is a decision of one pool's planner.
@@ -103,7 +104,7 @@ func (t *term) loadSubjects(b *batch) {
 				f.worker, _ = s.Worker(e.Pool, e.Worker)
 			case fsm.LeaseGranted:
 				if f.Job != nil {
-					f.cacheScope = s.CacheScope(f.Job)
+					f.cacheScope, f.files = s.CacheScope(f.Job), s.GrantFiles(f.Job)
 				}
 			}
 			b.subjects = append(b.subjects, f)
@@ -180,7 +181,7 @@ func (t *term) handleLeaseGranted(p *pool, e fsm.Event, f subject) {
 	case m.session != nil && e.Lease > m.session.lastSentLease && !m.session.supportsJob(f.Job):
 		m.abandonLease(e.Lease)
 	case m.session != nil:
-		m.session.sendGrant(buildGrant(f.Job, f.Attempt, p, f.cacheScope))
+		m.session.sendGrant(buildGrant(f.Job, f.Attempt, p, f.cacheScope, f.files))
 	}
 }
 
