@@ -15,7 +15,7 @@ func TestGeneratorReaches(t *testing.T) {
 	done, refused, events, outcomes := map[string]int{}, map[fsm.Kind]int{}, map[fsm.EventKind]int{}, map[pb.OutcomeKind]int{}
 	for seed := range uint64(20) {
 		s, g := fsm.New(), fsmtest.NewGenerator(seed)
-		for range 1500 {
+		for range 4000 {
 			c := g.NextWithBundles(s)
 			r := s.Apply(c)
 			if r.Refusal != nil {
