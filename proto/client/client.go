@@ -35,7 +35,7 @@ type Options struct {
 	Behind    func(line string) // called when a stale read or events come from a node that is not up to date; may be nil
 	ClusterID string            // the id of the cluster; other clusters are refused
 	Agent     string            // user agent, such as "weir/1.2"
-	Proxy     string            // an HTTP proxy for all connections, as http://[USER:PASSWORD@]HOST:PORT; "": none, whatever HTTPS_PROXY says
+	Proxy     string            // an HTTP proxy for all connections, as http://[USER:PASSWORD@]HOST:PORT; "": none for nodes, and HTTPS_PROXY for an S3 bucket
 
 	// A client with a capability learns the cluster's members, and uses them when it reaches no
 	// address of the capability.

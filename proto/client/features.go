@@ -36,9 +36,14 @@ func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
 	if err != nil || lacking == 0 {
 		return err
 	}
-	refusal, err := status.New(codes.FailedPrecondition, fmt.Sprintf(
+	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
 		"the cluster does not support %v: upgrade all of its nodes to a release with feature level %d (weir status shows theirs), or submit the job without that",
-		lacking, lacking.Level())).WithDetails(&errdetails.ErrorInfo{Reason: reason.Refused, Domain: reason.Domain})
+		lacking, lacking.Level()))
+}
+
+// newRefusal returns an error like that of a node, for a call that the client refuses in its place.
+func newRefusal(code codes.Code, why, message string) error {
+	refusal, err := status.New(code, message).WithDetails(&errdetails.ErrorInfo{Reason: why, Domain: reason.Domain})
 	if err != nil {
 		return err
 	}

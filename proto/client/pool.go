@@ -47,6 +47,8 @@ type pool struct {
 	balanced bool          // nodes are load balancers
 	members  *members      // nil: the addresses are fixed
 	level    atomic.Uint32 // a feature level that the cluster has reached; it never goes down
+	bulk     bulkNodes
+	bucket   *bucket
 
 	releaseLookups func()
 
@@ -56,6 +58,7 @@ type pool struct {
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {
 	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs), releaseLookups: dial.OwnLookups()}
+	p.bucket = newBucket(dialer.Proxy)
 	for _, addr := range addrs {
 		n, err := p.newNode(addr)
 		if err != nil {
@@ -100,9 +103,10 @@ func (p *pool) awaitNames(ctx context.Context) {
 
 func (p *pool) close() error {
 	defer p.releaseLookups()
-	var all error
+	p.bucket.close()
+	all := p.bulk.close()
 	if p.members != nil {
-		all = p.members.close()
+		all = errors.Join(all, p.members.close())
 	}
 	for _, n := range p.nodes {
 		all = errors.Join(all, n.conn.Close())

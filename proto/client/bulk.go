@@ -1,0 +1,139 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+)
+
+// bulkChoiceInterval is how long pieces go to one node before the client checks that it still follows.
+const bulkChoiceInterval = 30 * time.Second
+
+// bulkNodes are the connections for pieces. They are separate from the others, so that a transfer
+// delays no call and no log, and they prefer a follower, because the leader has more to do.
+type bulkNodes struct {
+	choosing sync.Mutex // pieces that start together share one choice
+
+	mu      sync.Mutex
+	dialed  map[string]*node
+	current *node
+	chosen  time.Time
+	failed  []string // addresses, with the latest failure last
+	closed  bool
+}
+
+// readyBulkNode returns a connected node for pieces.
+func (p *pool) readyBulkNode(ctx context.Context) (*node, error) {
+	n, err := p.chooseBulkNode(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := n.awaitConnection(ctx); err != nil {
+		p.avoidBulkNode(n)
+		return nil, &unreachedError{causes: []error{err}}
+	}
+	return n, nil
+}
+
+func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
+	b := &p.bulk
+	b.choosing.Lock()
+	defer b.choosing.Unlock()
+	b.mu.Lock()
+	current, isFresh, failed := b.current, time.Since(b.chosen) < bulkChoiceInterval, slices.Clone(b.failed)
+	b.mu.Unlock()
+	if current != nil && isFresh {
+		return current, nil
+	}
+	best := p.findFollower(ctx, failed)
+	if best == nil {
+		var err error
+		if best, err = p.readyNode(ctx); err != nil {
+			return nil, err
+		}
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
+		return nil, errors.New("the client was closed")
+	}
+	if b.dialed == nil {
+		b.dialed = map[string]*node{}
+	}
+	if b.dialed[best.addr] == nil {
+		n, err := p.newNode(best.addr)
+		if err != nil {
+			return nil, err
+		}
+		b.dialed[best.addr] = n
+	}
+	if current != nil { // all went well for a while, so the others get another chance
+		b.failed = nil
+	}
+	b.current, b.chosen = b.dialed[best.addr], time.Now()
+	return b.current, nil
+}
+
+// findFollower returns the first follower that answers and has not failed. Without one, it returns
+// another node that answers, preferably one whose failure is longest ago, or nil.
+func (p *pool) findFollower(ctx context.Context, failed []string) (best *node) {
+	if len(p.nodes) < 2 {
+		return nil
+	}
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	reports := make(chan NodeReport, len(p.nodes))
+	for _, i := range rand.Perm(len(p.nodes)) {
+		asking.Go(func() { reports <- p.nodes[i].fetchReport(ctx, p) })
+	}
+	for range p.nodes {
+		r := <-reports
+		if r.Status == nil || r.isEmptyNode() {
+			continue
+		}
+		n, rank := p.nodes[slices.Index(p.addrs, r.Address)], slices.Index(failed, r.Address)
+		if rank < 0 && r.Status.State != "leader" && hasRecentLeader(r.Status) {
+			return n
+		}
+		if best == nil || rank < slices.Index(failed, best.addr) {
+			best = n
+		}
+	}
+	return best
+}
+
+// avoidBulkNode makes the next piece choose a node again, and this one last.
+func (p *pool) avoidBulkNode(n *node) {
+	b := &p.bulk
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.current != n {
+		return
+	}
+	b.current = nil
+	b.failed = append(slices.DeleteFunc(b.failed, func(addr string) bool { return addr == n.addr }), n.addr)
+	if p.balanced {
+		n.conn.Redial()
+	}
+}
+
+func (b *bulkNodes) isClosed() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.closed
+}
+
+func (b *bulkNodes) close() (err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, n := range b.dialed {
+		err = errors.Join(err, n.conn.Close())
+	}
+	b.dialed, b.current, b.closed = nil, nil, true
+	return err
+}

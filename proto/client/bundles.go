@@ -1,0 +1,153 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	parallelPieces = 4
+	// maxUploadRounds limits how often pieces are sent. A round is repeated when a node that had
+	// taken pieces is lost before the commit.
+	maxUploadRounds = 8
+)
+
+// Files returns the gRPC service for bundles and saved caches. UploadBundle and OpenBundle use it
+// to transfer files.
+func (c *Client) Files() pb.FileServiceClient { return pb.NewFileServiceClient(c) }
+
+// UploadBundle stores a packed bundle in the cluster, and returns its record once it is durable.
+// The request's manifest is taken from packed. Only the pieces that the cluster lacks are sent, so
+// a repeated call resumes. The client's RetryFor applies to each outage, not to the whole upload.
+//
+// progress may be nil. It gets the compressed bytes that the cluster has so far, one call at a time.
+func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (*pb.Bundle, error) {
+	if err := c.checkStoresFiles(ctx, req.GetProof()); err != nil {
+		return nil, err
+	}
+	req = proto.CloneOf(req)
+	req.Manifest = packed.Manifest
+	begun, err := c.Files().BeginUpload(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	record, missing := begun.GetBundle(), begun.GetMissing()
+	if record.GetCommitted() {
+		return record, nil
+	}
+	for range maxUploadRounds {
+		if err := c.sendPieces(ctx, record, req.Proof, packed, missing, progress); err != nil {
+			return nil, err
+		}
+		reply, err := c.Files().CommitUpload(ctx, &pb.CommitUploadRequest{Bundle: record.GetId(), Proof: req.Proof})
+		if err != nil {
+			return nil, err
+		}
+		if missing = reply.GetMissing(); len(missing) == 0 {
+			return reply.GetBundle(), nil
+		}
+	}
+	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), maxUploadRounds)
+}
+
+func (c *Client) sendPieces(ctx context.Context, record *pb.Bundle, proof *pb.LeaseProof, packed *bundle.Packed, missing []uint32, progress func(sent, total int64)) error {
+	pieces := packed.Manifest.GetPieces()
+	meter := &uploadMeter{report: progress, total: bundle.StoredBytes(packed.Manifest)}
+	meter.sent = meter.total
+	for _, i := range missing {
+		if int(i) >= len(pieces) {
+			return fmt.Errorf("the cluster asks for piece %d of an upload that has %d", i, len(pieces))
+		}
+		meter.sent -= pieces[i].StoredBytes
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelPieces)
+	for _, i := range missing {
+		group.Go(func() error {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			ref := &pb.PieceRef{Bundle: record.GetId(), Piece: i, Proof: proof}
+			return c.putPiece(ctx, ref, record.GetInBucket(), &meteredPiece{piece: packed.Piece(int(i)), meter: meter})
+		})
+	}
+	return group.Wait()
+}
+
+// OpenBundle finds a bundle, and returns a reader for it and its record. The reader downloads the
+// pieces that it needs, with the same retries as UploadBundle, until the client is closed.
+func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bundle.Reader, *pb.Bundle, error) {
+	if err := c.checkStoresFiles(ctx, req.GetProof()); err != nil {
+		return nil, nil, err
+	}
+	record, err := c.Files().FindBundle(ctx, req)
+	if err != nil {
+		return nil, nil, err
+	}
+	id, proof, inBucket, pieces := record.GetId(), req.GetProof(), record.GetInBucket(), record.GetManifest().GetPieces()
+	reader, err := bundle.NewReader(record.GetManifest(), func(ctx context.Context, i int) ([]byte, error) {
+		data := make([]byte, pieces[i].StoredBytes)
+		return data, c.getPiece(ctx, &pb.PieceRef{Bundle: id, Piece: uint32(i), Proof: proof}, inBucket, data)
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return reader, record, nil
+}
+
+// checkStoresFiles refuses a cluster that is too old for bundles. One that has granted a job with
+// files is not.
+func (c *Client) checkStoresFiles(ctx context.Context, proof *pb.LeaseProof) error {
+	if proof != nil {
+		return nil
+	}
+	lacking, err := c.awaitFeatures(ctx, jobkind.Artifacts, featureLevelTimeout)
+	if err != nil || lacking == 0 {
+		return err
+	}
+	return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf(
+		"the cluster does not store files yet: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", lacking.Level()))
+}
+
+// uploadMeter adds up the progress of pieces that are sent at the same time.
+type uploadMeter struct {
+	report func(sent, total int64) // may be nil
+	total  int64
+
+	mu   sync.Mutex
+	sent int64
+}
+
+// meteredPiece is a piece that counts once towards the progress, however often it is sent.
+type meteredPiece struct {
+	piece   *io.SectionReader
+	meter   *uploadMeter
+	counted int64 // guarded by meter.mu
+}
+
+// open returns the piece from its start.
+func (p *meteredPiece) open() io.Reader { return io.NewSectionReader(p, 0, p.piece.Size()) }
+
+// ReadAt implements io.ReaderAt.
+func (p *meteredPiece) ReadAt(data []byte, offset int64) (int, error) {
+	n, err := p.piece.ReadAt(data, offset)
+	m, end := p.meter, offset+int64(n)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if end > p.counted && m.report != nil {
+		m.sent, p.counted = m.sent+end-p.counted, end
+		m.report(m.sent, m.total)
+	}
+	return n, err
+}
