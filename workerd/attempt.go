@@ -71,7 +71,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	}
 	a.setLog(log)
 	w.session.Started(a.lease)
-	ctx := phase.Start(a.ctx, time.Since(a.granted))
+	ctx := phase.Start(a.ctx, durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
 	outcome, err := runExecutor(ctx, exec, task, log)
 	phases := phase.Spent(ctx)
 	if err == nil {
