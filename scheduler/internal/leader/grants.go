@@ -132,7 +132,7 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 	return &pb.Grant{
 		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool,
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
-		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files,
+		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
 	}
 }
 
