@@ -14,7 +14,7 @@ import (
 func (s *State) completeLog(c *pb.SealLog) Result {
 	info, err := s.completeLogInfo(c)
 	if err != nil {
-		return refuse(Invalid, "seal log of lease %d: %v", c.GetLease(), err)
+		return refuse(Invalid, "complete log of lease %d: %v", c.GetLease(), err)
 	}
 	j, a, r := s.loggedAttempt(c)
 	if r != nil {
@@ -27,7 +27,7 @@ func (s *State) completeLog(c *pb.SealLog) Result {
 	case a.Log == nil:
 		s.setLog(j, a.No, info, LogSealed)
 	case a.Log.GetBytes() != info.Bytes || !bytes.Equal(a.Log.GetSha256(), info.Sha256):
-		return refuse(Conflict, "the log of job %d, attempt %d is already sealed with different contents (%d bytes)", j.ID, a.No, a.Log.GetBytes())
+		return refuse(Conflict, "the log of job %d, attempt %d is already complete with different contents (%d bytes)", j.ID, a.No, a.Log.GetBytes())
 	default:
 		done.Repeat = true
 	}
@@ -96,7 +96,7 @@ func (s *State) moveLog(c *pb.MoveLog) Result {
 	}
 	switch {
 	case a.Log == nil:
-		return refuse(Refused, "the log of job %d, attempt %d is not sealed", j.ID, a.No)
+		return refuse(Refused, "the log of job %d, attempt %d is not complete", j.ID, a.No)
 	case a.Log.GetExpired():
 		return refuse(Expired, "the log of job %d, attempt %d was removed to stay within the log budget", j.ID, a.No)
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):

@@ -24,7 +24,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	}
 	return &metrics{
 		sent:       counter("sent_bytes_total", "Log bytes sent to the leader, including repeats."),
-		completed:  counter("sealed_total", "Logs sealed by the cluster and removed from the spool."),
+		completed:  counter("sealed_total", "Logs that the cluster has recorded as complete, and that were removed from the spool."),
 		refused:    counter("refused_total", "Logs refused by the leader and removed from the spool."),
 		reconnects: counter("reconnects_total", "Log streams that ended and were reopened."),
 	}

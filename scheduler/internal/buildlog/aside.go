@@ -49,19 +49,19 @@ func (s *Service) dropForeignLogs(complete bool) {
 		return
 	}
 	s.guard.guarded.replace(nil) // this restore may have undone the one that displaced them
-	strangers, sealed := s.findForeignLogs()
+	strangers, completeLogs := s.findForeignLogs()
 	if !keep {
 		s.dropLogs(strangers)
 		return
 	}
 	s.dropLogs(slices.DeleteFunc(slices.Clone(strangers), func(k store.Key) bool { return s.statLog(k).Complete }))
-	s.setAside(s.findDisplaced(strangers, sealed), epoch)
+	s.setAside(s.findDisplaced(strangers, completeLogs), epoch)
 	s.bringBackLogs()
 }
 
 // findDisplaced filters the results of findForeignLogs down to complete logs that the state does not describe.
-func (s *Service) findDisplaced(strangers []store.Key, sealed []completeLog) []store.Key {
-	for _, l := range sealed {
+func (s *Service) findDisplaced(strangers []store.Key, completeLogs []completeLog) []store.Key {
+	for _, l := range completeLogs {
 		if !s.hasContent(l.key, l.log) {
 			strangers = append(strangers, l.key)
 		}
@@ -71,7 +71,7 @@ func (s *Service) findDisplaced(strangers []store.Key, sealed []completeLog) []s
 
 // findForeignLogs returns the stored logs of known jobs whose attempts are unknown, and those for
 // which the state has a digest.
-func (s *Service) findForeignLogs() (strangers []store.Key, sealed []completeLog) {
+func (s *Service) findForeignLogs() (strangers []store.Key, completeLogs []completeLog) {
 	for some := range slices.Chunk(s.storedKeys(false), scanPage) {
 		s.Store.View(func(st *fsm.State) {
 			for _, k := range some {
@@ -82,12 +82,12 @@ func (s *Service) findForeignLogs() (strangers []store.Key, sealed []completeLog
 				if a, known := j.Attempt(fsm.AttemptNo(k.Attempt)); !known {
 					strangers = append(strangers, k)
 				} else if a.Log != nil {
-					sealed = append(sealed, completeLog{key: k, log: a.Log})
+					completeLogs = append(completeLogs, completeLog{key: k, log: a.Log})
 				}
 			}
 		})
 	}
-	return strangers, sealed
+	return strangers, completeLogs
 }
 
 func (s *Service) storedKeys(aside bool) (keys []store.Key) {
