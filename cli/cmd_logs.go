@@ -102,8 +102,8 @@ func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRe
 func (e *env) nextAttempt(ctx context.Context, cl *client.Client, id uint64, last uint32) (next uint32, err error) {
 	// A finished job never changes, so a stale read is enough and works without a leader.
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id, Stale: true})
-	settled := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && lastAttempt(j).GetNumber() <= last
-	if settled || client.Reason(err) == reason.Expired {
+	finished := err == nil && j.State == pb.JobState_JOB_STATE_SETTLED && lastAttempt(j).GetNumber() <= last
+	if finished || client.Reason(err) == reason.Expired {
 		return 0, nil
 	}
 	shown := &progressPrinter{env: e, reported: map[string]bool{}, attempt: last - 1}

@@ -127,7 +127,7 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 	if refusal != nil {
 		return &codedError{exitRefused, refusal}
 	}
-	if err := e.askConfirmation(o.yes, plan+" Go on?"); err != nil {
+	if err := e.askConfirmation(o.yes, plan+" Continue?"); err != nil {
 		return err
 	}
 	if err := s.Follow(ctx, first, e.now()); err != nil {

@@ -101,12 +101,12 @@ func fits(set *apps.StatefulSet) error {
 	for _, c := range pod.Spec.Containers {
 		for _, m := range c.VolumeMounts {
 			if !slices.Contains(volumes, m.Name) {
-				errs = append(errs, fmt.Errorf("container %s mounts %s, which is no volume", c.Name, m.Name))
+				errs = append(errs, fmt.Errorf("container %s mounts %s, which is not a volume", c.Name, m.Name))
 			}
 		}
 		for _, p := range []*core.Probe{c.StartupProbe, c.LivenessProbe, c.ReadinessProbe} {
 			if p != nil && p.HTTPGet != nil && !slices.ContainsFunc(c.Ports, func(have core.ContainerPort) bool { return have.Name == p.HTTPGet.Port.StrVal }) {
-				errs = append(errs, fmt.Errorf("container %s is probed at %s, which is no port of it", c.Name, &p.HTTPGet.Port))
+				errs = append(errs, fmt.Errorf("container %s is probed at %s, which is not one of its ports", c.Name, &p.HTTPGet.Port))
 			}
 		}
 	}

@@ -123,7 +123,7 @@ func (n *Node) TryStart() error {
 func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error) {
 	to, ok := n.cluster.Net.lookUp(address)
 	if !ok {
-		return nil, fmt.Errorf("dial %s: it is no node's address", address)
+		return nil, fmt.Errorf("dial %s: no node has this address", address)
 	}
 	return n.cluster.Net.dial(ctx, n.Name, to.node, to.address)
 }
