@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 var accepted = map[string]Address{
@@ -34,9 +36,7 @@ func TestParseAccepts(t *testing.T) {
 
 // Git prints how it reads an address, without connecting.
 func TestParseAgreesWithGit(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip(err)
-	}
+	testenv.Need(t, "git", "git")
 	dir := t.TempDir()
 	if err := exec.Command("git", "init", "--quiet", dir).Run(); err != nil {
 		t.Fatal(err)

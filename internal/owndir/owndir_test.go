@@ -66,7 +66,7 @@ func TestRemoveAllStopsAtLinksAndMounts(t *testing.T) {
 		testenv.Slow(t, "makes namespaces or mounts")
 		runtime.LockOSThread() // never unlocked, so the namespace ends with the test
 		if err := syscall.Unshare(syscall.CLONE_NEWNS); err != nil {
-			t.Skip("needs a mount namespace:", err)
+			testenv.Missing(t, "this test needs a mount namespace: "+err.Error())
 		}
 		must(t, syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""))
 		must(t, syscall.Mount(other, point, "", syscall.MS_BIND, ""))
