@@ -14,12 +14,14 @@ const (
 
 // learnDuration records how long an ended attempt took, for its cache hint and for its client. A
 // client's average is the estimate for new hints. It uses only integers, so that all nodes agree.
+// It also settles whether the attempt left a cache.
 func (s *State) learnDuration(j *Job, a *Attempt) {
+	s.settleHint(j, a)
 	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
 	}
 	took := max(a.Ended-a.Started, 1)
-	if j.Hint != "" {
+	if j.Hint != "" && !(overstatesSaving(a) && s.measuresCacheWorth(j.Pool)) {
 		s.recordMeasurement(Cost{Pool: j.Pool, Hint: j.Hint}, took, a.Cached)
 	}
 	s.recordMeasurement(Cost{Pool: j.Pool, Client: j.Client, Plain: j.Hint == ""}, took, a.Cached)
@@ -29,6 +31,28 @@ func (s *State) learnDuration(j *Job, a *Attempt) {
 func isRepresentative(kind pb.OutcomeKind) bool {
 	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED ||
 		kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
+}
+
+// overstatesSaving reports whether an attempt would make its cache look better than it is. A build may
+// fail long before its end, and one that timed out may have hung.
+func overstatesSaving(a *Attempt) bool {
+	if a.Cached {
+		return a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED
+	}
+	return a.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
+}
+
+// measuresCacheWorth reports whether a pool's jobs wait for a cache only as long as it was measured to
+// save. Pools that do not both learn and steal keep the rules from before CacheWorthLevel.
+func (s *State) measuresCacheWorth(pool string) bool {
+	p, ok := s.pools.get(pool)
+	return ok && s.level >= CacheWorthLevel && p.Limits().Learn == pb.Switch_SWITCH_ON && p.Limits().Steal == pb.Switch_SWITCH_ON
+}
+
+// IsSavingMeasured reports whether builds with a hint were measured both with and without their cache.
+func (s *State) IsSavingMeasured(pool, hint string) bool {
+	c, ok := s.costs.get(&Cost{Pool: pool, Hint: hint})
+	return ok && c.Cached > 0 && c.Uncached > 0
 }
 
 func (s *State) isLearning(pool string) bool {

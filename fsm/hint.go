@@ -32,6 +32,31 @@ func (s *State) recordHint(pool, hint, worker string, lease LeaseID) (had bool) 
 	return had
 }
 
+// settleHint corrects the hint that was recorded at the grant, now that the attempt has ended. A first
+// build that was cut short leaves no cache, unless the latest build beside it has run to its end. A
+// build that ends later records the hint again.
+func (s *State) settleHint(j *Job, a *Attempt) {
+	if j.Hint == "" || !s.measuresCacheWorth(j.Pool) {
+		return
+	}
+	h, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
+	switch made := a.MadeCache(); {
+	case made && !known:
+		s.recordHint(j.Pool, j.Hint, a.Worker, a.Lease)
+	case !made && known && !a.Cached:
+		if _, latest, ok := s.Attempt(h.Lease); !ok || !latest.MadeCache() {
+			s.dropHint(h)
+			s.countHints(j.Pool, -1)
+		}
+	}
+}
+
+// MadeCache reports whether the attempt's build ran to its own end, and so left a cache.
+func (a *Attempt) MadeCache() bool {
+	kind := a.Outcome.GetKind()
+	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
+}
+
 // forgetHints removes hints of a worker that has pruned their caches. It keeps a hint that a
 // later lease has used, since the worker is making that cache again.
 func (s *State) forgetHints(c *pb.ForgetHints) Result {

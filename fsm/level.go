@@ -47,8 +47,9 @@ const (
 	BackupCapabilityLevel = 10 // backup capabilities
 	LastingKeyLevel       = 10 // a request key lasts while its job is unfinished, and passes on to its successor
 
-	BundleLevel = 11 // artifacts, uploaded sources and saved caches
-	PhasesLevel = 11 // attempts record where their time went
+	BundleLevel     = 11 // artifacts, uploaded sources and saved caches
+	CacheWorthLevel = 11 // builds that were cut short make no cache, and do not overstate its worth
+	PhasesLevel     = 11 // attempts record where their time went
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -27,6 +27,10 @@ func (m *Model) learnDuration(j *fsm.Job, a *fsm.Attempt) {
 	if j.Hint == "" {
 		keys = [][3]string{{j.Pool, j.Client, noHint}}
 	}
+	kind := a.Outcome.GetKind()
+	if m.measuresCacheWorth(j.Pool) && (a.Cached && kind == pb.OutcomeKind_OUTCOME_FAILED || !a.Cached && kind == pb.OutcomeKind_OUTCOME_TIMED_OUT) {
+		keys = keys[:1]
+	}
 	for _, key := range keys {
 		known := m.costs[key]
 		if known == nil {
@@ -46,6 +50,28 @@ func (m *Model) learnDuration(j *fsm.Job, a *fsm.Attempt) {
 		default:
 			*which += (took - *which) / 4
 		}
+	}
+}
+
+func (m *Model) measuresCacheWorth(pool string) bool {
+	limits := m.poolLimits(pool)
+	return m.level >= fsm.CacheWorthLevel && limits.Learn == pb.Switch_SWITCH_ON && limits.Steal == pb.Switch_SWITCH_ON
+}
+
+func (m *Model) settleHint(j *fsm.Job, a *fsm.Attempt) {
+	if j.Hint == "" || !m.measuresCacheWorth(j.Pool) {
+		return
+	}
+	pair := [3]string{j.Pool, j.Hint, a.Worker}
+	use, known := m.hints[pair]
+	if a.MadeCache() && !known {
+		m.hints[pair] = hintUse{m.now, a.Lease}
+	}
+	madeByLatest := m.jobsWhere(func(o *fsm.Job) bool {
+		return slices.ContainsFunc(o.Attempts, func(b fsm.Attempt) bool { return b.Lease == use.lease && b.MadeCache() })
+	})
+	if !a.MadeCache() && !a.Cached && len(madeByLatest) == 0 {
+		delete(m.hints, pair)
 	}
 }
 
