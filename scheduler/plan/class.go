@@ -30,6 +30,7 @@ type class struct {
 
 	waiting     *btree.BTreeG[*job]
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
+	deadlines   *btree.BTreeG[*job] // reserved jobs that have a deadline, the earliest first
 	stealCursor *job                // where the last steal search stopped in reserved
 	prioritized *btree.BTreeG[*job] // waiting jobs that have a priority
 	claiming    *btree.BTreeG[*job]
@@ -57,7 +58,7 @@ func (p *Pool) classOf(n Need) *class {
 	c := &class{
 		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid,
 		waiting: newTree(backlogLess), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
-		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger),
+		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
 	}
 	p.classes[key] = c
 	p.addAvoidingClass(c)

@@ -119,7 +119,7 @@ func (p *Pool) explainReserved(j *job) []string {
 	if p.isParked(j.worker, j) {
 		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
 	}
-	return details
+	return append(details, p.explainPatience(j)...)
 }
 
 // explainLimit says which limit on running jobs a job waits for.

@@ -49,6 +49,9 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		if f.Attempt != nil && f.Attempt.Held {
 			p.HoldKey(e.Lease, f.Job.Concurrency, f.Job.AtMost)
 		}
+		if p.policy.limitsCacheWaits() && f.Attempt != nil && f.Job.Hint != "" && !f.Attempt.Cached && !f.Attempt.MadeCache() {
+			p.CachesLost(e.Worker)
+		}
 		p.RemoveLease(e.Lease)
 	case fsm.ConcurrencyFreed:
 		p.FreeKey(e.Lease)
@@ -111,10 +114,17 @@ func IsQueued(s *fsm.State, id fsm.JobID) bool {
 // JobOf returns a job as the planner sees it.
 func JobOf(j *fsm.Job) Job {
 	return Job{
-		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, Client: j.Client, Hint: j.Hint,
+		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
 		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j)},
 	}
+}
+
+func queuedAt(j *fsm.Job) int64 {
+	if last := j.Last(); last != nil {
+		return last.Ended
+	}
+	return j.Submitted
 }
 
 // secretsKeyOf returns the id of the key that a worker needs for the job's secrets.
@@ -145,7 +155,8 @@ func leaseOf(j *fsm.Job, a *fsm.Attempt) Lease {
 // PolicyOf returns the policy in a pool's configuration.
 func PolicyOf(l *pb.PoolConfig) Policy {
 	return Policy{
-		Steal: l.Steal == pb.Switch_SWITCH_ON, MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
+		Steal: l.Steal == pb.Switch_SWITCH_ON, Learn: l.Learn == pb.Switch_SWITCH_ON,
+		MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
 	}
 }
 
@@ -166,6 +177,7 @@ func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 func CostsOf(s *fsm.State, pool, client, hint string) (c Costs) {
 	if p, ok := s.Pool(pool); ok {
 		c.Cached, c.Uncached = s.Estimate(p, client, hint)
+		c.Measured = hint != "" && s.IsSavingMeasured(pool, hint)
 	}
 	return c
 }

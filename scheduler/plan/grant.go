@@ -83,7 +83,7 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	if back != nil {
 		r := p.addJob(*back)
 		if waits {
-			r.passedOverAt = j.passedOverAt
+			r.passedOverAt, r.reservedAt = j.passedOverAt, j.reservedAt
 		}
 		p.admitJob(r)
 	}

@@ -22,6 +22,7 @@ type Job struct {
 	ID        fsm.JobID
 	Urgent    bool
 	FairStart int64 // ms
+	QueuedAt  int64 // when it was submitted, or its last attempt ended, in ms
 	Client    string
 	Hint      string // cache hint; empty: none
 	Priority  uint32 // among its client's jobs
@@ -53,6 +54,9 @@ type job struct {
 	class          *class
 	worker         *worker // the worker that it is reserved for, claims or is granted to; otherwise nil
 	cost           int64   // its part of the worker's workload while it is reserved
+	queuedAt       int64   // see Job.QueuedAt
+	reservedAt     int64   // when it began to wait for a cache, in ms; 0: not yet
+	deadline       int64   // while it is reserved: from when any idle worker takes it, in ms; 0: never
 	place          place
 	urgent         bool
 	priority       uint32
@@ -69,7 +73,7 @@ type job struct {
 func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
-		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
+		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
 		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features},
 	}
 }

@@ -27,6 +27,7 @@ func (p *Pool) fillWorker(w *worker) {
 		switch {
 		case j == nil:
 			p.markIdle(w)
+			p.searchOverdueJobs(w)
 			return
 		case j.slots() <= w.freeSlots():
 			p.grantJob(w, j)

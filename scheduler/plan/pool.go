@@ -15,6 +15,7 @@ import (
 type Costs struct {
 	Cached   int64
 	Uncached int64
+	Measured bool // both come from builds with the job's own hint
 }
 
 // History provides the pool's record of earlier builds: where caches are, and how long jobs take.
@@ -35,6 +36,9 @@ type Policy struct {
 	// cost more than building without the cache. Urgent jobs then go before a worker's reserved
 	// ordinary ones.
 	Steal bool
+	// Learn says that the pool measures its builds. Together with Steal, it limits how long a job
+	// waits for a cache while another worker is idle: see patience.go.
+	Learn bool
 	// MaxRunning and MaxRunningPerClient limit how many jobs run at once; 0: no limit.
 	MaxRunning          int
 	MaxRunningPerClient int
@@ -121,7 +125,11 @@ func New(policy Policy, history History) *Pool {
 // SetPolicy changes the policy for later decisions.
 func (p *Pool) SetPolicy(policy Policy) {
 	limits := policy.MaxRunning != p.policy.MaxRunning || policy.MaxRunningPerClient != p.policy.MaxRunningPerClient
+	waits := policy.limitsCacheWaits() != p.policy.limitsCacheWaits()
 	p.policy, p.loads = policy, nil
+	if waits {
+		p.resetDeadlines()
+	}
 	if limits {
 		p.reapplyLimits()
 	}
@@ -195,6 +203,7 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 	maps.Copy(p.jobs, old)
 	for j := range jobs {
 		if r := p.addJob(j); r != nil {
+			r.reservedAt = r.queuedAt // a new leader must not begin its wait for a cache again
 			p.admitJob(r)
 		}
 	}
@@ -259,7 +268,7 @@ func (p *Pool) addJob(j Job) *job {
 		return nil
 	}
 	r := &job{id: j.ID, urgent: j.Urgent, fairStart: j.FairStart, stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
-		priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost)}
+		queuedAt: j.QueuedAt, priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost)}
 	if r.priority > 0 {
 		p.prioritized++
 	}
@@ -336,6 +345,7 @@ func (p *Pool) unlinkJob(j *job) {
 		j.worker.reserved.Delete(j)
 		j.worker.prioritized.Delete(j)
 		j.class.reserved.Delete(j)
+		j.clearDeadline()
 		p.addLoad(j.worker, -j.cost)
 		p.reserved--
 	}

@@ -22,6 +22,7 @@ func (p *Pool) reserveIfCached(j *job) bool {
 	}
 	p.unlinkJob(j)
 	p.reserveJob(w, j, cost)
+	p.setDeadline(j)
 	return true
 }
 
@@ -33,16 +34,19 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 		return nil, 0
 	}
 	costs := p.history.Costs(client, hint)
+	if p.policy.limitsCacheWaits() && c.idleReady.Len() > 0 {
+		return p.soonestWithCache(hint, c, lost, costs.patience(), costs.Measured), costs.Cached
+	}
 	if p.policy.Steal {
-		return p.soonestWithCache(hint, c, lost, costs.maxCacheWait()), costs.Cached
+		return p.soonestWithCache(hint, c, lost, costs.maxCacheWait(), true), costs.Cached
 	}
 	return p.leastLoadedWithCache(hint, c, lost, costs.Uncached), costs.Cached
 }
 
 // soonestWithCache returns the worker with the cache where a job would wait least, if that wait is at
 // most most. It considers only idle and recent workers, so that a hint known to a thousand workers is
-// no more expensive than others.
-func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64) (best *worker) {
+// no more expensive than others. A cache that is still being made counts only if unfinished is set.
+func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64, unfinished bool) (best *worker) {
 	least := int64(0)
 	warming, having := p.warming[hint], p.history.Workers(hint, maxRecentWorkers)
 	warming = warming[max(len(warming)-maxRecentWorkers, 0):]
@@ -52,7 +56,7 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 			if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
 				continue
 			}
-			if wait := p.expectedWait(w, c.slots, w.workload); wait <= most && (best == nil || wait < least) {
+			if wait := p.expectedWait(w, c.slots, w.workload); wait <= most && (best == nil || wait < least) && (unfinished || p.hasFinishedCache(w, hint)) {
 				best, least = w, wait
 			}
 		}

@@ -68,9 +68,15 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 	return stealer, candidate
 }
 
-// nextStealCandidate finds a job to steal, and its stealer, among a class's reserved jobs. It starts
-// with the last jobs of the backlog, which would wait longest, and resumes there at the next search.
+// nextStealCandidate finds a job to steal, and its stealer, among a class's reserved jobs. After those
+// that are overdue, it starts with the last jobs of the backlog, which would wait longest, and resumes
+// there at the next search.
 func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
+	if j := p.firstOverdue(c); j != nil {
+		if stealer = p.findStealer(j.worker, j); stealer != nil {
+			return stealer, j
+		}
+	}
 	scanned := 0
 	look := func(j *job) bool {
 		c.stealCursor = j
@@ -98,7 +104,7 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 		lost = nil
 	}
 	wait := p.expectedWait(w, j.slots(), w.workload-j.cost)
-	if wait == 0 {
+	if wait == 0 && !p.isOverdue(j) {
 		return nil
 	}
 	names := p.history.Workers(j.hint, maxRecentWorkers)
@@ -110,7 +116,7 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	if v := p.idleWithCache(j.hint, names, j.class, lost); v != nil && v != w {
 		return v
 	}
-	if longest == w || wait <= p.history.Costs(j.client, j.hint).maxCacheWait() {
+	if longest == w || p.isWorthWaiting(j, wait) {
 		return nil
 	}
 	return longest

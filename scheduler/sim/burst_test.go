@@ -1,0 +1,21 @@
+package sim
+
+import "testing"
+
+func TestBurstWithNewHintDoesNotQueueOnOneWorker(t *testing.T) {
+	worst := 0.0
+	for seed := range uint64(200) {
+		b := RandomBurst(seed)
+		b.Takes.Joins = seed%4 > 0
+		took, err := b.Run()
+		if err != nil {
+			t.Fatal(err)
+		}
+		limit := b.FirstFreeSlot()
+		worst = max(worst, float64(took-BurstAllowance)/float64(limit))
+		if took > limit*12/10+BurstAllowance {
+			t.Errorf("seed %d: %+v takes %v, but %v if every job takes the first free slot", seed, b, took, limit)
+		}
+	}
+	t.Logf("the worst ratio is %.2f", worst)
+}
