@@ -36,6 +36,9 @@ func (b *bench) measurePlanner(ctx context.Context) error {
 		}
 		b.printFigure(atMostOf(c.name, full.quantile(0.5), bare.quantile(0.5), c.times, fmt.Sprintf(c.limit, grants)))
 	}
+	if err := b.measureBursts(); err != nil {
+		return err
+	}
 	jobs := b.fullOrQuick(1_000_000, 100_000)
 	took, err := simulateJobs(ctx, jobs)
 	if err != nil {
