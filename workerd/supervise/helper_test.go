@@ -58,7 +58,7 @@ func eachMode(t *testing.T, test func(t *testing.T, r *Runner)) {
 			r := &Runner{Mode: m}
 			t.Cleanup(r.Close)
 			if err := r.probeMode(t.Context()); err != nil {
-				t.Skipf("does not work on this machine: %v", err)
+				testenv.Missing(t, "a machine on which this mode works: "+err.Error())
 			}
 			test(t, r)
 		})

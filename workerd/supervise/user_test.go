@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // A directory may let the user pass by its mode, or by an access control list.
@@ -41,7 +43,7 @@ func TestReaches(t *testing.T) {
 		list = binary.LittleEndian.AppendUint32(list, e[2])
 	}
 	if err := unix.Setxattr(dir, "system.posix_acl_access", list, 0); err != nil {
-		t.Skipf("this file system has no access control lists: %v", err)
+		testenv.Missing(t, "a file system with access control lists: "+err.Error())
 	}
 	if err := user.CheckAccess(dir); err != nil {
 		t.Errorf("with a list: %v", err)

@@ -259,7 +259,7 @@ func TestCheckoutOnAnotherDisk(t *testing.T) {
 	r := s.repo(t, "project")
 	work, err := os.MkdirTemp("/dev/shm", "weir-test-")
 	if err != nil {
-		t.Skip("no other disk: ", err)
+		testenv.Missing(t, "a second file system: "+err.Error())
 	}
 	t.Cleanup(func() { os.RemoveAll(work) })
 	if err := os.Chmod(work, 0o711); err != nil {
