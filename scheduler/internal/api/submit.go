@@ -77,7 +77,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 		release: release, await: await,
 		command: &pb.Command{MinLevel: submitLevel(req.Spec), Actor: onBehalf(id), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 			Client: client, Pool: req.Pool, Key: req.Key, Spec: spec, SpecSha256: digest[:],
-			CacheHint: req.Spec.CacheHint, Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
+			CacheHint: jobkind.CacheHint(req.Spec), Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
 			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: req.Spec.Upload, Inputs: req.Spec.Inputs,

@@ -1,0 +1,37 @@
+package jobkind
+
+import (
+	"strings"
+	"unicode"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// maxHintBytes is the longest cache hint that a cluster accepts.
+const maxHintBytes = 256
+
+// CacheHint returns the hint by which a job is scheduled. A job that has caches and no hint of its
+// own gets that of its repository.
+func CacheHint(spec *pb.JobSpec) string {
+	if spec.GetCacheHint() != "" || len(spec.GetCaches()) == 0 {
+		return spec.GetCacheHint()
+	}
+	return ProjectHint(spec.GetGit().GetUrl(), "")
+}
+
+// ProjectHint returns a cache hint such as "example.org/team/app". It is the same for the HTTP and
+// ssh addresses of a repository, and has no credentials. Without a valid address, it is made of name.
+func ProjectHint(repository, name string) string {
+	if address, err := gitaddress.Parse(gitaddress.WithoutWebUser(repository)); err == nil {
+		path, _, _ := strings.Cut(address.Path, "?")
+		name = strings.ToLower(address.Host) + "/" + strings.TrimSuffix(strings.Trim(path, "/"), ".git")
+	}
+	name = strings.ToValidUTF8(name[max(0, len(name)-maxHintBytes):], "")
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return -1
+		}
+		return r
+	}, name)
+}
