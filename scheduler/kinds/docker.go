@@ -23,9 +23,13 @@ var docker = Kind{
 	Section:   "Dockerfiles",
 	HasImages: true,
 	TakesDir:  true,
+
+	AbsoluteArtifacts: true,
+	OwnCaches:         "in a Dockerfile, write RUN --mount=type=cache,target=PATH",
+
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		d := &pb.DockerJob{}
-		inRepo := f.String("dockerfile", "", "build the Dockerfile at this `path` in the checkout of --repo; the build context is the checkout, or its --dir")
+		inRepo := f.String("dockerfile", "", "build the Dockerfile at this `path` in the checkout; the build context is the checkout, or its --dir")
 		local := f.String("dockerfile-from", "", "build the Dockerfile in this local `file` (-: standard input) instead of one in the checkout")
 		args := f.StringArray("build-arg", nil, "build argument, as `NAME=VALUE`, or NAME for its value in your environment; not for secrets")
 		f.StringVar(&d.Target, "target", "", "`stage` to build (default: the last one)")
@@ -136,7 +140,7 @@ func checkDocker(s *pb.JobSpec) error {
 	if s.Limits != nil {
 		return errors.New("a Dockerfile's steps only have the limits of the worker: leave out the job's limits")
 	}
-	if err := checkDockerfile(d, s.Git != nil); err != nil {
+	if err := checkDockerfile(d, hasSource(s)); err != nil {
 		return err
 	}
 	if err := cmp.Or(checkBuildArgs(d.BuildArgs), checkPlatforms(d)); err != nil {
@@ -147,15 +151,15 @@ func checkDocker(s *pb.JobSpec) error {
 		return fmt.Errorf("target %s: want the name of a stage of the Dockerfile", Quote(t))
 	case len(d.Dir) > MaxDir || escapesDir(d.Dir):
 		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)
-	case d.Dir != "" && s.Git == nil:
-		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one", Quote(d.Dir))
+	case d.Dir != "" && !hasSource(s):
+		return fmt.Errorf("the build context %s is a directory of the checkout, but the job has no repository: name one, or upload a directory", Quote(d.Dir))
 	case len(d.CacheFrom) > MaxCaches:
 		return fmt.Errorf("the job names %d caches to import, at most %d are allowed", len(d.CacheFrom), MaxCaches)
 	}
 	return checkDockerReferences(d)
 }
 
-func checkDockerfile(d *pb.DockerJob, hasGit bool) error {
+func checkDockerfile(d *pb.DockerJob, hasFiles bool) error {
 	switch f := d.Dockerfile.(type) {
 	case *pb.DockerJob_Contents:
 		return checkText("Dockerfile", f.Contents)
@@ -163,8 +167,8 @@ func checkDockerfile(d *pb.DockerJob, hasGit bool) error {
 		switch {
 		case f.Path == "" || len(f.Path) > MaxDir || escapesDir(f.Path):
 			return fmt.Errorf("the Dockerfile %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(f.Path), MaxDir)
-		case !hasGit:
-			return fmt.Errorf("the Dockerfile %s is a file of the checkout, but the job has no repository: name one, or send the Dockerfile itself", Quote(f.Path))
+		case !hasFiles:
+			return fmt.Errorf("the Dockerfile %s is a file of the checkout, but the job has no repository: name one, upload a directory, or send the Dockerfile itself", Quote(f.Path))
 		}
 		return nil
 	}

@@ -6,6 +6,7 @@
 package kinds
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -36,6 +37,9 @@ type Kind struct {
 	TakesDir  bool   // it takes --dir, although it runs no command
 
 	// The job's spec.
+
+	AbsoluteArtifacts bool   // its patterns may be absolute, in the job's root file system
+	OwnCaches         string // how the kind keeps caches, if it does not take --cache
 
 	// Command returns the command that a job runs; nil: such jobs run none.
 	Command func(*pb.JobSpec) *pb.CommandJob
@@ -78,7 +82,7 @@ func Check(s *pb.JobSpec) error {
 	if err := checkContainerOptions(k, s); err != nil {
 		return err
 	}
-	return k.Check(s)
+	return cmp.Or(k.Check(s), CheckFiles(s))
 }
 
 func checkContainerOptions(k *Kind, s *pb.JobSpec) error {

@@ -20,8 +20,12 @@ var obuilder = Kind{
 	NoCommand: "the spec itself sets the commands, environment and directory",
 	Limited:   true,
 	HasImages: true,
+
+	AbsoluteArtifacts: true,
+	OwnCaches:         "in an OBuilder spec, write (run (cache (NAME (target PATH))) ...)",
+
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
-		file := f.String("obuilder", "", "build the OBuilder spec in this `file`; its copy steps read the checkout of --repo")
+		file := f.String("obuilder", "", "build the OBuilder spec in this `file`; its copy steps read the checkout")
 		return func(s *Submission) error {
 			text, parsed, err := ReadSpec(*file, s.Stdin)
 			if err != nil {

@@ -104,6 +104,11 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 	return o.describe[k](s)
 }
 
+// RunsCommand reports whether the flags leave the job a command, on the host or in a container.
+func (o *Options) RunsCommand() bool {
+	return !slices.ContainsFunc(All, func(k *Kind) bool { return k.Command == nil && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
+}
+
 // chooseKind returns the kind that the flags and the command ask for, and refuses flags of others.
 func (o *Options) chooseKind(argv []string) (*Kind, error) {
 	var chosen *Kind

@@ -1,0 +1,158 @@
+package kinds
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Limits of what a job says about its files.
+const (
+	MaxPatterns     = 64
+	MaxPatternBytes = 1024
+	MaxCacheDirs    = 16
+	MaxCacheDirName = 512 // bytes
+)
+
+// containerCheckout is where a container job finds its checkout.
+const containerCheckout = "/workspace"
+
+// containerMounts are the directories that the worker provides in a container.
+var containerMounts = []string{"/proc", "/sys", "/dev", "/run/secrets"}
+
+var digest = regexp.MustCompile(`^[0-9a-f]{64}$`)
+
+// CheckFiles is the part of Check about a job's upload, inputs, artifacts and caches. The job's
+// kind must be known.
+func CheckFiles(s *pb.JobSpec) error {
+	switch {
+	case s.Upload != "" && s.Git != nil:
+		return errors.New("the job has two sources, --upload and --repo: give only one")
+	case s.Upload != "" && !digest.MatchString(s.Upload):
+		return fmt.Errorf("upload %s: want the digest of an uploaded directory, 64 hexadecimal digits", Quote(s.Upload))
+	}
+	k := Of(s)
+	return cmp.Or(checkInputs(s.Inputs), checkArtifacts(k, s.Artifacts), checkCaches(k, s))
+}
+
+// hasSource reports whether a job starts with any files.
+func hasSource(s *pb.JobSpec) bool { return s.Git != nil || s.Upload != "" || len(s.Inputs) > 0 }
+
+func checkInputs(inputs []uint64) error {
+	if len(inputs) > fsm.MaxInputs {
+		return fmt.Errorf("the job has %d inputs, at most %d are allowed", len(inputs), fsm.MaxInputs)
+	}
+	for i, job := range inputs {
+		if slices.Contains(inputs[:i], job) {
+			return fmt.Errorf("--input %d is given twice", job)
+		}
+	}
+	return nil
+}
+
+func checkArtifacts(k *Kind, patterns []string) error {
+	if len(patterns) > MaxPatterns {
+		return fmt.Errorf("the job has %d patterns of artifacts, at most %d are allowed", len(patterns), MaxPatterns)
+	}
+	includes := false
+	for _, text := range patterns {
+		relative := RelativePattern(text)
+		switch {
+		case len(text) > MaxPatternBytes:
+			return fmt.Errorf("--artifact %s is %d bytes, at most %d are allowed", Quote(text), len(text), MaxPatternBytes)
+		case relative != text && !k.AbsoluteArtifacts:
+			return fmt.Errorf("--artifact %s is an absolute path: give it relative to the job's working directory, and let the build copy other files there", Quote(text))
+		}
+		if err := bundle.CheckPattern(relative); err != nil {
+			return fmt.Errorf("--artifact: %w", err)
+		}
+		includes = includes || !strings.HasPrefix(text, "!")
+	}
+	if len(patterns) > 0 && !includes {
+		return errors.New("every --artifact begins with ! and so only leaves files out: add one that selects files")
+	}
+	return nil
+}
+
+// RelativePattern returns a pattern of artifacts as it matches their stored names, which have no
+// leading slash.
+func RelativePattern(text string) string {
+	if glob, excludes := strings.CutPrefix(text, "!"); excludes {
+		return "!" + relativeGlob(glob)
+	}
+	return relativeGlob(text)
+}
+
+func relativeGlob(glob string) string {
+	switch rest := strings.TrimLeft(glob, "/"); {
+	case rest == glob:
+		return glob
+	case rest == "" || rest[0] == '!':
+		return "./" + rest
+	default:
+		return rest
+	}
+}
+
+func checkCaches(k *Kind, s *pb.JobSpec) error {
+	switch {
+	case len(s.Caches) > 0 && k.OwnCaches != "":
+		return fmt.Errorf("--cache is for commands, containers and custom jobs: %s", k.OwnCaches)
+	case len(s.Caches) > MaxCacheDirs:
+		return fmt.Errorf("the job has %d caches, at most %d are allowed", len(s.Caches), MaxCacheDirs)
+	}
+	workdir := "."
+	if k.HasImages {
+		workdir = path.Join(containerCheckout, s.GetSandbox().GetCommand().GetDir())
+	}
+	var places []string
+	for _, name := range s.Caches {
+		if err := checkCacheDir(name, k.HasImages); err != nil {
+			return fmt.Errorf("--cache %s: %w", Quote(name), err)
+		}
+		place := path.Clean(name)
+		if !path.IsAbs(name) && !strings.HasPrefix(name, "~") {
+			place = path.Join(workdir, name)
+		}
+		if isWithin(workdir, place) {
+			return fmt.Errorf("--cache %s would hide the job's working directory: name a directory inside it, or elsewhere", Quote(name))
+		}
+		if i := slices.IndexFunc(places, func(other string) bool { return isWithin(place, other) || isWithin(other, place) }); i >= 0 {
+			return fmt.Errorf("--cache %s and --cache %s overlap: give only the outer one", Quote(s.Caches[i]), Quote(name))
+		}
+		places = append(places, place)
+	}
+	return nil
+}
+
+func checkCacheDir(name string, inContainer bool) error {
+	switch clean := path.Clean(name); {
+	case len(name) > MaxCacheDirName || strings.ContainsFunc(name, unicode.IsControl):
+		return fmt.Errorf("a path has at most %d bytes, and no control character", MaxCacheDirName)
+	case slices.Contains(strings.Split(name, "/"), ".."):
+		return errors.New("give the path without '..'")
+	case clean == "." || clean == "/" || clean == "~":
+		return errors.New("name a directory inside the job's home or working directory, such as '~/.cache' or node_modules")
+	case clean[0] == '~' && !strings.HasPrefix(name, "~/"):
+		return errors.New("only ~/ may begin a path: it stands for the job's home")
+	case path.IsAbs(name) && !inContainer:
+		return errors.New("only a container can have a cache at an absolute path: name one in the job's home, such as '~/.cache', or in its working directory")
+	case slices.Contains(strings.Split(name, "/"), ".git"):
+		return errors.New("a cache cannot be in .git: workers keep clones anyway")
+	case slices.ContainsFunc(containerMounts, func(mount string) bool { return isWithin(clean, mount) }):
+		return fmt.Errorf("a cache cannot be in %s", strings.Join(containerMounts, ", "))
+	}
+	return nil
+}
+
+// isWithin reports whether a clean path is dir or lies in it.
+func isWithin(name, dir string) bool { return name == dir || strings.HasPrefix(name, dir+"/") }
