@@ -104,7 +104,7 @@ func (u *unpacker) checkNames() error {
 		_, base := splitName(name) // the other components are entries too
 		switch {
 		case !u.selected[i]:
-		case u.options.RefuseGit && isGitName(base):
+		case u.options.RefuseGit && IsGitName(base):
 			return fmt.Errorf("refusing to unpack %q: files in .git can make git run commands", name)
 		case !isLocalName(base):
 			return fmt.Errorf("cannot unpack %q: this system does not allow that name", name)

@@ -73,9 +73,9 @@ func (u *unpacker) lookUpName(name string) (kind Type, target string, err error)
 	return File, "", nil
 }
 
-// isGitName reports whether some file system takes base for .git. Those of macOS and Windows ignore
+// IsGitName reports whether some file system takes base for .git. Those of macOS and Windows ignore
 // case; HFS+ ignores invisible characters; NTFS ignores final dots and spaces, and has short names.
-func isGitName(base string) bool {
+func IsGitName(base string) bool {
 	base = strings.Map(func(r rune) rune {
 		if unicode.Is(unicode.Cf, r) {
 			return -1

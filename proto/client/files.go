@@ -1,0 +1,165 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// maxPackTries is how often a directory is packed while somebody changes its files.
+const maxPackTries = 3
+
+// UploadOptions let the caller follow UploadDir. Each may be nil.
+type UploadOptions struct {
+	// Selected gets the list of files before any of them is read. An error ends the upload.
+	Selected func(*bundle.Selection) error
+	Packing  func(bytes, total int64) // of the files
+	Sending  func(bytes, total int64) // compressed
+}
+
+// UploadDir uploads a directory as the source of the job that req will submit: the files that git
+// tracks or would add, with uncommitted changes. It sets req.Spec.Upload to their digest, which is
+// the same for the same files. A job with caches and no hint also gets a hint, from the directory's
+// origin remote or its name. So call it before sealing secrets.
+//
+// The files are packed into a scratch file in the user's cache directory, which does not outlast the call.
+func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir string, o UploadOptions) error {
+	if req.GetSpec() == nil || req.Spec.Git != nil {
+		return errors.New("upload a directory: the request needs a spec without a repository")
+	}
+	if err := c.checkStoresFiles(ctx, nil); err != nil {
+		return err
+	}
+	pool, err := c.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool})
+	if err != nil {
+		return err
+	}
+	scratch, remove, err := createScratchFile()
+	if err != nil {
+		return fmt.Errorf("upload %s: make a scratch file: %w", dir, err)
+	}
+	defer remove()
+	limits := bundle.Limits{Files: pool.GetEffective().GetMaxUploadFiles(), Bytes: pool.GetEffective().GetMaxUploadBytes()}
+	packed, err := packDir(ctx, dir, limits, scratch, o)
+	for try := 1; errors.Is(err, bundle.ErrChanged) && try < maxPackTries; try++ {
+		packed, err = packDir(ctx, dir, limits, scratch, o)
+	}
+	if err != nil {
+		return describePackError(err, dir, req.Pool)
+	}
+	if _, err := c.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: req.Pool, Client: req.Client}, packed, o.Sending); err != nil {
+		return err
+	}
+	req.Spec.Upload = bundle.Digest(packed.Manifest)
+	if req.Spec.CacheHint == "" && len(req.Spec.Caches) > 0 {
+		req.Spec.CacheHint = directoryHint(ctx, dir)
+	}
+	return nil
+}
+
+func packDir(ctx context.Context, dir string, limits bundle.Limits, scratch *os.File, o UploadOptions) (*bundle.Packed, error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	selection, err := bundle.WorkingTree(ctx, dir, limits)
+	if err == nil && o.Selected != nil {
+		err = o.Selected(selection)
+	}
+	if err != nil {
+		return nil, err
+	}
+	options := bundle.PackOptions{NoTimes: true}
+	if o.Packing != nil {
+		options.Progress = func(bytes int64) { o.Packing(bytes, selection.Bytes) }
+	}
+	return bundle.Pack(ctx, root, selection, scratch, options)
+}
+
+// describePackError names the pool's setting if the directory exceeds it.
+func describePackError(err error, dir, pool string) error {
+	over, ok := errors.AsType[*bundle.LimitError](err)
+	if !ok || over.Limit == bundle.LimitIndex {
+		return fmt.Errorf("upload %s: %w", dir, err)
+	}
+	limit, flag := bytesize.Rounded(over.Max), "--max-upload"
+	if over.Limit == bundle.LimitFiles {
+		limit, flag = fmt.Sprintf("%d files and directories", over.Max), "--max-upload-files"
+	}
+	return newRefusal(codes.ResourceExhausted, reason.Full, fmt.Sprintf(
+		"upload %s: it is over pool %s's limit of %s; list in .gitignore what the build does not need, or ask an operator to raise %s", dir, pool, limit, flag))
+}
+
+// createScratchFile prefers the user's cache to the temporary directory, which is often in memory.
+// Where the system allows it, the file loses its name at once, so that even a crash leaves nothing.
+func createScratchFile() (file *os.File, remove func(), err error) {
+	cache, err := os.UserCacheDir()
+	if err == nil {
+		cache = filepath.Join(cache, "weir")
+		err = os.MkdirAll(cache, 0o700)
+	}
+	if err == nil {
+		file, err = os.CreateTemp(cache, "upload-")
+	}
+	if err != nil {
+		if file, err = os.CreateTemp("", "weir-upload-"); err != nil {
+			return nil, nil, err
+		}
+	}
+	hasName := os.Remove(file.Name()) != nil
+	return file, func() {
+		_ = file.Close() // its content is no longer needed
+		if hasName {
+			_ = os.Remove(file.Name())
+		}
+	}, nil
+}
+
+// directoryHint returns the hint that jobs from the directory's repository have too.
+func directoryHint(ctx context.Context, dir string) string {
+	origin, _ := exec.CommandContext(ctx, "git", "-C", dir, "config", "--get", "remote.origin.url").Output() // it may have none
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	return jobkind.ProjectHint(strings.TrimSpace(string(origin)), filepath.Base(dir))
+}
+
+// OpenArtifacts returns a reader for the artifacts of a finished job, which can list them, open
+// one, or unpack them.
+func (c *Client) OpenArtifacts(ctx context.Context, job uint64) (*bundle.Reader, error) {
+	reader, _, err := c.OpenBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: job}})
+	return reader, err
+}
+
+// DownloadArtifacts writes a finished job's artifacts into dir, which it makes if necessary: those
+// that match the patterns, or all. It replaces files with the same names, never writes outside dir,
+// and refuses artifacts that have a .git. The result lists the links that it has skipped because
+// they lead outside, and the patterns that match nothing.
+func (c *Client) DownloadArtifacts(ctx context.Context, job uint64, dir string, patterns ...string) (*bundle.Unpacked, error) {
+	reader, err := c.OpenArtifacts(ctx, job)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.MkdirAll(dir, 0o777); err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true})
+}
