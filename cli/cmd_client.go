@@ -8,6 +8,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -15,7 +16,7 @@ func newClient(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientRemove(e))
+	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientRemove(e))
 	return c
 }
 
@@ -180,6 +181,33 @@ func newClientCacheGroup(e *env) *cobra.Command {
 	}
 }
 
+func newClientCacheReader(e *env) *cobra.Command {
+	return &cobra.Command{
+		Use: "set-cache-reader NAME [OTHER]", Short: "Let a client start from another's caches without changing them",
+		Long: "Let the builds of client NAME start from the caches of client OTHER, or of its cache group. What they write " +
+			"stays in their own caches, so pull requests can start warm and cannot poison other builds. They can read " +
+			"everything in OTHER's caches. Without OTHER, the client reads only its own again.",
+		Example: "  weir client set-cache-reader pull-requests ci",
+		Args:    cobra.RangeArgs(1, 2),
+		RunE: func(c *cobra.Command, args []string) error {
+			req := &pb.SetCacheReaderRequest{Client: args[0]}
+			if len(args) > 1 {
+				req.Reads = args[1]
+			}
+			return e.withClient(func(cl *client.Client) error {
+				if err := checkSupported(c.Context(), cl, jobkind.Caches, "reading another client's caches"); err != nil {
+					return err
+				}
+				_, err := cl.Admin().SetCacheReader(c.Context(), req)
+				if req.Reads == "" {
+					return e.reportSuccess(err, "client %s reads only its own caches", req.Client)
+				}
+				return e.reportSuccess(err, "client %s may read the caches of client %s", req.Client, req.Reads)
+			})
+		},
+	}
+}
+
 // formatJobLimit formats a limit as a number of jobs. It returns none if there is no limit.
 func formatJobLimit(n int64, none string) string {
 	if n == 0 {
@@ -215,7 +243,11 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
 	for _, k := range clients {
-		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), orDash(t.Clip(k.CacheGroup, 12)))
+		caches := orDash(t.Clip(k.CacheGroup, 12))
+		if k.ReadsCachesOf != "" {
+			caches += " (reads " + t.Clip(k.ReadsCachesOf, 12) + ")"
+		}
+		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
 			t.Row("  in "+p.Pool, rateOrInherited(formatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
 		}

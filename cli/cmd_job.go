@@ -2,6 +2,7 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -13,10 +14,10 @@ import (
 )
 
 func newJob(e *env) *cobra.Command {
-	c := &cobra.Command{Use: "job", Short: "Show, explain, cancel and rerun jobs", Args: cobra.NoArgs,
+	c := &cobra.Command{Use: "job", Short: "Show, wait for, cancel and rerun jobs, and get their artifacts", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newJobShow(e), newJobExplain(e), newJobCancel(e), newJobRerun(e))
+	c.AddCommand(newJobShow(e), newJobExplain(e), newJobWait(e), newJobArtifacts(e), newJobDownload(e), newJobCancel(e), newJobRerun(e))
 	return c
 }
 
@@ -106,12 +107,9 @@ func (e *env) onJob(f func(*cobra.Command, *client.Client, ui.Printer, uint64) e
 // command, because it would affect them too.
 func (e *env) onJobs(f func(*cobra.Command, *client.Client, ui.Printer, uint64) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
-		ids := make([]uint64, len(args))
-		for i, arg := range args {
-			var err error
-			if ids[i], err = parseJobID(arg); err != nil {
-				return err
-			}
+		ids, err := parseJobIDs(args)
+		if err != nil {
+			return err
 		}
 		out, err := e.outputPrinter()
 		if err != nil {
@@ -149,6 +147,11 @@ func showJob(t *ui.Table, j *pb.Job) {
 	for _, out := range outputLines(j) {
 		t.Row("output", out)
 	}
+	if j.Artifacts != nil {
+		t.Row("artifacts", describeArtifacts(j))
+	} else if j.Outcome != nil && len(j.Spec.GetArtifacts()) > 0 {
+		t.Row("artifacts", "none")
+	}
 	showSpec(t, j.Spec)
 	if len(j.Attempts) == 0 {
 		return
@@ -164,6 +167,14 @@ func showJob(t *ui.Table, j *pb.Job) {
 			t.Line("attempt %d%s", a.Number, why)
 		}
 	}
+}
+
+// describeArtifacts summarizes the artifacts of a job that has some, or had.
+func describeArtifacts(j *pb.Job) string {
+	if j.Artifacts.Bundle == "" {
+		return "expired (they were " + ui.Size(j.Artifacts.Bytes) + ")"
+	}
+	return fmt.Sprintf("%s; `weir job artifacts %d` lists them", ui.Size(j.Artifacts.Bytes), j.Id)
 }
 
 func logState(a *pb.Attempt) string {

@@ -32,7 +32,7 @@ func newJobRerun(e *env) *cobra.Command {
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
 		Long: "Submit finished jobs again, with the same spec, pool and client: the named jobs, or with --failed those " +
 			"that failed, timed out or were lost. The output pairs each job with its new job. Jobs with secrets are skipped, " +
-			"because the cluster does not keep the secrets.\n\n" +
+			"because the cluster does not keep the secrets. A job with --upload or --input can run again while the cluster has those files.\n\n" +
 			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
 			"them once more, add --run with a new name. With --run, you can also repeat a run of named jobs.",
 		Example: "  weir job rerun 4711\n  weir job rerun --failed --since 1h --pool linux\n  weir job rerun --failed --since 1h --infrastructure --exit-code 137",
@@ -60,13 +60,9 @@ func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 	case o.failed && o.since <= 0:
 		return usageError("--failed needs --since, such as --since 1h")
 	}
-	var ids []uint64
-	for _, text := range args {
-		id, err := parseJobID(text)
-		if err != nil {
-			return err
-		}
-		ids = append(ids, id)
+	ids, err := parseJobIDs(args)
+	if err != nil {
+		return err
 	}
 	return e.withClient(func(cl *client.Client) error {
 		if o.failed {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
@@ -23,8 +24,9 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 			t.Row("history", "not needed")
 		}
 	}
-	if s.CacheHint != "" {
-		t.Row("cache hint", t.Clip(s.CacheHint, 64))
+	showFiles(t, s)
+	if hint := jobkind.CacheHint(s); hint != "" {
+		t.Row("cache hint", t.Clip(hint, 64))
 	}
 	if s.Urgent {
 		t.Row("urgent", "yes")
@@ -67,6 +69,22 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 	}
 	if s.Sealed != nil {
 		t.Row("secrets", t.Clip(strings.Join(s.Sealed.Ids, " "), 64))
+	}
+}
+
+// showFiles shows what goes into a job, and what it keeps.
+func showFiles(t *ui.Table, s *pb.JobSpec) {
+	if s.Upload != "" {
+		t.Row("source", fmt.Sprintf("uploaded directory %.12s", ui.Clean(s.Upload)))
+	}
+	if len(s.Inputs) > 0 {
+		showWrapped(t, "inputs", "the artifacts of job "+strings.ReplaceAll(strings.Trim(fmt.Sprint(s.Inputs), "[]"), " ", ", "))
+	}
+	for i, name := range s.Caches {
+		t.Row([]string{"caches", ""}[min(i, 1)], t.Clip(name, 64))
+	}
+	for i, pattern := range s.Artifacts {
+		t.Row([]string{"patterns", ""}[min(i, 1)], t.Clip(pattern, 64))
 	}
 }
 

@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -46,6 +48,7 @@ type submitOptions struct {
 	onBehalf    string
 	ci          string
 	secrets     secretOptions
+	files       fileOptions
 	kindOptions *kinds.Options
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
 }
@@ -53,16 +56,18 @@ type submitOptions struct {
 func newSubmit(e *env) *cobra.Command {
 	var o submitOptions
 	c := &cobra.Command{
-		Use:   "submit --pool POOL [flags] [-- COMMAND [ARG...]]",
+		Use:   "submit [flags] [-- COMMAND [ARG...]]",
 		Short: "Submit a build and follow it until it finishes",
 		Long: "Submit a build and follow it until it finishes. The build is a command after --, or what --obuilder, " +
 			"--dockerfile or --kind names. A command runs on the worker, or in a container with --image. It starts in " +
-			"the checkout of --repo, if given, with a minimal environment (see docs/jobs.md).\n\n" +
+			"the checkout of --repo or in a copy of --upload, with a minimal environment (see docs/jobs.md and docs/files.md).\n\n" +
 			"The build's log goes to standard output, messages from weir go to standard error. Ctrl-C and SIGTERM cancel " +
 			"the build; losing the connection does not.\n\n" + exitHelp,
 		Example: "  weir submit --pool linux -- make test\n\n" +
 			"  export REPO=https://example.org/app.git\n" +
-			"  weir submit --pool linux --repo $REPO --commit $SHA --cache-hint app -- make\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA -- make\n" +
+			"  weir submit --pool linux --upload . --cache '~/.cache' \\\n" +
+			"    --artifact bin/app --download out -- make\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA --image golang:1.26 \\\n" +
 			"    -- go vet ./...\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA --obuilder app.spec\n" +
@@ -70,36 +75,44 @@ func newSubmit(e *env) *cobra.Command {
 			"    --push registry.example.org/app:$SHA",
 		RunE: func(c *cobra.Command, args []string) error { return runSubmit(c, e, o, args) },
 	}
+	f := c.Flags()
+	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
+	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
+	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	f.StringVar(&o.files.upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
+	o.addToCommand(c, e, "Source", "repo commit no-history upload")
+	return c
+}
+
+// addToCommand adds what weir submit and weir run share. sections group the flags that the command has already.
+func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...string) {
 	e.addClientFlags(c)
 	e.addOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
-	setFlagSections(c, slices.Concat([]string{"What to build", "repo commit no-history " + common}, ofKinds, []string{
+	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
+		"Files", "artifact download input cache",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
 		"Secrets", "secret pool-key",
 		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
-	_ = c.MarkFlagRequired("pool")
 	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("ci", cobra.FixedCompletions(ciNames, cobra.ShellCompDirectiveNoFileComp))
 	c.Flags().SetInterspersed(false)
-	return c
 }
 
 func (o *submitOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (required)")
-	f.StringVar(&o.repo, "repo", "", "`URL` of the git repository to check out (http, https, git, ssh or USER@HOST:PATH)")
-	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
-	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
+	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
+	o.files.addFlags(f)
 	o.kindOptions = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
 	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
-	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint`")
+	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
 	f.BoolVar(&o.urgent, "urgent", false, "run before all builds that are not urgent")
 	f.StringVar(&o.concurrency, "concurrency", "", "as `KEY=N`: run at most N builds with this key at a time in the pool")
 	f.Uint32Var(&o.priority, "priority", 0, "order among this client's waiting builds: higher `number`s go first (0 to 100)")
@@ -164,16 +177,35 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 			e.printStatus("warning: the user in --repo is left out: the worker fetches with its own credentials")
 		}
 	}
-	key := client.NewRequestKey(e.now())
-	if o.requestKey != "" {
-		key.Id = o.requestKey
+	if err := o.files.addToSpec(e, spec); err != nil {
+		return nil, err
 	}
-	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, Key: key, Client: o.onBehalf}
-	err := checkText(req)
-	if err == nil && o.ciStep != "" {
-		key.Id, err = stepKey(o.ciStep, req, o.secrets.sortedIDs())
+	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, Key: client.NewRequestKey(e.now()), Client: o.onBehalf}
+	req.Key.Id = cmp.Or(o.requestKey, req.Key.Id)
+	return req, checkText(req)
+}
+
+// completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
+// CI step and the sealing of secrets, which both depend on the spec.
+func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+	if err := o.files.uploadSource(ctx, e, cl, req); err != nil {
+		return err
 	}
-	return req, err
+	req.Key.CreatedMs = e.now().UnixMilli() // an upload can take longer than a key lasts
+	if o.ciStep != "" {
+		req.Key.Id, err = stepKey(o.ciStep, req, o.secrets.sortedIDs())
+	}
+	return err
+}
+
+// poolEnv names the variable that holds the pool when --pool is not given.
+const poolEnv = "WEIR_POOL"
+
+func choosePool(flag string) (string, error) {
+	if pool := cmp.Or(flag, os.Getenv(poolEnv)); pool != "" {
+		return pool, nil
+	}
+	return "", usageError("no pool: give --pool or set %s (`weir pool list` shows the pools)", poolEnv)
 }
 
 // checkText refuses text that protobuf cannot carry.
@@ -210,7 +242,7 @@ func (o *submitOptions) addConcurrencyAndRetries(spec *pb.JobSpec) error {
 // switchValues are values that users mistakenly put after a boolean flag, as in docker's --pull always.
 var switchValues = []string{"always", "missing", "never", "true", "false", "no", "on", "off"}
 
-func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
+func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err error) {
 	if _, err := e.outputPrinter(); err != nil {
 		return err
 	}
@@ -223,8 +255,17 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
 		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
 	}
+	if err := o.files.checkFlags(c.Flags(), o.detach); err != nil {
+		return err
+	}
+	if o.pool, err = choosePool(o.pool); err != nil {
+		return err
+	}
 	req, err := o.buildRequest(e, argv)
 	if err != nil {
+		return err
+	}
+	if err := o.files.chooseDestination(o.detach); err != nil {
 		return err
 	}
 	if !o.detach {
@@ -244,10 +285,17 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 		return err
 	}
 	defer cl.Close()
+	if err := o.completeRequest(c.Context(), e, cl, req); err != nil {
+		return err
+	}
+	return o.submitAndFollow(c.Context(), e, cl, req, secrets)
+}
+
+func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {
 	interrupts := notifyInterrupts()
 	defer interrupts.stop()
 
-	ctx, giveUp := context.WithCancelCause(c.Context())
+	ctx, giveUp := context.WithCancelCause(ctx)
 	defer giveUp(nil)
 	if err := o.secrets.sealSecrets(ctx, e, cl, req, secrets); err != nil {
 		return err
@@ -264,7 +312,8 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) error {
 	if page := jobPageURL(ctx, cl, reply.Job); page != "" {
 		e.printStatus("its page: %s", page)
 	}
-	err = e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
+	job, err := e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
+	err = o.files.downloadResult(ctx, e, cl, job, err)
 	e.ci.finishJob(err)
 	return err
 }

@@ -15,9 +15,9 @@ import (
 // cancelReason is kept in the job's history.
 const cancelReason = "interrupted by the submitter"
 
-// followJob shows a job until it finishes. The first signal cancels the job; the second stops
-// waiting for it.
-func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) error {
+// followJob shows a job until it finishes, and returns it with its outcome as an error. The first
+// signal cancels the job; the second stops waiting for it.
+func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disconnect bool, interrupts *interrupts) (*pb.Job, error) {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	ended := make(chan struct{})
@@ -33,23 +33,23 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	<-listened
 	switch {
 	case errors.Is(err, errInterrupted) && cancelled:
-		return &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id)}
+		return nil, &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id)}
 	case errors.Is(err, errInterrupted):
-		return &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
+		return nil, &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.printStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))
-		return err
+		return nil, err
 	}
 	if why := client.Reason(err); why == reason.Expired || why == reason.NotFound {
-		return fmt.Errorf("follow job %d: %w", id, err)
+		return nil, fmt.Errorf("follow job %d: %w", id, err)
 	}
 	if err != nil {
-		return fmt.Errorf("follow job %d (it %s): %w", id, describeUnfollowedJob(id, disconnect), err)
+		return nil, fmt.Errorf("follow job %d (it %s): %w", id, describeUnfollowedJob(id, disconnect), err)
 	}
 	e.fillOutput(ctx, cl, job)
 	shown.printOutcome(job)
-	return outcomeError(job.Outcome)
+	return job, outcomeError(job.Outcome)
 }
 
 // describeUnfollowedJob says what happens to a job that this command no longer follows.
@@ -160,7 +160,8 @@ func (p *progressPrinter) printStatus(format string, args ...any) {
 	p.env.printStatus(format, args...)
 }
 
-func (p *progressPrinter) printOutcome(j *pb.Job) {
+// describeResult says in a line how a job has ended.
+func describeResult(j *pb.Job) string {
 	text := fmt.Sprintf("job %d %s", j.Id, ui.Outcome(j.Outcome))
 	if a := lastAttempt(j); a != nil {
 		text += fmt.Sprintf(" on %s after %s", a.Worker, ui.Short(attemptDuration(a)))
@@ -171,11 +172,19 @@ func (p *progressPrinter) printOutcome(j *pb.Job) {
 	if j.GetOutcome().GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		text += ui.Why(j.Outcome)
 	}
+	return text
+}
+
+func (p *progressPrinter) printOutcome(j *pb.Job) {
+	text := describeResult(j)
 	if p.env.ci != nil {
 		p.env.ci.cause = text
 	}
 	p.printStatus("%s", text)
 	for _, out := range outputLines(j) {
 		p.printStatus("output: %s", out)
+	}
+	if j.Artifacts != nil {
+		p.printStatus("artifacts: %s", describeArtifacts(j))
 	}
 }

@@ -55,7 +55,7 @@ func TestFollowDescribesUnreachableJob(t *testing.T) {
 	} {
 		var out bytes.Buffer
 		interrupts := notifyInterrupts()
-		err := (&env{stderr: &out}).followJob(t.Context(), cl, 7, disconnect, interrupts)
+		_, err := (&env{stderr: &out}).followJob(t.Context(), cl, 7, disconnect, interrupts)
 		interrupts.stop()
 		if exitCode(err) != exitUnreachable || !strings.Contains(out.String(), want) {
 			t.Errorf("it says %q, then %v; want %q", out.String(), err, want)

@@ -20,6 +20,17 @@ func parseJobID(text string) (uint64, error) {
 	return id, nil
 }
 
+func parseJobIDs(texts []string) (ids []uint64, err error) {
+	for _, text := range texts {
+		id, err := parseJobID(text)
+		if err != nil {
+			return nil, err
+		}
+		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
 func formatJobID(id uint64) string { return strconv.FormatUint(id, 10) }
 
 func lastAttempt(j *pb.Job) *pb.Attempt {

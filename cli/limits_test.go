@@ -24,13 +24,15 @@ import (
 func TestLimitsAreDocumented(t *testing.T) {
 	worker := workerd.Default()
 	rows := [][3]string{
-		{"description of a job, encoded", sizeOf(fsm.MaxSpecBytes), ""},
+		{"spec of a job, encoded", sizeOf(fsm.MaxSpecBytes), ""},
 		{"a job's command", fmt.Sprintf("%s arguments, %s", number(kinds.MaxArgs), sizeOf(kinds.MaxArgBytes)), ""},
 		{"a job's environment", fmt.Sprintf("%s variables, %s", number(kinds.MaxEnv), sizeOf(kinds.MaxEnvBytes)), ""},
 		{"a job's secrets, encrypted", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
 		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(gitaddress.MaxLength)), ""},
 		{"a Dockerfile's build arguments; names to push; platforms; caches to import",
 			fmt.Sprintf("%d, %s; %d; %d; %d", kinds.MaxEnv, sizeOf(kinds.MaxEnvBytes), kinds.MaxPushes, kinds.MaxPlatforms, kinds.MaxCaches), ""},
+		{"a job's patterns of artifacts; inputs; caches", fmt.Sprintf("%d, each %s bytes; %d; %d, each %d bytes",
+			kinds.MaxPatterns, number(kinds.MaxPatternBytes), fsm.MaxInputs, kinds.MaxCacheDirs, kinds.MaxCacheDirName), ""},
 		{"commits of a job", number(gitaddress.MaxCommits), ""},
 		{"labels of a job or a worker", number(fsm.MaxLabels), ""},
 		{"slots of a job or a worker", number(fsm.MaxSlots), ""},

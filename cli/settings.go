@@ -99,6 +99,11 @@ func loadFile(fs *pflag.FlagSet, file string) error {
 	if err != nil {
 		return fmt.Errorf("read configuration %s: %w", file, err)
 	}
+	return setFromPairs(fs, file, pairs)
+}
+
+// setFromPairs is loadFile for the keys and values that readPairs has found in file.
+func setFromPairs(fs *pflag.FlagSet, file string, pairs []*yaml.Node) error {
 	const maxErrors = 20
 	var errs []error
 	seen := map[string]int{} // lines, by key

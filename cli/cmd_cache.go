@@ -1,0 +1,105 @@
+package cli
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func newCache(e *env) *cobra.Command {
+	c := &cobra.Command{Use: "cache", Short: "List and clear build caches", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	e.addClientFlags(c)
+	c.AddCommand(newCacheList(e), newCacheClear(e))
+	return c
+}
+
+func newCacheList(e *env) *cobra.Command {
+	var req pb.ListCachesRequest
+	c := &cobra.Command{
+		Use: "list", Short: "List the caches that workers have saved in the cluster", Args: cobra.NoArgs,
+		Long: "List the caches that workers have saved in the cluster, so that other workers start warm. A cache appears " +
+			"shortly after a successful build has changed it. Caches that are only on a worker are not listed.",
+		RunE: func(c *cobra.Command, _ []string) error {
+			out, err := e.outputPrinter()
+			if err != nil {
+				return err
+			}
+			return e.withClient(func(cl *client.Client) error {
+				list, err := listCaches(c.Context(), cl, &req)
+				return printReply(out, list, err, func(t *ui.Table) { showCaches(t, list.Caches) })
+			})
+		},
+	}
+	c.Flags().StringVar(&req.Pool, "pool", "", "only caches of this `pool`")
+	c.Flags().StringVar(&req.Client, "client", "", "only caches of this `client`, or of its cache group")
+	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	e.addOutputFlag(c, &pb.ListCachesReply{})
+	return c
+}
+
+// listCaches joins all pages.
+func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesRequest) (*pb.ListCachesReply, error) {
+	if err := checkSupported(ctx, cl, jobkind.Caches, "saved caches"); err != nil {
+		return nil, err
+	}
+	all := &pb.ListCachesReply{}
+	for {
+		page, err := cl.Files().ListCaches(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		all.Caches = append(all.Caches, page.Caches...)
+		if req.After = page.NextAfter; req.After == "" {
+			return all, nil
+		}
+	}
+}
+
+func showCaches(t *ui.Table, caches []*pb.SavedCache) {
+	t.Row("POOL", "OWNER", "SIZE", "JOB", "SAVED", "NAME")
+	for _, k := range caches {
+		t.Row(t.Clip(k.Pool, 12), t.Clip(k.Scope, 24), ui.Size(k.Bytes), k.Job, t.Ago(k.SavedMs)+" ago", displayName(k.Name))
+	}
+}
+
+func newCacheClear(e *env) *cobra.Command {
+	var req pb.ClearCachesRequest
+	c := &cobra.Command{
+		Use: "clear", Short: "Clear a client's caches in a pool", Args: cobra.NoArgs,
+		Long: "Clear a client's caches in a pool, or those of its cache group. The saved ones are removed at once, and " +
+			"builds that start afterwards do not use the copies on workers.",
+		Example: "  weir cache clear --pool linux\n  weir cache clear --pool linux --client ci",
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			if req.Pool, err = choosePool(req.Pool); err != nil {
+				return err
+			}
+			return e.withClient(func(cl *client.Client) error {
+				if err := checkSupported(c.Context(), cl, jobkind.Caches, "clearing caches"); err != nil {
+					return err
+				}
+				r, err := cl.Files().ClearCaches(c.Context(), &req)
+				return e.reportSuccess(err, "removed %s of pool %s (%s); later builds start with empty caches",
+					ui.Count(int(r.GetCaches()), "saved cache", "saved caches"), req.Pool, ui.Size(r.GetBytes()))
+			})
+		},
+	}
+	c.Flags().StringVar(&req.Pool, "pool", "", "`pool` whose caches to clear (default: $"+poolEnv+")")
+	c.Flags().StringVar(&req.Client, "client", "", "`client` whose caches to clear (default: that of the submit capability)")
+	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	return c
+}
+
+// checkSupported refuses a call that older nodes do not have. They would only say that it is unknown.
+func checkSupported(ctx context.Context, cl *client.Client, feature jobkind.Features, what string) error {
+	lacking, err := cl.Unsupported(ctx, feature)
+	if err != nil || lacking == 0 {
+		return err
+	}
+	return refusedError("the cluster does not support %s: upgrade all of its nodes to a release with feature level %d (weir status shows theirs)", what, lacking.Level())
+}

@@ -1,0 +1,186 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+func newJobDownload(e *env) *cobra.Command {
+	var retryFor time.Duration
+	c := &cobra.Command{
+		Use: "download ID DIR [PATTERN...]", Short: "Download a job's artifacts",
+		Long: "Download the artifacts of a finished job into a directory: all of them, or those that match the patterns. " +
+			"Files with the same names are replaced. Nothing is written outside the directory or into a .git, and links that " +
+			"lead outside are skipped. If a pattern matches nothing, the other files are downloaded and the exit code is 4.",
+		Example: "  weir job download 42 out\n  weir job download 42 . bin/app '**/junit.xml'",
+		Args:    cobra.MinimumNArgs(2), ValidArgsFunction: e.completeJobs,
+		RunE: func(c *cobra.Command, args []string) error {
+			id, err := parseJobID(args[0])
+			if err != nil {
+				return err
+			}
+			patterns, err := parsePatterns(args[2:])
+			if err != nil {
+				return err
+			}
+			to := destination{dir: args[1]}
+			if err := to.check(); err != nil {
+				return err
+			}
+			return e.withClientOptions(client.Options{RetryFor: retryFor, Notice: e.printNotice}, func(cl *client.Client) error {
+				return e.downloadArtifacts(c.Context(), cl, id, to, patterns)
+			})
+		},
+	}
+	c.Flags().DurationVar(&retryFor, "retry-for", outageTimeout, "longest `time` to wait for a cluster that does not answer")
+	return c
+}
+
+// parsePatterns accepts the patterns of --artifact, including the absolute ones.
+func parsePatterns(args []string) (patterns []string, err error) {
+	for _, text := range args {
+		text = kinds.RelativePattern(text)
+		if err := bundle.CheckPattern(text); err != nil {
+			return nil, usageError("%w", err)
+		}
+		patterns = append(patterns, text)
+	}
+	return patterns, nil
+}
+
+func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint64, to destination, patterns []string) error {
+	var got *bundle.Unpacked
+	err := runTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+		reader, err := cl.OpenArtifacts(ctx, job)
+		if err != nil {
+			return err
+		}
+		progress := e.newProgressLine()
+		defer progress.erase()
+		root, err := to.open()
+		if err == nil {
+			defer root.Close()
+			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Progress: progress.reporter("downloading")})
+		}
+		if err != nil {
+			return fmt.Errorf("download the artifacts of job %d to %s: %w", job, to, err)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	e.printSkipped(got.Skipped)
+	e.printStatus("downloaded %s, %s, to %s", ui.Count(int(got.Files), "file", "files"), ui.Size(got.Bytes), displayName(to.String()))
+	return unmatchedError(job, got.Unmatched)
+}
+
+func unmatchedError(job uint64, patterns []string) error {
+	if len(patterns) == 0 {
+		return nil
+	}
+	return refusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, strings.Trim(fmt.Sprintf("%q", patterns), "[]"))
+}
+
+// destination is the directory of a download.
+type destination struct {
+	dir string
+	// within is set if the user has not named dir. Then dir is relative to this working tree, and
+	// must be reached without a link or a .git, because the repository's author controls both.
+	within string
+}
+
+func (d destination) String() string { return filepath.Join(d.within, d.dir) }
+
+// check finds, without changing anything, most reasons why open would fail.
+func (d destination) check() error {
+	if d.within != "" {
+		root, err := d.openInTree(false)
+		if err == nil {
+			return root.Close()
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return usageError("cannot download to %q: %w", d.dir, err)
+	}
+	switch info, err := os.Stat(d.dir); {
+	case d.dir == "":
+		return usageError("the directory to download to is empty: write . for the current one")
+	case err == nil && !info.IsDir():
+		return usageError("cannot download to %s: it is not a directory", d.dir)
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return usageError("cannot download to %s: %w", d.dir, err)
+	}
+	return nil
+}
+
+// open makes the directory if necessary.
+func (d destination) open() (*os.Root, error) {
+	if d.within != "" {
+		return d.openInTree(true)
+	}
+	if err := os.MkdirAll(d.dir, 0o777); err != nil {
+		return nil, err
+	}
+	return os.OpenRoot(d.dir)
+}
+
+func (d destination) openInTree(create bool) (*os.Root, error) {
+	if err := checkInTree(d.dir); err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(d.within)
+	for name := range strings.SplitSeq(filepath.Clean(d.dir), string(filepath.Separator)) {
+		if err != nil {
+			break
+		}
+		parent := root
+		root, err = openRealDir(parent, name, create)
+		_ = parent.Close() // nothing was written through it
+	}
+	return root, err
+}
+
+// checkInTree refuses a path that leaves a working tree by its spelling.
+func checkInTree(name string) error {
+	if !filepath.IsLocal(name) {
+		return errors.New("it is outside the working tree")
+	}
+	for part := range strings.SplitSeq(filepath.Clean(name), string(filepath.Separator)) {
+		if bundle.IsGitName(part) {
+			return errors.New("it is in .git")
+		}
+	}
+	return nil
+}
+
+// openRealDir opens a directory in parent, and refuses a link.
+func openRealDir(parent *os.Root, name string, create bool) (*os.Root, error) {
+	info, err := parent.Lstat(name)
+	switch {
+	case create && errors.Is(err, fs.ErrNotExist):
+		if err := parent.Mkdir(name, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+			return nil, err
+		}
+		return openRealDir(parent, name, false)
+	case err != nil:
+		return nil, err
+	case info.Mode().Type() != fs.ModeDir:
+		return nil, fmt.Errorf("%q is a link or a file; name a directory with --download", name)
+	}
+	return parent.OpenRoot(name)
+}

@@ -1,0 +1,185 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/internal/textfile"
+)
+
+// projectFile holds a repository's defaults for weir run.
+const projectFile = ".weir.yaml"
+
+// project is the content of a projectFile. Its author may be anybody, so it has no setting that
+// names a cluster or reads something of the user's, and nothing in its values is expanded.
+type project struct {
+	pool, image, network   string
+	env, caches, artifacts []string
+	download               string // relative to the top of the tree
+	timeout                time.Duration
+}
+
+// newFlags returns the file's keys.
+func (p *project) newFlags() *pflag.FlagSet {
+	f := newFlagSet()
+	f.StringVar(&p.pool, "pool", "", "")
+	f.StringVar(&p.image, "image", "", "")
+	f.StringVar(&p.network, "network", "", "")
+	f.StringArrayVar(&p.env, "env", nil, "")
+	f.StringArrayVar(&p.caches, "cache", nil, "")
+	f.StringArrayVar(&p.artifacts, "artifact", nil, "")
+	f.StringVar(&p.download, "download", "", "")
+	f.DurationVar(&p.timeout, "timeout", 0, "")
+	return f
+}
+
+// readProject reads the nearest projectFile between the current directory and the top, if there is one.
+func (t *workingTree) readProject(e *env) (*project, error) {
+	for dir := t.current; ; dir = path.Dir(dir) {
+		file := filepath.Join(t.top, dir, projectFile)
+		switch info, err := os.Lstat(file); {
+		case errors.Is(err, fs.ErrNotExist) && dir == ".":
+			return &project{}, nil
+		case errors.Is(err, fs.ErrNotExist):
+			continue
+		case err == nil && !info.Mode().IsRegular():
+			return nil, usageError("%s is a link or a directory: weir reads it only if it is a file", displayName(file))
+		}
+		p, err := parseProject(e, file, filepath.FromSlash(dir))
+		if err != nil {
+			lines := strings.Split(err.Error(), "\n")
+			for i := range lines {
+				lines[i] = ui.Clean(lines[i])
+			}
+			return nil, usageError("%s", strings.Join(lines, "\n"))
+		}
+		return p, nil
+	}
+}
+
+// parseProject reads the file in the tree's directory dir.
+func parseProject(e *env, file, dir string) (*project, error) {
+	data, err := smallfile.Read(file)
+	if err != nil {
+		return nil, err
+	}
+	pairs, err := readPairs(textfile.String(data))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w (a pattern that begins with *, !, [ or { needs quotes)", file, err)
+	}
+	for pair := range slices.Chunk(pairs, 2) {
+		if tagged := findTag(pair[1]); tagged != nil {
+			return nil, fmt.Errorf("%s:%d: put %q in quotes: in YAML, ! begins a tag", file, tagged.Line, tagged.Tag)
+		}
+		if pair[0].Value == "env" {
+			if err := flattenVariables(pair[1]); err != nil {
+				return nil, fmt.Errorf("%s:%w", file, err)
+			}
+		}
+	}
+	p := &project{}
+	keys := p.newFlags()
+	checkValues(keys, e.stderr)
+	if err := setFromPairs(keys, file, pairs); err != nil {
+		return nil, err
+	}
+	if err := p.checkAndResolve(dir); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return p, nil
+}
+
+// findTag returns a value that YAML has taken for a tag, and so has left empty.
+func findTag(n *yaml.Node) *yaml.Node {
+	if n.Style&yaml.TaggedStyle != 0 && !strings.HasPrefix(n.Tag, "!!") {
+		return n
+	}
+	for _, child := range n.Content {
+		if found := findTag(child); found != nil {
+			return found
+		}
+	}
+	return nil
+}
+
+// flattenVariables rewrites "NAME: VALUE" lines as a list of NAME=VALUE. Its error begins with the line.
+func flattenVariables(n *yaml.Node) error {
+	if n.Kind != yaml.MappingNode {
+		return nil
+	}
+	list := yaml.Node{Kind: yaml.SequenceNode}
+	for pair := range slices.Chunk(n.Content, 2) {
+		name, value := pair[0], cmp.Or(pair[1].Alias, pair[1])
+		if value.Kind != yaml.ScalarNode || isNull(value) {
+			return fmt.Errorf("%d: variable %q needs one value, which may be \"\"; the file cannot pass on your own variables", name.Line, name.Value)
+		}
+		list.Content = append(list.Content, &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: name.Value + "=" + value.Value})
+	}
+	*n = list
+	return nil
+}
+
+func (p *project) checkAndResolve(dir string) error {
+	for _, variable := range p.env {
+		if !strings.Contains(variable, "=") {
+			return fmt.Errorf("env %q: want NAME=VALUE; the file cannot pass on your own variables", variable)
+		}
+	}
+	if p.download == "" {
+		return nil
+	}
+	inTree := filepath.Join(dir, filepath.FromSlash(p.download))
+	err := checkInTree(inTree)
+	if filepath.IsAbs(p.download) || strings.ContainsAny(p.download[:1], `/\~`) {
+		err = errors.New("it is not a relative path")
+	}
+	if err != nil {
+		return fmt.Errorf("download %q: %w; name a directory in the working tree", p.download, err)
+	}
+	p.download = inTree
+	return nil
+}
+
+// applyToCommand sets the flags of a command job that the user has not set. Variables are merged by name.
+func (p *project) applyToCommand(f *pflag.FlagSet) error {
+	var errs []error
+	setDefault := func(name string, values ...string) {
+		if f.Changed(name) {
+			return
+		}
+		for _, value := range values {
+			if value != "" {
+				errs = append(errs, f.Set(name, value))
+			}
+		}
+	}
+	setDefault("image", p.image)
+	if image := f.Lookup("image"); image.Value.String() == "" {
+		image.Changed = false // the command runs on the host
+	} else {
+		setDefault("network", p.network)
+	}
+	setDefault("cache", p.caches...)
+	setDefault("artifact", p.artifacts...)
+	given := unwrapValue(f.Lookup("env").Value).(pflag.SliceValue).GetSlice()
+	for _, variable := range p.env {
+		name, _, _ := strings.Cut(variable, "=")
+		if !slices.ContainsFunc(given, func(own string) bool { return strings.HasPrefix(own, name+"=") }) {
+			errs = append(errs, f.Set("env", variable))
+		}
+	}
+	return errors.Join(errs...)
+}

@@ -1,0 +1,125 @@
+//go:build linux
+
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// enterTree makes a working tree with a directory sub, and a link to its .git and one to its parent.
+func enterTree(t *testing.T) (top string) {
+	t.Helper()
+	t.Setenv(capabilityEnv, "")
+	t.Setenv(poolEnv, "p")
+	t.Setenv("HOME", "/home/me")
+	top = t.TempDir()
+	for _, err := range []error{
+		os.Mkdir(filepath.Join(top, ".git"), 0o755), os.Mkdir(filepath.Join(top, "sub"), 0o755),
+		os.Symlink(".git", filepath.Join(top, "to-git")), os.Symlink("..", filepath.Join(top, "up")),
+	} {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	t.Chdir(top)
+	return top
+}
+
+// isValid is what a command says here once it has accepted its input.
+const isValid = "no capability"
+
+func TestWrongFileFlags(t *testing.T) {
+	enterTree(t)
+	for args, says := range map[string]string{
+		"submit --upload . --artifact x --download out --input 3 --cache ~/x -- true": isValid,
+		"submit --download out -- true":                                               "--download needs --artifact",
+		"submit --artifact x --download out --detach -- true":                         "no effect with --detach",
+		"submit --artifact x --download= -- true":                                     "value is empty",
+		"submit --artifact x --download /dev/null -- true":                            "not a directory",
+		"submit --upload missing -- true":                                             "no such file",
+		"submit --upload . --repo https://x/y --commit c -- true":                     "two sources",
+		"submit --input last -- true":                                                 "is not a job id",
+		"submit --artifact ../x -- true":                                              "cannot leave",
+		"submit --cache /home/me/.npm -- true":                                        "write --cache '~/.npm'",
+		"submit --image i --cache /home/me/.npm -- true":                              "warning: --cache",
+		"submit --upload . --dockerfile Dockerfile --cache x":                         "type=cache",
+		"run --dir .. -- true":                                                        "stays in the working tree",
+		"run --dir up --artifact x -- true":                                           "is a link",
+		"run --repo https://x/y -- true":                                              "unknown flag",
+		"job download 1 out ../x":                                                     "cannot leave",
+		"job wait 1 x":                                                                "is not a job id",
+	} {
+		if code, _, said := run(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(said, says) {
+			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
+		}
+	}
+	t.Setenv(poolEnv, "")
+	t.Chdir(".git")
+	for args, says := range map[string]string{"submit -- true": "no pool", "cache clear": "no pool", "run -- true": "it is in .git"} {
+		if code, _, said := run(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(said, says) {
+			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
+		}
+	}
+}
+
+func TestProjectFileStaysInItsTree(t *testing.T) {
+	top := enterTree(t)
+	t.Chdir("sub")
+	file := filepath.Join(top, projectFile)
+	for text, says := range map[string]string{
+		"": isValid,
+		"\ufeffpool: p\r\nimage: i\r\nnetwork: host\r\ntimeout: 1d\r\ncache: [/go]\r\nenv: {A: 1}\r\ndownload: new/out/\r\n": isValid,
+		"connect: other.cap":    `unknown key "connect"`,
+		"http-proxy: http://x":  `unknown key "http-proxy"`,
+		"secret: id:/etc/hosts": `unknown key "secret"`,
+		"upload: /":             `unknown key "upload"`,
+		"pool: a\npool: b":      "set twice",
+		"env: [TOKEN]":          "cannot pass on your own variables",
+		"env:\n  TOKEN:":        "cannot pass on your own variables",
+		"artifact:\n- a\n- !b":  "in quotes",
+		"artifact:\n- **/x":     "needs quotes",
+		"download: ../out":      "outside the working tree",
+		"download: /tmp":        "not a relative path",
+		"download: ~/out":       "not a relative path",
+		"download: .git/hooks":  "in .git",
+		"download: sub/.GIT":    "in .git",
+		"download: to-git/new":  "is a link",
+		"download: up":          "is a link",
+	} {
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != exitUsage || !strings.Contains(said, says) {
+			t.Errorf("%q: exit code %d, said %q; want %q", text, code, said, says)
+		}
+	}
+	if err := os.Symlink(file, projectFile); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "only if it is a file") {
+		t.Errorf("a link in place of the file: %s", said)
+	}
+}
+
+func TestArtifactNamesStayText(t *testing.T) {
+	entries := []bundle.Entry{
+		{Name: "a\x1b[2J\n\xff", Type: bundle.File, Mode: 0o755, Size: 3}, {Name: "é x", Type: bundle.Symlink, Mode: 0o777, Link: "\tb"},
+	}
+	var text, document strings.Builder
+	if err := (ui.Text{W: &text}).Print(nil, func(table *ui.Table) { showArtifacts(table, entries) }); err != nil {
+		t.Fatal(err)
+	}
+	want := "MODE        SIZE  NAME\n" + `-rwxr-xr-x  3 B   "a\x1b[2J\n\xff"` + "\n" + `lrwxrwxrwx  -     é x -> "\tb"` + "\n"
+	if text.String() != want {
+		t.Errorf("got\n%swant\n%s", &text, want)
+	}
+	if err := (ui.JSON{W: &document}).Print(newArtifactList(7, entries), nil); err != nil || !strings.Contains(document.String(), `"mode": "0755"`) {
+		t.Errorf("%v\n%s", err, &document)
+	}
+}

@@ -1,0 +1,178 @@
+package cli
+
+import (
+	"context"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/kinds"
+)
+
+// fileOptions say which files go into a job, come out of it, and are kept for the next one.
+type fileOptions struct {
+	upload    string
+	inputs    []string
+	artifacts []string
+	caches    []string
+	download  destination
+	tree      *workingTree // of weir run; nil for weir submit
+}
+
+func (o *fileOptions) addFlags(f *pflag.FlagSet) {
+	f.StringArrayVar(&o.artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
+	f.StringVar(&o.download.dir, "download", "", "download the artifacts into this `directory` when the build has finished")
+	f.StringArrayVar(&o.inputs, "input", nil, "unpack the artifacts of this finished `job` before the build starts; may be repeated")
+	f.StringArrayVar(&o.caches, "cache", nil, "keep the directory at this `path` for later builds, such as '~/.cache' or node_modules; may be repeated")
+}
+
+// checkFlags refuses flags that contradict each other, and directories that cannot work.
+func (o *fileOptions) checkFlags(f *pflag.FlagSet, detach bool) error {
+	for _, name := range []string{"upload", "download"} {
+		if f.Changed(name) && f.Lookup(name).Value.String() == "" {
+			return usageError("--%s needs a directory, but its value is empty", name)
+		}
+	}
+	switch {
+	case f.Changed("download") && detach:
+		return usageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
+	case f.Changed("download") && len(o.artifacts) == 0:
+		return usageError("--download needs --artifact: say which files to keep")
+	case o.upload == "":
+		return nil
+	}
+	info, err := os.Stat(o.upload)
+	if err != nil {
+		return usageError("--upload: %w", err)
+	}
+	if !info.IsDir() {
+		return usageError("--upload %s: it is not a directory", o.upload)
+	}
+	return nil
+}
+
+// addToSpec completes a spec that has its kind and repository. It finds mistakes before a long upload.
+func (o *fileOptions) addToSpec(e *env, spec *pb.JobSpec) (err error) {
+	spec.Artifacts, spec.Caches = o.artifacts, o.caches
+	if spec.Inputs, err = parseJobIDs(o.inputs); err != nil {
+		return usageError("--input: %w", err)
+	}
+	if o.tree != nil {
+		if err := o.tree.placeJob(spec); err != nil {
+			return err
+		}
+	}
+	if err := checkExpandedHome(e, spec); err != nil {
+		return err
+	}
+	check := kinds.CheckFiles
+	if o.upload != "" {
+		spec.Upload, check = bundle.Digest(&pb.Manifest{}), kinds.Check // until uploadSource knows the real one
+	}
+	if err := check(spec); err != nil {
+		return usageError("%w", err)
+	}
+	return nil
+}
+
+// chooseDestination settles where the artifacts go, if anywhere, and checks the place before the build.
+func (o *fileOptions) chooseDestination(detach bool) error {
+	if o.tree != nil && o.download.dir == "" {
+		o.download = destination{dir: filepath.FromSlash(o.tree.jobDir), within: o.tree.top}
+	}
+	if detach || len(o.artifacts) == 0 || o.download.dir == "" {
+		o.download = destination{}
+		return nil
+	}
+	return o.download.check()
+}
+
+// checkExpandedHome notices a ~ that the caller's shell has replaced with the caller's own home.
+func checkExpandedHome(e *env, spec *pb.JobSpec) error {
+	home, err := os.UserHomeDir()
+	if err != nil || kinds.Of(spec).OwnCaches != "" {
+		return nil
+	}
+	home = filepath.ToSlash(filepath.Clean(home))
+	for _, name := range spec.Caches {
+		switch rest, inHome := strings.CutPrefix(name, home+"/"); {
+		case !inHome:
+		case spec.GetSandbox() == nil:
+			return usageError("--cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+		case home != "/root": // most images have that home too
+			e.printStatus("warning: --cache %q is in your own home, probably because your shell has expanded ~: for the job's home, write --cache %s", name, ui.CommandLine([]string{"~/" + rest}))
+		}
+	}
+	return nil
+}
+
+// uploadSource sends the directory of --upload, if there is one, and names it in the request.
+func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) error {
+	if o.upload == "" {
+		return nil
+	}
+	progress := e.newProgressLine()
+	defer progress.erase()
+	return runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+		return cl.UploadDir(ctx, req, o.upload, client.UploadOptions{
+			Selected: func(s *bundle.Selection) error {
+				progress.erase()
+				return o.announceUpload(e, s)
+			},
+			Packing: progress.reporter("packing"),
+			Sending: progress.reporter("sending"),
+		})
+	})
+}
+
+func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
+	if t := o.tree; t != nil && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
+		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
+	}) {
+		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
+	}
+	files := 0
+	for _, entry := range s.Entries {
+		if entry.Type != bundle.Dir {
+			files++
+		}
+	}
+	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	e.printSkipped(s.Skipped)
+	return nil
+}
+
+// downloadResult downloads the artifacts of a finished job, if the user has asked for that. It
+// returns the command's error, which is the build's if that has failed.
+func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Client, job *pb.Job, result error) error {
+	if o.download.dir == "" || job == nil {
+		return result
+	}
+	if job.Artifacts == nil {
+		if exitCode(result) != exitCancelled {
+			e.printStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
+		}
+		return result
+	}
+	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
+	if err == nil {
+		return result
+	}
+	e.printStatus("%s", errorMessage(err))
+	e.printStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", formatJobID(job.Id), o.download.String()}))
+	if result != nil {
+		return result
+	}
+	if e.ci != nil {
+		e.ci.cause = errorMessage(err)
+	}
+	return &codedError{exitCode(err), &quietError{err}}
+}
