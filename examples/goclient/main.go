@@ -1,11 +1,12 @@
 // Command goclient submits a build from Go, prints its log and reports the result. It keeps
 // following the build when nodes fail.
 //
-//	WEIR_CAPABILITY=submit.cap goclient POOL COMMAND [ARG...]
+//	WEIR_CAPABILITY=submit.cap goclient [-upload DIR] [-artifact PATTERN] POOL COMMAND [ARG...]
 package main
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"os/signal"
@@ -16,14 +17,20 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+var (
+	upload   = flag.String("upload", "", "`directory` to run the command in")
+	artifact = flag.String("artifact", "", "`pattern` of files to download into the current directory")
+)
+
 func main() {
+	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
-	if len(os.Args) < 3 {
-		fmt.Fprintln(os.Stderr, "usage: goclient POOL COMMAND [ARG...]")
+	if flag.NArg() < 2 {
+		fmt.Fprintln(os.Stderr, "usage: goclient [-upload DIR] [-artifact PATTERN] POOL COMMAND [ARG...]")
 		os.Exit(2)
 	}
-	if err := run(ctx, os.Args[1], os.Args[2:]); err != nil {
+	if err := run(ctx, flag.Arg(0), flag.Args()[1:]); err != nil {
 		fmt.Fprintln(os.Stderr, "goclient:", client.Message(err))
 		os.Exit(1)
 	}
@@ -42,10 +49,19 @@ func run(ctx context.Context, pool string, argv []string) error {
 		return err
 	}
 	defer weir.Close()
-	reply, err := weir.Submit(ctx, &pb.SubmitRequest{
+	req := &pb.SubmitRequest{
 		Pool: pool,
 		Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}},
-	})
+	}
+	if *artifact != "" {
+		req.Spec.Artifacts = []string{*artifact}
+	}
+	if *upload != "" {
+		if err := weir.UploadDir(ctx, req, *upload, client.UploadOptions{}); err != nil {
+			return err
+		}
+	}
+	reply, err := weir.Submit(ctx, req)
 	if err != nil {
 		return err
 	}
@@ -54,6 +70,13 @@ func run(ctx context.Context, pool string, argv []string) error {
 		return err
 	}
 	fmt.Fprintf(os.Stderr, "goclient: job %d: %s\n", job.Id, job.Outcome.Kind)
+	if job.Artifacts != nil {
+		got, err := weir.DownloadArtifacts(ctx, job.Id, ".")
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(os.Stderr, "goclient: files downloaded: %d, skipped: %d\n", got.Files, len(got.Skipped))
+	}
 	if job.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return fmt.Errorf("the build failed: %s", job.Outcome.Message)
 	}
