@@ -96,8 +96,10 @@ api-check: ## fail when a stable Go package would break programs written against
 examples: build ## run everything under examples/
 	@for d in examples/*/; do echo "== $$d"; $(MAKE) -s -C $$d WEIR=$(CURDIR)/bin/weir check || exit 1; done
 
+# The BuildKit that make test-deps installs, if it has.
+BUILDKIT := $(lastword $(wildcard $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/buildkit-v*))
 bench: build ## measure everything against its limit; takes some minutes
-	@bin/weir bench
+	@PATH="$$PATH$(addprefix :,$(BUILDKIT))" bin/weir bench
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
 
