@@ -54,10 +54,11 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		outcome, label = workerError(err), errorLabel(err)
 	}
 	if hint := task.Spec.GetCacheHint(); hint != "" {
-		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), left)
+		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
 	outcome = proto.CloneOf(outcome) // an executor may return the same one to several attempts
 	outcome.Phases = phases
+	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced()) // before a draining worker sees the attempt end
 	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
 }
 

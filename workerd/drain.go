@@ -90,8 +90,8 @@ func (w *Worker) killAll() {
 	}
 }
 
-// awaitDelivery waits until the cluster has acknowledged every result and completed every log, or
-// until waiting is pointless. The rest stays on disk.
+// awaitDelivery waits until the cluster has acknowledged every result and completed every log, and caches are
+// saved, or until waiting is pointless. The rest stays on disk.
 func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Duration) {
 	over := time.After(timeout)
 	tick := time.NewTicker(deliveryPollInterval)
@@ -99,7 +99,8 @@ func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Dura
 	for {
 		logs, bytes, _ := w.spool.Usage()
 		results := w.journal.Waiting()
-		if logs == 0 && results == 0 {
+		isDelivered := logs == 0 && results == 0
+		if isDelivered && w.files.CountSaves() == 0 {
 			return
 		}
 		select {
@@ -108,6 +109,10 @@ func (w *Worker) awaitDelivery(refused, hurry <-chan struct{}, timeout time.Dura
 		case <-refused:
 		case <-hurry:
 		case <-over:
+		}
+		if isDelivered {
+			w.log.Info("stopping without saving all caches for other workers", "caches", w.files.CountSaves())
+			return
 		}
 		w.log.Warn("stopping with undelivered results or logs: the next start delivers them",
 			"unacknowledged_results", results, "unsealed_logs", logs, "unsealed_bytes", bytes)

@@ -55,6 +55,7 @@ func (h host) Results() []*pb.FinishedAttempt {
 // Welcome implements session.Host. It stores the cluster's addresses.
 func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
+	h.cluster.Store(&now)
 	if err := h.state.saveCluster(now); err != nil {
 		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
 	}
@@ -116,6 +117,11 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	if !ok {
 		return task, nil, errors.New("the worker does not run jobs of kind " + kind)
 	}
+	files, err := h.beginFiles(g, task.Spec)
+	if err != nil {
+		return task, nil, err
+	}
+	task.Files = files
 	secrets, refused, err := h.keys.unsealSecrets(g, task.Spec)
 	if refused != nil {
 		exec = executor.Standard(executor.Refuse(refused), h.cfg.Name)

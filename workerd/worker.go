@@ -27,6 +27,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/health"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/logship"
@@ -75,6 +76,8 @@ type Worker struct {
 	paced      executor.Paced // may be nil
 	pruner     *diskspace.Pruner
 	trash      *trash.Bin
+	files      *jobfiles.Manager
+	cluster    atomic.Pointer[cluster] // as the last session knew it
 	disk       atomic.Pointer[pb.Disk] // see measureDisk
 	keys       keyring
 	cacheHints *cachehints.Record
@@ -151,6 +154,9 @@ func (w *Worker) openResources(build Build) error {
 		Feature:  func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) }}
 	executors, err := build(env)
 	if err != nil {
+		return err
+	}
+	if err := w.openFiles(); err != nil {
 		return err
 	}
 	w.executors = map[string]executor.Executor{}
@@ -235,6 +241,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { w.watchCacheHints(background); return nil })
 	group.Go(func() error { w.pruner.Run(background, w.StatusChanged); return nil })
 	group.Go(func() error { w.trash.Run(background); return nil })
+	group.Go(func() error { w.files.Run(background); return nil })
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}

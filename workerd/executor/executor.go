@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
 // Task is one attempt at one job.
@@ -25,6 +26,9 @@ type Task struct {
 	// a build can write to. Empty: the cluster did not say, or there is none.
 	CacheScope string
 
+	// Files has the job's uploaded source, inputs and caches, and stores its artifacts. Nil: it has none.
+	Files *jobfiles.Attempt
+
 	Secrets map[string][]byte // by id; in no log, file on a disk, argument or variable
 
 	// Kill, once closed, ends every grace period: what is still alive is killed
@@ -32,6 +36,8 @@ type Task struct {
 	Kill <-chan struct{}
 
 	CacheLeft func(name string) // called by LeaveCache; may be nil
+
+	collect func(jobfiles.Tree) // see CollectArtifacts
 }
 
 // Executor runs attempts. One value serves many attempts at the same time.
@@ -52,12 +58,12 @@ type Framed interface {
 }
 
 // Standard wraps next in the layers that every kind of job has: the log begins with
-// the worker's name and ends with the outcome, run time and log size are limited, and
-// neither the log nor the outcome shows a secret of the job.
+// the worker's name and ends with the outcome, run time and log size are limited, artifacts are
+// stored, and neither the log nor the outcome shows a secret of the job.
 func Standard(next Executor, worker string) Executor {
 	// Masked is the innermost layer, so that no secret is split by the layers that cut
 	// the log or insert lines into it.
-	limited := Timed(Limited(Masked(next)))
+	limited := WithFiles(Timed(Limited(Masked(next))))
 	if _, ok := next.(Framed); ok {
 		return limited
 	}

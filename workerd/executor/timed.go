@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
 // Timed stops an attempt when its time limit is over. The log gets a line at
@@ -34,10 +35,19 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 			_, _ = fmt.Fprintf(log, "\nTime limit of %s reached: stopping the job\n", t.TimeLimit)
 		}
 	})
-	outcome, err := e.next.Run(ctx, t, log)
-	if !stop() {
-		<-said
+	stopClock := sync.OnceFunc(func() {
+		if !stop() {
+			<-said
+		}
+	})
+	defer stopClock()
+	if collect := t.collect; collect != nil {
+		t.collect = func(from jobfiles.Tree) {
+			stopClock() // the build has ended, and collect has a context without the limit
+			collect(from)
+		}
 	}
+	outcome, err := e.next.Run(ctx, t, log)
 	return outcome, err
 }
 

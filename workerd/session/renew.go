@@ -35,6 +35,9 @@ func (p *identity) currentCapability() capability.Capability {
 	return c
 }
 
+// Capability returns the capability that the session uses now.
+func (s *Session) Capability() capability.Capability { return s.identity.currentCapability() }
+
 // Renew makes the session use another capability and tell the cluster which keys the worker now holds.
 // The session reconnects, as after a lost stream; running jobs continue.
 func (s *Session) Renew(c capability.Capability, keys []string) {

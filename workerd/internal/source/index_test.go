@@ -18,7 +18,7 @@ func TestOwnLeavesCheckoutClean(t *testing.T) {
 		must(t, err)
 		a, err := area.Begin(1)
 		must(t, err)
-		must(t, a.Empty())
+		must(t, os.Mkdir(a.Dir(), 0o755))
 		shell := func(script string) string {
 			t.Helper()
 			cmd := exec.Command("sh", "-ec", `git() { command git -c safe.directory='*' -c protocol.file.allow=always -c user.name=a -c user.email=a@b "$@"; }; `+script)

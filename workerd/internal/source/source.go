@@ -15,6 +15,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/internal/trash"
@@ -72,7 +74,7 @@ type Attempt struct {
 	scratch []string
 }
 
-// Dir is the directory of the checkout. It exists after Fill or Empty.
+// Dir is the directory of the checkout. It exists after Prepare or Fill.
 func (a *Attempt) Dir() string { return filepath.Join(a.dir, "checkout") }
 
 func (a *Attempt) homeDir() string { return filepath.Join(a.dir, "home") }
@@ -98,12 +100,35 @@ func (a *Attempt) Close() {
 	}
 }
 
-// Empty makes an empty checkout.
-func (a *Attempt) Empty() error {
-	if err := os.Mkdir(a.Dir(), 0o755); err != nil {
+// Prepare makes the job's source: its repository as Fill does, its uploaded directory, or an empty
+// directory. Unless the build sees .git, a checkout has none.
+func (a *Attempt) Prepare(ctx context.Context, t executor.Task, seesGit bool, out io.Writer) error {
+	repo := t.Spec.GetGit()
+	if repo == nil {
+		return MakeWithoutGit(ctx, t, a.Dir(), out)
+	}
+	defer phase.Begin(ctx, phase.CheckingOut)()
+	if err := a.Fill(ctx, repo, seesGit, out); err != nil || seesGit {
+		return err
+	}
+	return a.DropGit()
+}
+
+// MakeWithoutGit makes the source of a job without a repository: its uploaded directory, or an empty one.
+func MakeWithoutGit(ctx context.Context, t executor.Task, dir string, out io.Writer) error {
+	if err := errors.Join(os.Mkdir(dir, 0o700), os.Chmod(dir, 0o755)); err != nil { // whatever the umask
 		return fmt.Errorf("make work directory: %w", err)
 	}
-	return nil
+	return t.Files.UnpackSource(ctx, dir, out)
+}
+
+// AddInputs unpacks the job's inputs over a directory of the checkout, and returns that directory.
+func (a *Attempt) AddInputs(ctx context.Context, t executor.Task, dir string, out io.Writer) (jobfiles.Tree, error) {
+	tree, err := jobfiles.CheckoutTree(a.Dir(), dir)
+	if err != nil {
+		return tree, err
+	}
+	return tree, t.Files.UnpackInputs(ctx, tree, nil, out)
 }
 
 // Fill makes the checkout with the job user's rights, and then makes the worker its owner again. If

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
@@ -21,8 +22,10 @@ const traverseOnlyMode = 0o711
 var (
 	// workLayout is the worker's --work-dir: attempts on the host, and an Area for each other kind.
 	workLayout = owndir.Layout{
-		Mode:  traverseOnlyMode,
-		Holds: func(path string) bool { return isAttempt(path) || isArea(path) || trash.IsTrash(path) },
+		Mode: traverseOnlyMode,
+		Holds: func(path string) bool {
+			return isAttempt(path) || isArea(path) || trash.IsTrash(path) || filepath.Base(path) == jobfiles.DirName
+		},
 		Shared: func(dir string) bool {
 			return wasUsed(dir, func(path string) bool { return isAttempt(path) || isUsedArea(path) })
 		},

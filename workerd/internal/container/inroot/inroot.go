@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path"
+	"path/filepath"
 	"runtime"
 	"time"
 
@@ -54,6 +55,26 @@ func (r *Root) openDir(name string) (*os.File, error) {
 		return nil, &fs.PathError{Op: "open", Path: name, Err: err}
 	}
 	return os.NewFile(uintptr(fd), name), nil
+}
+
+// Resolve returns the path of a directory in a tree without links, relative to the tree.
+func Resolve(tree, name string) (string, error) {
+	r, err := Open(tree)
+	if err != nil {
+		return "", err
+	}
+	defer r.Close()
+	dir, err := r.openDir(name)
+	if err != nil {
+		return "", err
+	}
+	defer dir.Close()
+	top, topErr := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", r.fd))
+	found, err := os.Readlink(fmt.Sprintf("/proc/self/fd/%d", dir.Fd()))
+	if err = errors.Join(topErr, err); err != nil {
+		return "", err
+	}
+	return filepath.Rel(top, found)
 }
 
 // maxLookups limits how often one path is tried. A try takes microseconds, so all fail only if

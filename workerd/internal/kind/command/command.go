@@ -13,12 +13,15 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -184,6 +187,31 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	if err != nil {
 		return executor.Failed("%s", err), nil
 	}
+	tree, err := jobfiles.CheckoutTree(a.checkout, filepath.Clean(a.program.Dir))
+	if err != nil {
+		return nil, err
+	}
+	var owner *bundle.Owner
+	if a.user != nil {
+		owner = &bundle.Owner{UID: int(a.user.UID), GID: int(a.user.GID)}
+	}
+	if err := a.task.Files.UnpackInputs(ctx, tree, owner, out); err != nil {
+		return nil, err
+	}
+	caches, err := a.task.Files.OpenCaches(ctx, jobfiles.Place{Tree: tree, Owner: owner, Home: filepath.Base(a.home)}, out)
+	if err != nil {
+		return nil, err
+	}
+	outcome, err := a.runInDir(ctx, dir, out)
+	if err == nil || ctx.Err() != nil {
+		a.task.CollectArtifacts(tree) // first, since they may be in a cache
+	}
+	caches.Close(outcome, out)
+	return outcome, err
+}
+
+// runInDir runs the program in its working directory.
+func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
 	exit, outOfMemory, err := a.runWithLimits(ctx, supervise.Command{
 		Argv:   a.program.Argv,
 		Env:    a.buildEnvironment(),
@@ -215,13 +243,13 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.dir)), nil
 }
 
-// prepareCheckout makes the checkout, or an empty directory for a job without a repository. Only the worker
-// has access until chownToJobUser, and it does not write afterwards.
+// prepareCheckout makes the job's source. Only the worker has access until chownToJobUser, and it follows no
+// link afterwards.
 func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 	repo := a.task.Spec.GetGit()
 	if repo == nil {
-		if err := errors.Join(os.Mkdir(a.checkout, 0o700), os.Chmod(a.checkout, 0o755)); err != nil { // whatever the umask
-			return fmt.Errorf("make work directory: %w", err)
+		if err := source.MakeWithoutGit(ctx, a.task, a.checkout, out); err != nil {
+			return err
 		}
 		return a.chownToJobUser()
 	}

@@ -102,6 +102,9 @@ func (b *BuildKit) Build(ctx context.Context, r Request, out io.Writer) error {
 	if names := jobkind.Pushes(r.Job); len(names) > 0 {
 		args = append(args, "--output", `type=image,push=true,"name=`+strings.Join(names, ",")+`"`, "--metadata-file", reportFile(r))
 	}
+	if r.StageFile != "" {
+		args = append(args, "--output", `type=tar,"dest=`+r.StageFile+`"`)
+	}
 	return b.runBuild(ctx, r, args, n)
 }
 

@@ -3,10 +3,8 @@
 package docker
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -17,22 +15,8 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
-	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source"
 )
-
-// prepareCheckout checks out the job's repository, and keeps .git only if the job asks for it.
-func prepareCheckout(ctx context.Context, a *source.Attempt, spec *pb.JobSpec, out io.Writer) error {
-	if spec.GetGit() == nil {
-		return a.Empty()
-	}
-	defer phase.Begin(ctx, phase.CheckingOut)()
-	err := a.Fill(ctx, spec.GetGit(), spec.GetDocker().GetIncludeGit(), out)
-	if err == nil && !spec.GetDocker().GetIncludeGit() {
-		err = a.DropGit()
-	}
-	return err
-}
 
 // prepareDockerfile returns the path of the job's Dockerfile. It also writes a Dockerfile that came as
 // text to the context, for steps that copy it.
@@ -93,6 +77,12 @@ func (r Request) renewFileTimes() error {
 func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
+	if upload := spec.GetUpload(); upload != "" {
+		parts = append(parts, "upload "+upload)
+	}
+	for _, job := range spec.GetInputs() {
+		parts = append(parts, fmt.Sprint("input ", job))
+	}
 	if dir := spec.GetDocker().GetDir(); dir != "" {
 		parts = append(parts, dir)
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -124,7 +125,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 // digests of the pushed image.
 func (e *Executor) runJob(ctx context.Context, a *source.Attempt, t executor.Task, based func(string), out io.Writer) (string, error) {
 	job := t.Spec.GetDocker()
-	if err := prepareCheckout(ctx, a, t.Spec, out); err != nil {
+	if err := a.Prepare(ctx, t, job.GetIncludeGit(), out); err != nil {
 		return "", err
 	}
 	r := Request{Job: job, Pull: t.Spec.GetPull(), ShmBytes: t.Spec.GetShmBytes(), Sources: describeSources(t.Spec), Passed: e.passedEnv, OnBaseImage: based,
@@ -135,6 +136,12 @@ func (e *Executor) runJob(ctx context.Context, a *source.Attempt, t executor.Tas
 	}
 	if r.Scratch, err = a.Scratch("engine"); err != nil {
 		return "", err
+	}
+	if _, err := a.AddInputs(ctx, t, job.GetDir(), out); err != nil {
+		return "", err
+	}
+	if t.WantsArtifacts() {
+		r.StageFile = filepath.Join(r.Scratch, "stage.tar")
 	}
 	if r.Dockerfile, err = prepareDockerfile(a, r.Context, job); err != nil {
 		return "", err
@@ -152,6 +159,13 @@ func (e *Executor) runJob(ctx context.Context, a *source.Attempt, t executor.Tas
 	}
 	if err := log.Flush(); err != nil {
 		return "", err
+	}
+	switch {
+	case r.StageFile == "":
+	case err == nil:
+		err = collectArtifacts(a, t, r.StageFile)
+	default:
+		_, _ = fmt.Fprintln(out, "A Dockerfile's artifacts come from its built stage, and there is none, since the build has not succeeded") // the last line reports a broken log
 	}
 	return output, maskError(err, hide)
 }

@@ -49,6 +49,7 @@ type Request struct {
 	OnPush       func()              // called when a push begins; may be nil
 	BeginPull    func() (end func()) // called when the engine begins to resolve or pull a base image; may be nil
 	Scratch      string              // a private directory of the build
+	StageFile    string              // Build also writes the files of the built stage to this tar file; "": it does not
 	Secrets      []string            // ids of the secrets that steps may use
 	SecretDir    string              // a private directory in memory with a file for each secret; "": no secrets
 	Passed       []string            // variables of the worker, NAME=VALUE, that steps may use like secrets

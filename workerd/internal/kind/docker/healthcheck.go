@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
 
@@ -28,7 +29,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 		return err
 	}
 	defer a.Close()
-	if err := a.Empty(); err != nil {
+	if err := a.Prepare(ctx, executor.Task{}, false, io.Discard); err != nil {
 		return err
 	}
 	job := &pb.DockerJob{Dockerfile: &pb.DockerJob_Contents{Contents: emptyDockerfile}}

@@ -27,6 +27,7 @@ func (p *Program) removeLeftoverImages(ctx context.Context, dir string) (err err
 		if !strings.HasPrefix(tag, p.mark) {
 			continue
 		}
+		_, _, _ = p.queryDocker(ctx, "container", "prune", "--force", "--filter", "label="+containerLabel+"="+p.mark) // the next call reports a daemon that fails
 		said, ok, err := p.queryDocker(ctx, "rmi", "--force", imageRepository+":"+tag)
 		if err == nil && !ok {
 			err = errors.New(said)

@@ -45,7 +45,7 @@ func TestDocker(t *testing.T) {
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker26, dockertest.Buildx(t), "Docker 26.")
 	for name, test := range map[string]func(*fixture){
-		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages,
+		"context": testDockerContext, "classic": testClassicBuilder, "push": testPush, "failures": testDockerFailures, "cancel": testDockerCancel, "killed": testDockerKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "retries": testDockerRetries, "images": testDockerImages, "files": testFiles,
 		"bases": testDockerBaseImages, "moved": testMovedBaseTag, "squashed": testSquash, "scopes": testCacheScopes,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatformsRefused,
 		"needs BuildKit": testNeedsBuildKit, "classic options": testClassicOptions,
@@ -83,7 +83,7 @@ func TestOlderDocker(t *testing.T) {
 		return
 	}
 	b, daemon := dockerFixture(t, dockertest.Docker20, "", "Docker 20.")
-	for name, test := range map[string]func(*fixture){"context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
+	for name, test := range map[string]func(*fixture){"files": testFiles, "context": testDockerContext, "failures": testDockerFailures, "killed": testDockerKilledClient, "secrets": testSecrets, "bases": testDockerBaseImages, "aside": testInterleavedSecret, "size": testCacheSizeLimit, "cut off": testRegistryDisconnects,
 		"squashed": testSquash, "scopes": testCacheScopes, "no cache": testMissingRegistryCache,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "shm": testSharedMemoryRefused, "platforms": testSeveralPlatformsRefused} {
 		t.Run(name, func(t *testing.T) { test(b.forSubtest(t)) })

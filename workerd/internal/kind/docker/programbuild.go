@@ -19,9 +19,20 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
-// Build implements Engine. It uses the classic builder if there is no other, or to squash the image,
+// Build implements Engine.
+func (p *Program) Build(ctx context.Context, r Request, out io.Writer) error {
+	if err := checkExportable(r); err != nil {
+		return err
+	}
+	if err := p.buildImage(ctx, r, out); err != nil || r.StageFile == "" {
+		return err
+	}
+	return p.exportStage(ctx, r)
+}
+
+// buildImage uses the classic builder if there is no other, or to squash the image,
 // but never for a request that this builder would get wrong.
-func (p *Program) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+func (p *Program) buildImage(ctx context.Context, r Request, out io.Writer) (err error) {
 	need := ""
 	if !p.usesBuildKit(r) {
 		if need, err = findBuildKitNeed(r, p.buildkit); err != nil {
@@ -188,7 +199,7 @@ var disconnectPattern = regexp.MustCompile(`EOF$|did not provide an image ID$`)
 func (p *Program) buildArguments(r Request) []string {
 	job := r.Job
 	args := []string{"build", "--iidfile", p.imageFile(r), "--file", r.Dockerfile}
-	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache { // otherwise the image serves as a cache for later builds, which works only if it is untagged
+	if p.usesBuildKit(r) || job.GetPush() != "" || job.GetPlatform() != "" || r.DiscardCache || r.StageFile != "" { // otherwise the image serves as a cache for later builds, which works only if it is untagged
 		args = append(args, "--tag", p.imageName(r))
 	}
 	for _, a := range r.buildArgs() {

@@ -135,14 +135,21 @@ func (b *build) buildSpec(ctx context.Context, s *spec.Spec, builds map[string]s
 			return "", err
 		}
 		if err := b.applyOperation(ctx, c, step.Op); err != nil {
+			_ = b.collectResult(c) // if the step has left no tree; its own error matters more
 			return c.base, withPosition(step.Place(), nameCommand(step.Op, c.explainPlatformMismatch(err)))
 		}
+	}
+	if s == b.Spec {
+		return c.base, b.collectResult(c)
 	}
 	return c.base, nil
 }
 
 // applyStep makes or finds a result, and pins it until the build ends.
 func (b *build) applyStep(ctx context.Context, c *buildState, s step) error {
+	if b.Collect != nil && c.base != "" { // not the base image
+		s.inspectFailure = b.collectFrom
+	}
 	if err := b.Engine.ensureResult(ctx, s, b.out); err != nil {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
@@ -23,6 +24,8 @@ type CommandRequest struct {
 	Passed      []string           // variables for the command, unless the image or the command sets them
 	Pull        bool               // see Request
 	OnBaseImage func(image string) // see Request
+	// AddBinds returns more binds, given the container's root directory on the host and its variables. It may be nil.
+	AddBinds func(root string, env []string) ([]Bind, error)
 }
 
 // Run runs a command in a private copy of a base image and throws the copy away.
@@ -50,6 +53,13 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 	defer func() { err = errors.Join(err, draft.Discard()) }()
 	if err := addDockerFiles(draft.Dir()); err != nil {
 		return Exit{}, fmt.Errorf("prepare /etc of the container: %w", err)
+	}
+	if r.AddBinds != nil {
+		binds, err := r.AddBinds(draft.Dir(), r.Command.Env)
+		if err != nil {
+			return Exit{}, err
+		}
+		r.Command.Binds = slices.Concat(r.Command.Binds, binds)
 	}
 	if exit, err = e.sandbox.Run(ctx, draft.Dir(), r.Command, b.out); err != nil {
 		return exit, c.explainPlatformMismatch(err)

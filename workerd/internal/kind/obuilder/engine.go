@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
 // Config holds the parts of an engine.
@@ -68,6 +69,11 @@ type Request struct {
 	Pull bool
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.
 	OnBaseImage func(image string)
+	// Files voids, restores and saves the caches of a cluster's job. It may be nil.
+	Files *jobfiles.Attempt
+	// Collect is called at most once with the build's files: the final result or, if a step has failed or was
+	// stopped, what that step has left. It may be nil.
+	Collect func(jobfiles.Tree)
 }
 
 // Open makes an engine, and removes unfinished results that a crash has left.

@@ -22,6 +22,9 @@ type flight struct {
 	done    chan struct{}
 	err     error // once done
 	pending bool  // not done yet
+
+	inspectors int   // builds that want to read failedTree
+	failedTree Draft // what the step has left, if it has failed
 }
 
 // errAbandoned stops a step that no build waits for any more.
@@ -36,6 +39,8 @@ type step struct {
 	// cacheHitNote is printed instead of the log if the result exists; "": the log is replayed.
 	cacheHitNote string
 	produce      func(ctx context.Context, dir string, log io.Writer) (result, error)
+	// inspectFailure is called with the tree of the step if it fails or is stopped. It may be nil.
+	inspectFailure func(dir string)
 }
 
 // ensureResult makes or finds a step's result, and pins it for the caller.
@@ -69,10 +74,16 @@ func (e *Engine) ensureResult(ctx context.Context, s step, out *buildLog) error 
 			}
 			continue
 		}
+		if s.inspectFailure != nil {
+			f.inspectors++
+		}
 		e.mu.Unlock()
 		err := e.followFlight(ctx, f, s.id, out)
 		if began && s.borrowsContext {
 			<-f.done
+		}
+		if s.inspectFailure != nil {
+			err = errors.Join(err, e.inspectFailedTree(f, s.inspectFailure))
 		}
 		return err
 	}
@@ -134,14 +145,15 @@ func (e *Engine) startFlight(s step) (*flight, error) {
 	e.metrics.misses.Inc()
 	e.running.Go(func() {
 		defer cancel(nil)
-		r, err := e.produceResult(ctx, s, log)
+		r, err := e.produceResult(ctx, s, f)
 		e.finishFlight(s.id, f, r, err)
 	})
 	return f, nil
 }
 
 // produceResult makes a step's tree, and keeps it.
-func (e *Engine) produceResult(ctx context.Context, s step, log *stepLog) (result, error) {
+func (e *Engine) produceResult(ctx context.Context, s step, f *flight) (result, error) {
+	log := f.log
 	draft, err := e.store.Create(s.id, s.base)
 	if err != nil {
 		return result{}, err
@@ -150,7 +162,7 @@ func (e *Engine) produceResult(ctx context.Context, s step, log *stepLog) (resul
 	r, err := s.produce(ctx, draft.Dir(), log)
 	r.Base, r.Created = s.base, began
 	if err = withDiskError(err, log.fileError(), draft.Dir()); err != nil {
-		return r, errors.Join(err, draft.Discard())
+		return r, errors.Join(err, e.holdFailedTree(f, draft))
 	}
 	if err := draft.Commit(); err != nil {
 		return r, err

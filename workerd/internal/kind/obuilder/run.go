@@ -79,7 +79,7 @@ func (b *build) withPassedEnv(env []string) []string {
 // runInDraft runs a command in a draft. It keeps the caches even if the command fails.
 func (b *build) runInDraft(ctx context.Context, dir string, c Command, owner *spec.User, caches []spec.Mount, log io.Writer) (err error) {
 	for _, m := range caches {
-		draft, fault := b.store.Cache(b.Scope, m.ID, c.User)
+		draft, fault := b.openCache(ctx, m.ID, c.User, log)
 		if fault != nil {
 			return fault
 		}

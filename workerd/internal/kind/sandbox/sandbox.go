@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 	"github.com/weirbuild/weir/workerd/internal/source"
@@ -132,8 +133,19 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 	if err != nil {
 		return nil, err
 	}
+	tree, err := a.AddInputs(ctx, t, path.Clean(job.GetCommand().GetDir()), out)
+	if err != nil {
+		return nil, err
+	}
 	var bases []string
+	var caches *jobfiles.Caches
+	hasStarted := false
 	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{
+		AddBinds: func(root string, env []string) (binds []obuilder.Bind, err error) {
+			caches, err = t.Files.OpenCaches(ctx, jobfiles.Place{Tree: tree, Home: findHome(env), Image: root, Workspace: Mount}, out)
+			hasStarted = err == nil
+			return bindCaches(caches), err
+		},
 		OnBaseImage: func(image string) { bases = append(bases, image) },
 		Image:       job.GetImage(),
 		Logins:      own,
@@ -152,23 +164,50 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 			Kill:     t.Kill,
 		},
 	}, out)
-	if err != nil {
-		return nil, err
+	var outcome *pb.Outcome
+	if failure, ok := errors.AsType[*obuilder.Failure](err); ok {
+		outcome, err = executor.Failed("%s", failure), nil
+		outcome.ExitCode = int32(failure.ExitCode)
+	} else if err == nil {
+		outcome = executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir())))
 	}
-	return executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir()))), nil
+	if hasStarted {
+		t.CollectArtifacts(tree) // first, since they may be in a cache
+	}
+	caches.Close(outcome, out)
+	return outcome, err
+}
+
+func findHome(env []string) string {
+	for _, v := range env {
+		if home, ok := strings.CutPrefix(v, "HOME="); ok {
+			return home
+		}
+	}
+	return "/root"
+}
+
+func bindCaches(caches *jobfiles.Caches) (binds []obuilder.Bind) {
+	if caches == nil {
+		return nil
+	}
+	for _, m := range caches.Mounts {
+		binds = append(binds, obuilder.Bind{Source: m.Source, Target: m.Target, Setuid: true})
+	}
+	return binds
 }
 
 // prepareCheckout makes the checkout, owned by the container's root user.
 func (e *Executor) prepareCheckout(ctx context.Context, a *source.Attempt, t executor.Task, out io.Writer) error {
 	repo := t.Spec.GetGit()
 	if repo == nil {
-		return a.Empty()
+		return a.Prepare(ctx, t, true, out)
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
 	if e.cfg.Source != nil { // else Fill fails
 		t.LeaveCache(e.cfg.Source.Clone(git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits()}))
 	}
-	if err := a.Fill(ctx, repo, true, out); err != nil {
+	if err := a.Prepare(ctx, t, true, out); err != nil {
 		return err
 	}
 	return a.Own()

@@ -92,7 +92,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	defer a.Close()
 	outcome, err := e.checkoutAndBuild(ctx, a, t, obuilder.Request{
 		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
-		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(),
+		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(), Files: t.Files,
 	}, out)
 	if err != nil && ctx.Err() != nil {
 		return executor.Ended(ctx)
@@ -101,12 +101,15 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 }
 
 func (e *Executor) checkoutAndBuild(ctx context.Context, a *source.Attempt, t executor.Task, r obuilder.Request, out io.Writer) (*pb.Outcome, error) {
-	if repo := t.Spec.GetGit(); repo != nil {
-		r.Lazy = repository{a, repo}
+	if t.WantsArtifacts() {
+		r.Collect = t.CollectArtifacts
 	}
 	var bases []string
 	r.OnBaseImage = func(image string) { bases = append(bases, image) }
-	id, err := e.builder.Build(ctx, r, out)
+	id, err := "", prepareContext(ctx, a, t, &r, out)
+	if err == nil {
+		id, err = e.builder.Build(ctx, r, out)
+	}
 	if id != "" {
 		t.LeaveCache(id)
 	}
@@ -125,26 +128,38 @@ func (e *Executor) checkoutAndBuild(ctx context.Context, a *source.Attempt, t ex
 	return executor.Succeeded(id, bases), nil
 }
 
+// prepareContext gives a request its context. Only a repository alone can be left until a step needs it.
+func prepareContext(ctx context.Context, a *source.Attempt, t executor.Task, r *obuilder.Request, out io.Writer) error {
+	if !t.Files.HasUpload() && !t.Files.HasInputs() {
+		if t.Spec.GetGit() != nil {
+			r.Lazy = repository{a, t}
+		}
+		return nil
+	}
+	if err := a.Prepare(ctx, t, false, out); err != nil {
+		return err
+	}
+	r.Context = a.Dir()
+	_, err := a.AddInputs(ctx, t, "", out)
+	return err
+}
+
 // repository is a job's repository as the context of its build.
 type repository struct {
 	attempt *source.Attempt
-	repo    *pb.GitContext
+	task    executor.Task
 }
 
 // Fingerprint implements obuilder.LazyContext.
 func (r repository) Fingerprint(ctx context.Context, selections []git.Selection, out io.Writer) ([]string, error) {
-	if len(selections) == 0 && len(r.repo.GetCommits()) > 1 {
+	if len(selections) == 0 && len(r.task.Spec.GetGit().GetCommits()) > 1 {
 		return nil, nil // no cached copy can show that the commits merge, and a conflict must fail the job
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	return r.attempt.Fingerprint(ctx, r.repo, selections, out)
+	return r.attempt.Fingerprint(ctx, r.task.Spec.GetGit(), selections, out)
 }
 
 // Checkout implements obuilder.LazyContext.
 func (r repository) Checkout(ctx context.Context, out io.Writer) (string, error) {
-	defer phase.Begin(ctx, phase.CheckingOut)()
-	if err := r.attempt.Fill(ctx, r.repo, false, out); err != nil {
-		return "", err
-	}
-	return r.attempt.Dir(), r.attempt.DropGit()
+	return r.attempt.Dir(), r.attempt.Prepare(ctx, r.task, false, out)
 }

@@ -1,0 +1,137 @@
+//go:build linux
+
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/mask"
+)
+
+// Of the notes about artifacts, the log gets the first maxLoggedNotes and the outcome the first maxOutcomeNotes.
+const (
+	maxLoggedNotes  = 100
+	maxOutcomeNotes = 3
+)
+
+// WantsArtifacts reports whether CollectArtifacts does anything.
+func (t Task) WantsArtifacts() bool { return t.collect != nil }
+
+// CollectArtifacts packs the job's artifacts. Call it from within Run, at most once, when the build has ended in
+// any way and none of its processes is left. The time limit no longer applies then, and the files may be
+// removed as soon as it returns.
+func (t Task) CollectArtifacts(from jobfiles.Tree) {
+	if t.collect != nil {
+		t.collect(from)
+	}
+}
+
+// WithFiles stores the artifacts that next has collected before it returns the outcome. It also turns a
+// *jobfiles.Failure into a failed build.
+func WithFiles(next Executor) Executor { return withFiles{next} }
+
+type withFiles struct{ next Executor }
+
+func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
+	if len(t.Spec.GetArtifacts()) == 0 {
+		return blameJob(e.next.Run(ctx, t, out))
+	}
+	if t.Files == nil {
+		return nil, errors.New("the job has artifacts, but there is no cluster to store them")
+	}
+	if err := jobfiles.CheckPatterns(t.Spec); err != nil {
+		return blameJob(nil, err)
+	}
+	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: slices.Collect(maps.Values(t.Secrets))}
+	t.collect = func(from jobfiles.Tree) {
+		if ctx.Err() == nil {
+			c.artifacts, c.err = t.Files.PackArtifacts(ctx, from)
+		}
+	}
+	defer func() {
+		if c.artifacts != nil {
+			c.artifacts.Close()
+		}
+	}()
+	outcome, err := blameJob(e.next.Run(ctx, t, c.log))
+	if err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED {
+		return outcome, err
+	}
+	outcome, err = c.storeArtifacts(ctx, proto.CloneOf(outcome))
+	if ctx.Err() != nil && !c.isStored {
+		return Ended(ctx)
+	}
+	return outcome, err
+}
+
+// blameJob turns an error about files that is the job's fault into its outcome.
+func blameJob(o *pb.Outcome, err error) (*pb.Outcome, error) {
+	if _, ok := errors.AsType[*jobfiles.Failure](err); ok {
+		return Failed("%s", err), nil
+	}
+	return o, err
+}
+
+// collection is the artifacts of one attempt on their way to the cluster.
+type collection struct {
+	log       *lineWriter
+	secrets   [][]byte            // a job can put them into the names of files
+	artifacts *jobfiles.Artifacts // nil: none were packed
+	err       error               // why not
+	isStored  bool
+}
+
+func (c *collection) writeLine(line string) {
+	_ = c.log.writeLine(oneLine(mask.String(line, c.secrets...))) // the last line reports a broken log
+}
+
+// Write implements io.Writer for whole lines.
+func (c *collection) Write(line []byte) (int, error) {
+	c.writeLine(string(line))
+	return len(line), nil
+}
+
+// storeArtifacts uploads the artifacts, and adds to the outcome what is missing from them.
+func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Outcome, error) {
+	var notes []string
+	switch {
+	case c.artifacts != nil:
+		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
+			c.writeLine("Artifacts: " + note)
+		}
+		notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
+		c.err = c.artifacts.Upload(ctx, c)
+		c.isStored = c.err == nil
+	case c.err == nil && ctx.Err() == nil:
+		c.writeLine("No artifacts were stored: the build has left no files to take them from")
+	}
+	if _, isRefusal := errors.AsType[*jobfiles.Failure](c.err); isRefusal {
+		notes = []string{c.err.Error()}
+		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			o.Kind, o.Message = pb.OutcomeKind_OUTCOME_FAILED, ""
+		}
+	} else if c.err != nil {
+		return nil, &maskedError{mask.String(c.err.Error(), c.secrets...), c.err}
+	}
+	if len(notes) > 0 {
+		o.Message = oneLine(strings.TrimPrefix(o.Message+"; "+mask.String(strings.Join(notes, "; "), c.secrets...), "; "))
+	}
+	return o, nil
+}
+
+func shortenNotes(notes []string, most int) []string {
+	if len(notes) <= most {
+		return notes
+	}
+	return append(notes[:most:most], fmt.Sprintf("and %d more", len(notes)-most))
+}

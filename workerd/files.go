@@ -1,0 +1,40 @@
+//go:build linux
+
+package workerd
+
+import (
+	"path/filepath"
+	"time"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+)
+
+// openFiles opens what moves the files of jobs and keeps their caches. The work directory must be claimed.
+func (w *Worker) openFiles() (err error) {
+	w.cluster.Store(new(w.state.cluster))
+	dir := filepath.Join(w.cfg.WorkDir, jobfiles.DirName)
+	w.files, err = jobfiles.Open(jobfiles.Config{Dir: dir, Connect: w.connectForFiles, Trash: w.trash, Log: w.log.Named("files"), Metrics: w.reg})
+	if err == nil {
+		w.pruner.Caches = append(w.pruner.Caches, diskspace.Cache{Name: "caches of jobs", Dir: dir, Prune: w.files.Prune})
+	}
+	return err
+}
+
+// connectForFiles returns a client with the worker's current capability, apart from its session.
+func (w *Worker) connectForFiles(retryFor time.Duration) (jobfiles.Cluster, error) {
+	known := w.cluster.Load()
+	return client.New(w.session.Capability(), client.Options{
+		RetryFor: retryFor, ClusterID: known.ID, Remembered: known.Addresses, Proxy: w.cfg.HTTPProxy, Agent: "weir-worker/" + w.cfg.Version,
+	})
+}
+
+// beginFiles returns the files of a granted job.
+func (w *Worker) beginFiles(g *pb.Grant, spec *pb.JobSpec) (*jobfiles.Attempt, error) {
+	return w.files.Begin(jobfiles.Grant{
+		Cluster: w.cluster.Load().ID, Spec: spec, Files: g.Files, CacheScope: g.CacheScope,
+		Proof: &pb.LeaseProof{Job: g.Job, Lease: g.Lease, Pool: w.cfg.Pool, Worker: w.cfg.Name, InstanceKey: w.state.key},
+	})
+}

@@ -1,0 +1,217 @@
+//go:build linux
+
+package jobfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/internal/phase"
+)
+
+// maxUploadFaults is how often an upload may fail although the cluster answers.
+const maxUploadFaults = 5
+
+// Artifacts are the packed artifacts of an attempt. The caller must close them.
+type Artifacts struct {
+	Notes []string // what was left out, for the user
+
+	attempt *Attempt
+	file    *os.File       // nil: nothing matched
+	packed  *bundle.Packed // in file
+	files   int64          // without directories
+}
+
+// Close frees the disk space of the artifacts.
+func (x *Artifacts) Close() {
+	if x.file != nil {
+		_ = x.file.Close() // it has no name, and is no longer needed
+	}
+}
+
+// selected is a selection with the directory that it is from.
+type selected struct {
+	root *os.Root
+	*bundle.Selection
+}
+
+// PackArtifacts packs the files that the job's patterns match. None of its processes may be left. A
+// *Failure says why the artifacts cannot be kept.
+func (a *Attempt) PackArtifacts(ctx context.Context, from Tree) (*Artifacts, error) {
+	defer phase.Begin(ctx, phase.Uploading)()
+	x := &Artifacts{attempt: a}
+	err := a.explainLimit(x.selectAndPack(ctx, from))
+	if err == nil {
+		return x, nil
+	}
+	x.Close()
+	if ctx.Err() != nil || isMachineFault(err) {
+		return nil, fmt.Errorf("pack the artifacts: %w", err)
+	}
+	return nil, newFailure("the artifacts were not stored: %v", err)
+}
+
+func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
+	var parts []selected
+	for _, group := range groupPatterns(x.attempt.grant.Spec.GetArtifacts(), from) {
+		root, err := openRoot(from.Root, group.dir)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
+			x.Notes = append(x.Notes, fmt.Sprintf("the working directory is gone (%v)", err))
+			x.noteUnmatched(group, slices.Sorted(maps.Keys(group.asGiven)))
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		selection, err := bundle.Match(root, group.patterns, x.attempt.limits())
+		if err != nil {
+			return err
+		}
+		x.noteUnmatched(group, selection.Unmatched)
+		for _, s := range selection.Skipped {
+			x.Notes = append(x.Notes, s.String())
+		}
+		if selection.Files() > 0 {
+			parts = append(parts, selected{root, selection})
+		}
+	}
+	switch len(parts) {
+	case 0:
+		return nil
+	case 1:
+		return x.packSelection(ctx, parts[0])
+	}
+	return x.packTogether(ctx, parts)
+}
+
+func (x *Artifacts) noteUnmatched(group *patternGroup, patterns []string) {
+	for _, p := range patterns {
+		x.Notes = append(x.Notes, fmt.Sprintf("--artifact %q matched nothing", group.asGiven[p]))
+	}
+}
+
+func (x *Artifacts) packSelection(ctx context.Context, s selected) (err error) {
+	x.Close()
+	x.files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
+	x.file, x.packed, err = x.attempt.manager.packToScratch(ctx, s)
+	return err
+}
+
+// packTogether packs files from several directories, by way of a copy in one.
+func (x *Artifacts) packTogether(ctx context.Context, parts []selected) error {
+	if err := checkNamesDiffer(parts); err != nil {
+		return err
+	}
+	store := x.attempt.manager.store
+	dir, err := store.makeScratchDir()
+	if err != nil {
+		return err
+	}
+	defer store.discardDir(dir)
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, part := range parts {
+		if err := x.packSelection(ctx, part); err != nil {
+			return err
+		}
+		reader, err := bundle.NewReader(x.packed.Manifest, x.packed.ReadPiece)
+		if err == nil {
+			_, err = reader.Unpack(ctx, root, bundle.UnpackOptions{KeepOutsideLinks: true})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	all, err := bundle.All(root, x.attempt.limits())
+	if err != nil {
+		return err
+	}
+	return x.packSelection(ctx, selected{root, all})
+}
+
+// checkNamesDiffer refuses files that would replace each other.
+func checkNamesDiffer(parts []selected) error {
+	types := map[string]bundle.Type{}
+	for _, part := range parts {
+		for _, e := range part.Entries {
+			if other, taken := types[e.Name]; taken && (other != bundle.Dir || e.Type != bundle.Dir) {
+				return fmt.Errorf("a relative and an absolute pattern both match a file that would be stored as %q; make both absolute", e.Name)
+			}
+			types[e.Name] = e.Type
+		}
+	}
+	return nil
+}
+
+// packToScratch packs a selection into a file without a name, which the caller closes.
+func (m *Manager) packToScratch(ctx context.Context, s selected) (*os.File, *bundle.Packed, error) {
+	file, err := m.store.makeScratchFile()
+	if err != nil {
+		return nil, nil, err
+	}
+	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{})
+	if err != nil {
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	return file, packed, nil
+}
+
+// Upload returns once the artifacts are durable. It waits for the cluster as long as ctx lasts. A *Failure
+// is a refusal, such as a limit.
+func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
+	if x.file == nil {
+		writeLine(log, "No artifacts were stored")
+		return nil
+	}
+	defer phase.Begin(ctx, phase.Uploading)()
+	backoff := retry.Backoff{Min: 250 * time.Millisecond, Max: 5 * time.Second}
+	for faults, hasTold := 0, false; ; {
+		err := x.attempt.uploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_ARTIFACTS}, x.packed)
+		switch why := client.Reason(err); {
+		case err == nil:
+			writeLine(log, "Stored the artifacts: %s", describeSize(x.files, x.packed.Manifest.GetBytes()))
+			return nil
+		case ctx.Err() != nil:
+			return context.Cause(ctx)
+		case why == reason.Full || why == reason.Invalid:
+			return newFailure("the artifacts were not stored: %s", client.Message(err))
+		case !isOutage(err):
+			if faults++; faults == maxUploadFaults || client.Refused(err) && why != reason.Expired {
+				return fmt.Errorf("store the artifacts: %s", client.Message(err))
+			}
+		case !hasTold:
+			hasTold = true
+			writeLine(log, "Waiting for the cluster to store the artifacts: %s", client.Message(err))
+		}
+		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
+			return err
+		}
+	}
+}
+
+func (a *Attempt) uploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed) error {
+	req.Proof = a.grant.Proof
+	return a.manager.withCluster(electionTimeout, func(cluster Cluster) error {
+		record, err := cluster.UploadBundle(ctx, req, packed, nil)
+		if err == nil {
+			countBytes(a.manager.metrics.uploaded, record)
+		}
+		return err
+	})
+}

@@ -1,0 +1,4 @@
+// Package jobfiles moves the files of jobs between a worker and its cluster: uploaded sources and
+// inputs come in, artifacts go out, and caches stay for the next job. It runs no job, and follows no
+// link that a job has made. docs/design/bundles.md describes the design.
+package jobfiles

@@ -1,0 +1,66 @@
+//go:build linux
+
+package jobfiles
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"syscall"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+)
+
+// Failure is an error that is the job's fault, and would happen on every worker.
+type Failure struct{ Reason string }
+
+func (f *Failure) Error() string { return f.Reason }
+
+func newFailure(format string, args ...any) error { return &Failure{fmt.Sprintf(format, args...)} }
+
+// isOutage reports whether a call has failed because the cluster did not answer.
+func isOutage(err error) bool {
+	_, isDown := errors.AsType[*client.UnavailableError](err)
+	code := status.Code(err)
+	return isDown || code == codes.Unavailable || code == codes.DeadlineExceeded
+}
+
+// isFromCluster reports whether an error comes from a call, and not from files.
+func isFromCluster(err error) bool {
+	_, hasStatus := status.FromError(err)
+	return hasStatus || isOutage(err)
+}
+
+// isMachineFault reports whether an error about files would not happen on another worker.
+func isMachineFault(err error) bool {
+	errno, _ := errors.AsType[syscall.Errno](err)
+	return slices.Contains([]syscall.Errno{
+		syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM,
+	}, errno)
+}
+
+// explainLimit adds to an error about a limit the setting that it comes from.
+func (a *Attempt) explainLimit(err error) error {
+	limit, ok := errors.AsType[*bundle.LimitError](err)
+	pool := a.grant.Proof.GetPool()
+	switch {
+	case ok && limit.Limit == bundle.LimitBytes:
+		return newFailure("they are over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload", pool, bytesize.Rounded(limit.Max))
+	case ok && limit.Limit == bundle.LimitFiles:
+		return newFailure("they are over pool %s's limit of %d files; select fewer files, or ask an operator to raise --max-upload-files", pool, limit.Max)
+	}
+	return err
+}
+
+// describeSize says how much a bundle holds.
+func describeSize(files, bytes int64) string {
+	if files == 1 {
+		return "1 file, " + bytesize.Rounded(bytes)
+	}
+	return fmt.Sprintf("%d files, %s", files, bytesize.Rounded(bytes))
+}

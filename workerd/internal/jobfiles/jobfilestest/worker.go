@@ -1,0 +1,129 @@
+//go:build linux
+
+package jobfilestest
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+)
+
+// The kinds of outcome, for Result.Want.
+const (
+	Succeeded = pb.OutcomeKind_OUTCOME_SUCCEEDED
+	Failed    = pb.OutcomeKind_OUTCOME_FAILED
+	TimedOut  = pb.OutcomeKind_OUTCOME_TIMED_OUT
+	Cancelled = pb.OutcomeKind_OUTCOME_CANCELLED
+)
+
+// Worker runs jobs with their files, as the daemon does.
+type Worker struct {
+	*jobfiles.Manager
+	Scope     string
+	Files     *pb.GrantFiles // Run fills in the source and the inputs
+	TimeLimit time.Duration
+
+	t       testing.TB
+	cluster *Cluster
+	exec    executor.Executor
+}
+
+// NewWorker returns a worker that keeps its caches in dir.
+func (c *Cluster) NewWorker(t testing.TB, exec executor.Executor, dir string) *Worker {
+	t.Helper()
+	m, err := jobfiles.Open(jobfiles.Config{Dir: dir, Connect: func(time.Duration) (jobfiles.Cluster, error) { return c, nil }})
+	check(t, err)
+	var background sync.WaitGroup
+	background.Go(func() { m.Run(t.Context()) })
+	t.Cleanup(background.Wait)
+	return &Worker{Manager: m, Scope: "scope", Files: &pb.GrantFiles{}, t: t, cluster: c, exec: executor.Standard(exec, "w")}
+}
+
+// Result is how a job has ended.
+type Result struct {
+	*pb.Outcome
+	Err       error
+	Job       uint64
+	Log       string
+	Artifacts string // NAME=CONTENT or NAME->TARGET for each, separated by spaces
+	LeftCache string
+
+	t testing.TB
+}
+
+// Run runs a job, and waits until its caches are saved.
+func (w *Worker) Run(spec *pb.JobSpec) Result {
+	w.t.Helper()
+	return w.RunUntil(spec, "", nil)
+}
+
+// RunUntil is like Run, and calls then when the job has printed a line. then can stop the job.
+func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.CancelCauseFunc)) Result {
+	w.t.Helper()
+	ctx, stop := context.WithCancelCause(w.t.Context())
+	defer stop(nil)
+	grant := w.newGrant(spec)
+	files, err := w.Begin(grant)
+	check(w.t, err)
+	log := &watchedLog{line: line, then: func() { then(stop) }}
+	r := Result{Job: grant.Proof.Job, t: w.t}
+	task := executor.Task{Lease: 1<<32 + r.Job, Job: "7", Attempt: 1, Pool: "p", Spec: spec, Files: files, CacheScope: w.Scope, TimeLimit: w.TimeLimit}
+	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
+	files.Finish(r.GetKind() == Succeeded)
+	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {
+		<-tick
+	}
+	r.Log, r.LeftCache, r.Artifacts = log.text.String(), files.LeftCache(), w.cluster.describeArtifacts(w.t, r.Job)
+	return r
+}
+
+func (w *Worker) newGrant(spec *pb.JobSpec) jobfiles.Grant {
+	c := w.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.scopes = append(c.scopes, w.Scope)
+	lease, files := uint64(len(c.scopes)), proto.CloneOf(w.Files)
+	files.Source = spec.Upload
+	for _, job := range spec.Inputs {
+		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)
+	}
+	return jobfiles.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p"}}
+}
+
+// Want checks the kind of the outcome, the artifacts, and that the log has some texts.
+func (r Result) Want(kind pb.OutcomeKind, artifacts string, logged ...string) Result {
+	r.t.Helper()
+	if r.Err != nil || r.GetKind() != kind || r.Artifacts != artifacts {
+		r.t.Errorf("got %v, error %v, artifacts %q; want %v with %q\n%s", r.Outcome, r.Err, r.Artifacts, kind, artifacts, r.Log)
+	}
+	for _, text := range logged {
+		if !strings.Contains(r.Log, text) {
+			r.t.Errorf("the log lacks %q:\n%s", text, r.Log)
+		}
+	}
+	return r
+}
+
+// watchedLog calls then once it has a line.
+type watchedLog struct {
+	text strings.Builder
+	line string // "": never
+	then func()
+}
+
+func (w *watchedLog) Write(p []byte) (int, error) {
+	w.text.Write(p)
+	if w.line != "" && strings.Contains(w.text.String(), "\n"+w.line+"\n") {
+		w.line = ""
+		w.then()
+	}
+	return len(p), nil
+}

@@ -1,0 +1,149 @@
+//go:build linux
+
+package jobfiles
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// Tree is the working directory of a job.
+type Tree struct {
+	Root string // a path that no job can change; absolute patterns begin there
+	Dir  string // the working directory below Root; no link in it is followed
+}
+
+// CheckoutTree returns the tree of a working directory in a checkout. Call it before the job runs: it
+// resolves the links in dir, which must exist.
+func CheckoutTree(checkout, dir string) (Tree, error) {
+	root, err := filepath.EvalSymlinks(filepath.Dir(checkout))
+	if err != nil {
+		return Tree{}, fmt.Errorf("find the working directory: %w", err)
+	}
+	real, err := filepath.EvalSymlinks(checkout + "/" + dir) // Join would remove .. without looking at links
+	if err != nil {
+		return Tree{}, fmt.Errorf("find the working directory: %w", err)
+	}
+	below, ok := cutDir(real, filepath.Join(root, filepath.Base(checkout)))
+	if !ok {
+		return Tree{}, newFailure("the working directory %q is outside the checkout", dir)
+	}
+	return Tree{Root: root, Dir: path.Join(filepath.Base(checkout), below)}, nil
+}
+
+// cutDir returns a clean path as seen from dir, and reports whether it is dir or in dir.
+func cutDir(name, dir string) (below string, ok bool) {
+	below, ok = strings.CutPrefix(name+"/", strings.TrimSuffix(dir, "/")+"/")
+	return path.Clean(below), ok
+}
+
+func isWithin(name, dir string) bool {
+	_, ok := cutDir(name, dir)
+	return ok
+}
+
+func isInGit(name string) bool { return strings.Contains("/"+strings.ToLower(name)+"/", "/.git/") }
+
+var errNotDirectory = errors.New("a symbolic link or a file, not a directory")
+
+// heldDir is an open directory, which stays the same whatever happens to its path.
+type heldDir int
+
+func (d heldDir) path() string { return "/proc/self/fd/" + strconv.Itoa(int(d)) }
+func (d heldDir) close()       { _ = unix.Close(int(d)) } // nothing was written to it
+
+// holdDir opens a directory below root without following links. If create is not nil, it is called
+// for each directory that is missing.
+func holdDir(root, dir string, create func(path string) error) (heldDir, error) {
+	const flags = unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
+	fd, err := unix.Open(root, flags, 0)
+	if err != nil {
+		return 0, &fs.PathError{Op: "open", Path: root, Err: err}
+	}
+	for name := range strings.SplitSeq(path.Clean("./"+dir), "/") {
+		parent := heldDir(fd)
+		fd, err = unix.Openat(int(parent), name, flags|unix.O_NOFOLLOW, 0)
+		if errors.Is(err, unix.ENOENT) && create != nil {
+			if err = create(parent.path() + "/" + name); err == nil {
+				fd, err = unix.Openat(int(parent), name, flags|unix.O_NOFOLLOW, 0)
+			}
+		}
+		parent.close()
+		if errors.Is(err, unix.ENOTDIR) {
+			return 0, fmt.Errorf("%q is %w", name, errNotDirectory)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("open %q: %w", name, err)
+		}
+	}
+	return heldDir(fd), nil
+}
+
+// openRoot opens a directory below root without following links.
+func openRoot(root, dir string) (*os.Root, error) {
+	held, err := holdDir(root, dir, nil)
+	if err != nil {
+		return nil, err
+	}
+	defer held.close()
+	return os.OpenRoot(held.path())
+}
+
+// makeDir makes a directory as a job would. owner may be nil.
+func makeDir(dir string, owner *bundle.Owner) error {
+	if err := os.Mkdir(dir, 0o755); err != nil || owner == nil {
+		return err
+	}
+	return os.Lchown(dir, owner.UID, owner.GID)
+}
+
+// allowChanges lets the owner of a directory move it and change its entries. Root needs no permission.
+func allowChanges(dir string) error {
+	if os.Geteuid() == 0 {
+		return nil
+	}
+	info, err := os.Stat(dir)
+	if err != nil || info.Mode()&0o700 == 0o700 {
+		return err
+	}
+	return os.Chmod(dir, info.Mode()|0o700)
+}
+
+// moveEntries moves the content of one private directory into another. It merges directories, and
+// replaces everything else.
+func moveEntries(from, to string) error {
+	if err := errors.Join(allowChanges(from), allowChanges(to)); err != nil {
+		return err
+	}
+	entries, err := os.ReadDir(from)
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		source, target := filepath.Join(from, e.Name()), filepath.Join(to, e.Name())
+		old, err := os.Lstat(target)
+		switch {
+		case err == nil && old.IsDir() && e.IsDir():
+			err = moveEntries(source, target)
+		case e.IsDir():
+			err = errors.Join(owndir.RemoveAll(target), allowChanges(source), os.Rename(source, target))
+		default:
+			err = errors.Join(owndir.RemoveAll(target), os.Rename(source, target))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,153 @@
+//go:build linux
+
+package docker
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/source"
+)
+
+// containerLabel marks the containers through which a worker reads images. They never run.
+const containerLabel = "build.weir.export"
+
+// exportStage writes the files of the built image to r.StageFile.
+func (p *Program) exportStage(ctx context.Context, r Request) error {
+	name := "weir-export-" + digestOf(r.Scratch)[:16]
+	args := []string{"create", "--name", name, "--label", containerLabel + "=" + p.mark, "--network", "none", "--entrypoint", "/never-run"}
+	if platform := r.Job.GetPlatform(); platform != "" && majorVersion(p.server) >= 20 {
+		args = append(args, "--platform", platform)
+	}
+	_, err := p.runOrFail(ctx, r, false, io.Discard, append(args, p.imageName(r))...)
+	if err == nil {
+		_, err = p.runOrFail(ctx, r, false, io.Discard, "export", "--output", r.StageFile, name)
+	}
+	_, left := p.runShortOrFail(context.WithoutCancel(ctx), r, io.Discard, "rm", "--force", "--volumes", name)
+	if err = cmp.Or(err, left); err != nil {
+		return fmt.Errorf("read the built image for its artifacts: %v", err) // not %w: it is not the build's failure
+	}
+	return nil
+}
+
+// checkExportable refuses artifacts from an image of which Docker can export only a part.
+func checkExportable(r Request) error {
+	if r.StageFile != "" && len(jobkind.Platforms(r.Job)) > 1 {
+		return newFailure("this worker's engine is Docker, which cannot take artifacts from an image for several platforms: use a worker with --docker=buildkit")
+	}
+	return nil
+}
+
+// collectArtifacts takes the job's artifacts from the exported stage.
+func collectArtifacts(a *source.Attempt, t executor.Task, stageFile string) error {
+	dir, err := a.Scratch("stage")
+	if err != nil {
+		return err
+	}
+	if err := extractStage(stageFile, dir, jobfiles.MayMatch(t.Spec.GetArtifacts())); err != nil {
+		return fmt.Errorf("read the built stage for its artifacts: %w", err)
+	}
+	t.CollectArtifacts(jobfiles.Tree{Root: dir})
+	return nil
+}
+
+// extractStage extracts the wanted names of a tar file, without owners and set-id bits. A device becomes
+// a named pipe, so that it is reported as skipped.
+func extractStage(file, dir string, isWanted func(name string) bool) error {
+	linked := map[string]bool{}
+	err := readArchive(file, func(h *tar.Header, _ io.Reader) error {
+		if h.Typeflag == tar.TypeLink && isWanted(h.Name) {
+			linked[cleanName(h.Linkname)] = true
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	var dirs []*tar.Header
+	err = readArchive(file, func(h *tar.Header, content io.Reader) error {
+		if h.Name == "" || !isWanted(h.Name) && !linked[h.Name] {
+			return nil
+		}
+		if h.Typeflag == tar.TypeDir {
+			dirs = append(dirs, h)
+			return root.MkdirAll(h.Name, 0o700)
+		}
+		if err := root.MkdirAll(path.Dir(h.Name), 0o755); err != nil {
+			return err
+		}
+		return extractEntry(root, h, content)
+	})
+	for _, h := range slices.Backward(dirs) {
+		err = cmp.Or(err, setAttributes(root, h))
+	}
+	return err
+}
+
+func extractEntry(root *os.Root, h *tar.Header, content io.Reader) error {
+	switch h.Typeflag {
+	case tar.TypeSymlink:
+		return root.Symlink(h.Linkname, h.Name)
+	case tar.TypeLink:
+		return root.Link(cleanName(h.Linkname), h.Name)
+	case tar.TypeChar, tar.TypeBlock, tar.TypeFifo:
+		parent, err := root.Open(path.Dir(h.Name))
+		if err != nil {
+			return err
+		}
+		return errors.Join(unix.Mkfifoat(int(parent.Fd()), path.Base(h.Name), 0o600), parent.Close())
+	}
+	f, err := root.OpenFile(h.Name, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(f, content)
+	return errors.Join(err, f.Close(), setAttributes(root, h))
+}
+
+func setAttributes(root *os.Root, h *tar.Header) error {
+	return errors.Join(root.Chtimes(h.Name, h.ModTime, h.ModTime), root.Chmod(h.Name, h.FileInfo().Mode()&(fs.ModePerm|fs.ModeSticky)))
+}
+
+func cleanName(name string) string { return strings.TrimPrefix(path.Clean("/"+name), "/") }
+
+// readArchive calls visit for each entry of a tar file, with a clean and relative name.
+func readArchive(file string, visit func(*tar.Header, io.Reader) error) error {
+	f, err := os.Open(file)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	for archive := tar.NewReader(f); ; {
+		h, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		h.Name = cleanName(h.Name)
+		if err := visit(h, archive); err != nil {
+			return err
+		}
+	}
+}

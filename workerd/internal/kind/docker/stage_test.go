@@ -1,0 +1,26 @@
+//go:build linux
+
+package docker_test
+
+import (
+	"github.com/weirbuild/weir/proto/pb"
+	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+)
+
+// Artifacts come from the built stage, also when it is cached or pushed. The context may be uploaded, and
+// steps notice its inputs.
+func testFiles(b *fixture) {
+	cluster := new(files.Cluster)
+	w := cluster.NewWorker(b, b.executor, b.TempDir())
+	w.Scope = b.scope
+	job := inlineJob("FROM busybox AS build\nCOPY in /\nRUN mkdir /out && cp /in /a && ln /a /out/a && ln -s /etc/passwd /out/l && cat /in /in > /twice\nFROM scratch\nCOPY --from=build /twice /in\n")
+	job.Dir, job.Target = "sub", "build"
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Artifacts: []string{"/out", "none"}, Upload: cluster.Upload(b, map[string]string{"sub/in": "x"})}
+	w.Run(spec).Want(files.Succeeded, "out/a=x out/l->/etc/passwd", `"none" matched nothing`)
+	job.Target, job.Push, spec.Artifacts = "", b.registry.host+"/app:files", []string{"i*"}
+	spec.Inputs = []uint64{w.Run(spec).Want(files.Succeeded, "in=xx", "Pushed ").Job}
+	job.Push = ""
+	w.Run(spec).Want(files.Succeeded, "in=xxxx")
+	spec.Kind, spec.Inputs = &pb.JobSpec_Docker{Docker: inlineJob("FROM busybox\nRUN touch /in && false\n")}, nil
+	w.Run(spec).Want(files.Failed, "", "its built stage, and there is none")
+}

@@ -1,0 +1,106 @@
+//go:build linux
+
+package obuilder
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+)
+
+// collectFrom gives the files of the build to Request.Collect, unless it has got some already.
+func (b *build) collectFrom(dir string) {
+	if b.Collect == nil {
+		return
+	}
+	workdir := "/" // the final one, also if the build has not got there
+	for _, step := range b.Spec.Steps {
+		if op, ok := step.Op.(spec.Workdir); ok {
+			workdir = resolvePath(workdir, op.Dir)
+		}
+	}
+	if resolved, err := inroot.Resolve(dir, workdir); err == nil { // otherwise the patterns match nothing
+		workdir = resolved
+	}
+	b.Collect(jobfiles.Tree{Root: dir, Dir: workdir})
+	b.Collect = nil
+}
+
+// collectResult is collectFrom for the last result of a spec.
+func (b *build) collectResult(c *buildState) error {
+	if b.Collect == nil {
+		return nil
+	}
+	view, err := b.store.Open(c.base)
+	if err != nil {
+		return fmt.Errorf("read the build's artifacts: %w", err)
+	}
+	b.collectFrom(view.Dir())
+	return view.Close()
+}
+
+// holdFailedTree keeps the tree of a failed step if a build wants to read it, and otherwise discards it.
+func (e *Engine) holdFailedTree(f *flight, tree Draft) error {
+	e.mu.Lock()
+	isWanted := f.inspectors > 0
+	if isWanted {
+		f.failedTree = tree
+	}
+	e.mu.Unlock()
+	if isWanted {
+		return nil
+	}
+	return tree.Discard()
+}
+
+// inspectFailedTree calls inspect if a flight has failed. The last build to do so discards the tree.
+func (e *Engine) inspectFailedTree(f *flight, inspect func(dir string)) error {
+	e.mu.Lock()
+	tree := f.failedTree
+	e.mu.Unlock()
+	if tree != nil {
+		inspect(tree.Dir())
+	}
+	e.mu.Lock()
+	tree = nil
+	if f.inspectors--; f.inspectors == 0 {
+		tree, f.failedTree = f.failedTree, nil
+	}
+	e.mu.Unlock()
+	if tree == nil {
+		return nil
+	}
+	return tree.Discard()
+}
+
+// openCache returns a step's private copy of a cache.
+func (b *build) openCache(ctx context.Context, name string, user spec.User, log io.Writer) (Draft, error) {
+	if b.Files == nil {
+		return b.store.Cache(b.Scope, name, user)
+	}
+	draft, err := b.store.Cache(b.Files.StepScope(), name, user)
+	if err != nil {
+		return nil, err
+	}
+	store := b.store
+	snapshot := func(scope string) jobfiles.Snapshot {
+		return func(ctx context.Context, read func(context.Context, string) error) error {
+			private, err := store.Cache(scope, name, user)
+			if err != nil {
+				return err
+			}
+			return errors.Join(read(ctx, private.Dir()), private.Discard())
+		}
+	}
+	owner := bundle.Owner{UID: int(user.UID), GID: int(user.GID)}
+	if err := b.Files.PrepareStepCache(ctx, jobfiles.StepCache{Name: name, Dir: draft.Dir(), Owner: owner, Snapshot: snapshot}, log); err != nil {
+		return nil, errors.Join(err, draft.Discard())
+	}
+	return draft, nil
+}

@@ -1,0 +1,91 @@
+//go:build linux
+
+package job_test
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+)
+
+func newFilesWorker(t *testing.T, cluster *files.Cluster) *files.Worker {
+	t.Helper()
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
+	dir := t.TempDir()
+	engine, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(dir, "engine"), Mirrors: []fetch.Mirror{{Registry: "docker.io", Host: enginetest.ServeBusybox(t), Plain: true}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := engine.Close(); err != nil {
+			t.Error(err)
+		}
+		if left, _ := filepath.Glob(filepath.Join(dir, "engine/store/work/*")); len(left) > 0 {
+			t.Errorf("left in the store: %v", left)
+		}
+	})
+	e, err := job.New(job.Config{WorkDir: filepath.Join(dir, "work"), Builder: engine})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return cluster.NewWorker(t, e, filepath.Join(dir, "files"))
+}
+
+func specWithSteps(steps string, artifacts ...string) *pb.JobSpec {
+	return &pb.JobSpec{Artifacts: artifacts, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "((from busybox) (shell /bin/sh -c) " + steps + ")"}}}
+}
+
+func TestFilesInAndOut(t *testing.T) {
+	cluster := new(files.Cluster)
+	w := newFilesWorker(t, cluster)
+	build := specWithSteps(`(run (shell "mkdir /real; ln -s /real /app; echo x | tee /tmp/a /tmp/b.o")) (workdir /app) (run (shell "echo 1 | tee out skip"))`, "*", "/tmp", "!**/*.o", "!skip")
+	w.Run(build).Want(files.Succeeded, "out=1 tmp/a=x")
+	first := w.Run(build).Want(files.Succeeded, "out=1 tmp/a=x", "from cache").Job
+	w.Run(specWithSteps(`(run (shell "mkdir /app; echo half > /app/out; false")) (workdir /app)`, "out")).Want(files.Failed, "out=half")
+	w.Run(specWithSteps(`(workdir /app) (run (shell "touch a /a"))`, "a", "/a")).Want(files.Failed, "", `would be stored as "a"`)
+
+	copies := specWithSteps(`(copy (src out) (dst /))`, "/out")
+	copies.Upload = cluster.Upload(t, map[string]string{"out": "uploaded"})
+	w.Run(copies).Want(files.Succeeded, "out=uploaded")
+	copies.Inputs = []uint64{first}
+	w.Run(copies).Want(files.Succeeded, "out=1")
+
+	for w.TimeLimit = time.Second; ; w.TimeLimit *= 2 { // until the step is fast enough
+		if r := w.Run(specWithSteps(`(run (shell "echo late > out; echo ready; sleep 1000"))`, "out")); strings.Contains(r.Log, "\nready\n") {
+			r.Want(files.TimedOut, "out=late")
+			return
+		}
+	}
+}
+
+func TestStepCachesAreSharedAndCleared(t *testing.T) {
+	cluster, steps := new(files.Cluster), ""
+	count := func() *pb.JobSpec {
+		steps += " " // so that the step runs again
+		return specWithSteps(`(run (cache (c (target /c))) (shell "echo x >> /c/runs; wc -l < /c/runs > out`+steps+`"))`, "out")
+	}
+	w, fresh := newFilesWorker(t, cluster), newFilesWorker(t, cluster)
+	w.Run(count()).Want(files.Succeeded, "out=1")
+	if cluster.CountCaches() > 0 {
+		t.Error("saved without --share-caches all")
+	}
+	w.Files.ShareCaches, fresh.Files.ShareCaches = pb.CacheSharing_CACHE_SHARING_ALL, pb.CacheSharing_CACHE_SHARING_ALL
+	w.Run(count()).Want(files.Succeeded, "out=2")
+	fresh.Run(count()).Want(files.Succeeded, "out=3", "Cache c: restored as job 2")
+	w.Scope, w.Files = "pull requests", &pb.GrantFiles{ReadScope: "scope"}
+	w.Run(count()).Want(files.Succeeded, "out=3", "copied on this worker")
+	w.Scope, w.Files = "scope", &pb.GrantFiles{}
+	w.Run(count()).Want(files.Succeeded, "out=3")
+	w.Files.ClearedAtLease = 5
+	w.Run(count()).Want(files.Succeeded, "out=1")
+}
