@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -27,7 +28,7 @@ type agentOptions struct {
 	every  time.Duration
 	keep   int
 	to     string
-	s3     backups.S3Options
+	s3     s3.Options
 	listen string
 }
 
@@ -55,18 +56,12 @@ func newSnapshotAgent(e *env) *cobra.Command {
 	}
 	e.addClientFlags(c)
 	c.Flags().StringVar(&o.to, "to", "", "store snapshots in this `place`: a directory or s3://BUCKET/PREFIX (required)")
-	addS3Flags(c, &o.s3)
+	o.s3.AddFlags(c.Flags())
 	c.Flags().DurationVar(&o.every, "every", time.Hour, "`time` between snapshots, at least 1m")
 	c.Flags().IntVar(&o.keep, "keep", 48, "`number` of snapshots to keep")
 	c.Flags().StringVar(&o.listen, "metrics-listen", "127.0.0.1:7003", "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`; empty: do not")
 	addConfigFlag(c.Flags())
 	return c
-}
-
-func addS3Flags(c *cobra.Command, o *backups.S3Options) {
-	c.Flags().StringVar(&o.Endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: that in the AWS settings, or Amazon S3)")
-	c.Flags().StringVar(&o.Addressing, "s3-addressing", "", "`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
-	c.Flags().BoolVar(&o.Role, "s3-role", false, "get the keys for S3 from the IAM role of the machine, container or service account")
 }
 
 func (o *agentOptions) run(ctx context.Context, e *env) error {
@@ -101,9 +96,9 @@ func (o *agentOptions) run(ctx context.Context, e *env) error {
 
 func (o *agentOptions) openStore() (backups.Store, error) {
 	switch {
-	case strings.HasPrefix(o.to, backups.S3Scheme):
+	case strings.HasPrefix(o.to, s3.Scheme):
 		return backups.OpenS3(o.to, o.s3)
-	case strings.Contains(o.to, "://") || o.s3 != backups.S3Options{}:
+	case strings.Contains(o.to, "://") || o.s3 != s3.Options{}:
 		return nil, errors.New("--to does not name a bucket: use s3://BUCKET/PREFIX, or a directory without --s3-endpoint, --s3-addressing and --s3-role")
 	}
 	return backups.OpenDir(o.to)

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/weirbuild/weir/cli/internal/backups"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -27,7 +27,7 @@ type restoreOptions struct {
 	tlsDir       string
 	nodes        []string
 	undoDir      string
-	s3           backups.S3Options
+	s3           s3.Options
 }
 
 func newSnapshotRestore(e *env) *cobra.Command {
@@ -56,7 +56,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.tlsDir, "tls-dir", "", "`directory` with a node's "+nodeFile+", "+nodeKeyFile+" and "+caFile+", to use instead of a capability")
 	c.Flags().StringArrayVar(&o.nodes, "node", nil, "with --tls-dir: `address` of a node; may be repeated")
 	c.Flags().StringVar(&o.undoDir, "undo-dir", "", "save the present state in this `directory` (default: weir in your cache directory)")
-	addS3Flags(c, &o.s3)
+	o.s3.AddFlags(c.Flags())
 	c.MarkFlagsRequiredTogether("tls-dir", "node")
 	c.MarkFlagsMutuallyExclusive("tls-dir", "connect")
 	return c

@@ -8,22 +8,23 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/internal/s3"
 )
 
 // readSnapshot copies a snapshot to w from a file, from standard input (-) or from S3.
-func (e *env) readSnapshot(ctx context.Context, source string, s3 backups.S3Options, w io.Writer) error {
-	if strings.HasPrefix(source, backups.S3Scheme) {
+func (e *env) readSnapshot(ctx context.Context, source string, access s3.Options, w io.Writer) error {
+	if strings.HasPrefix(source, s3.Scheme) {
 		slash := strings.LastIndex(source, "/")
-		if slash < len(backups.S3Scheme) || slash == len(source)-1 {
+		if slash < len(s3.Scheme) || slash == len(source)-1 {
 			return errors.New("name an object: s3://BUCKET/PREFIX/NAME")
 		}
-		store, err := backups.OpenS3(source[:slash], s3)
+		store, err := backups.OpenS3(source[:slash], access)
 		if err != nil {
 			return err
 		}
 		return store.Download(ctx, source[slash+1:], w)
 	}
-	if s3 != (backups.S3Options{}) {
+	if access != (s3.Options{}) {
 		return errors.New("--s3-endpoint, --s3-addressing and --s3-role need a snapshot in a bucket: s3://BUCKET/PREFIX/NAME")
 	}
 	in := e.stdin
@@ -41,8 +42,8 @@ func (e *env) readSnapshot(ctx context.Context, source string, s3 backups.S3Opti
 
 // openSnapshot opens a snapshot so that it can be read twice. Anything but a regular file is copied
 // to a temporary one first.
-func (e *env) openSnapshot(ctx context.Context, source string, s3 backups.S3Options) (f *os.File, release func(), err error) {
-	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && s3 == (backups.S3Options{}) {
+func (e *env) openSnapshot(ctx context.Context, source string, access s3.Options) (f *os.File, release func(), err error) {
+	if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() && source != "-" && access == (s3.Options{}) {
 		if f, err = os.Open(source); err != nil {
 			return nil, nil, usageError("read snapshot: %w", err)
 		}
@@ -53,7 +54,7 @@ func (e *env) openSnapshot(ctx context.Context, source string, s3 backups.S3Opti
 	}
 	_ = os.Remove(f.Name()) // at once where an open file can be removed, so that a signal leaves nothing
 	release = func() { _, _ = f.Close(), os.Remove(f.Name()) }
-	if err = e.readSnapshot(ctx, source, s3, f); err == nil {
+	if err = e.readSnapshot(ctx, source, access, f); err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
 	if err != nil {

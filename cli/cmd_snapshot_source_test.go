@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weirbuild/weir/cli/internal/backups"
+	"github.com/weirbuild/weir/internal/s3"
 )
 
 func TestSnapshotFromS3(t *testing.T) {
@@ -36,7 +36,7 @@ func TestSnapshotFromS3(t *testing.T) {
 		"s3://backups/a.snap": "", "s3://backups/ci/a.snap": "",
 		"s3://backups/b.snap": "does not exist", "s3://backups": "name an object", "s3://backups/ci/": "name an object", ca: "in a bucket",
 	} {
-		f, release, err := new(env).openSnapshot(t.Context(), source, backups.S3Options{Endpoint: server.URL})
+		f, release, err := new(env).openSnapshot(t.Context(), source, s3.Options{Endpoint: server.URL})
 		if err != nil {
 			if refusal == "" || !strings.Contains(err.Error(), refusal) {
 				t.Errorf("%s: %v", source, err)

@@ -20,6 +20,9 @@ import (
 	"time"
 
 	"github.com/minio/minio-go/v7"
+
+	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/internal/s3/s3test"
 )
 
 // faultyStore runs a function before or after the calls of a store.
@@ -138,13 +141,13 @@ func startOddS3(t *testing.T, odd func(w http.ResponseWriter, r *http.Request, s
 	t.Cleanup(server.Close)
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
-	useKeys(t, "id", "secret")
+	s3test.UseKeys(t, "id", "secret")
 	t.Setenv("SSL_CERT_FILE", ca)
 	t.Setenv("AWS_REGION", "r1")
 	return server.URL
 }
 
-func openBucket(t *testing.T, o S3Options) *S3 {
+func openBucket(t *testing.T, o s3.Options) *S3 {
 	t.Helper()
 	store, err := OpenS3("s3://backups", o)
 	must(t, err)
@@ -153,7 +156,7 @@ func openBucket(t *testing.T, o S3Options) *S3 {
 
 func TestS3WithoutConditionalWrites(t *testing.T) {
 	for _, status := range []int{http.StatusNotImplemented, http.StatusBadRequest} {
-		testStore(t, openBucket(t, S3Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
+		testStore(t, openBucket(t, s3.Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
 			if r.Header.Get("If-None-Match") == "" {
 				return false
 			}
@@ -165,7 +168,7 @@ func TestS3WithoutConditionalWrites(t *testing.T) {
 
 func TestS3LosesAnAnswer(t *testing.T) {
 	c := &cluster{}
-	a := agent(openBucket(t, S3Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, store func() bool) bool {
+	a := agent(openBucket(t, s3.Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, store func() bool) bool {
 		if r.Method != http.MethodPut || !store() {
 			return false
 		}
@@ -178,7 +181,7 @@ func TestS3LosesAnAnswer(t *testing.T) {
 }
 
 func TestS3StallsInAListing(t *testing.T) {
-	a := agent(openBucket(t, S3Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
+	a := agent(openBucket(t, s3.Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
 		fmt.Fprint(w, "<ListBucketResult>")
 		w.(http.Flusher).Flush()
 		<-r.Context().Done()
@@ -191,7 +194,7 @@ func TestS3StallsInAListing(t *testing.T) {
 }
 
 func TestS3BucketInAnotherRegion(t *testing.T) {
-	testStore(t, openBucket(t, S3Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
+	testStore(t, openBucket(t, s3.Options{Endpoint: startOddS3(t, func(w http.ResponseWriter, r *http.Request, _ func() bool) bool {
 		if r.Method != http.MethodGet || strings.Contains(r.Header.Get("Authorization"), "/r2/") {
 			return false
 		}
@@ -219,22 +222,22 @@ func TestS3UsesARoleOnlyWhenAsked(t *testing.T) {
 		return false
 	})
 	for name, value := range map[string]string{"AWS_EC2_METADATA_SERVICE_ENDPOINT": metadata.URL + "/", "AWS_CONTAINER_CREDENTIALS_FULL_URI": metadata.URL + "/backup"} {
-		useKeys(t, "", "")
+		s3test.UseKeys(t, "", "")
 		t.Setenv("AWS_REGION", "r1")
 		t.Setenv("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.URL) // never the machine's own
 		t.Setenv(name, value)
 		asked.Store(false)
-		if _, err := OpenS3("s3://backups", S3Options{Endpoint: endpoint}); err == nil || asked.Load() {
+		if _, err := OpenS3("s3://backups", s3.Options{Endpoint: endpoint}); err == nil || asked.Load() {
 			t.Errorf("%s without --s3-role: %v; asked for the role: %v", name, err, asked.Load())
 		}
-		_, err := openBucket(t, S3Options{Endpoint: endpoint, Role: true}).List(t.Context())
+		_, err := openBucket(t, s3.Options{Endpoint: endpoint, Role: true}).List(t.Context())
 		must(t, err)
 	}
 }
 
 // Each setting overrides those before it. Nothing is dialled.
 func TestS3FindsAWSSettings(t *testing.T) {
-	useKeys(t, "id", "secret")
+	s3test.UseKeys(t, "id", "secret")
 	file := filepath.Join(t.TempDir(), "config")
 	must(t, os.WriteFile(file, []byte(`[default]
 region = r1
@@ -261,9 +264,9 @@ sts =
 		{"AWS_ENDPOINT_URL_S3", "https://127.0.0.1:4", "4", "r4"},
 	} {
 		t.Setenv(c.name, c.value)
-		s := openBucket(t, S3Options{})
-		if s.host != "127.0.0.1:"+c.port || s.options.Region != c.region || (s.options.BucketLookup == minio.BucketLookupDNS) != (i > 0) {
-			t.Errorf("with %s: %s in %s, addressing %v", c.name, s.host, s.options.Region, s.options.BucketLookup)
+		s := openBucket(t, s3.Options{})
+		if s.Host != "127.0.0.1:"+c.port || s.Options.Region != c.region || (s.Options.BucketLookup == minio.BucketLookupDNS) != (i > 0) {
+			t.Errorf("with %s: %s in %s, addressing %v", c.name, s.Host, s.Options.Region, s.Options.BucketLookup)
 		}
 	}
 }

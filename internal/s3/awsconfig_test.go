@@ -1,4 +1,4 @@
-package backups
+package s3
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-package backups
+package s3
 
 import (
 	"cmp"
@@ -109,7 +109,7 @@ func storedKeys() (*credentials.Credentials, error) {
 	return keys, nil
 }
 
-// keysTimeout is how long a profile's credential_process or SSO portal may take. It is below stallTimeout,
+// keysTimeout is how long a profile's credential_process or SSO portal may take. It is below a minute, after which callers give up,
 // so that the error names the cause.
 const keysTimeout = 45 * time.Second
 

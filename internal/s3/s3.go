@@ -1,0 +1,77 @@
+// Package s3 opens a place in an S3 bucket, with the settings and keys that AWS's own tools would use.
+package s3
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+	"github.com/spf13/pflag"
+)
+
+// Scheme begins the name of a place in a bucket.
+const Scheme = "s3://"
+
+// Place is a prefix in a bucket, and a client for its server.
+type Place struct {
+	Client  *minio.Client
+	Options minio.Options // of the client
+	Host    string
+	Bucket  string
+	Prefix  string // empty, or ends with a slash
+}
+
+// Options configures access to a bucket. Empty fields default to the settings of AWS's own tools.
+type Options struct {
+	Endpoint   string
+	Addressing string // auto, path or virtual
+	Role       bool   // use the keys of the machine's or container's role
+}
+
+// AddFlags adds a flag for each field.
+func (o *Options) AddFlags(fs *pflag.FlagSet) {
+	fs.StringVar(&o.Endpoint, "s3-endpoint", "", "https `URL` of the S3 server (default: that in the AWS settings, or Amazon S3)")
+	fs.StringVar(&o.Addressing, "s3-addressing", "", "`style` of a bucket's URL: auto, path or virtual (default: that in the AWS settings, or auto)")
+	fs.BoolVar(&o.Role, "s3-role", false, "get the keys for S3 from the IAM role of the machine, container or service account")
+}
+
+var addressingStyles = map[string]minio.BucketLookupType{"auto": minio.BucketLookupAuto, "path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+
+// Open opens s3://BUCKET/PREFIX. It makes no connection to the server.
+func Open(place string, o Options) (*Place, error) {
+	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(place, Scheme), "/")
+	if err := s3utils.CheckValidBucketName(bucket); err != nil {
+		return nil, fmt.Errorf("%s: %w: use s3://BUCKET/PREFIX", place, err)
+	}
+	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+		prefix += "/"
+	}
+	config, err := loadAWSConfig()
+	if err != nil {
+		return nil, err
+	}
+	u, err := url.Parse(cmp.Or(o.Endpoint, config.serviceEndpoint("s3"), "https://s3.amazonaws.com"))
+	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" {
+		return nil, errors.New("--s3-endpoint, or the endpoint in the AWS settings: use https://HOST or https://HOST:PORT; SSL_CERT_FILE names a CA of your own")
+	}
+	style, ok := addressingStyles[cmp.Or(o.Addressing, config.profileValue("s3/addressing_style"), "auto")]
+	if !ok {
+		return nil, errors.New("--s3-addressing, or addressing_style in the AWS settings: use auto, path or virtual")
+	}
+	findKeys := storedKeys
+	if o.Role {
+		findKeys = config.roleKeys
+	}
+	s := &Place{Host: u.Host, Bucket: bucket, Prefix: prefix, Options: minio.Options{Secure: true, Region: config.region(), BucketLookup: style, MaxRetries: 3}}
+	if s.Options.Creds, err = findKeys(); err != nil {
+		return nil, err
+	}
+	if s.Client, err = minio.New(s.Host, &s.Options); err != nil {
+		return nil, fmt.Errorf("--s3-endpoint: %w", err)
+	}
+	return s, nil
+}
