@@ -67,6 +67,7 @@ func newServer(e *env) *cobra.Command {
 		"The node", "data-dir tls-dir name listen advertise http-listen zone standby",
 		"Finding the other nodes", "bootstrap-expect join gossip gossip-key-file gossip-listen",
 		"Raft and storage", "profile log-store snapshot-entries log-budget",
+		"Artifacts, uploads and caches", "files-budget files-bucket s3-endpoint s3-addressing s3-role",
 		"Logging", "log-level log-json",
 	)
 	c.AddCommand(newServerRecover(e), newServerReset(e))

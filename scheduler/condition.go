@@ -31,7 +31,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	ends, _ := s.expiry.warningAt(time.Now())
 	all := []string{st.Warning, ends, s.space.lowSpaceWarning(), s.logs.Trouble(), s.clocks.skewWarning(), s.clocks.clusterTimeWarning(), s.same.currentWarning(), s.logs.Away(), s.logs.Unmoved()}
 	keys, unused := describeKeys(s.tls.State(), s.store.Node().GossipKeyState())
-	st.Keys, all = keys, append(all, unused...)
+	st.Keys, all = keys, slices.Concat(all, s.files.Warnings(), unused)
 	if st.State == "leader" { // one node is enough to say it
 		all = append(all, staleBackupWarning(last, s.store.Now()))
 	}

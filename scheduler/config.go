@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/s3"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
@@ -40,6 +41,11 @@ type Config struct {
 	Gossip          bool
 	GossipKeyFile   string // empty: the one in TLSDir, if there is one
 	GossipListen    string
+
+	// Artifacts, uploaded sources and saved caches.
+	FilesBudget bytesize.Size // 0: a quarter of the disk
+	FilesBucket string        // empty: they are stored on the nodes
+	S3          s3.Options
 
 	// Tuning.
 	Profile   string
@@ -100,6 +106,10 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.GossipKeyFile, "gossip-key-file", c.GossipKeyFile, "`file` with the gossip key from weir tls ca create (default: "+gossipFile+" in --tls-dir)")
 	fs.StringVar(&c.GossipListen, "gossip-listen", c.GossipListen, "`host:port` for gossip, TCP and UDP (default: the advertised host, port 7946)")
 
+	fs.Var(&c.FilesBudget, "files-budget", "disk `space` for artifacts, uploaded directories and saved caches; beyond it, caches are removed and then uploads are refused (default: a quarter of the disk)")
+	fs.StringVar(&c.FilesBucket, "files-bucket", c.FilesBucket, "store new artifacts, uploaded directories and saved caches in this `s3://BUCKET/PREFIX` instead of on the nodes; must be the same on all nodes")
+	c.S3.AddFlags(fs)
+
 	fs.StringVar(&c.Profile, "profile", c.Profile, "`network` between the nodes: local, default or wan; must be the same on all nodes (to change it, restart them one by one)")
 	fs.StringVar(&c.LogStore, "log-store", c.LogStore, "`store` for the Raft log: bolt or wal; to change it, reset the node")
 	fs.Var(&c.LogBudget, "log-budget", "disk `space` for build logs; beyond it, the oldest complete logs are removed")
@@ -118,6 +128,7 @@ func (c *Config) Validate() error {
 	c.checkTLS(bad)
 	c.checkAddresses(bad)
 	c.checkFirstBoot(bad)
+	c.checkFiles(bad)
 	if err := fsm.ValidateZone(c.Zone); err != nil {
 		bad("--zone: %w", err)
 	}
@@ -149,6 +160,7 @@ func (c *Config) Validate() error {
 
 const (
 	minLogBudget       = 256 << 20
+	minFilesBudget     = 1 << 20
 	minSnapshotEntries = 16
 )
 
@@ -166,6 +178,30 @@ func (c *Config) gossipKey() string {
 }
 
 type problem func(format string, args ...any)
+
+func (c *Config) checkFiles(bad problem) {
+	if c.FilesBudget != 0 && c.FilesBudget < minFilesBudget {
+		bad("--files-budget %v is too small: at least %v", c.FilesBudget, bytesize.Size(minFilesBudget))
+	}
+	switch {
+	case c.FilesBucket == "" && c.S3 != s3.Options{}:
+		bad("--s3-endpoint, --s3-addressing and --s3-role need --files-bucket")
+	case c.FilesBucket != "" && !strings.HasPrefix(c.FilesBucket, s3.Scheme):
+		bad("--files-bucket: use s3://BUCKET/PREFIX, and name the server with --s3-endpoint")
+	}
+}
+
+// openBucket returns the bucket for files, or nil if there is none. It makes no connection.
+func (c *Config) openBucket() (*s3.Place, error) {
+	if c.FilesBucket == "" {
+		return nil, nil
+	}
+	place, err := s3.Open(c.FilesBucket, c.S3)
+	if err != nil {
+		return nil, fmt.Errorf("--files-bucket: %w", err)
+	}
+	return place, nil
+}
 
 func (c *Config) checkTLS(bad problem) {
 	if c.TLSDir == "" {
@@ -235,6 +271,9 @@ func (c *Config) Check() error {
 	}
 	node, err := c.loadNode(hclog.NewNullLogger())
 	if err != nil {
+		return err
+	}
+	if _, err := c.openBucket(); err != nil {
 		return err
 	}
 	if err := raftnode.CheckStore(c.DataDir, c.LogStore); err != nil {

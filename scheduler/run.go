@@ -38,6 +38,8 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("log store", base, s.disk.Run)()
 	defer part("peers", base, s.peers.Run)()
 	defer part("logs", base, s.logs.Run)()
+	defer part("peers for files", base, s.bulk.Run)()
+	defer part("files", base, s.files.Run)()
 	defer part("revocations", base, s.watchRevocations)()
 	defer part("watches", base, s.api.Run)()
 	defer part("gRPC", base, s.serveGRPC)()
@@ -76,6 +78,7 @@ func (s *Server) runLeaderTerm(leadership context.Context) error {
 	g, ctx := errgroup.WithContext(leadership)
 	g.Go(func() error { return s.leader.Run(ctx) })
 	g.Go(func() error { return s.logs.Lead(ctx) })
+	g.Go(func() error { return s.files.Lead(ctx) })
 	g.Go(func() error { return s.raiseLevel(ctx) })
 	g.Go(func() error { return s.api.Lead(ctx) })
 	g.Go(func() error { // the audit shows its changes as this node's

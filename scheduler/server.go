@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/autopilot"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
+	"github.com/weirbuild/weir/scheduler/internal/files"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
 	"github.com/weirbuild/weir/scheduler/internal/peers"
 	"github.com/weirbuild/weir/scheduler/internal/recentlog"
@@ -51,7 +52,8 @@ type Hooks struct {
 	Wall   func() time.Time                           // this machine's wall clock
 	Now    func() time.Time                           // the clock that measures how long clients are away
 
-	HashEvery time.Duration // between two hashes of the state, which the nodes compare
+	HashEvery  time.Duration // between two hashes of the state, which the nodes compare
+	SweepEvery time.Duration // between two searches for stored files that have expired
 }
 
 // Server is one node. Open, then Run.
@@ -67,9 +69,11 @@ type Server struct {
 	store  *state.Store
 	disk   *disk.Store
 	peers  *peers.Set
+	bulk   *peers.Set // for stored files
 	guard  *auth.Guard
 	leader *leader.Leader
 	logs   *buildlog.Service
+	files  *files.Service
 	api    *api.Server
 	pilot  *autopilot.Pilot
 	grpc   *grpc.Server
@@ -197,11 +201,14 @@ func (s *Server) wireServices() error {
 		Self: node.ID(), Store: s.store, Disk: s.disk, Peers: s.peers, Leader: s.leaderAsMember, WhileLed: node.WhileLed, Heard: s.workerLiveness,
 		Logger: s.log.Named("logs"), Meter: s.registry,
 	})
+	if err := s.wireFiles(); err != nil {
+		return err
+	}
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
-	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, Logger: s.log.Named("autopilot")})
+	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, FilesOnlyOn: s.files.OnlyOn, Logger: s.log.Named("autopilot")})
 	s.api = api.New(api.Config{
-		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Guard: s.guard, Forwarder: forwarder,
+		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
 		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,
 		CompareClocks: func(ctx context.Context) bool { return s.clocks.compareWithVoters(ctx, clocksTimeout) },
 	})
@@ -213,6 +220,23 @@ func (s *Server) wireServices() error {
 	watchBackup(s.registry, s.store)
 	s.expiry = newExpiryMonitor(s.tls, s.log.Named("tls"), s.registry)
 	return s.openWeb()
+}
+
+// FilesDir has the artifacts, uploaded sources and saved caches, in the data directory.
+const FilesDir = "files"
+
+func (s *Server) wireFiles() error {
+	bucket, err := s.cfg.openBucket()
+	if err != nil {
+		return &raftnode.ConfigError{Err: err}
+	}
+	s.bulk = peers.New(s.peers.Config)
+	s.files = files.New(files.Config{
+		Name: s.cfg.Name, Dir: filepath.Join(s.cfg.DataDir, FilesDir), Budget: int64(s.cfg.FilesBudget), Bucket: bucket,
+		Store: s.store, Peers: s.peers, Bulk: s.bulk, Confirm: s.guard.Confirm,
+		SweepInterval: s.hooks.SweepEvery, Logger: s.log.Named("files"), Registerer: s.registry,
+	})
+	return nil
 }
 
 // evictCallers ends the streams that clients and workers have open here, so that they move to another node.
@@ -296,6 +320,9 @@ func (s *Server) closeSharedResources() error {
 	}
 	if s.peers != nil {
 		errs = append(errs, s.peers.Close())
+	}
+	if s.bulk != nil {
+		errs = append(errs, s.bulk.Close())
 	}
 	if s.disk != nil {
 		errs = append(errs, s.disk.Close())

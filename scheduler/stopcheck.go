@@ -29,6 +29,13 @@ func (s self) CheckStops(ctx context.Context, members []*pb.Member, votesOnly bo
 	if facts.Logs, err = s.logs.CountDependentLogs(ctx, running); err != nil {
 		return nil, err
 	}
+	onlyCopies, err := s.files.CountOnlyCopies(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for id, counts := range facts.Logs {
+		counts.OnlyBundles = uint32(onlyCopies[raftnode.NodeID(id)])
+	}
 	return facts.CheckStops(), nil
 }
 

@@ -77,6 +77,9 @@ func (s *Server) unreadyReasons() []string {
 	if text := s.logs.Incomplete(); text != "" {
 		why = append(why, text)
 	}
+	if text := s.files.Incomplete(); text != "" {
+		why = append(why, text)
+	}
 	return why
 }
 

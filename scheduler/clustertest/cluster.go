@@ -36,7 +36,8 @@ type Options struct {
 	Older  uint32                  // feature level of the last node, which passes for an older build; 0: it does not
 	Ahead  time.Duration           // of the test's are the clocks of all nodes
 
-	HashEvery time.Duration // between two hashes of the state, which the nodes compare; 0: as always
+	HashEvery  time.Duration // between two hashes of the state, which the nodes compare; 0: as always
+	SweepEvery time.Duration // between two searches for stored files that have expired; 0: as always
 }
 
 // Cluster is a running cluster.

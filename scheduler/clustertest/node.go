@@ -105,6 +105,7 @@ func (n *Node) TryStart() error {
 	server, err := scheduler.Open(n.serverConfig(), n.cluster.log.Named(n.Name), scheduler.Hooks{
 		Dial: n.dialPeer, Faults: n.Faults, Level: n.Level, Wall: func() time.Time { return time.Now().Add(ahead) },
 		Now: func() time.Time { return time.Now().Add(time.Duration(n.later.Load())) }, HashEvery: n.cluster.options.HashEvery,
+		SweepEvery: n.cluster.options.SweepEvery,
 	})
 	if err != nil {
 		return err

@@ -24,12 +24,12 @@ type StopFacts struct {
 	Quorum    bool                      // a leader has just reached a majority, and has listed the members
 	Statuses  map[string]*pb.NodeStatus // of the members that answer, by node id
 	Logs      map[string]*pb.LogCounts  // by node id; nil: they were not counted
-	VotesOnly bool                      // build logs do not matter
+	VotesOnly bool                      // build logs and stored files do not matter
 }
 
 // CheckStops decides for each member whether it may be stopped or replaced now: the other voters
 // that are ready must be a majority, it must be able to start again, and it must not have the only
-// copy of a build log.
+// copy of a build log, an artifact or an uploaded directory.
 func (f StopFacts) CheckStops() (checks []*pb.StopCheck) {
 	for _, m := range f.Members {
 		checks = append(checks, f.checkStop(m))
@@ -53,6 +53,10 @@ func (f StopFacts) checkStop(m *pb.Member) *pb.StopCheck {
 	if n := c.Logs.GetOnlyUnfinished(); n > 0 && !f.VotesOnly {
 		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has the end of some build logs whose workers are away (%d): "+
 			"start these workers, or first restart another node, which then copies the logs of finished builds", n))
+	}
+	if n := c.Logs.GetOnlyBundles(); n > 0 && !f.VotesOnly {
+		c.Reasons = append(c.Reasons, fmt.Sprintf("no other running node has some of its artifacts and uploaded directories (%d): "+
+			"start the nodes that are down, and give the others time to copy them", n))
 	}
 	switch {
 	case len(c.Reasons) > 0:

@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -17,6 +18,12 @@ type LogCopies interface {
 	Incomplete() string
 	// OnlyOn counts the logs that would be lost with a member, given by name or id.
 	OnlyOn(ctx context.Context, member string) int
+}
+
+// FileCopies is like LogCopies, for artifacts and uploaded sources.
+type FileCopies interface {
+	Incomplete() string
+	OnlyOn(ctx context.Context, member string) (int, error)
 }
 
 // Self provides the facts about a node that Raft does not have.
@@ -36,6 +43,7 @@ type membership struct {
 	pb.MembershipServer
 	self   Self
 	logs   LogCopies
+	files  FileCopies
 	pilot  *autopilot.Pilot
 	pins   func() []string
 	record func(context.Context, *pb.RecordChange) error
@@ -46,12 +54,12 @@ func Membership(n *raftnode.Node, self Self, pilot *autopilot.Pilot) pb.Membersh
 	return &membership{MembershipServer: raftnode.NewMembershipServer(n), self: self, pilot: pilot}
 }
 
-// Status describes the node. A node that lacks build logs is not ready.
+// Status describes the node. A node that lacks build logs or stored files is not ready.
 func (m *membership) Status(ctx context.Context, req *pb.StatusRequest) (*pb.NodeStatus, error) {
 	status, err := m.MembershipServer.Status(ctx, req)
 	if err == nil {
 		m.self.Describe(status)
-		if why := m.logs.Incomplete(); status.Ready && why != "" {
+		if why := cmp.Or(m.logs.Incomplete(), m.files.Incomplete()); status.Ready && why != "" {
 			status.Ready, status.Why = false, why
 		}
 	}
@@ -110,6 +118,12 @@ func (m *membership) RemoveMember(ctx context.Context, req *pb.RemoveMemberReque
 		if lost := m.logs.OnlyOn(ctx, req.Member); lost > 0 {
 			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s has the only copies of some build logs (%d): "+
 				"other nodes copy them while it runs, so start it if it is down, and try again in a moment; --force removes the node and loses these logs", req.Member, lost)}
+		}
+		if lost, err := m.files.OnlyOn(ctx, req.Member); err != nil {
+			return nil, err
+		} else if lost > 0 {
+			return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("no other running node has some of the artifacts and uploaded directories of node %s (%d): "+
+				"other nodes copy them while it runs, so start it if it is down, and try again in a moment; --force removes the node and loses these files", req.Member, lost)}
 		}
 	}
 	return m.MembershipServer.RemoveMember(ctx, req)

@@ -41,8 +41,13 @@ type logsOf map[string]int
 func (logsOf) Incomplete() string                            { return "" }
 func (l logsOf) OnlyOn(_ context.Context, member string) int { return l[member] }
 
+type noFiles struct{}
+
+func (noFiles) Incomplete() string                          { return "" }
+func (noFiles) OnlyOn(context.Context, string) (int, error) { return 0, nil }
+
 func TestMemberWithTheOnlyCopyOfLogsIsKept(t *testing.T) {
-	m := &membership{MembershipServer: obedient{}, logs: logsOf{"n1": 3}}
+	m := &membership{MembershipServer: obedient{}, logs: logsOf{"n1": 3}, files: noFiles{}}
 	ctx := auth.With(t.Context(), auth.Identity{Kind: auth.Admin})
 	_, err := m.RemoveMember(ctx, &pb.RemoveMemberRequest{Member: "n1"})
 	if err == nil || !strings.Contains(err.Error(), "only copies of some build logs (3)") {

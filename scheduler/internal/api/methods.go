@@ -20,10 +20,10 @@ type method struct {
 }
 
 // methods maps the full name of every method of every service to its description.
-var methods = describeMethods(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto)
+var methods = describeMethods(pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_backup_proto, pb.File_weir_v1_files_proto)
 
 // localMethods are answered by the node that is asked. Workers' streams are redirected or
-// relayed by rules of their own, and logs come from any node that stores them.
+// relayed by rules of their own, and any node serves logs and pieces.
 var localMethods = []string{
 	pb.JobService_ReadLog_FullMethodName,
 	pb.JobService_WatchEvents_FullMethodName,
@@ -39,6 +39,10 @@ var localMethods = []string{
 	pb.NodeService_ReplicateLogs_FullMethodName,
 	pb.NodeService_LogStatus_FullMethodName,
 	pb.NodeService_WorkerPage_FullMethodName,
+	pb.NodeService_MissingPieces_FullMethodName,
+	pb.FileService_PutPiece_FullMethodName,
+	pb.FileService_GetPiece_FullMethodName,
+	pb.FileService_SignPiece_FullMethodName,
 	pb.BackupService_Save_FullMethodName,
 }
 
@@ -66,6 +70,8 @@ var readMethods = []string{
 	pb.AdminService_ShowWorker_FullMethodName,
 	pb.AdminService_ListChanges_FullMethodName,
 	pb.AdminService_GetSettings_FullMethodName,
+	pb.FileService_FindBundle_FullMethodName,
+	pb.FileService_ListCaches_FullMethodName,
 	pb.Membership_ListMembers_FullMethodName,
 	pb.Membership_GetAutopilot_FullMethodName,
 	pb.BackupService_Save_FullMethodName,

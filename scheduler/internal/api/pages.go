@@ -15,6 +15,11 @@ type nodeService struct {
 	server *Server
 }
 
+// MissingPieces implements pb.NodeServiceServer.
+func (n nodeService) MissingPieces(ctx context.Context, req *pb.MissingPiecesRequest) (*pb.MissingPiecesReply, error) {
+	return n.server.Files.MissingPieces(ctx, req)
+}
+
 // WorkerPage implements pb.NodeServiceServer.
 func (n nodeService) WorkerPage(ctx context.Context, req *pb.WorkerPageRequest) (*pb.WorkerPageReply, error) {
 	text, err := n.server.Leader.Page(ctx, req.Pool, req.Worker, req.Page)

@@ -40,6 +40,13 @@ type Logs interface {
 	Read(ctx context.Context, req *pb.ReadLogRequest, send func(*pb.LogData) error) error
 }
 
+// Files serves the artifacts, uploaded sources and saved caches on this node.
+type Files interface {
+	pb.FileServiceServer
+	FileCopies
+	MissingPieces(context.Context, *pb.MissingPiecesRequest) (*pb.MissingPiecesReply, error)
+}
+
 // Config connects the services to the rest of the node.
 type Config struct {
 	Name       string // this node's
@@ -47,6 +54,7 @@ type Config struct {
 	Store      *state.Store
 	Leader     Leader
 	Logs       Logs
+	Files      Files
 	Guard      *auth.Guard
 	Forwarder  *Forwarder
 	Membership pb.MembershipServer
@@ -77,7 +85,7 @@ type Server struct {
 func New(c Config) *Server {
 	s := &Server{Config: c, watches: newWatches(), absences: newAbsences(c.Now), hellos: raftnode.NewAdmission()}
 	if m, ok := c.Membership.(*membership); ok {
-		m.record, m.logs, m.pins = s.recordChange, c.Logs, c.Pins
+		m.record, m.logs, m.files, m.pins = s.recordChange, c.Logs, c.Files, c.Pins
 	}
 	return s
 }
@@ -117,5 +125,6 @@ func (s *Server) Register(g *grpc.Server) {
 	pb.RegisterWorkerServiceServer(g, s)
 	pb.RegisterMembershipServer(g, s.Membership)
 	pb.RegisterBackupServiceServer(g, backups{server: s})
+	pb.RegisterFileServiceServer(g, s.Files)
 	pb.RegisterNodeServiceServer(g, nodeService{server: s, Logs: s.Logs})
 }

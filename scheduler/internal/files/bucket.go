@@ -1,0 +1,159 @@
+package files
+
+import (
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// signatureTimeout is how long a signed request works.
+const signatureTimeout = 10 * time.Minute
+
+var (
+	errNoObject = errors.New("the bucket has no such object")
+
+	objectName = regexp.MustCompile(`^([0-9a-f]{32})/(0|[1-9][0-9]{0,3})$`)
+)
+
+// bucket keeps each piece in an object named PREFIX/CLUSTER/BUNDLE/NUMBER.
+type bucket struct {
+	*s3.Place
+	cluster func() string
+}
+
+func (k *bucket) keyIn(cluster, bundle string, number uint32) string {
+	return fmt.Sprintf("%s%s/%s/%d", k.Prefix, cluster, bundle, number)
+}
+
+func (k *bucket) key(p pieceID) string { return k.keyIn(k.cluster(), p.bundle.Id, p.number) }
+
+// signRequest returns a request that reads the piece, or that stores exactly its bytes and replaces nothing.
+func (k *bucket) signRequest(ctx context.Context, p pieceID, put bool) (*pb.SignedRequest, error) {
+	method, signed, headers := http.MethodGet, &pb.SignedRequest{}, http.Header{}
+	if put {
+		method, signed.Headers = http.MethodPut, []*pb.HttpHeader{
+			{Name: "Content-Length", Value: strconv.FormatInt(p.record().StoredBytes, 10)},
+			{Name: "X-Amz-Checksum-Sha256", Value: base64.StdEncoding.EncodeToString(p.record().Sha256)},
+			{Name: "If-None-Match", Value: "*"},
+		}
+	}
+	for _, h := range signed.Headers {
+		headers.Set(h.Name, h.Value)
+	}
+	u, err := k.Client.PresignHeader(ctx, method, k.Bucket, k.key(p), signatureTimeout, nil, headers)
+	if err != nil {
+		return nil, err
+	}
+	signed.Url = u.String()
+	return signed, nil
+}
+
+// putPiece stores a piece whose digest has been checked.
+func (k *bucket) putPiece(ctx context.Context, p pieceID, data *io.SectionReader) error {
+	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
+	defer cancel()
+	_, err := k.Client.PutObject(ctx, k.Bucket, k.key(p), data, data.Size(), minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
+	return err
+}
+
+func (k *bucket) downloadPiece(ctx context.Context, p pieceID, w io.Writer) error {
+	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
+	defer cancel()
+	body, _, _, err := minio.Core{Client: k.Client}.GetObject(ctx, k.Bucket, k.key(p), minio.GetObjectOptions{})
+	if err != nil {
+		return translateNoSuchKey(err)
+	}
+	defer body.Close()
+	_, err = io.Copy(w, body)
+	return err
+}
+
+func translateNoSuchKey(err error) error {
+	if minio.ToErrorResponse(err).Code == "NoSuchKey" {
+		return errNoObject
+	}
+	return err
+}
+
+// adoptPiece copies a piece from the prefix of another cluster, which may still run and delete it.
+func (k *bucket) adoptPiece(ctx context.Context, p pieceID, clusters []string) error {
+	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
+	defer cancel()
+	for _, cluster := range clusters {
+		_, err := k.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: k.Bucket, Object: k.key(p)},
+			minio.CopySrcOptions{Bucket: k.Bucket, Object: k.keyIn(cluster, p.bundle.Id, p.number)})
+		if err = translateNoSuchKey(err); !errors.Is(err, errNoObject) {
+			return err
+		}
+	}
+	return errNoObject
+}
+
+func (k *bucket) removeObject(ctx context.Context, bundle string, number uint32) error {
+	ctx, cancel := context.WithTimeout(ctx, pieceTimeout)
+	defer cancel()
+	return k.Client.RemoveObject(ctx, k.Bucket, k.keyIn(k.cluster(), bundle, number), minio.RemoveObjectOptions{})
+}
+
+// objectSizes has the sizes of stored pieces, by bundle and number.
+type objectSizes map[string]map[uint32]int64
+
+func (o objectSizes) findMissing(b *fsm.Bundle) []uint32 {
+	return selectPieces(b, func(p pieceID) bool { return o[b.Id][p.number] != p.record().StoredBytes })
+}
+
+// listObjects lists this cluster's pieces whose names begin with prefix. It ignores objects that weir did not make.
+func (k *bucket) listObjects(ctx context.Context, prefix string) (objectSizes, error) {
+	own, sizes := k.Prefix+k.cluster()+"/", objectSizes{}
+	err := k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: own + prefix, Recursive: true}, func(object minio.ObjectInfo) {
+		match := objectName.FindStringSubmatch(strings.TrimPrefix(object.Key, own))
+		if match == nil {
+			return
+		}
+		if sizes[match[1]] == nil {
+			sizes[match[1]] = map[uint32]int64{}
+		}
+		number, _ := strconv.ParseUint(match[2], 10, 32) // it has matched
+		sizes[match[1]][uint32(number)] = object.Size
+	})
+	return sizes, err
+}
+
+// listClusters returns the names of the clusters that have objects under the prefix.
+func (k *bucket) listClusters(ctx context.Context) (names []string, err error) {
+	err = k.visitObjects(ctx, minio.ListObjectsOptions{Prefix: k.Prefix}, func(object minio.ObjectInfo) {
+		if name, ok := strings.CutSuffix(strings.TrimPrefix(object.Key, k.Prefix), "/"); ok {
+			names = append(names, name)
+		}
+	})
+	return names, err
+}
+
+// visitObjects lists objects, and gives up if the listing stalls.
+func (k *bucket) visitObjects(ctx context.Context, o minio.ListObjectsOptions, visit func(minio.ObjectInfo)) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(stallTimeout, func() { cancel(fmt.Errorf("no answer for %v", stallTimeout)) })
+	defer stall.Stop()
+	for object := range k.Client.ListObjectsIter(ctx, k.Bucket, o) {
+		if object.Err != nil && ctx.Err() == nil {
+			return object.Err
+		}
+		stall.Reset(stallTimeout)
+		visit(object)
+	}
+	return context.Cause(ctx)
+}

@@ -1,0 +1,159 @@
+package files
+
+import (
+	"cmp"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+const (
+	refillAtOnce      = 4
+	refillPace        = 80 << 20 // bytes a second, which leaves room for Raft on a gigabit network
+	refillRound       = 10 * time.Second
+	minRefillInterval = 100 * time.Millisecond
+	maxRefillInterval = 3 * time.Second
+	refillTries       = 5 // rounds in which a node does not answer, or sends nothing, before it counts as away
+)
+
+// Run does the work that every node does, until ctx ends: it copies the pieces that it lacks, and
+// deletes those that the state does not know. It must end after the node has stopped serving.
+func (s *Service) Run(ctx context.Context) error {
+	defer s.stragglers.Wait()
+	for st := s.node.Status(); !st.Ready || st.Applied < st.Commit; st = s.node.Status() {
+		if err := retry.Sleep(ctx, minRefillInterval/2); err != nil {
+			return err
+		}
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return s.refillDisk(ctx) })
+	g.Go(func() error { return s.sweepDisk(ctx) })
+	return g.Wait()
+}
+
+// gap is a piece that this node lacks, and that others have.
+type gap struct {
+	pieceID
+	holders []raftnode.NodeID
+	urgency int
+}
+
+// The urgencies of gaps, in the order in which they are filled.
+const (
+	scarceGap = iota // of artifacts or a source; fewer than a majority of the other nodes have it
+	plainGap
+	cacheGap
+)
+
+// refillDisk copies the pieces that this node lacks, in rounds.
+func (s *Service) refillDisk(ctx context.Context) error {
+	backoff := retry.Backoff{Min: minRefillInterval, Max: maxRefillInterval}
+	for fruitless := 0; ; {
+		gaps, found := s.findGaps(ctx)
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		// A node that misses one question is not down, and may be replaced as soon as this one is ready.
+		// This node's own full disk is no reason to be ready either.
+		found.isSettled = found.scarce+found.away == 0 || fruitless >= refillTries && (found.scarce == 0 || s.disk.recentFailure() == nil)
+		found.isStuck = len(gaps) > 0 && fruitless >= refillTries
+		s.noteShortfall(found)
+		switch {
+		case s.fillGaps(ctx, gaps) > 0:
+			fruitless = 0
+			backoff.Reset()
+		case len(gaps)+found.away > 0:
+			fruitless++
+		default:
+			fruitless = 0
+		}
+		if err := retry.Sleep(ctx, backoff.Next()); err != nil {
+			return err
+		}
+	}
+}
+
+// findGaps returns the pieces that this node can copy, the most urgent first, and counts what it lacks.
+func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
+	lacking := map[*fsm.Bundle][]uint32{}
+	former := s.formerClusters(s.disk.listClusters())
+	for b := range s.Store.Copy(nil).Bundles("") {
+		if !b.InBucket && b.Kind != cacheKind {
+			found.neededBytes += b.Stored
+		}
+		if !isKeptOnNodes(b) || b.Replaced {
+			continue
+		}
+		missing := slices.DeleteFunc(s.disk.recallMissing(b), func(i uint32) bool { return s.disk.adoptPiece(pieceID{b, i}, former) })
+		if len(missing) > 0 {
+			lacking[b] = missing
+		}
+	}
+	if len(lacking) == 0 {
+		return nil, found
+	}
+	answers := s.surveyMembers(ctx, s.otherMembers())
+	found.silent = answers.silentNames()
+	_, majority := s.voters()
+	for b, missing := range lacking {
+		fewest := len(answers)
+		for _, i := range missing {
+			g := gap{pieceID: pieceID{b, i}, holders: answers.holders(pieceID{b, i}), urgency: plainGap}
+			if fewest = min(fewest, len(g.holders)); b.Kind == cacheKind {
+				g.urgency = cacheGap
+			} else if len(g.holders) < majority {
+				g.urgency = scarceGap
+			}
+			if len(g.holders) > 0 {
+				gaps = append(gaps, g)
+			}
+		}
+		if b.Kind != cacheKind {
+			found.countBundle(fewest, majority)
+		}
+	}
+	slices.SortStableFunc(gaps, func(a, b gap) int { return cmp.Compare(a.urgency, b.urgency) })
+	return gaps, found
+}
+
+// fillGaps copies pieces for one round, and returns how many.
+func (s *Service) fillGaps(ctx context.Context, gaps []gap) int64 {
+	var copied atomic.Int64
+	var copies errgroup.Group
+	copies.SetLimit(refillAtOnce)
+	until := time.Now().Add(refillRound)
+	for _, g := range gaps {
+		copies.Go(func() error {
+			if s.fillGap(ctx, g) {
+				copied.Add(1)
+			}
+			return nil
+		})
+		if retry.Sleep(ctx, time.Duration(g.record().StoredBytes)*time.Second/refillPace) != nil || time.Now().After(until) {
+			break
+		}
+	}
+	_ = copies.Wait() // none fails
+	return copied.Load()
+}
+
+func (s *Service) fillGap(ctx context.Context, g gap) bool {
+	first := rand.IntN(len(g.holders))
+	for i := range g.holders {
+		sp, err := s.fetchFromPeer(ctx, g.pieceID, g.holders[(first+i)%len(g.holders)], true)
+		if err == nil {
+			defer sp.close()
+			return sp.keepOnDisk() == nil
+		}
+		s.Logger.Debug("cannot copy a piece to this node", "bundle", g.bundle.Id, "piece", g.number, "error", err)
+	}
+	return false
+}

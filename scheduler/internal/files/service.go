@@ -1,0 +1,202 @@
+// Package files stores the pieces of bundles: artifacts, uploaded sources and saved caches. They are
+// plain files on every node, or objects in a bucket. The replicated state has only their records, and
+// decides what is kept. docs/design/bundles.md describes the design.
+package files
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/semaphore"
+	"google.golang.org/grpc"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/s3"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+const (
+	artifactsKind = pb.BundleKind_BUNDLE_ARTIFACTS
+	sourceKind    = pb.BundleKind_BUNDLE_SOURCE
+	cacheKind     = pb.BundleKind_BUNDLE_CACHE
+
+	askTimeout   = 2500 * time.Millisecond // for a question to another node
+	pollInterval = 5 * time.Millisecond    // while this node's state catches up
+)
+
+// Peers provides connections to the other members.
+type Peers interface {
+	Conn(member string) (grpc.ClientConnInterface, error) // by node id
+}
+
+// Config connects the service to the rest of the node.
+type Config struct {
+	Name   string // this node's
+	Dir    string // made when the first piece arrives
+	Budget int64  // bytes; 0: a quarter of the disk
+	Bucket *s3.Place
+	Store  *state.Store
+	Peers  Peers // for questions
+	Bulk   Peers // for pieces, so that they delay nothing else
+
+	// Confirm checks a token that this node did not know when the call began.
+	Confirm func(ctx context.Context, method string) (context.Context, error)
+
+	SweepInterval time.Duration // 0: a minute
+	Logger        hclog.Logger
+	Registerer    prometheus.Registerer
+}
+
+// Service is a node's FileService. Run must run on every node, and Lead for each term in which the
+// node leads.
+type Service struct {
+	pb.UnimplementedFileServiceServer
+	Config
+
+	node    *raftnode.Node
+	disk    *disk
+	bucket  *bucket // nil: the node has none
+	metrics *metrics
+	health  health
+
+	uploads, downloads *slots              // by caller
+	pushes             *slots              // by peer
+	memory             *semaphore.Weighted // for pieces that the disk does not take
+	counting           *semaphore.Weighted // held by CountOnlyCopies
+	stragglers         sync.WaitGroup      // copies that go on after a majority has a piece
+}
+
+// New returns the service of one node.
+func New(c Config) *Service {
+	if c.SweepInterval == 0 {
+		c.SweepInterval = time.Minute
+	}
+	s := &Service{
+		Config: c, node: c.Store.Node(),
+		uploads:   &slots{total: 24, each: 8, maxWaiting: 16}, // one that waits holds up to 3 MiB
+		downloads: &slots{total: 32, each: 8, maxWaiting: 1000},
+		pushes:    &slots{total: 64, each: 8, maxWaiting: 1000},
+		memory:    semaphore.NewWeighted(2 * bundle.MaxStoredPieceBytes),
+		counting:  semaphore.NewWeighted(1),
+	}
+	s.disk = newDisk(c.Dir, s.clusterName)
+	if c.Bucket != nil {
+		s.bucket = &bucket{Place: c.Bucket, cluster: s.clusterName}
+	}
+	s.metrics = newMetrics(c.Registerer, s)
+	return s
+}
+
+// clusterName names this cluster's directory, and its prefix in the bucket. A recovery keeps it.
+func (s *Service) clusterName() string { return s.node.ClusterID().Origin() }
+
+// formerClusters returns those of the names that belong to other clusters whose state was restored here.
+func (s *Service) formerClusters(names []string) []string {
+	own := s.clusterName()
+	s.Store.View(func(st *fsm.State) {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == own || !st.FormerCluster(name) })
+	})
+	return names
+}
+
+func (s *Service) budgetBytes() int64 {
+	if s.Budget > 0 {
+		return s.Budget
+	}
+	space, _ := s.disk.measureSpace() // without a size there is no budget, but the disks still keep their reserve
+	return space.Size / 4
+}
+
+// otherMembers returns the other members, with the silent ones last.
+func (s *Service) otherMembers() []raftnode.Member {
+	var answering, silent []raftnode.Member
+	for _, m := range s.node.Members() {
+		switch {
+		case m.ID == s.node.ID():
+		case m.Health == raftnode.Silent:
+			silent = append(silent, m)
+		default:
+			answering = append(answering, m)
+		}
+	}
+	return append(answering, silent...)
+}
+
+// voters returns the ids of the voters, and how many of them are a majority.
+func (s *Service) voters() (ids map[raftnode.NodeID]bool, majority int) {
+	ids = map[raftnode.NodeID]bool{}
+	for _, m := range s.node.Members() {
+		if m.Voter {
+			ids[m.ID] = true
+		}
+	}
+	return ids, len(ids)/2 + 1
+}
+
+// catchUp returns once this node has applied what the leader had committed when it was called.
+func (s *Service) catchUp(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	behind := refusal(reason.Busy, "node %s cannot catch up with a leader now: ask another node", s.Name)
+	if s.Store.Read(ctx, func(*fsm.State) {}) == nil {
+		return nil
+	}
+	leader, ok := s.node.Leader()
+	if !ok || leader.ID == s.node.ID() {
+		return behind
+	}
+	conn, err := s.Peers.Conn(string(leader.ID))
+	if err != nil {
+		return behind
+	}
+	status, err := pb.NewMembershipClient(conn).Status(ctx, &pb.StatusRequest{})
+	if err != nil || status.State != "leader" || s.awaitIndex(ctx, status.LastIndex) != nil {
+		return behind
+	}
+	return nil
+}
+
+func (s *Service) awaitIndex(ctx context.Context, index uint64) error {
+	for s.node.Status().Applied < index {
+		if err := retry.Sleep(ctx, pollInterval); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func refusal(kind, format string, args ...any) error {
+	return &fsm.Refusal{Kind: fsm.Kind(kind), Message: fmt.Sprintf(format, args...)}
+}
+
+// pieceID is a piece of a known bundle.
+type pieceID struct {
+	bundle *fsm.Bundle
+	number uint32
+}
+
+func (p pieceID) record() *pb.Piece { return p.bundle.Manifest.Pieces[p.number] }
+
+func (p pieceID) ref() *pb.PieceRef { return &pb.PieceRef{Bundle: p.bundle.Id, Piece: p.number} }
+
+func (p pieceID) String() string { return fmt.Sprintf("piece %d of %v", p.number, p.bundle) }
+
+// selectPieces returns the numbers of the pieces for which isWanted is true.
+func selectPieces(b *fsm.Bundle, isWanted func(pieceID) bool) (numbers []uint32) {
+	for i := range uint32(len(b.Manifest.Pieces)) {
+		if isWanted(pieceID{b, i}) {
+			numbers = append(numbers, i)
+		}
+	}
+	return numbers
+}

@@ -1,0 +1,130 @@
+package files
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/raftnode"
+)
+
+// BeginUpload reserves room for a bundle, or finds the same one, and says which pieces it needs.
+func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (*pb.BeginUploadReply, error) {
+	c := callerOf(ctx, req.Proof)
+	m, err := s.describeUpload(c, req)
+	if err != nil {
+		return nil, err
+	}
+	result, err := s.propose(ctx, &pb.Command{Op: &pb.Command_BeginBundle{BeginBundle: &pb.BeginBundle{Bundle: m, Holder: c.holder(), BudgetBytes: s.budgetBytes()}}})
+	if err != nil {
+		return nil, err
+	}
+	b, err := s.viewBundle(result.ID, c.mayWrite)
+	if err != nil {
+		return nil, err
+	}
+	if !result.Repeat {
+		return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: selectPieces(b, func(pieceID) bool { return true })}, nil
+	}
+	missing, err := s.findUndurable(ctx, b)
+	return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: missing}, err
+}
+
+// describeUpload checks a request, and returns the record that it asks for.
+func (s *Service) describeUpload(c caller, req *pb.BeginUploadRequest) (m *pb.Bundle, err error) {
+	var id [16]byte
+	rand.Read(id[:])
+	m = &pb.Bundle{Id: hex.EncodeToString(id[:]), Kind: req.Kind, Manifest: req.Manifest, InBucket: s.bucket != nil}
+	switch req.Kind {
+	case sourceKind:
+		m.Pool = req.Pool
+		m.Client, err = c.sourceOwner(req.Pool, req.Client)
+	case artifactsKind, cacheKind:
+		m.Lease, m.CacheName = req.Proof.GetLease(), req.CacheName
+		s.Store.View(func(st *fsm.State) { _, _, err = c.provenAttempt(st) })
+	default:
+		err = refusal(reason.Invalid, "store files: they are neither artifacts, a source nor a cache")
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := bundle.CheckManifest(req.Manifest); errors.Is(err, bundle.ErrDamaged) {
+		return nil, refusal(reason.Invalid, "store files: %v", err)
+	} else if err != nil {
+		return nil, refusal(reason.Full, "store files: %v", err)
+	}
+	return m, nil
+}
+
+// CommitUpload makes a bundle readable if all its pieces are durable, and otherwise says which are not.
+func (s *Service) CommitUpload(ctx context.Context, req *pb.CommitUploadRequest) (*pb.CommitUploadReply, error) {
+	c := callerOf(ctx, req.Proof)
+	b, err := s.viewBundle(req.Bundle, c.mayWrite)
+	if err != nil {
+		return nil, err
+	}
+	missing, err := s.findUndurable(ctx, b)
+	if err == nil && len(missing) > 0 && b.InBucket {
+		err = s.checkSameBucket(ctx, b)
+	}
+	if err != nil || len(missing) > 0 {
+		return &pb.CommitUploadReply{Bundle: b.Bundle, Missing: missing}, err
+	}
+	if _, err := s.propose(ctx, &pb.Command{Op: &pb.Command_CommitBundle{CommitBundle: &pb.CommitBundle{Id: b.Id, Holder: c.holder()}}}); err != nil {
+		return nil, err
+	}
+	if b, err = s.viewBundle(b.Id, c.mayWrite); err != nil {
+		return nil, err
+	}
+	return &pb.CommitUploadReply{Bundle: b.Bundle}, nil
+}
+
+func (s *Service) viewBundle(id string, check rightsCheck) (b *fsm.Bundle, err error) {
+	s.Store.View(func(st *fsm.State) { b, err = findBundle(st, id, check) })
+	return b, err
+}
+
+func (s *Service) propose(ctx context.Context, c *pb.Command) (fsm.Result, error) {
+	c.MinLevel = fsm.BundleLevel
+	if err := s.Store.AwaitLevel(ctx, c.MinLevel); err != nil {
+		return fsm.Result{}, err
+	}
+	return s.Store.Propose(ctx, c)
+}
+
+// findUndurable returns the pieces of a bundle that too few nodes have, or that are not in the bucket.
+func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle) ([]uint32, error) {
+	if b.InBucket {
+		return s.findMissingHere(ctx, b)
+	}
+	counts, needed := s.neededCopies(b)
+	copies, answered := make([]int, len(b.Manifest.Pieces)), 0
+	var silent []string
+	members := slices.DeleteFunc(s.node.Members(), func(m raftnode.Member) bool { return !counts(m.ID) })
+	for a := range s.askMembers(ctx, members, &pb.MissingPiecesRequest{Bundle: b.Id}) {
+		if a.err != nil {
+			silent = append(silent, a.member.Name+": "+status.Convert(a.err).Message())
+			continue
+		}
+		answered++
+		for _, i := range selectPieces(b, a.has) {
+			copies[i]++
+		}
+		if slices.Min(copies) >= needed {
+			return nil, nil
+		}
+	}
+	if answered < needed {
+		return nil, refusal(reason.Busy, "store %v: too few nodes say which pieces they have (%s): try again", b, strings.Join(silent, "; "))
+	}
+	return selectPieces(b, func(p pieceID) bool { return copies[p.number] < needed }), nil
+}
