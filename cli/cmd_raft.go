@@ -118,7 +118,7 @@ func newRaftAdd(e *env) *cobra.Command {
 func newRaftRemove(e *env) *cobra.Command {
 	var req pb.RemoveMemberRequest
 	c := &cobra.Command{
-		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs",
+		Use: "remove NAME|NODE-ID", Short: "Remove a node, unless that would break the quorum or lose build logs or artifacts",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.withClient(func(cl *client.Client) error {
@@ -128,7 +128,7 @@ func newRaftRemove(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().BoolVar(&req.Force, "force", false, "remove it even if the cluster then has no spare voter or loses build logs that only this node has")
+	c.Flags().BoolVar(&req.Force, "force", false, "remove it even if the cluster then has no spare voter or loses build logs and stored files that only this node has")
 	return c
 }
 

@@ -22,14 +22,14 @@ const (
 )
 
 const mayStopHelp = "Say whether a node may be stopped, restarted or replaced now. It may if the other voters that are ready are a majority, " +
-	"and if other running nodes have all its build logs. Logs that are still being written do not count while " +
+	"and if other running nodes have all its build logs, artifacts and uploaded directories. Logs that are still being written do not count while " +
 	"their workers are connected, since the workers keep a copy. The answer holds for one node: ask again before the next." + `
 
 Exit codes:
   0  yes
   2  there is no such node
   3  no: the cluster has no quorum, or cannot be reached
-  4  no: votes or logs depend on the node, or it refuses its TLS files
+  4  no: votes, logs or files depend on the node, or it refuses its TLS files
   7  unknown: the leader's release cannot count logs; see --votes-only`
 
 type mayStopOptions struct {
@@ -67,7 +67,7 @@ func newRaftMayStop(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().DurationVar(&o.wait, "wait", 0, "wait up to this `time` for the answer to become yes")
-	c.Flags().BoolVar(&o.votesOnly, "votes-only", false, "ignore build logs: enough for a restart, after which the node has its logs again")
+	c.Flags().BoolVar(&o.votesOnly, "votes-only", false, "ignore build logs and stored files: enough for a restart, after which the node has them again")
 	c.Flags().BoolVar(&o.json, "json", false, "the same as -o json=v2")
 	e.addOutputFlag(c, &pb.StopCheck{})
 	c.MarkFlagsMutuallyExclusive("json", "output")

@@ -33,7 +33,7 @@ func newServerRecover(e *env) *cobra.Command {
 		Long: "Recover a cluster that has permanently lost the data of most of its nodes. Stop this node first.\n\n" +
 			"Without --member, weir shows what this node has on disk and changes nothing. Compare all surviving nodes, and list " +
 			"them in --member, the one with the newest log first. In that order, run the same command on each node and start the node. " +
-			"The cluster continues with the state of the first node and the build logs of all.\n\n" +
+			"The cluster continues with the state of the first node and the build logs and stored files of all.\n\n" +
 			"Jobs, pools, clients and capabilities are as the first node knows them, and running builds continue. Data that only the lost nodes had is " +
 			"gone. A lost node that comes back with its old data stops once it reaches a recovered node: keep it off until one runs.",
 		Example: "  weir server recover --config /etc/weir/node.yaml\n  weir server recover --config /etc/weir/node.yaml --member n1,n2",
@@ -114,7 +114,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Survivor, o recoverOptions) error {
 	first := s.Member(o.members[0])
 	refusal := s.MayFollow(first)
-	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there.", s.Name, first.Name)
+	plan := fmt.Sprintf("%s copies the state from %s. Its build logs are kept if --member listed it there. Its artifacts and other stored files are kept.", s.Name, first.Name)
 	if o.dryRun {
 		return out.Print(s.Survivor, func(t *ui.Table) {
 			listSurvivor(t, s.Survivor)
@@ -164,7 +164,7 @@ func describeRecoveryLoss(s *pb.Survivor, members []string) string {
 		}
 	}
 	if len(members) > 0 && len(dropped) > 0 {
-		loss += " Build logs that are only on " + strings.Join(dropped, ", ") + " will be lost permanently: add every node that still has its data to --member now."
+		loss += " Build logs, artifacts and uploaded directories that are only on " + strings.Join(dropped, ", ") + " will be lost permanently: add every node that still has its data to --member now."
 	}
 	return loss
 }

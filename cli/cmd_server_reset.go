@@ -24,8 +24,8 @@ func newServerReset(e *env) *cobra.Command {
 		Use: "reset", Short: "Empty a stopped node, so that it copies its data from the others",
 		Long: "Empty a stopped node whose data is damaged or outdated. When you start the node again, it joins the cluster and copies " +
 			"the data from the other nodes.\n\n" +
-			"weir moves the old data into a new directory inside the data directory, or deletes it with --delete. Certificates, keys and " +
-			"the configuration stay in place. The command fails if the other nodes do not have a leader: " +
+			"weir moves the old data into a new directory inside the data directory, or deletes it with --delete. Certificates, keys, " +
+			"the configuration and stored files such as artifacts stay in place. The command fails if the other nodes do not have a leader: " +
 			"this node's data may then be needed. It counts the build logs that no other node has, and deletes these only with --force.",
 		Example: "  weir server reset --config /etc/weir/node.yaml",
 		Args:    cobra.NoArgs,
@@ -67,6 +67,9 @@ func newServerReset(e *env) *cobra.Command {
 		if err != nil {
 			return offlineError(err)
 		}
+		if files := filepath.Join(cfg.DataDir, scheduler.FilesDir); hasEntries(files) {
+			e.printStatus("artifacts, uploaded directories and caches stay in %s: delete them only if the node leaves this cluster", files)
+		}
 		if remove {
 			if err := owndir.RemoveAll(kept); err != nil {
 				return errors.Join(errors.New("the node is reset, but its old data is still there"), err)
@@ -87,6 +90,11 @@ func newServerReset(e *env) *cobra.Command {
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	c.Flags().BoolVar(&force, "force", false, "reset the node even if no other node may have its data or its build logs")
 	return c
+}
+
+func hasEntries(dir string) bool {
+	entries, _ := os.ReadDir(dir) // it may not exist
+	return len(entries) > 0
 }
 
 // checkNodeStopped fails if a process holds the lock of the data directory. It leaves other

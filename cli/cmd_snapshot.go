@@ -23,7 +23,7 @@ func newSnapshot(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "snapshot", Short: "Back up and restore the cluster's state",
 		Long: "Back up and restore the cluster's state: pools, clients, capabilities, workers, jobs and the audit. " +
-			"Build logs are not in a snapshot, nor are the files of the cluster's CA and the nodes' certificates: back them up as well.\n\n" +
+			"Build logs, artifacts and uploaded directories are not in a snapshot, nor are the files of the cluster's CA and the nodes' certificates: back them up as well.\n\n" +
 			"A snapshot contains no secret in plain text, but keep it as safe as the nodes' data directories.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
@@ -154,5 +154,6 @@ func describeSnapshot(t *ui.Table, f *pb.SnapshotFile) {
 	t.Row("workers", c.Workers)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d in back-off, %d running, %d finished", c.JobsQueued, c.JobsInBackOff, c.JobsRunning, c.JobsFinished))
 	t.Row("build logs", fmt.Sprintf("%d (%s), not in this file", c.Logs, ui.Size(c.LogBytes)))
+	t.Row("stored files", "not in this file")
 	t.Line("The snapshot is whole.")
 }

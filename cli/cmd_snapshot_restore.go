@@ -37,7 +37,7 @@ func newSnapshotRestore(e *env) *cobra.Command {
 		Long: "Replace the state of a running cluster with a snapshot, on all nodes at once. weir first shows what is in the snapshot " +
 			"and in the cluster, and asks. Everything that has changed since the snapshot is lost: jobs, pools, clients and capabilities.\n\n" +
 			"Before it changes anything, weir saves the present state, and afterwards prints the command that undoes the restore. " +
-			"The nodes keep the build logs that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
+			"The nodes keep the build logs and stored files that the snapshot lacks for a day. A snapshot on standard input (-) needs --yes.\n\n" +
 			"Builds that are running are stopped. Jobs that were waiting or running at the time of the snapshot run again, by the rules of " +
 			"their pool for lost workers.\n\n" +
 			"To replace a lost cluster, start a new one whose nodes have certificates of the same CA, and restore the snapshot with " +

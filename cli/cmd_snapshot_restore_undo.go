@@ -93,17 +93,34 @@ func (o *restoreOptions) undoCommand(e *env, file string) string {
 	return strings.Join(args, " ")
 }
 
-// describeLoss describes the jobs and logs that restoring the snapshot would lose.
+// describeLoss describes the jobs, logs and files that restoring the snapshot would lose.
 func describeLoss(now, snapshot *fsm.State) string {
 	lost := backup.Compare(now, snapshot)
 	text := fmt.Sprintf("The snapshot lacks %d of the cluster's jobs and %d of its build logs (%s).", lost.Jobs, lost.Logs, ui.Size(lost.LogBytes))
 	switch {
 	case lost.Logs == 0:
-		return text
 	case now.FeatureLevel() < fsm.UndoLevel:
-		return text + " These logs are deleted at once, since not all nodes run this release of weir."
+		text += " These logs are deleted at once, since not all nodes run this release of weir."
+	default:
+		text += " The nodes keep these logs for a day, in case you undo the restore."
 	}
-	return text + " The nodes keep these logs for a day, in case you undo the restore."
+	if n := countBundlesOnlyIn(now, snapshot); n > 0 {
+		text += fmt.Sprintf(" It lacks %d of the cluster's artifacts and uploaded directories, which are kept for a day.", n)
+	}
+	if n := countBundlesOnlyIn(snapshot, now); n > 0 {
+		text += fmt.Sprintf(" It names artifacts and uploaded directories that this cluster does not have (%d), but does not contain them: docs/operate/files.md says how to bring them back.", n)
+	}
+	return text
+}
+
+// countBundlesOnlyIn counts the artifacts and uploaded sources that one state has and the other lacks.
+func countBundlesOnlyIn(one, other *fsm.State) (n int) {
+	for b := range one.Bundles("") {
+		if _, known := other.Bundle(b.Id); !known && b.Committed && b.CacheName == "" {
+			n++
+		}
+	}
+	return n
 }
 
 // describeWorkerRestarts says which workers need a restart after the restore, as a line of its own, or
