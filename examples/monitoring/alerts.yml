@@ -89,6 +89,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} still lacks {{ $value }} build logs: do not replace another node yet"
           action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"
+      - alert: WeirFilesMissing
+        expr: weir_files_missing > 0
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} still lacks {{ $value }} artifacts or uploaded directories: do not replace another node yet"
+          action: "run 'weir status': it says whether the node's disk is full, or which nodes you need to start"
 
       - alert: WeirBackupOld
         expr: time() - max(weir_last_backup_seconds > 0) > 3 * 3600

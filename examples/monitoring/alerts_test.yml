@@ -122,6 +122,20 @@ tests:
             exp_annotations:
               summary: "n2 still lacks 5 build logs: do not replace another node yet"
               action: "run 'weir status': it says whether the node is copying them, or which nodes you need to start"
+  - name: a node copies its stored files, and one cannot
+    interval: 1m
+    input_series:
+      - {series: 'weir_files_missing{instance="n1"}', values: '900 400 0x30'}
+      - {series: 'weir_files_missing{instance="n2"}', values: '5x30'}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: WeirFilesMissing, exp_alerts: []}
+      - eval_time: 20m
+        alertname: WeirFilesMissing
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: n2}
+            exp_annotations:
+              summary: "n2 still lacks 5 artifacts or uploaded directories: do not replace another node yet"
+              action: "run 'weir status': it says whether the node's disk is full, or which nodes you need to start"
   - name: the first backup comes after 25 hours, and is the last
     interval: 1m
     input_series:
