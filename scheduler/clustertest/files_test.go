@@ -53,10 +53,10 @@ func TestFilesAreCommittedOnlyWhenDurable(t *testing.T) {
 
 func TestFilesSurviveTheReplacementOfAllNodes(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c := startFileCluster(t, Options{Change: Steady})
+	c := startFileCluster(t, Options{})
 	b := c.makeArtifacts(c.Followers()[0])
 	for i, n := range c.Nodes {
-		n.Crash()
+		n.Stop()
 		n.Wipe()
 		c.checkReadable(c.ci, c.Nodes[(i+1)%3], b, nil)
 		n.Start()
