@@ -119,7 +119,7 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 			err = status.Errorf(codes.DeadlineExceeded, "the transfer with the node at %s has made no progress for %v", n.addr, timeout)
 			timeout = min(2*timeout, maxStallTimeout)
 		}
-		if canTryOtherNode(err) || isNodeFault(err) {
+		if isRetryable(true, err) || isNodeFault(err) { // also if it is busy: it may be cut off from the others
 			c.pool.avoidBulkNode(n)
 		}
 		return err
