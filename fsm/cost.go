@@ -14,9 +14,7 @@ const (
 
 // learnDuration records how long an ended attempt took, for its cache hint and for its client. A
 // client's average is the estimate for new hints. It uses only integers, so that all nodes agree.
-// It also settles whether the attempt left a cache.
 func (s *State) learnDuration(j *Job, a *Attempt) {
-	s.settleHint(j, a)
 	if !isRepresentative(a.Outcome.GetKind()) || !s.isLearning(j.Pool) {
 		return
 	}

@@ -138,6 +138,7 @@ func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
 	next.Lease = 0
 	a := next.Last()
 	a.Ended, a.Outcome, a.Phases = s.now, out, phases
+	s.settleHint(j, a)
 	s.learnDuration(j, a)
 	s.holdConcurrencyKey(next, a)
 	s.adjustUsedSlots(j.Pool, a.Worker, j.Slots, -1)
