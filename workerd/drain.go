@@ -77,6 +77,7 @@ func (w *Worker) waitIdle(refused <-chan struct{}) {
 // killAll kills every attempt and waits until all have ended.
 func (w *Worker) killAll() {
 	w.stop.raise()
+	w.trash.Stop() // an attempt may be waiting for a deletion
 	w.table.refuseNewGrants("worker was shut down")
 	running, _ := w.table.currentLoad()
 	w.log.Info("stopping: killing running jobs", "running", running)

@@ -246,6 +246,7 @@ func (w *Worker) Run(ctx context.Context) error {
 		group.Go(func() error { return w.http.run(background) })
 	}
 	w.runUntilShutdown(ctx, background)
+	w.trash.Stop()
 	end()
 	err := group.Wait()
 	w.attempts.Wait()

@@ -11,7 +11,13 @@ import (
 
 // RemoveAll removes a directory that weir made, even if parts are read-only. It follows no
 // symbolic links, and removes nothing while a file system is mounted in the directory.
-func RemoveAll(dir string) error {
+func RemoveAll(dir string) error { return RemoveWhile(dir, nil) }
+
+// ErrInterrupted means that RemoveWhile has left a part of the directory.
+var ErrInterrupted = errors.New("the removal was interrupted")
+
+// RemoveWhile is like RemoveAll, but asks before each file whether to go on, unless goOn is nil.
+func RemoveWhile(dir string, goOn func() bool) error {
 	info, err := os.Lstat(dir)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
@@ -23,6 +29,11 @@ func RemoveAll(dir string) error {
 	}
 	if point := findMount(dir); point != "" {
 		return Refuse("cannot remove %s, because a file system is mounted at %s: unmount it", dir, point)
+	}
+	if goOn != nil {
+		if root, err := os.OpenRoot(dir); err == nil && !emptyAndClose(root, maxDepth, goOn) {
+			return ErrInterrupted
+		}
 	}
 	if err := os.RemoveAll(dir); !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -42,6 +53,39 @@ func RemoveAll(dir string) error {
 		return nil
 	})
 	return os.RemoveAll(dir)
+}
+
+// maxDepth limits the directories that emptyAndClose has open.
+const maxDepth = 100
+
+// emptyAndClose removes what it can from a directory, and reports whether goOn let it finish. Errors are
+// left to the removal that follows.
+func emptyAndClose(dir *os.Root, depth int, goOn func() bool) (finished bool) {
+	defer dir.Close()
+	f, err := dir.Open(".")
+	if err != nil {
+		return true
+	}
+	names, _ := f.Readdirnames(-1)
+	_ = f.Close()
+	for _, name := range names {
+		if !goOn() {
+			return false
+		}
+		if dir.Remove(name) == nil || depth == 0 {
+			continue
+		}
+		if info, err := dir.Lstat(name); err != nil || !info.IsDir() {
+			continue
+		} else if info.Mode()&0o700 != 0o700 {
+			_ = dir.Chmod(name, 0o700)
+		}
+		if below, err := dir.OpenRoot(name); err == nil && !emptyAndClose(below, depth-1, goOn) {
+			return false
+		}
+		_ = dir.Remove(name)
+	}
+	return true
 }
 
 var unescapeMountPoint = strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`)

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -23,12 +24,18 @@ const prefix = ".weir-trash-"
 // IsTrash reports whether path has the name of a directory in which a tree waits.
 var IsTrash = owndir.Named(`\.weir-trash-\d+`)
 
+// filesAfterStop is how many more files a bin deletes after Stop: enough for small trees, and about a second's work.
+const filesAfterStop = 5000
+
 // Bin holds trees until Run has deleted them. A nil Bin deletes them at once.
 type Bin struct {
 	minFree int64
 	log     hclog.Logger
 	places  chan struct{} // has an element for each tree that Discard has left to Run
 	wake    chan struct{} // buffer 1: the queue has grown
+
+	stopped   atomic.Bool
+	filesLeft atomic.Int64 // counts down once the bin is stopped
 
 	mu    sync.Mutex
 	queue []*entry // the first is being deleted
@@ -43,7 +50,26 @@ type entry struct {
 // New returns a bin for at most limit trees, which takes none from a disk with fewer than minFree
 // bytes free.
 func New(limit int, minFree int64, log hclog.Logger) *Bin {
-	return &Bin{minFree: minFree, log: log, places: make(chan struct{}, limit), wake: make(chan struct{}, 1)}
+	b := &Bin{minFree: minFree, log: log, places: make(chan struct{}, limit), wake: make(chan struct{}, 1)}
+	b.filesLeft.Store(filesAfterStop)
+	return b
+}
+
+// Stop makes all deletions end soon, also those that Discard waits for. Resume finds what they leave.
+func (b *Bin) Stop() {
+	if b != nil {
+		b.stopped.Store(true)
+	}
+}
+
+// deleteTree deletes a directory from moveAside, or a part of it if the bin is stopped.
+func (b *Bin) deleteTree(dir string) error {
+	err := owndir.RemoveWhile(dir, func() bool { return !b.stopped.Load() || b.filesLeft.Add(-1) >= 0 })
+	if errors.Is(err, owndir.ErrInterrupted) {
+		b.log.Info("stopping before a job's files are removed: the next start removes them", "dir", dir)
+		return nil
+	}
+	return err
 }
 
 // Discard frees the path of a directory that weir made, and has the directory deleted. Meanwhile only the worker's
@@ -51,21 +77,22 @@ func New(limit int, minFree int64, log hclog.Logger) *Bin {
 //
 // Unmount what is mounted in the directory first, or it is not deleted. Remove secrets first.
 func (b *Bin) Discard(dir string) error {
-	if b == nil || diskspace.Shortage(filepath.Dir(dir), b.minFree) != "" {
-		return owndir.RemoveAll(dir)
-	}
-	select {
-	case b.places <- struct{}{}:
-	default:
+	if b == nil {
 		return owndir.RemoveAll(dir)
 	}
 	private, err := moveAside(dir)
 	if err != nil {
-		<-b.places
 		return owndir.RemoveAll(dir)
 	}
-	b.enqueue(private, true)
-	return nil
+	if diskspace.Shortage(private, b.minFree) == "" {
+		select {
+		case b.places <- struct{}{}:
+			b.enqueue(private, true)
+			return nil
+		default:
+		}
+	}
+	return b.deleteTree(private)
 }
 
 // moveAside moves a directory into a new one of mode 0700, and returns that.
@@ -80,7 +107,7 @@ func moveAside(dir string) (string, error) {
 	return private, nil
 }
 
-// Resume has the trees deleted that still waited in a directory when an earlier worker crashed.
+// Resume has the trees deleted that still waited in a directory when an earlier worker stopped or crashed.
 func (b *Bin) Resume(parent string) error {
 	entries, err := os.ReadDir(parent)
 	for _, e := range entries {
@@ -130,7 +157,7 @@ func (b *Bin) deleteOldest() bool {
 		return false
 	}
 	e := queue[0]
-	if err := owndir.RemoveAll(e.dir); err != nil {
+	if err := b.deleteTree(e.dir); err != nil {
 		b.log.Warn("could not remove a job's files; the next start tries again", "dir", e.dir, "error", err)
 	}
 	b.mu.Lock()

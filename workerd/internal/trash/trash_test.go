@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"strconv"
 	"sync"
 	"testing"
 
@@ -75,4 +76,39 @@ func TestResumeDeletesOnlyWhatACrashLeft(t *testing.T) {
 	stop()
 	b.Run(ctx)
 	wantEntries(t, parent, 3)
+}
+
+func TestStopLeavesLargeTreesToTheNextStart(t *testing.T) {
+	ended, end := context.WithCancel(t.Context())
+	end()
+	for name, limit := range map[string]int{"in the background": 1, "in a full bin": 0} {
+		t.Run(name, func(t *testing.T) {
+			parent, outside, b := t.TempDir(), t.TempDir(), New(limit, 0, hclog.NewNullLogger())
+			b.filesLeft.Store(10)
+			b.Stop()
+			discardTree(t, b, parent)
+			b.Run(ended)
+			wantEntries(t, parent, 0)
+
+			tree := filepath.Join(parent, "tree")
+			files := filepath.Join(tree, "read-only")
+			err := errors.Join(os.MkdirAll(files, 0o755), os.Symlink(outside, filepath.Join(files, "link")), os.WriteFile(filepath.Join(outside, "kept"), nil, 0o644))
+			for i := range 20 {
+				err = errors.Join(err, os.WriteFile(filepath.Join(files, strconv.Itoa(i)), nil, 0o644))
+			}
+			if err := errors.Join(err, os.Chmod(files, 0o500), b.Discard(tree)); err != nil {
+				t.Fatal(err)
+			}
+			b.Run(ended)
+			wantEntries(t, parent, 1)
+
+			next := New(limit, 0, hclog.NewNullLogger())
+			if err := next.Resume(parent); err != nil {
+				t.Fatal(err)
+			}
+			next.Run(ended)
+			wantEntries(t, parent, 0)
+			wantEntries(t, outside, 1)
+		})
+	}
 }
