@@ -53,7 +53,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	if err != nil {
 		outcome, label = workerError(err), errorLabel(err)
 	}
-	if hint := task.Spec.GetCacheHint(); hint != "" {
+	if hint := jobkind.CacheHint(task.Spec); hint != "" {
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
 	outcome = proto.CloneOf(outcome) // an executor may return the same one to several attempts
