@@ -21,6 +21,15 @@ func testFiles(b *fixture) {
 	spec.Inputs = []uint64{w.Run(spec).Want(files.Succeeded, "in=xx", "Pushed ").Job}
 	job.Push = ""
 	w.Run(spec).Want(files.Succeeded, "in=xxxx")
+	job.Squash, job.Target, spec.Artifacts = true, "build", []string{"twice"} // for Docker's classic builder
+	w.Run(spec).Want(files.Succeeded, "twice=xxxx")
 	spec.Kind, spec.Inputs = &pb.JobSpec_Docker{Docker: inlineJob("FROM busybox\nRUN touch /in && false\n")}, nil
 	w.Run(spec).Want(files.Failed, "", "its built stage, and there is none")
+}
+
+func testFilesOfSeveralPlatforms(b *fixture) {
+	cluster, job := new(files.Cluster), inlineJob("FROM scratch\nCOPY in /\n")
+	job.Platform = "linux/amd64,linux/arm64"
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Docker{Docker: job}, Artifacts: []string{"*/in"}, Upload: cluster.Upload(b, map[string]string{"in": "x"})}
+	cluster.NewWorker(b, b.executor, b.TempDir()).Run(spec).Want(files.Succeeded, "linux_amd64/in=x linux_arm64/in=x")
 }
