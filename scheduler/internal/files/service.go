@@ -83,9 +83,9 @@ func New(c Config) *Service {
 	}
 	s := &Service{
 		Config: c, node: c.Store.Node(),
-		uploads:   &slots{total: 24, each: 8, maxWaiting: 16}, // one that waits holds up to 3 MiB
-		downloads: &slots{total: 32, each: 8, maxWaiting: 1000},
-		pushes:    &slots{total: 64, each: 8, maxWaiting: 1000},
+		uploads:   &slots{total: 12, each: 6, maxWaiting: 12}, // one that waits holds up to 3 MiB
+		downloads: &slots{total: 16, each: 8, maxWaiting: 1000},
+		pushes:    &slots{total: 64, each: 4, maxWaiting: 1000},
 		memory:    semaphore.NewWeighted(2 * bundle.MaxStoredPieceBytes),
 		counting:  semaphore.NewWeighted(1),
 	}
