@@ -153,6 +153,8 @@ func testRewritingProxies(w *world, ci, read capability.Capability, job uint64) 
 		{"no default port", "ci.example.org", "/ci" + page, "", http.StatusOK},
 		{"the dialled address as host", "127.0.0.1:7080", "/ci" + page, "", http.StatusOK},
 		{"another host", "evil.example", "/ci" + page, "", http.StatusMisdirectedRequest},
+		{"a health check", "balancer.example", "/ci/healthz", "", http.StatusOK},
+		{"a page that is named like the health check", "evil.example", "/ci/pool/healthz", "", http.StatusMisdirectedRequest},
 		{"stripped prefix", "ci.example.org", page, "", http.StatusOK},
 		{"prefix replaced by a slash", "ci.example.org", "/" + page, "", http.StatusOK},
 		{"unescaped slash in a hint", "ci.example.org", "/hint/team/app/badge.svg", "", http.StatusOK},
