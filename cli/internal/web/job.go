@@ -24,7 +24,8 @@ type jobData struct {
 	Detail  string // the full text, if Title is abridged
 	Source  source
 	Output  outputData
-	Why     string // why the job is waiting
+	Preview *artifactList // may be nil although the job has artifacts
+	Why     string        // why the job is waiting
 	Ahead   uint64
 	Details []string
 	Usual   string // typical duration of jobs with the same cache hint
@@ -64,6 +65,7 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	}
 	d := &jobData{Job: j, Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.connection, j)}
 	d.Title, d.Detail = describeJob(j)
+	d.Preview = s.previewArtifacts(r.Context(), v.connection, j)
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {
 		d.Why = "the cluster has no leader, and starts no jobs until it has one"

@@ -60,11 +60,14 @@ type Server struct {
 	streams    streamLimiter
 	views      views
 	assetsHash string // hash of the files in static, for cache busting
+
+	downloads                  streamLimiter // of artifacts
+	listBudget, downloadBudget *memoryBudget
 }
 
 // New returns a server. The caller must Close it.
 func New(o Options) (*Server, error) {
-	s := &Server{options: o, logs: logview.New(logMemory)}
+	s := &Server{options: o, logs: logview.New(logMemory), listBudget: newMemoryBudget(listMemory), downloadBudget: newMemoryBudget(downloadMemory)}
 	if o.BaseURL != "" {
 		u, err := url.Parse(o.BaseURL)
 		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
@@ -115,13 +118,14 @@ func (s *Server) Handler() http.Handler {
 	for pattern, show := range map[string]pageFunc{
 		"GET /{$}": s.overviewPage, "GET /jobs": s.jobsPage, "GET /pool/{pool}": s.poolPage, "GET /workers": s.workersPage,
 		"GET /worker/{pool}/{name}": s.workerPage, "GET /cluster": s.clusterPage, "GET /events": s.eventsPage, "GET /audit": s.auditPage,
+		"GET /job/{id}/artifacts": s.artifactsPage,
 	} {
 		mux.Handle(pattern, s.pageHandler(show))
 	}
 	for pattern, serve := range map[string]serveFunc{
 		"GET /job/{id}/log": s.serveRawLog, "GET /job/{id}/lines": s.serveLogLines, "GET /job/{id}/follow": s.followLog, "GET /job/{id}/find": s.findInLog,
 		"GET /job/{id}/badge.svg": s.serveJobBadge, "GET /hint/{hint...}": s.serveHint,
-		"GET /job/{id}/output": s.serveRawOutput,
+		"GET /job/{id}/output": s.serveRawOutput, "GET /job/{id}/artifact": s.serveArtifact, "GET /job/{id}/artifacts.tar": s.serveArtifactArchive,
 	} {
 		mux.Handle(pattern, s.viewerHandler(serve))
 	}
@@ -219,6 +223,8 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusConflict, "The job was not submitted again"
 	case errors.Is(err, errTooManyStreams):
 		return http.StatusTooManyRequests, "Too many open logs"
+	case errors.Is(err, errArtifactsBusy):
+		return http.StatusTooManyRequests, "Too many downloads"
 	case errors.As(err, &down), why == reason.NoLeader, why == reason.Busy, why == reason.Empty:
 		return http.StatusServiceUnavailable, "The cluster does not answer"
 	case why == reason.Denied:

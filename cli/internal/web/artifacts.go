@@ -1,0 +1,184 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	artifactsPerPage = 200
+	artifactsShown   = 5 // on the job's page
+	// maxPreviewEntries is the size of the largest index that a job's page loads.
+	maxPreviewEntries = 10_000
+	previewTimeout    = 2 * time.Second
+
+	// Lists and downloads each have a budget of memory, so that slow downloads block no page.
+	listMemory     = 128 << 20
+	downloadMemory = 512 << 20
+	memoryTimeout  = 5 * time.Second
+)
+
+var errArtifactsBusy = errors.New("too many artifacts are being read at once: try again later, or use weir job download")
+
+// artifactList is a part of a job's artifacts.
+type artifactList struct {
+	Job   uint64
+	Bytes int64 // of all
+	Total int   // rows of all pages
+	Rows  []artifactRow
+
+	First, Last    int // numbers of the rows, from 1
+	Previous, Next int // pages; 0: there is none
+}
+
+// artifactRow is a file, a link or an empty directory.
+type artifactRow struct {
+	Name  string // safe to show
+	Query string // names a file in the URL of its download
+	Size  int64
+	Note  string // what it is, if not a file
+}
+
+// openArtifacts opens a job's artifacts with the viewer's capability, once the budget has room for reading
+// them. What is larger than the whole budget is read alone. The caller must call release.
+func openArtifacts(ctx context.Context, cl *client.Client, job uint64, budget *memoryBudget) (_ *bundle.Reader, _ *pb.Manifest, release func(), err error) {
+	finding, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	reader, record, err := cl.OpenBundle(finding, &pb.FindBundleRequest{By: &pb.FindBundleRequest_ArtifactsOf{ArtifactsOf: job}})
+	if err != nil {
+		return nil, nil, nil, err
+	}
+	release, err = budget.reserveMemory(ctx, estimateReaderMemory(record.Manifest))
+	return reader, record.Manifest, release, err
+}
+
+// estimateReaderMemory returns about what a reader needs for its index and for the pieces that it has at once.
+func estimateReaderMemory(m *pb.Manifest) int64 {
+	const fixed, perEntry, mostForPieces = 1 << 20, 160, 48 << 20
+	var pieces, index int64
+	for i, p := range m.Pieces {
+		pieces += p.PlainBytes + p.StoredBytes
+		if i >= len(m.Pieces)-int(m.IndexPieces) {
+			index += p.PlainBytes
+		}
+	}
+	return fixed + m.Files*perEntry + index + min(pieces, mostForPieces)
+}
+
+// memoryBudget limits the memory of the readers of artifacts.
+type memoryBudget struct {
+	bytes int64
+	free  *semaphore.Weighted
+}
+
+func newMemoryBudget(bytes int64) *memoryBudget {
+	return &memoryBudget{bytes, semaphore.NewWeighted(bytes)}
+}
+
+func (b *memoryBudget) reserveMemory(ctx context.Context, bytes int64) (release func(), err error) {
+	ctx, cancel := context.WithTimeout(ctx, memoryTimeout)
+	defer cancel()
+	bytes = min(bytes, b.bytes)
+	if b.free.Acquire(ctx, bytes) != nil {
+		return nil, errArtifactsBusy
+	}
+	return func() { b.free.Release(bytes) }, nil
+}
+
+// listArtifacts returns one page of rows, which keeps no more than these in memory.
+func (s *Server) listArtifacts(ctx context.Context, cl *client.Client, job uint64, page, perPage int) (*artifactList, error) {
+	reader, manifest, release, err := openArtifacts(ctx, cl, job, s.listBudget)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	entries, err := reader.Entries(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("list the artifacts of job %d: %w", job, err)
+	}
+	list := &artifactList{Job: job, Bytes: manifest.Bytes, Previous: page - 1}
+	for i, e := range entries {
+		if e.Type == bundle.Dir && i+1 < len(entries) && strings.HasPrefix(entries[i+1].Name, e.Name+"/") {
+			continue // the names of its content show it
+		}
+		if list.Total/perPage == page-1 {
+			list.Rows = append(list.Rows, newArtifactRow(e))
+		}
+		list.Total++
+	}
+	if len(list.Rows) == 0 && page > 1 {
+		return nil, fmt.Errorf("%w: the artifacts of job %d end before page %d", errNoPage, job, page)
+	}
+	list.First = (page-1)*perPage + 1
+	if list.Last = list.First + len(list.Rows) - 1; list.Last < list.Total {
+		list.Next = page + 1
+	}
+	return list, nil
+}
+
+func newArtifactRow(e bundle.Entry) artifactRow {
+	switch name := quoteIfUnprintable(e.Name); e.Type {
+	case bundle.Dir:
+		return artifactRow{Name: name + "/", Note: "empty directory"}
+	case bundle.Symlink:
+		return artifactRow{Name: name, Note: "link to " + quoteIfUnprintable(e.Link)}
+	default:
+		return artifactRow{Name: name, Size: e.Size, Query: "?name=" + url.QueryEscape(e.Name)}
+	}
+}
+
+func quoteIfUnprintable(name string) string {
+	if strings.HasPrefix(name, `"`) || strings.ContainsFunc(name, isUnprintable) {
+		return strconv.Quote(name)
+	}
+	return name
+}
+
+// isUnprintable also reports true for what stands for invalid UTF-8.
+func isUnprintable(r rune) bool { return r == '\ufffd' || !strconv.IsPrint(r) }
+
+// previewArtifacts returns the first artifacts of a job. It returns nil if that takes too much or fails:
+// the job's page is useful without them, and links to the list, which says what is wrong.
+func (s *Server) previewArtifacts(ctx context.Context, a *connection, j *pb.Job) *artifactList {
+	if j.GetArtifacts().GetBundle() == "" || j.Artifacts.Files > maxPreviewEntries {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	list, _ := cachedQuery(ctx, a, fmt.Sprint("artifacts ", j.Id), func(ctx context.Context, cl *client.Client) (*artifactList, error) {
+		return s.listArtifacts(ctx, cl, j.Id, 1, artifactsShown)
+	})
+	return list
+}
+
+func (s *Server) artifactsPage(r *http.Request, v *viewer) (*page, error) {
+	id, err := jobID(r)
+	if err != nil {
+		return nil, err
+	}
+	number := 1
+	if text := r.FormValue("page"); text != "" {
+		if number, err = strconv.Atoi(text); err != nil || number < 1 {
+			return nil, fmt.Errorf("%w: %q is not the number of a page", errBadRequest, text)
+		}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 3*callTimeout)
+	defer cancel()
+	list, err := s.listArtifacts(ctx, v.client, id, number, artifactsPerPage)
+	if err != nil {
+		return nil, err
+	}
+	return &page{view: "artifacts", Title: fmt.Sprintf("Artifacts of job %d", id), Command: fmt.Sprintf("weir job artifacts %d", id), Data: list}, nil
+}
