@@ -24,7 +24,7 @@ func TestDemo(t *testing.T) {
 		stop   bool
 		says   []string
 	}{
-		"where there is no history": {says: []string{" hello.go\n", "job 1 succeeded after 1 attempt(s)", "identical to the worker's own"}},
+		"where there is no history": {says: []string{" hello.go\n", "job 1 succeeded after 1 attempt(s)", "identical to the worker's own", "downloaded intact"}},
 		"in a shallow clone": {before: `
 			git init --quiet all
 			cd all

@@ -41,7 +41,7 @@ type demo struct {
 	started   time.Time
 }
 
-// Run runs the demo. It fails if the build restarts or its log is incomplete.
+// Run runs the demo. It fails if the build restarts, its log is incomplete or an artifact is lost.
 func Run(ctx context.Context, o Options) (err error) {
 	if _, err := exec.LookPath("git"); err != nil {
 		return fmt.Errorf("the demo builds from a repository: install git (%w)", err)
@@ -136,7 +136,9 @@ func (d *demo) serve(ctx context.Context) error {
 		return fmt.Errorf("write the environment: %w", err)
 	}
 	d.printStep("ready; run this in another terminal:")
-	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --pool $WEIR_POOL --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
+	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
+		"  weir submit --artifact now.txt --download out -- sh -c 'date >now.txt'\n"+
+		"  weir run -- ls    # in a git repository: its working tree is uploaded\n"+
 		"  weir status --connect $WEIR_ADMIN\n\nCtrl-C stops everything.\n", file)
 	<-ctx.Done()
 	return nil

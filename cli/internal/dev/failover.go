@@ -56,7 +56,8 @@ type measurements struct {
 	killed               time.Time
 	outage               time.Duration // from the kill to the next acknowledged submit
 	tries                int
-	secondJob            uint64 // the job of that submit
+	nextJob              uint64 // the job of that submit
+	artifactJob          uint64 // stored its file before the kill
 	logPause             time.Duration
 }
 
@@ -84,13 +85,18 @@ func (d *demo) runFailover(ctx context.Context) error {
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error {
 		select {
-		case <-view.running:
+		case <-view.logging: // until then, no other job may have a spool file
 		case <-view.finished:
 			return errors.New("no worker ran the build: the messages above say why")
 		case <-groupCtx.Done():
 			return nil
 		}
+		artifactJob, err := d.storeArtifact(groupCtx, cl, view)
+		if err != nil {
+			return err
+		}
 		told, err = d.killLeader(groupCtx, view)
+		told.artifactJob = artifactJob
 		return err
 	})
 	var job *pb.Job
@@ -145,7 +151,7 @@ func (d *demo) killLeader(ctx context.Context, view *viewer) (measurements, erro
 	return a, nil
 }
 
-// measureOutage submits a second small job until it is acknowledged.
+// measureOutage submits another small job until it is acknowledged.
 func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
 	cl, err := d.cluster.Client(d.submitCap, client.Options{RetryFor: time.Minute, Notice: func(string) { a.tries++ }})
 	if err != nil {
@@ -158,7 +164,7 @@ func (d *demo) measureOutage(ctx context.Context, a *measurements) error {
 	if err != nil {
 		return fmt.Errorf("submit a job after killing the leader: %w", err)
 	}
-	a.secondJob, a.outage = r.Job, time.Since(a.killed)
+	a.nextJob, a.outage = r.Job, time.Since(a.killed)
 	return nil
 }
 
@@ -168,9 +174,12 @@ func (d *demo) reportResults(ctx context.Context, cl *client.Client, job *pb.Job
 	if err != nil {
 		return err
 	}
-	extra, err := cl.Follow(ctx, &pb.WatchRequest{Id: a.secondJob}, silentFollower{})
+	extra, err := cl.Follow(ctx, &pb.WatchRequest{Id: a.nextJob}, silentFollower{})
 	if err != nil {
-		return fmt.Errorf("follow the second job: %w", err)
+		return fmt.Errorf("follow the next job: %w", err)
+	}
+	if err := d.checkArtifact(ctx, cl, a.artifactJob); err != nil {
+		return err
 	}
 	verdict := "identical to the worker's own, byte for byte"
 	if !same {
@@ -181,9 +190,10 @@ func (d *demo) reportResults(ctx context.Context, cl *client.Client, job *pb.Job
 	table("build", fmt.Sprintf("job %d %s after %d attempt(s)", job.Id, ui.Outcome(job.Outcome), len(job.Attempts)))
 	table("leader before", a.oldLeader+" (killed with SIGKILL)")
 	table("leader after", a.newLeader)
-	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.outage.Round(time.Millisecond), a.secondJob, ui.Outcome(extra.Outcome)))
+	table("submits waited", fmt.Sprintf("for %v; the next job is %d, %s", a.outage.Round(time.Millisecond), a.nextJob, ui.Outcome(extra.Outcome)))
 	table("log paused", fmt.Sprintf("for at most %v, around the kill", a.logPause.Round(time.Millisecond)))
 	table("log", fmt.Sprintf("%d bytes, %s", bytes, verdict))
+	table("artifact", fmt.Sprintf("%s of job %d, stored before the kill and downloaded intact", artifactName, a.artifactJob))
 	fmt.Fprintln(d.Err)
 	switch {
 	case job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED:

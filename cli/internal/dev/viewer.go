@@ -16,7 +16,7 @@ import (
 // viewer prints the build's log, records when its parts arrive, and keeps the worker's copy.
 type viewer struct {
 	demo     *demo
-	running  chan struct{} // closed when the build runs
+	logging  chan struct{} // closed when the first part of the build's log has arrived
 	finished chan struct{} // closed when the build is finished
 
 	mu           sync.Mutex
@@ -30,7 +30,7 @@ type viewer struct {
 }
 
 func newViewer(d *demo) *viewer {
-	return &viewer{demo: d, running: make(chan struct{}), finished: make(chan struct{})}
+	return &viewer{demo: d, logging: make(chan struct{}), finished: make(chan struct{})}
 }
 
 // printStep prints a message between the lines of the log.
@@ -52,7 +52,6 @@ func (v *viewer) Event(e *pb.JobEvent) error {
 	case pb.JobState_JOB_STATE_RUNNING:
 		v.runningOnce.Do(func() {
 			v.printStep("job %d is running on %s", e.Job.Id, e.Job.Attempts[0].Worker)
-			close(v.running)
 		})
 	default:
 		v.printStep("job %d is waiting: %s", e.Job.Id, e.Why)
@@ -66,6 +65,7 @@ func (v *viewer) Log(d *pb.LogData) error {
 	defer v.mu.Unlock()
 	if v.spoolLink == "" && v.linkErr == nil && len(d.Data) > 0 {
 		v.spoolLink, v.linkErr = v.demo.linkSpoolFile()
+		close(v.logging)
 	}
 	if len(d.Data) > 0 {
 		v.arrived = append(v.arrived, time.Now())
