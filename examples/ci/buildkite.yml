@@ -1,6 +1,7 @@
 # .buildkite/pipeline.yml: builds each commit with weir. Buildkite passes $$ to the shell as $.
 steps:
   - label: Build on weir
+    artifact_paths: out/reports/**/*
     retry:
       automatic:
         - exit_status: -1 # the agent was lost; the next one follows the same build
@@ -17,4 +18,5 @@ steps:
       echo "$$commit" | grep -Eqx '[0-9a-f]{40,64}' || commit=$$(git rev-parse HEAD)
       # exec, so that the agent waits for weir to cancel the build.
       exec "./weir_$${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --ci-step "$$BUILDKITE_STEP_ID" --pool "$$WEIR_POOL" \
-        --repo "$$BUILDKITE_REPO" --commit "$$commit" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" -- make test
+        --repo "$$BUILDKITE_REPO" --commit "$$commit" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" \
+        --cache '~/.cache' --artifact reports --download out -- make test

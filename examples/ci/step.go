@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -78,6 +79,18 @@ const (
 	lasting   = `sh -c 'echo lasts long; sleep 100'`
 	bothSides = `ls base head` // succeeds only in a merge of the pull request
 )
+
+// checkReports checks that a build has its cache, and that its reports are downloaded although it fails.
+func (s step) checkReports() error {
+	build := `sh -c 'mkdir reports; echo ` + s.name + ` >reports/result; exit 3'`
+	if err := s.check(try{build: build, code: 1, words: []string{"Cache ~/.cache: "}}); err != nil {
+		return err
+	}
+	if text, err := os.ReadFile(filepath.Join(s.dir, "out", "reports", "result")); err != nil || string(text) != s.name+"\n" {
+		return fmt.Errorf("%s has downloaded the report %q: %v", s.name, text, err)
+	}
+	return nil
+}
 
 // checkRetries fails, loses and cancels the step, and retries it each time. variables returns those
 // that differ between the tries. failure lists what the log of a failed build must have.

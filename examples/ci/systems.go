@@ -38,6 +38,7 @@ func github(s step, r *repository) error {
 	}
 	return errors.Join(
 		s.with("GITHUB_SHA="+r.serverMerge).check(try{build: bothSides, words: []string{"::group::weir job", "::stop-commands::"}}),
+		s.checkReports(),
 		s.checkRetries(func(n int) []string { return []string{fmt.Sprint("GITHUB_RUN_ATTEMPT=", n+1)} }, "\n::error title=weir job "),
 	)
 }
@@ -59,7 +60,10 @@ func gitlab(s step, r *repository) error {
 	s = s.with("GITLAB_CI=true", "CI_PROJECT_URL="+r.server.URL+"/team/app", "CI_PROJECT_PATH=team/app", "CI_PIPELINE_ID=7", "CI_JOB_NAME=build: [linux, 2]",
 		"CI_COMMIT_SHA="+r.base, "WEIR_CAPABILITY="+os.Getenv("WEIR_CAPABILITY"))
 	s.name, s.shell, s.script = "gitlab.yml", "sh", strings.Join(f.Build.Script, "\n")
-	return s.checkRetries(func(n int) []string { return []string{fmt.Sprint("CI_JOB_ID=", 100+n)} }, "section_start:")
+	return errors.Join(
+		s.checkReports(),
+		s.checkRetries(func(n int) []string { return []string{fmt.Sprint("CI_JOB_ID=", 100+n)} }, "section_start:"),
+	)
 }
 
 func buildkite(s step, r *repository) error {
@@ -81,6 +85,7 @@ func buildkite(s step, r *repository) error {
 		return fmt.Errorf("buildkite: the annotation is %q, %v", text, err)
 	}
 	return errors.Join(
+		s.checkReports(),
 		s.with("BUILDKITE_COMMIT=HEAD").check(try{build: "ls base"}),
 		s.with("BUILDKITE_COMMIT="+r.head).check(try{build: "ls head"}),
 		checkSSHAddress(s, "BUILDKITE_REPO", "buildkite"),
@@ -102,6 +107,7 @@ func jenkins(s step, r *repository) error {
 	}
 	s.script = stages[1][1]
 	return errors.Join(
+		s.checkReports(),
 		s.checkRetries(func(int) []string { return nil }),
 		s.with("GIT_COMMIT="+r.agentMerge).check(try{build: bothSides}),
 		s.with("GIT_COMMIT="+r.serverMerge).check(try{build: "git rev-parse HEAD", words: []string{"\n" + r.serverMerge + "\n"}}),
