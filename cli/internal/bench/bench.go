@@ -48,6 +48,7 @@ var sections = []section{
 	{"failover", "time to recover when the leader is killed or hands over", (*bench).measureFailover},
 	{"worker", "real workers that run /bin/true", (*bench).measureWorkers},
 	{"checkout", "jobs in a large git repository", (*bench).measureCheckouts},
+	{"files", "caches, uploads and artifacts", (*bench).measureFiles},
 	{"idle", "memory and processor time of an idle node", (*bench).measureIdle},
 	{"logs", "throughput of build logs", (*bench).measureLogs},
 	{"queue", "a queue of a million jobs", (*bench).measureQueue},

@@ -128,16 +128,21 @@ func cpuTime(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * 10 * time.Millisecond, nil
 }
 
-func residentMB(pid int) (float64, error) {
+func residentMB(pid int) (float64, error) { return readStatusMB(pid, "VmRSS") }
+
+// peakResidentMB returns the most resident memory that a process has had.
+func peakResidentMB(pid int) (float64, error) { return readStatusMB(pid, "VmHWM") }
+
+func readStatusMB(pid int, field string) (float64, error) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, err
 	}
 	for line := range strings.Lines(string(raw)) {
-		if f := strings.Fields(line); len(f) == 3 && f[0] == "VmRSS:" {
+		if f := strings.Fields(line); len(f) == 3 && f[0] == field+":" {
 			kb, err := strconv.ParseFloat(f[1], 64)
 			return kb / 1024, err
 		}
 	}
-	return 0, fmt.Errorf("read /proc/%d/status: no VmRSS", pid)
+	return 0, fmt.Errorf("read /proc/%d/status: no %s", pid, field)
 }
