@@ -207,29 +207,30 @@ func (s *cacheStore) removeIdle(matches func(*cacheCopy) bool) (removed []*cache
 // takeCopy returns the best idle copy of a cache, or nil. The caller must put it back or discard it.
 func (s *cacheStore) takeCopy(key cacheKey, uid int) *cacheCopy {
 	s.discardCopies(s.removeIdle(func(c *cacheCopy) bool { return key.voids(c.Key) || c.Key == key && c.UID != uid })...)
-	isFirst := true
-	for _, idle := range s.removeIdle(func(c *cacheCopy) bool {
-		matches := isFirst && c.Key == key
-		isFirst = isFirst && !matches
-		return matches
-	}) {
-		// The tree gets a new path, at which readers that are still stopping do not find it.
-		c, err := s.newCopy(key, uid)
-		if err == nil {
-			c.Filled = idle.Filled
-			if err = moveTree(idle, c); err != nil {
-				s.discardCopies(c)
-			}
+	var idle *cacheCopy
+	s.removeIdle(func(c *cacheCopy) bool {
+		if idle == nil && c.Key == key {
+			idle = c
 		}
-		s.forgetCopy(idle)
-		if err = errors.Join(err, owndir.RemoveAll(idle.dir)); err != nil {
-			s.log.Warn("could not take a cache from its directory", "dir", idle.dir, "error", err)
-		}
-		if c != nil && isDir(c.treeDir()) {
-			return c
+		return c == idle
+	})
+	if idle == nil {
+		return nil
+	}
+	// The tree gets a new path, at which readers that are still stopping do not find it.
+	c, err := s.newCopy(key, uid)
+	if err == nil {
+		c.Filled = idle.Filled
+		if err = moveTree(idle, c); err != nil {
+			s.discardCopies(c)
 		}
 	}
-	return nil
+	s.discardCopies(idle)
+	if err != nil {
+		s.log.Warn("dropped a cache that could not be taken from its directory", "dir", idle.dir, "error", err)
+		return nil
+	}
+	return c
 }
 
 func moveTree(from, to *cacheCopy) error {

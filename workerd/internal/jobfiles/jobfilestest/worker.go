@@ -30,6 +30,7 @@ type Worker struct {
 	Scope     string
 	Files     *pb.GrantFiles // Run fills in the source and the inputs
 	TimeLimit time.Duration
+	Secrets   map[string][]byte
 
 	t       testing.TB
 	cluster *Cluster
@@ -75,7 +76,7 @@ func (w *Worker) RunUntil(spec *pb.JobSpec, line string, then func(stop context.
 	check(w.t, err)
 	log := &watchedLog{line: line, then: func() { then(stop) }}
 	r := Result{Job: grant.Proof.Job, t: w.t}
-	task := executor.Task{Lease: 1<<32 + r.Job, Job: "7", Attempt: 1, Pool: "p", Spec: spec, Files: files, CacheScope: w.Scope, TimeLimit: w.TimeLimit}
+	task := executor.Task{Lease: 1<<32 + r.Job, Job: "7", Attempt: 1, Pool: "p", Spec: spec, Files: files, CacheScope: w.Scope, TimeLimit: w.TimeLimit, Secrets: w.Secrets}
 	r.Outcome, r.Err = w.exec.Run(ctx, task, log)
 	files.Finish(r.GetKind() == Succeeded)
 	for tick := time.Tick(time.Millisecond); w.CountSaves() > 0; {

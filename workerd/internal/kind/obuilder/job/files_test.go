@@ -60,6 +60,12 @@ func TestFilesInAndOut(t *testing.T) {
 	copies.Inputs = []uint64{first}
 	w.Run(copies).Want(files.Succeeded, "out=1")
 
+	w.Secrets = map[string][]byte{"token": []byte("hunter2")}
+	const usesSecret = `(workdir /s) (run (secrets (token (target /s/token))) (shell "ln -s token link; mkfifo $(cat token); false"))`
+	if r := w.Run(specWithSteps(usesSecret, "*")).Want(files.Failed, "link->token token=", `skipped "***"`); strings.Contains(r.Log+r.Message, "hunter2") {
+		t.Errorf("the secret is shown: %v\n%s", r.Outcome, r.Log)
+	}
+
 	for w.TimeLimit = time.Second; ; w.TimeLimit *= 2 { // until the step is fast enough
 		if r := w.Run(specWithSteps(`(run (shell "echo late > out; echo ready; sleep 1000"))`, "out")); strings.Contains(r.Log, "\nready\n") {
 			r.Want(files.TimedOut, "out=late")
