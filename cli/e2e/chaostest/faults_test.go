@@ -50,9 +50,9 @@ var faults = []fault{
 	{"a node loses packets", func(s injection) { s.dropPackets(s.node.Name, lossy, s.holdFault, allHosts...) }},
 	{"a node's link flaps", injection.flapLink},
 	{"a node's disk is full", injection.fillDisk},
-	{"wipe a node", func(s injection) { s.waitForLogCopies(); s.wipeNode() }},
+	{"wipe a node", func(s injection) { s.waitUntilNodeMayStop(); s.wipeNode() }},
 	{"remove a node and add it again", func(s injection) {
-		s.waitForLogCopies()
+		s.waitUntilNodeMayStop()
 		s.runWeirUntilDone("raft remove --force "+s.node.Name, "shows the members")
 		s.wipeNode()
 	}},
@@ -154,17 +154,8 @@ func (s injection) flapLink() {
 	}
 }
 
-// waitForLogCopies waits until no node warns about logs, as the manual requires before replacing a node.
-func (w *world) waitForLogCopies() {
-	w.waitFor(func() error {
-		for _, n := range w.Nodes {
-			if warning := w.status(n).Warning; strings.Contains(warning, "logs") {
-				return fmt.Errorf("%s warns: %s", n.Name, warning)
-			}
-		}
-		return nil
-	})
-}
+// waitUntilNodeMayStop asks the cluster, as the manual requires before replacing a node.
+func (s injection) waitUntilNodeMayStop() { s.runWeirUntilDone("raft may-stop " + s.node.Name) }
 
 func (s injection) wipeNode() {
 	s.node.Process.Kill()

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/proto/client"
@@ -44,6 +45,10 @@ func expectedLog(job uint64, worker string) string {
 	return log.String() + "Job succeeded\n"
 }
 
+func isExpectedLog(log string, job uint64, worker string) bool {
+	return linesAboutFiles.ReplaceAllString(log, "") == expectedLog(job, worker)
+}
+
 // load runs clients that submit, follow, cancel and read jobs, and records every response.
 type load struct {
 	*world
@@ -53,10 +58,14 @@ type load struct {
 	submitting    sync.RWMutex // a restore locks it to pause the submitters
 	finishedCount int          // how many of the first jobs are known to have finished
 
+	storesFiles       atomic.Bool // all nodes have been upgraded
+	lastWithArtifacts atomic.Pointer[pb.Job]
+
 	mu       sync.Mutex
 	jobs     []uint64 // acknowledged
 	calls    map[uint64][]call
 	followed map[uint64]followResult
+	files    map[uint64]*jobFiles // nil: the job has none
 }
 
 // followResult is a job's result as its submitter saw it.
@@ -68,7 +77,8 @@ type followResult struct {
 
 func (w *world) startLoad() *load {
 	running, stop := context.WithCancel(w.t.Context())
-	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followResult{}}
+	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followResult{}, files: map[uint64]*jobFiles{}}
+	l.storesFiles.Store(isShortRun())
 	for i := range submitters {
 		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
 		l.clients.Go(func() {
@@ -114,8 +124,12 @@ func (l *load) submitRequest(seconds float64, key string) *pb.SubmitRequest {
 }
 
 func (l *load) submit(cl *client.Client, seconds float64, key string) (job uint64, ok bool) {
+	return l.sendSubmit(cl, l.submitRequest(seconds, key))
+}
+
+func (l *load) sendSubmit(cl *client.Client, req *pb.SubmitRequest) (job uint64, ok bool) {
 	called := time.Now()
-	r, err := cl.Submit(l.t.Context(), l.submitRequest(seconds, key))
+	r, err := cl.Submit(l.t.Context(), req)
 	if err != nil {
 		l.fail("a submit failed: %v", err)
 		return 0, false
@@ -139,10 +153,19 @@ func (l *load) runBuild(cl *client.Client, r *rand.Rand, keyed bool) {
 	if keyed {
 		key = "deploy"
 	}
-	id, ok := l.submit(cl, 4*r.Float64(), key)
+	req := l.submitRequest(4*r.Float64(), key)
+	files, err := l.addFiles(cl, req, r)
+	if err != nil {
+		l.fail("an upload failed: %v", err)
+		return
+	}
+	id, ok := l.sendSubmit(cl, req)
 	if !ok {
 		return
 	}
+	l.mu.Lock()
+	l.files[id] = files
+	l.mu.Unlock()
 	if r.IntN(6) == 0 {
 		l.cancel(cl, id)
 	}
@@ -163,7 +186,10 @@ func (l *load) follow(cl *client.Client, id uint64) {
 	defer l.mu.Unlock()
 	last := lastAttempt(j)
 	log := logs[last.GetNumber()]
-	l.followed[id] = followResult{j, log == expectedLog(id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker)}
+	l.followed[id] = followResult{j, isExpectedLog(log, id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker)}
+	if j.Artifacts != nil {
+		l.lastWithArtifacts.Store(j)
+	}
 }
 
 func lastAttempt(j *pb.Job) *pb.Attempt {

@@ -138,5 +138,6 @@ func TestChaos(t *testing.T) {
 		}
 		w.waitUntilHealthy()
 		v.healed++
+		l.storesFiles.Store(v.healed >= len(first))
 	}
 }

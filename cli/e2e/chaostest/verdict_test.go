@@ -25,6 +25,7 @@ const (
 	logIncomplete = "logs incomplete"
 	logOpen       = "logs that never end"
 	logAbandoned  = "logs given up during an outage"
+	artifactsLost = "acknowledged artifacts lost or different"
 	notLinear     = "histories not linearizable"
 	wrongTime     = "jobs with the time of a wrong clock"
 )
@@ -38,6 +39,8 @@ type verdict struct {
 	outage      time.Duration
 	outageAfter string
 	counts      map[string]int
+
+	artifactsCompared int // jobs
 }
 
 func (v *verdict) recordViolation(promise, format string, args ...any) {
@@ -63,13 +66,15 @@ func (v *verdict) checkAll() {
 		v.checkLogsComplete(j, deadline)
 		v.checkAttempts(j, leases)
 		v.checkSubmitTime(j)
+		v.checkArtifacts(j)
 		v.checkOutcome(j, account[buildRecord{j.Id, lastAttempt(j).GetNumber(), "ends"}])
 	}
 	row := func(name string, value any) { fmt.Printf("%-46s %v\n", name, value) }
 	row("faults", v.faults)
 	row("faults not healed", v.faults-v.healed)
 	row("jobs acknowledged", len(v.load.jobs))
-	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, notLinear, wrongTime} {
+	row("jobs whose artifacts were compared", v.artifactsCompared)
+	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, notLinear, wrongTime} {
 		row(promise, v.counts[promise])
 	}
 	row("other failures", v.w.failures.Load())
@@ -180,7 +185,7 @@ func (v *verdict) checkLog(j *pb.Job) {
 	defer cancel()
 	logs := follower{}
 	err := v.w.admin.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: true}, logs.Log)
-	if err != nil || logs[a.Number] != expectedLog(j.Id, a.Worker) {
+	if err != nil || !isExpectedLog(logs[a.Number], j.Id, a.Worker) {
 		v.recordViolation(logIncomplete, "job %d has %d bytes, %v: %v", j.Id, len(logs[a.Number]), err, a)
 	}
 }

@@ -81,7 +81,9 @@ func startWorld(t *testing.T) *world {
 		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), hostCommand(n)
 		w.mountTmpfs(filepath.Join(dir, n, "data"))
 	}
-	if !isShortRun() {
+	if isShortRun() {
+		c.Flags = append(c.Flags, "--files-budget", "1GiB") // the default would shrink with a tmpfs, as no real disk does
+	} else {
 		w.prepareMoreFaults(&c)
 	}
 	w.Cluster, err = local.Start(t.Context(), c)
