@@ -125,6 +125,7 @@ func TestFilesInABucket(t *testing.T) {
 
 	c.must(os.WriteFile(objectPath(c, b, 1), make([]byte, 100), 0o600))
 	c.checkRefused("a damaged object", errorOf(c.getPiece(c.ci, n1, b.ref(1, nil))), reason.Expired, "damaged")
+	c.awaitContent(objectPath(c, b, 1), make([]byte, 100)) // nobody could upload artifacts again
 	if strings.Contains(c.Log(), "X-Amz-") {
 		t.Error("the nodes' log has a signed URL")
 	}

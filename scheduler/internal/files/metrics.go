@@ -30,6 +30,6 @@ func newMetrics(reg prometheus.Registerer, s *Service) *metrics {
 	return &metrics{
 		received: counter("received_bytes_total", "Bytes of pieces that this node has received from clients, workers and other nodes."),
 		sent:     counter("sent_bytes_total", "Bytes of pieces that this node has sent to clients, workers and other nodes."),
-		damaged:  counter("damaged_total", "Stored pieces that did not match their digest, and were dropped."),
+		damaged:  counter("damaged_total", "Stored pieces that did not match their digest."),
 	}
 }

@@ -59,8 +59,8 @@ func (s *Service) bucketRefusal(err error) error {
 	return refusal(reason.Busy, "node %s cannot use the bucket for files: %v", s.Name, err)
 }
 
-// fetchFromBucket gets a piece for a reader that cannot reach the bucket. It removes a damaged object,
-// so that the piece can be uploaded again.
+// fetchFromBucket gets a piece for a reader that cannot reach the bucket. It removes the damaged object
+// of a source, so that it can be uploaded again. Other objects stay: the next read may succeed.
 func (s *Service) fetchFromBucket(ctx context.Context, p pieceID) (*spool, error) {
 	download := func(w io.Writer) error { return s.bucket.downloadPiece(ctx, p, w) }
 	sp, err := s.spoolPiece(ctx, p, false, download)
@@ -78,7 +78,10 @@ func (s *Service) fetchFromBucket(ctx context.Context, p pieceID) (*spool, error
 		return nil, lostPiece(p, "it is not in the --files-bucket of node "+s.Name)
 	case errors.Is(err, errDamaged):
 		s.metrics.damaged.Inc()
-		s.Logger.Warn("removing a damaged object from the bucket", "object", s.bucket.key(p), "error", errors.Join(err, s.bucket.removeObject(ctx, p.bundle.Id, p.number)))
+		if p.bundle.Kind == sourceKind {
+			err = errors.Join(err, s.bucket.removeObject(ctx, p.bundle.Id, p.number))
+		}
+		s.Logger.Warn("the bucket has sent a damaged object", "object", s.bucket.key(p), "error", err)
 		return nil, refusal(reason.Expired, "read %v: its object in the bucket is damaged; %s", p, adviseOnLoss(p.bundle))
 	}
 	return sp, s.bucketRefusal(err)
