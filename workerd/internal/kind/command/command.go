@@ -67,8 +67,9 @@ type Executor struct {
 	log     hclog.Logger
 	account string // name of the user that runs jobs
 
-	paths         Paths
-	engineSockets []string
+	paths               Paths
+	engineSockets       []string
+	canLinkForeignFiles bool // see findLinkHazard
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -104,6 +105,9 @@ func New(c Config) (*Executor, error) {
 	}
 	if e.log == nil {
 		e.log = hclog.NewNullLogger()
+	}
+	if e.canLinkForeignFiles = findLinkHazard(c, "/proc/sys/fs/protected_hardlinks"); e.canLinkForeignFiles {
+		e.log.Warn("this worker gets no jobs with --artifact or --cache, since they could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1")
 	}
 	if e.limiter, err = openLimiter(work, c.Limits, e.log); err != nil {
 		return nil, err
@@ -206,7 +210,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	if err == nil || ctx.Err() != nil {
 		a.task.CollectArtifacts(tree) // first, since they may be in a cache
 	}
-	caches.Close(outcome, out)
+	executor.CloseCaches(caches, outcome, out)
 	return outcome, err
 }
 

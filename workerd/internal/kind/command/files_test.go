@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -212,5 +213,19 @@ func TestCachesInTheCheckout(t *testing.T) {
 	}
 	for _, bad := range []string{"/var/cache", "~/../checkout", "../home", ".", ".git/lfs"} {
 		w.Run(withCaches("true", bad)).Want(files.Failed, "", "--cache \""+bad)
+	}
+}
+
+func TestNoFilesWhereJobsCanLinkForeignOnes(t *testing.T) {
+	_, e, _ := newFilesWorker(t, new(files.Cluster))
+	sysctl := filepath.Join(t.TempDir(), "protected_hardlinks")
+	for value, want := range map[string]jobkind.Features{"0\n": 0, "1\n": jobkind.Artifacts | jobkind.Caches} {
+		if err := os.WriteFile(sysctl, []byte(value), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		e.canLinkForeignFiles = findLinkHazard(Config{JobUser: &supervise.User{UID: nobody}, Runner: e.runner}, sysctl)
+		if got := e.Features() & (jobkind.Artifacts | jobkind.Caches); got != want {
+			t.Errorf("with %q: got %v, want %v", value, got, want)
+		}
 	}
 }

@@ -57,10 +57,14 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 
 // Features implements executor.Partial.
 func (e *Executor) Features() jobkind.Features {
+	features := jobkind.AllFeatures
 	if e.limiter.unavailable != nil || e.limiter.partial != nil {
-		return jobkind.AllFeatures &^ jobkind.Limits
+		features &^= jobkind.Limits
 	}
-	return jobkind.AllFeatures
+	if e.canLinkForeignFiles {
+		features &^= jobkind.Artifacts | jobkind.Caches
+	}
+	return features
 }
 
 func (f *limiter) probeCgroups(workDir string) error {

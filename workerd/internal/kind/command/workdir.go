@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -65,6 +66,13 @@ func (a *attempt) chownToJobUser() error {
 		return fmt.Errorf("hand work directory to job user %q: %w", a.user.Name, err)
 	}
 	return nil
+}
+
+// findLinkHazard reports whether a job can make a hard link to a file that only the worker may read, which
+// the worker would then pack. In a mount namespace, a job's directory is a mount that no link crosses.
+func findLinkHazard(c Config, sysctl string) bool {
+	protected, _ := os.ReadFile(sysctl) // a system that hides it is assumed to protect links
+	return c.JobUser != nil && !c.Runner.Mode.HasNamespaces() && strings.TrimSpace(string(protected)) == "0"
 }
 
 // resolveWorkingDir returns the job's working directory. Neither ".." nor a symbolic link may lead out of

@@ -29,6 +29,11 @@ func TestFilesAndCaches(t *testing.T) {
 	w.RunUntil(job(count+"; echo ready; sleep 1000"), "ready", func(stop context.CancelCauseFunc) { stop(executor.ErrCancelled) }).Want(files.Cancelled, "")
 	w.Run(job(count)).Want(files.Succeeded, "out=2 2 2", "Cache ~/.cache: restored as job 1")
 
+	hungry := job(count + "; tail /dev/zero; exit 2")
+	hungry.Limits = &pb.Limits{MemoryBytes: 32 << 20}
+	w.Run(hungry).Want(files.Failed, "out=3 3 3", "memory limit")
+	w.Run(job(count)).Want(files.Succeeded, "out=3 3 3")
+
 	odd := job("true")
 	odd.Caches = []string{"/etc/passwd", "/bin/sh/x"}
 	if r := w.Run(odd).Want(files.Succeeded, ""); strings.Count(r.Log, "not used: the image has a file there") != 2 {

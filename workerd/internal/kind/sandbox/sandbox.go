@@ -174,7 +174,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 	if hasStarted {
 		t.CollectArtifacts(tree) // first, since they may be in a cache
 	}
-	caches.Close(outcome, out)
+	executor.CloseCaches(caches, outcome, out)
 	return outcome, err
 }
 
