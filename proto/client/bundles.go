@@ -43,7 +43,7 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		return nil, err
 	}
 	record, missing := begun.GetBundle(), begun.GetMissing()
-	if record.GetCommitted() {
+	if record.GetCommitted() && len(missing) == 0 { // a committed source may have lost pieces
 		return record, nil
 	}
 	for range maxUploadRounds {

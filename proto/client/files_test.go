@@ -92,3 +92,25 @@ func TestFilesNeedTheirFeatureLevel(t *testing.T) {
 		}
 	}
 }
+
+// A restored snapshot lists uploads whose pieces are gone, and the nodes advise uploading them again.
+func TestUploadDirSendsLostPiecesAgain(t *testing.T) {
+	t.Setenv("XDG_CACHE_HOME", t.TempDir())
+	dir := t.TempDir()
+	writeRandomFile(t, filepath.Join(dir, "file"), 100)
+	c := clustertest.Start(t, clustertest.Options{Nodes: 1})
+	c.NewPool("linux", &pb.PoolConfig{})
+	weir := c.Client(c.NewClient("ci", "linux")).RetryFor(clustertest.Timeout)
+	for _, when := range []string{"first", "second"} {
+		if err := weir.UploadDir(t.Context(), &pb.SubmitRequest{Pool: "linux", Spec: &pb.JobSpec{}}, dir, client.UploadOptions{}); err != nil {
+			t.Fatal(err)
+		}
+		pieces, err := filepath.Glob(filepath.Join(c.Nodes[0].DataDir(), "files", "*", "*.0"))
+		if err != nil || len(pieces) != 1 {
+			t.Fatalf("after the %s upload, the node has the first pieces %v: %v", when, pieces, err)
+		}
+		if err := os.Remove(pieces[0]); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
