@@ -109,7 +109,9 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		for _, note := range shortenNotes(c.artifacts.Notes, maxLoggedNotes) {
 			c.writeLine("Artifacts: " + note)
 		}
-		notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
+		if o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED { // otherwise they would read as the cause of the failure
+			notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
+		}
 		c.err = c.artifacts.Upload(ctx, c)
 		c.isStored = c.err == nil
 	case c.err == nil && ctx.Err() == nil:

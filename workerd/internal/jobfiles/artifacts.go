@@ -10,7 +10,9 @@ import (
 	"io/fs"
 	"maps"
 	"os"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/internal/retry"
@@ -69,7 +71,7 @@ func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
 		root, err := openRoot(from.Root, group.dir)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
 			x.Notes = append(x.Notes, fmt.Sprintf("the working directory is gone (%v)", err))
-			x.noteUnmatched(group, slices.Sorted(maps.Keys(group.asGiven)))
+			x.noteUnmatched(nil, group, slices.Sorted(maps.Keys(group.asGiven)))
 			continue
 		}
 		if err != nil {
@@ -80,7 +82,7 @@ func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
 		if err != nil {
 			return err
 		}
-		x.noteUnmatched(group, selection.Unmatched)
+		x.noteUnmatched(root, group, selection.Unmatched)
 		for _, s := range selection.Skipped {
 			x.Notes = append(x.Notes, s.String())
 		}
@@ -97,10 +99,23 @@ func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
 	return x.packTogether(ctx, parts)
 }
 
-func (x *Artifacts) noteUnmatched(group *patternGroup, patterns []string) {
+// noteUnmatched reports patterns that match nothing in root, which may be nil.
+func (x *Artifacts) noteUnmatched(root *os.Root, group *patternGroup, patterns []string) {
 	for _, p := range patterns {
-		x.Notes = append(x.Notes, fmt.Sprintf("--artifact %q matched nothing", group.asGiven[p]))
+		x.Notes = append(x.Notes, fmt.Sprintf("--artifact %q matched nothing%s", group.asGiven[p], explainLink(root, p)))
 	}
+}
+
+// explainLink names the link that a pattern leads through, if there is one.
+func explainLink(root *os.Root, pattern string) string {
+	names := strings.Split(path.Clean(pattern), "/")
+	for i := 1; root != nil && i < len(names); i++ {
+		dir := path.Join(names[:i]...)
+		if target, err := root.Readlink(dir); err == nil {
+			return fmt.Sprintf(": %q is a link to %q, and patterns follow no links; use the real path", dir, target)
+		}
+	}
+	return ""
 }
 
 func (x *Artifacts) packSelection(ctx context.Context, s selected) (err error) {
@@ -190,6 +205,9 @@ func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case why == reason.Full || why == reason.Invalid:
+			if rest, ok := strings.CutPrefix(client.Message(err), "store "); ok {
+				return newFailure("could not store %s", rest)
+			}
 			return newFailure("the artifacts were not stored: %s", client.Message(err))
 		case !isOutage(err):
 			if faults++; faults == maxUploadFaults || client.Refused(err) && why != reason.Expired {

@@ -12,6 +12,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/weirbuild/weir/internal/owndir"
@@ -70,7 +71,7 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 			c.Close(nil, io.Discard)
 			return nil, fmt.Errorf("prepare the cache %s: %w", p.text, err)
 		}
-		writeLine(log, "Cache %s: %s", p.text, origin)
+		writeLine(log, "Cache %s: %s%s", p.text, origin, a.manager.saver.describeRefusal(a.ownKey(p.name)))
 	}
 	return c, nil
 }
@@ -182,8 +183,8 @@ func (a *Attempt) obtainCopy(ctx context.Context, name string, owner *bundle.Own
 	m, key := a.manager, a.ownKey(name)
 	m.saver.awaitOverdueSave(ctx, key)
 	if c := m.store.takeCopy(key, uid); c != nil {
-		m.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
-		return c, "kept on this worker", nil
+		c, origin := a.refreshCopy(ctx, c, owner)
+		return c, origin, nil
 	}
 	isBusy := m.store.hasCache(key.id())
 	c, err := m.store.newCopy(key, uid)
@@ -195,7 +196,7 @@ func (a *Attempt) obtainCopy(ctx context.Context, name string, owner *bundle.Own
 		return nil, "", err
 	}
 	readable := a.readKey(name)
-	origin, err := a.fillCache(ctx, cacheFill{name: name, dir: c.treeDir(), owner: owner, isShared: a.sharesCaches(),
+	origin, err := a.fillCache(ctx, cacheFill{name: name, dir: c.treeDir(), owner: owner, isShared: a.sharesCaches(), filled: &c.Filled,
 		readable: func(ctx context.Context, read readFunc) error {
 			return m.store.readCopy(ctx, func(other *cacheCopy) bool { return other.Key == readable && other.UID == uid }, read)
 		}})
@@ -234,6 +235,13 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 			own.Filled = a.grant.Proof.GetLease()
 		}
 		err := c.takeBack(open)
+		isSaved := err == nil && succeeded && a.sharesCaches()
+		if isSaved {
+			if over := a.checkLimits(own.treeDir()); over != nil {
+				isSaved = false
+				writeLine(log, "\nCache %s: kept on this worker, but not saved for others: its files %s", open.text, strings.TrimPrefix(over.Error(), "they "))
+			}
+		}
 		if err == nil {
 			err = store.putCopy(own)
 		}
@@ -245,13 +253,27 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		a.mu.Lock()
 		a.leftCache = own.Key.id()
 		a.mu.Unlock()
-		if a.sharesCaches() {
+		if isSaved {
 			a.planSave(open.name, func(ctx context.Context, read readFunc) error {
 				return store.readCopy(ctx, func(other *cacheCopy) bool { return other == own }, read)
 			})
 		}
 	}
 	c.open = nil
+}
+
+// checkLimits returns an error if a directory is over the pool's limits. Other faults are left to the saver.
+func (a *Attempt) checkLimits(dir string) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return nil
+	}
+	defer root.Close()
+	_, err = bundle.All(root, a.limits())
+	if _, isOver := errors.AsType[*bundle.LimitError](err); !isOver {
+		return nil
+	}
+	return a.explainLimit(err)
 }
 
 // takeBack moves the directory that is now at a cache's path into its copy.

@@ -64,7 +64,7 @@ func (k cacheKey) voids(old cacheKey) bool {
 type copyRecord struct {
 	Key      cacheKey  `json:"key"`
 	UID      int       `json:"uid"`    // of the jobs that use it
-	Filled   uint64    `json:"filled"` // the lease of the last successful job that used it
+	Filled   uint64    `json:"filled"` // the lease of the last successful job that used it, here or before it was saved
 	Used     time.Time `json:"used"`
 	Unsynced string    `json:"unsynced_in_boot,omitempty"` // the boot id, until its files are on disk
 }
@@ -220,7 +220,7 @@ func (s *cacheStore) takeCopy(key cacheKey, uid int) *cacheCopy {
 	// The tree gets a new path, at which readers that are still stopping do not find it.
 	c, err := s.newCopy(key, uid)
 	if err == nil {
-		c.Filled = idle.Filled
+		c.Filled, c.Used = idle.Filled, idle.Used
 		if err = moveTree(idle, c); err != nil {
 			s.discardCopies(c)
 		}

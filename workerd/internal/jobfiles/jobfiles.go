@@ -99,6 +99,7 @@ type Attempt struct {
 	saves         []*saveRequest // for Finish
 	leftCache     string
 	isUnreachable bool // a saved cache could not be looked up, so the others are not tried
+	isSlow        bool // likewise for caches that this worker has
 }
 
 // Begin begins an attempt. Finish ends it.

@@ -23,6 +23,8 @@ import (
 const (
 	// lookupTimeout is how long a job waits to learn whether a cache was saved.
 	lookupTimeout = 10 * time.Second
+	// warmLookupTimeout is the same for a job that has a copy already.
+	warmLookupTimeout = 2 * time.Second
 	// restoreStallTimeout is how long a job waits for the next bytes of a saved cache.
 	restoreStallTimeout = 30 * time.Second
 )
@@ -62,6 +64,7 @@ type cacheFill struct {
 	owner    *bundle.Owner
 	isShared bool     // the cluster may have a saved one
 	readable Snapshot // this worker's copy in the read scope
+	filled   *uint64  // gets the lease that saved what was restored; may be nil
 }
 
 // fillCache fills a cache from the first source that works, and says which. Without one, the directory is
@@ -98,6 +101,66 @@ func (a *Attempt) fillCache(ctx context.Context, f cacheFill) (origin string, er
 		}
 	}
 	return origin, nil
+}
+
+// lookUpBriefly returns the record of the newest saved version of a cache that this worker has too, or nil.
+func (a *Attempt) lookUpBriefly(ctx context.Context, key cacheKey) (record *pb.Bundle) {
+	a.mu.Lock()
+	isHopeless := a.isUnreachable || a.isSlow
+	a.mu.Unlock()
+	if isHopeless {
+		return nil
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, warmLookupTimeout, errUnreachable)
+	defer cancel()
+	err := a.manager.withCluster(warmLookupTimeout, func(cluster Cluster) (err error) {
+		_, record, err = a.findSaved(ctx, cluster, key)
+		return err
+	})
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.isSlow = isOutage(err) || errors.Is(err, errUnreachable)
+	return record
+}
+
+// refreshCopy returns the copy that a job has taken or, in its place, a newer one from the cluster. A large
+// one is not worth the download while the copy is recent.
+func (a *Attempt) refreshCopy(ctx context.Context, old *cacheCopy, owner *bundle.Owner) (c *cacheCopy, origin string) {
+	m, origin := a.manager, "kept on this worker"
+	var saved *pb.Bundle
+	if a.sharesCaches() {
+		saved = a.lookUpBriefly(ctx, old.Key)
+	}
+	if saved.GetLease() > old.Filled {
+		if saved.GetManifest().GetBytes() <= smallCacheBytes || time.Since(old.Used) > resaveInterval {
+			if c, how, err := a.restoreInPlaceOf(ctx, old, owner); err == nil {
+				m.metrics.cacheStarts.WithLabelValues(fromCluster).Inc()
+				return c, how + ", which is newer than this worker's"
+			}
+		}
+		m.saver.recordRestored(old.Key, old.treeDir()) // so it replaces the newer one only if the job changes it
+		origin += fmt.Sprintf(", although job %d has saved a newer one", saved.GetJob())
+	}
+	m.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
+	return old, origin
+}
+
+// restoreInPlaceOf returns a copy of the saved cache. Unless it fails, it discards the old one.
+func (a *Attempt) restoreInPlaceOf(ctx context.Context, old *cacheCopy, owner *bundle.Owner) (c *cacheCopy, how string, err error) {
+	store := a.manager.store
+	if c, err = store.newCopy(old.Key, old.UID); err != nil {
+		return nil, "", err
+	}
+	if err = makeDir(c.treeDir(), owner); err == nil {
+		how, err = a.restoreSaved(ctx, old.Key, cacheFill{name: old.Key.Name, dir: c.treeDir(), owner: owner, filled: &c.Filled})
+	}
+	if err != nil {
+		store.discardCopies(c)
+		return nil, "", err
+	}
+	store.discardCopies(old)
+	a.manager.saver.recordRestored(c.Key, c.treeDir())
+	return c, how, nil
 }
 
 func removeEntries(dir string) error {
@@ -148,6 +211,9 @@ func (a *Attempt) restoreSaved(ctx context.Context, key cacheKey, f cacheFill) (
 			return err
 		}
 		countBytes(a.manager.metrics.downloaded, record)
+		if f.filled != nil && key == a.ownKey(f.name) {
+			*f.filled = record.GetLease()
+		}
 		how = fmt.Sprintf("restored as job %d saved it (%s)", record.GetJob(), bytesize.Rounded(record.GetManifest().GetBytes()))
 		return nil
 	})
@@ -170,6 +236,7 @@ func (a *Attempt) findSaved(ctx context.Context, cluster Cluster, key cacheKey) 
 	switch why := client.Reason(err); {
 	case why == reason.NotFound || why == reason.Expired:
 		err = errNotSaved
+		a.manager.saver.forgetVersion(key)
 	case err != nil && ctx.Err() != nil:
 		err = context.Cause(ctx)
 	}

@@ -5,6 +5,7 @@ package jobfiles
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"slices"
@@ -14,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 const (
@@ -58,10 +60,11 @@ type saver struct {
 	queue    []*saveRequest // the first is being saved
 	versions map[cacheKey]savedVersion
 	dueSince map[cacheKey]time.Time // while jobs keep the saver from reading the cache
+	refusals map[cacheKey]string    // for the log of the next job
 }
 
 func newSaver(m *Manager) *saver {
-	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[cacheKey]savedVersion{}, dueSince: map[cacheKey]time.Time{}}
+	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[cacheKey]savedVersion{}, dueSince: map[cacheKey]time.Time{}, refusals: map[cacheKey]string{}}
 }
 
 // planSave has a cache saved if the attempt succeeds.
@@ -176,6 +179,9 @@ func (s *saver) run(ctx context.Context) {
 		}
 		s.manager.metrics.cacheSaves.WithLabelValues(result).Inc()
 		s.mu.Lock()
+		if _, isOver := errors.AsType[*bundle.LimitError](err); isOver || client.Reason(err) == reason.Full {
+			s.refusals[r.key] = fmt.Sprintf("; after job %d it was not saved for other workers: %s", r.attempt.grant.Proof.GetJob(), client.Message(r.attempt.explainLimit(err)))
+		}
 		s.queue = s.queue[1:]
 		s.mu.Unlock()
 	}
@@ -197,7 +203,7 @@ func (s *saver) saveCache(ctx context.Context, r *saveRequest) (result string, e
 		if err != nil {
 			return err
 		}
-		if version = versionOf(all); all.Files() > 0 && s.needsSaving(ctx, r, version) {
+		if version = versionOf(all); all.Files() > 0 && s.needsSaving(r.key, version) {
 			file, packed, err = s.manager.packToScratch(ctx, selected{root, all})
 		}
 		return err
@@ -221,17 +227,26 @@ func (s *saver) saveCache(ctx context.Context, r *saveRequest) (result string, e
 	return saveDone, nil
 }
 
-// needsSaving reports whether a cache has changed enough, or the cluster has dropped it. Asking the
-// cluster keeps a cache from expiring while only this worker uses it.
-func (s *saver) needsSaving(ctx context.Context, r *saveRequest, now savedVersion) bool {
+// needsSaving reports whether a cache has changed enough, or the cluster may not have it.
+func (s *saver) needsSaving(key cacheKey, now savedVersion) bool {
 	s.mu.Lock()
-	old, isKnown := s.versions[r.key]
-	s.mu.Unlock()
-	if !isKnown || old.differsEnough(now) {
-		return true
-	}
-	return errors.Is(s.manager.withCluster(client.DefaultRetryFor, func(cluster Cluster) error {
-		_, _, err := r.attempt.findSaved(ctx, cluster, r.key)
-		return err
-	}), errNotSaved)
+	defer s.mu.Unlock()
+	old, isKnown := s.versions[key]
+	return !isKnown || old.differsEnough(now)
+}
+
+// forgetVersion notes that the cluster does not have a cache.
+func (s *saver) forgetVersion(key cacheKey) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.versions, key)
+}
+
+// describeRefusal returns, once, words for a job's log on why a cache was last not saved, or "".
+func (s *saver) describeRefusal(key cacheKey) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	why := s.refusals[key]
+	delete(s.refusals, key)
+	return why
 }

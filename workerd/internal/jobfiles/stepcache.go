@@ -43,7 +43,10 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 	}
 	if !isEmptyDir(c.Dir) {
 		a.manager.metrics.cacheStarts.WithLabelValues(fromWorker).Inc()
-		writeLine(log, "Cache %s: kept on this worker", c.Name)
+		if isShared {
+			a.lookUpBriefly(ctx, a.ownKey(name))
+		}
+		writeLine(log, "Cache %s: kept on this worker%s", c.Name, a.manager.saver.describeRefusal(a.ownKey(name)))
 		return nil
 	}
 	origin, err := a.fillCache(ctx, cacheFill{name: name, dir: c.Dir, owner: &c.Owner, isShared: isShared, readable: c.Snapshot(a.readKey(name).stepScope())})

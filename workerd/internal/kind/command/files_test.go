@@ -53,6 +53,8 @@ func TestArtifactsFollowTheOutcome(t *testing.T) {
 		t.Errorf("message %q", r.Message)
 	}
 	w.Run(withArtifacts("echo 1 > a; exit 3", "a")).Want(files.Failed, "a=1", "Job failed: the program exited with code 3\n")
+	w.Run(withArtifacts("exit 3", "a")).Want(files.Failed, "", "matched nothing\n", "Job failed: the program exited with code 3\n")
+	w.Run(withArtifacts("mkdir -p b/x; touch b/x/app; ln -s x b/l", "b/l/a*")).Want(files.Succeeded, "", `matched nothing: "b/l" is a link to "x"`)
 	w.Run(withArtifacts("true", "a")).Want(files.Succeeded, "", "No artifacts were stored\n")
 	w.Run(withArtifacts("cd ..; rm -r checkout; ln -s /etc checkout", "passwd")).Want(files.Succeeded, "", "the working directory is gone")
 	w.Run(withArtifacts("echo started", "/etc/passwd")).Want(files.Failed, "", "Building on w\nJob failed: --artifact")
@@ -228,4 +230,35 @@ func TestNoFilesWhereJobsCanLinkForeignOnes(t *testing.T) {
 			t.Errorf("with %q: got %v, want %v", value, got, want)
 		}
 	}
+}
+
+func TestNewerSavedCacheReplacesLocalCopy(t *testing.T) {
+	cluster := new(files.Cluster)
+	one, _, _ := newFilesWorker(t, cluster)
+	two, _, _ := newFilesWorker(t, cluster)
+	count := withCaches(countRuns, "~/go/mod")
+	one.Run(count)
+	two.Run(withCaches(countRuns+"; false", "~/go/mod")).Want(files.Failed, "", "runs 2")
+	two.Run(count).Want(files.Succeeded, "", "kept on this worker\n", "runs 3")
+	one.Run(count).Want(files.Succeeded, "", "restored as job 3", "newer than this worker's", "runs 4")
+
+	cluster.DamageAll()
+	saves := cluster.CountCaches()
+	two.Run(withCaches("echo has $(ls ~/go/mod | wc -l)", "~/go/mod")).Want(files.Succeeded, "", "although job 4 has saved a newer one", "has 3")
+	if cluster.CountCaches() != saves {
+		t.Error("an old copy that the job did not change was saved")
+	}
+}
+
+func TestLogSaysWhyCacheIsNotSaved(t *testing.T) {
+	cluster := new(files.Cluster)
+	w, _, _ := newFilesWorker(t, cluster)
+	fill := withCaches("echo 12345 > c/f; echo ready", "c")
+	w.Files.MaxUploadBytes = 4
+	w.Run(fill).Want(files.Succeeded, "", "Cache c: kept on this worker, but not saved for others: its files are over pool p's limit of 4 B")
+	w.Files.MaxUploadBytes = 0
+	w.RunUntil(fill, "ready", func(context.CancelCauseFunc) {
+		cluster.FailNext(files.NewRefusal(codes.ResourceExhausted, reason.Full, "raise --max-stored-per-client"))
+	})
+	w.Run(fill).Want(files.Succeeded, "", "after job 2 it was not saved for other workers: raise --max-stored-per-client\n")
 }
