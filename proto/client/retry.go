@@ -240,7 +240,7 @@ func retryNotice(err error) string {
 	case reason.Empty:
 		return "the node is empty and waits for its cluster; trying another"
 	case reason.Busy:
-		return "the cluster is busy: too many changes are waiting; trying again"
+		return "the cluster is busy; trying again"
 	}
 	return "the node went away; trying another"
 }

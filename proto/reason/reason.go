@@ -20,7 +20,7 @@ const (
 	Denied          = "denied"           // PermissionDenied: this kind of capability does not allow it
 	NoLeader        = "no_leader"        // Unavailable: the node knows no leader; nothing has changed
 	Empty           = "empty"            // Unavailable: the node has no data yet; nothing has changed, ask another node
-	Busy            = "busy"             // Unavailable: too many changes are waiting; nothing has changed, repeat the call later
+	Busy            = "busy"             // Unavailable: too many changes or transfers are waiting; nothing has changed, repeat the call later
 	Interrupted     = "interrupted"      // Unavailable: the worker's session has ended; it can reconnect at once
 	UnknownOutcome  = "unknown_outcome"  // Unavailable: it may or may not have happened; repeat it with the same request key
 	WrongCluster    = "wrong_cluster"    // FailedPrecondition: the caller belongs to another cluster
