@@ -73,7 +73,7 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 		root, err := to.open()
 		if err == nil {
 			defer root.Close()
-			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Progress: progress.reporter("downloading")})
+			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Skip: to.skip, Progress: progress.reporter("downloading")})
 		}
 		if err != nil {
 			return fmt.Errorf("download the artifacts of job %d to %s: %w", job, to, err)
@@ -101,11 +101,12 @@ type destination struct {
 	// within is set if the user has not named dir. Then dir is relative to this working tree, and
 	// must be reached without a link or a .git, because the repository's author controls both.
 	within string
+	skip   func(name string) (reason string) // as in bundle.UnpackOptions
 }
 
 func (d destination) String() string { return filepath.Join(d.within, d.dir) }
 
-// check finds, without changing anything, most reasons why open would fail.
+// check finds most reasons why a download would fail, and leaves nothing behind.
 func (d destination) check() error {
 	if d.within != "" {
 		root, err := d.openInTree(false)
@@ -124,6 +125,12 @@ func (d destination) check() error {
 		return usageError("cannot download to %s: it is not a directory", d.dir)
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return usageError("cannot download to %s: %w", d.dir, err)
+	case err == nil:
+		probe, err := os.CreateTemp(d.dir, ".weir-*.tmp")
+		if err != nil {
+			return usageError("cannot download to %s: %w", d.dir, errors.Unwrap(err))
+		}
+		return errors.Join(probe.Close(), os.Remove(probe.Name()))
 	}
 	return nil
 }

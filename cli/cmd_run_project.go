@@ -50,7 +50,11 @@ func (p *project) newFlags() *pflag.FlagSet {
 func (t *workingTree) readProject(e *env) (*project, error) {
 	for dir := t.current; ; dir = path.Dir(dir) {
 		file := filepath.Join(t.top, dir, projectFile)
+		misnamed := strings.TrimSuffix(file, ".yaml") + ".yml"
+		_, misnamedErr := os.Lstat(misnamed)
 		switch info, err := os.Lstat(file); {
+		case errors.Is(err, fs.ErrNotExist) && misnamedErr == nil:
+			return nil, usageError("weir does not read %s: rename it to %s", displayName(misnamed), projectFile)
 		case errors.Is(err, fs.ErrNotExist) && dir == ".":
 			return &project{}, nil
 		case errors.Is(err, fs.ErrNotExist):

@@ -53,7 +53,12 @@ func TestWrongFileFlags(t *testing.T) {
 		"run --dir up --artifact x -- true":                                           "is a link",
 		"run --repo https://x/y -- true":                                              "unknown flag",
 		"job download 1 out ../x":                                                     "cannot leave",
-		"job wait 1 x":                                                                "is not a job id",
+		"run --artifact a sub -- true":                                                "in quotes",
+		"run --artifact a git log -- sub":                                             isValid,
+		"run --cache $HOME/.npm -- true":                                              "without variables",
+		"run --cache **/node_modules -- true":                                         "without variables",
+		"submit --artifact x --download /proc -- true":                                "cannot download",
+		"job wait 1 x": "is not a job id",
 	} {
 		if code, _, said := run(t, strings.Fields(args)...); code != exitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %s: exit code %d, said %q; want %q", args, code, said, says)
@@ -98,6 +103,12 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		if code, _, said := run(t, "run", "--artifact", "x", "--", "true"); code != exitUsage || !strings.Contains(said, says) {
 			t.Errorf("%q: exit code %d, said %q; want %q", text, code, said, says)
 		}
+	}
+	if err := os.WriteFile(".weir.yml", nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "rename it") {
+		t.Errorf("a file with the other suffix: %s", said)
 	}
 	if err := os.Symlink(file, projectFile); err != nil {
 		t.Fatal(err)

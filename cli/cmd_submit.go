@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -188,6 +189,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+	warnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.uploadSource(ctx, e, cl, req); err != nil {
 		return err
 	}
@@ -252,6 +254,9 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	if dash := slices.Index(argv, "--"); c.ArgsLenAtDash() < 0 && dash > 0 && slices.Contains(switchValues, argv[0]) {
 		return usageError("%q comes before --, and would become the command: a switch such as --pull takes no value, or one after =", argv[0])
 	}
+	if slices.Index(argv, "--") > 0 && c.ArgsLenAtDash() < 0 && c.Flags().Changed("artifact") && isLocalFile(argv[0]) {
+		return usageError("%q comes before --, and would become the command: put the patterns of --artifact in quotes, so that your shell leaves them alone", argv[0])
+	}
 	if c.Flags().Changed("ci-step") && (o.ciStep == "" || o.requestKey != "") {
 		return usageError("--ci-step needs an id that is not empty, and cannot be combined with --request-key")
 	}
@@ -289,6 +294,13 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 		return err
 	}
 	return o.submitAndFollow(c.Context(), e, cl, req, secrets)
+}
+
+// isLocalFile reports whether a word may be what a shell has made of a pattern. With ./ before it, it is
+// more likely a program.
+func isLocalFile(word string) bool {
+	_, err := os.Lstat(word)
+	return err == nil && !filepath.IsAbs(word) && !strings.HasPrefix(word, "./")
 }
 
 func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, secrets map[string][]byte) error {

@@ -70,6 +70,9 @@ func (o *fileOptions) addToSpec(e *env, spec *pb.JobSpec) (err error) {
 			return err
 		}
 	}
+	if i := slices.IndexFunc(o.caches, func(name string) bool { return strings.ContainsAny(name, "$*?,") }); i >= 0 {
+		return usageError("--cache %q: give one directory for each --cache, without variables or wildcards; ~/ stands for the job's home", o.caches[i])
+	}
 	if err := checkExpandedHome(e, spec); err != nil {
 		return err
 	}
@@ -114,6 +117,17 @@ func checkExpandedHome(e *env, spec *pb.JobSpec) error {
 	return nil
 }
 
+// warnOfFailedInputs says which inputs come from builds that have not succeeded. The submit reports
+// any other trouble with them.
+func warnOfFailedInputs(ctx context.Context, e *env, cl *client.Client, inputs []uint64) {
+	for _, id := range inputs {
+		job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
+		if err == nil && job.Artifacts != nil && job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			e.printStatus("warning: --input %d: that job has not succeeded, so its artifacts may be incomplete", id)
+		}
+	}
+}
+
 // uploadSource sends the directory of --upload, if there is one, and names it in the request.
 func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) error {
 	if o.upload == "" {
@@ -133,19 +147,31 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 	})
 }
 
+// largeFileBytes is the size from which the largest file of an upload is named.
+const largeFileBytes = 50 << 20
+
 func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 	if t := o.tree; t != nil && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
 		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
 	}) {
 		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
 	}
-	files := 0
+	if o.tree != nil {
+		o.tree.rememberUpload(s)
+	}
+	files, largest := 0, bundle.Entry{}
 	for _, entry := range s.Entries {
 		if entry.Type != bundle.Dir {
 			files++
 		}
+		if entry.Size > largest.Size {
+			largest = entry
+		}
 	}
 	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	if largest.Size >= largeFileBytes && files > 1 {
+		e.printStatus("%s alone is %s; if the build does not need it, list it in .gitignore", displayName(largest.Name), ui.Size(largest.Size))
+	}
 	e.printSkipped(s.Skipped)
 	return nil
 }
@@ -161,6 +187,9 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 			e.printStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
 		}
 		return result
+	}
+	if o.tree != nil {
+		o.download.skip = o.tree.protectEdits(o.download.String())
 	}
 	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
 	if err == nil {

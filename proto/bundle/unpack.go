@@ -23,6 +23,8 @@ type UnpackOptions struct {
 	KeepOutsideLinks bool
 	// RefuseGit fails, before anything is written, if a name has a .git component in any spelling.
 	RefuseGit bool
+	// Skip, if set, is asked about each selected file and link. It returns why to leave it out, or "".
+	Skip func(name string) (reason string)
 	// Owner, if set, gets everything that Unpack makes.
 	Owner *Owner
 	// Progress, if set, is called often with the bytes written so far and the bytes to write.
@@ -37,7 +39,7 @@ type Unpacked struct {
 	Files     int64 // files and links, without directories
 	Bytes     int64
 	Unmatched []string  // patterns that matched nothing
-	Skipped   []Skipped // links that point outside
+	Skipped   []Skipped // links that point outside, and what the option Skip has left out
 }
 
 // Unpack writes the entries into root, and never anywhere else. Each file or link replaces what has
@@ -60,6 +62,7 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 	if err := u.checkNames(); err != nil {
 		return nil, err
 	}
+	u.applySkip()
 	// Links come after files, so that no file can be written through one.
 	err = u.forEachSelected(ctx, Dir, u.makeDirectory)
 	if err == nil {
@@ -111,6 +114,20 @@ func (u *unpacker) checkNames() error {
 		}
 	}
 	return nil
+}
+
+func (u *unpacker) applySkip() {
+	if u.options.Skip == nil {
+		return
+	}
+	for i := range u.entries {
+		if e := &u.entries[i]; u.selected[i] && e.Type != Dir {
+			if reason := u.options.Skip(e.Name); reason != "" {
+				u.selected[i] = false
+				u.result.Skipped = append(u.result.Skipped, Skipped{e.Name, reason})
+			}
+		}
+	}
 }
 
 func (u *unpacker) forEachSelected(ctx context.Context, kind Type, unpack func(*Entry) error) error {

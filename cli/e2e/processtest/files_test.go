@@ -71,7 +71,7 @@ func testArtifactCommands(w *world, ci string) {
 	w.checkFileHolds(filepath.Join(again, "bin/app"), "echo it works\n")
 
 	test := w.startWeir(ci, "submit", "--input", failed, "--", "sh", "bin/app")
-	w.checkAnswer(test.wait(), 0, "it works\n")
+	w.checkAnswer(test.wait(), 0, "it works\n", "has not succeeded")
 	passed := fmt.Sprint(test.job())
 	w.checkAnswer(w.weir(ci, "job", "show", passed), 0, "the artifacts of job "+failed)
 	w.checkAnswer(w.weir(ci, "job", "artifacts", passed), 4, "has no artifacts")
@@ -98,6 +98,16 @@ printf 'env: {A: file, B: file}\nartifact: [result]\ncache: [~/run]\n' > .weir.y
 	w.checkAnswer(w.weir(ci, "job", "show", fmt.Sprint(build.job())), 0, "uploaded directory", "example.org/team/app", "~/run", "result")
 	w.checkAnswer(w.weir(ci, "job", "rerun", fmt.Sprint(build.job())), 0, "runs again as")
 	w.checkAnswer(runIn("ignored", "--", "true").wait(), 2, "ignored by git")
+
+	// The build sends back two sources, and the user edits one of them meanwhile.
+	gate := filepath.Join(w.shared, "edited")
+	build = runIn("sub", "--artifact", ".", "--", "sh", "-c", "echo built > result; until test -e "+gate+"; do sleep 0.05; done")
+	build.job()
+	w.must(os.WriteFile(filepath.Join(top, "sub/input"), []byte("edited\n"), 0o644))
+	w.touch("edited")
+	w.checkAnswer(build.wait(), 0, "skipped input: you have changed it")
+	w.checkFileHolds(filepath.Join(top, "sub/input"), "edited\n")
+	w.checkFileHolds(filepath.Join(top, "sub/result"), "built\n")
 }
 
 func testCacheCommands(w *world, ci string) {
