@@ -100,7 +100,7 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker stri
 		return "", 0, func(bool) {}
 	}
 	s := p.plan.Suggest(plan.Job{
-		Client: client, Hint: spec.CacheHint, Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
+		Client: client, Hint: jobkind.CacheHint(spec), Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
 	})
 	if spec.Concurrency != nil {
 		renewalTimeoutMs = p.renewalTimeout()
