@@ -43,6 +43,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"lifetime of a request key", inWords(fsm.KeyWindow) + ", renewed while its job is unfinished", ""},
 		{"request keys of a client", number(fsm.MaxKeys), ""},
 		{"build logs on a node", sizeOf(int64(scheduler.Default().LogBudget)), "`weir server --log-budget`"},
+		{"stored pieces of one client in a pool; an upload has two, and one more for each 4 MiB", number(fsm.MaxStoredPieces), ""},
 		{"artifacts, uploaded directories and saved caches on a node", "a quarter of the disk", "`weir server --files-budget`"},
 		{"logs on a worker that the cluster does not have yet", sizeOf(worker.SpoolLimit), "`weir worker --spool-limit`"},
 		{"git clones on a worker", sizeOf(worker.GitCacheLimit), "`weir worker --git-cache-limit`"},

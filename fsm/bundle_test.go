@@ -226,6 +226,20 @@ func TestBundleLimitsEvictCachesAndThenRefuse(t *testing.T) {
 	s.wantBundles(artifacts, s.storeBundle(pb.BundleKind_BUNDLE_ARTIFACTS, other.Lease, "b", 40))
 }
 
+func TestTinyPiecesCannotFillTheState(t *testing.T) {
+	s := newBundleState(t, nil)
+	for i := 0; ; i++ {
+		c := s.beginCommand(pb.BundleKind_BUNDLE_SOURCE, 0, fmt.Sprint(i), 1)
+		m := c.GetBeginBundle().Bundle.Manifest
+		m.Pieces = slices.Repeat(m.Pieces, fsm.MaxPieces)
+		if i == fsm.MaxStoredPieces/fsm.MaxPieces {
+			s.wantRefusal(c, fsm.Full, "stored pieces")
+			return
+		}
+		fsmtest.Apply(t, s.State, c)
+	}
+}
+
 // Random commands keep the state sound, and a node that restores a snapshot goes on like the others.
 func TestBundlesUnderRandomCommands(t *testing.T) {
 	reached := map[string]bool{}

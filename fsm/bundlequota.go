@@ -15,14 +15,15 @@ const (
 	transferGrace   = 10 * 60 * 1000   // of a replaced cache; also the age from which an upload may be evicted
 )
 
-// StorageUse counts bundles and the bytes of their pieces.
+// StorageUse counts bundles, their pieces and the bytes of those.
 type StorageUse struct {
 	Bundles int
+	Pieces  int
 	Bytes   int64
 }
 
 func (u StorageUse) plus(b *Bundle, times int) StorageUse {
-	return StorageUse{u.Bundles + times, u.Bytes + int64(times)*b.Stored}
+	return StorageUse{u.Bundles + times, u.Pieces + times*len(b.Manifest.Pieces), u.Bytes + int64(times)*b.Stored}
 }
 
 // StorageOf returns what a client stores in a pool.
@@ -65,7 +66,7 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	p, _ := s.Pool(b.Pool)
 	quota := p.Limits().MaxStoredPerClientBytes
 	own, all := s.StorageOf(b.Pool, b.Client).plus(b, +1), s.nodeStorage.plus(b, +1)
-	isOverQuota := func() bool { return own.Bytes > quota || own.Bundles > MaxBundles }
+	isOverQuota := func() bool { return own.Bytes > quota || own.Pieces > MaxStoredPieces }
 	isOverBudget := func() bool { return budget > 0 && !b.InBucket && all.Bytes > budget }
 	isOwn := func(e *Bundle) bool { return e.Pool == b.Pool && e.Client == b.Client }
 	evict := func(e *Bundle) {
@@ -98,8 +99,8 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 	}
 	const advice = "ask an operator to raise %s, or to lower the pool's --keep-files-for"
 	switch needs := fmt.Sprintf("store %v (%s compressed)", b, bytesize.Rounded(b.Stored)); {
-	case own.Bundles > MaxBundles:
-		return nil, refusal(Full, "%s: client %s has reached the limit of %d stored uploads in pool %s; ask an operator to lower the pool's --keep-files-for", needs, b.Client, MaxBundles, b.Pool)
+	case own.Pieces > MaxStoredPieces:
+		return nil, refusal(Full, "%s: client %s has reached the limit of %d stored pieces in pool %s; ask an operator to lower the pool's --keep-files-for", needs, b.Client, MaxStoredPieces, b.Pool)
 	case isOverQuota():
 		return nil, refusal(Full, "%s: client %s would exceed its limit of %s of stored files in pool %s; "+advice, needs, b.Client, bytesize.Rounded(quota), b.Pool, "--max-stored-per-client")
 	case isOverBudget():

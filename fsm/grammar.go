@@ -314,7 +314,7 @@ const (
 	MaxPieces       = 8192     // of a bundle
 	MaxPieceBytes   = 17 << 20 // as stored
 	MaxCacheNameLen = 1 << 10
-	MaxBundles      = 1_000_000 // of a client in a pool
+	MaxStoredPieces = 500_000   // of a client in a pool; each takes memory on every node, however small it is
 	MaxUploadBytes  = 100 << 30 // the most that a pool may allow in one bundle
 	MaxUploadFiles  = 2_000_000
 )
