@@ -121,7 +121,7 @@ func listGitFiles(ctx context.Context, dir string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer os.RemoveAll(gitDir)
+	defer func(made string) { _ = os.RemoveAll(made) }(gitDir) // nothing depends on it
 	if gitDir, err = filepath.Abs(gitDir); err != nil {
 		return nil, err
 	}
