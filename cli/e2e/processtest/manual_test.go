@@ -241,8 +241,8 @@ func (r *runbook) repairNodes() {
 	r.useNodeConfig(nodes[0])
 	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "good:") // the other nodes' logs "will be lost permanently:", wrapped anywhere
-	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)              // still a member
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:") // the other nodes' logs will be lost
+	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)                     // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
 	r.must(r.cluster.StartNode(0))
 	r.waitUntil("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
