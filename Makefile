@@ -98,7 +98,7 @@ examples: build ## run everything under examples/
 
 # The BuildKit that make test-deps installs, if it has.
 BUILDKIT := $(lastword $(wildcard $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/buildkit-v*))
-bench: build ## measure everything against its limit; takes some minutes
+bench: build ## measure everything against its limit; takes half an hour
 	@PATH="$$PATH$(addprefix :,$(BUILDKIT))" bin/weir bench
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
