@@ -159,7 +159,7 @@ func TestLeftoversAreRemovedAtStart(t *testing.T) {
 	if err := os.Chmod(filepath.Join(work, attemptPrefix+"3/checkout"), 0); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := New(Config{WorkDir: work, JobUser: jobUser()}); err != nil {
+	if _, err := New(Config{Runner: &supervise.Runner{}, WorkDir: work, JobUser: jobUser()}); err != nil {
 		t.Fatal(err)
 	}
 	entries, err := os.ReadDir(work)
