@@ -1,7 +1,7 @@
 # .buildkite/pipeline.yml: builds each commit with weir. Buildkite passes $$ to the shell as $.
 steps:
   - label: Build on weir
-    artifact_paths: out/reports/**/*
+    artifact_paths: artifacts/reports/**/*
     retry:
       automatic:
         - exit_status: -1 # the agent was lost; the next one follows the same build
@@ -19,4 +19,4 @@ steps:
       # exec, so that the agent waits for weir to cancel the build.
       exec "./weir_$${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --ci-step "$$BUILDKITE_STEP_ID" --pool "$$WEIR_POOL" \
         --repo "$$BUILDKITE_REPO" --commit "$$commit" --cache-hint "$$BUILDKITE_PIPELINE_SLUG" \
-        --cache '~/.cache' --artifact reports --download out -- make test
+        --cache '~/.cache' --artifact reports --download artifacts -- make test

@@ -13,7 +13,7 @@ build:
       exec "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect
       --ci-step "$CI_PIPELINE_ID/$CI_JOB_NAME" --pool "$WEIR_POOL"
       --repo "$CI_PROJECT_URL.git" --commit "$CI_COMMIT_SHA" --cache-hint "$CI_PROJECT_PATH"
-      --cache '~/.cache' --artifact reports --download out -- make test
+      --cache '~/.cache' --artifact reports --download artifacts -- make test
   artifacts:
     when: always
-    paths: [out/reports]
+    paths: [artifacts/reports]

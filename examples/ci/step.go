@@ -86,7 +86,7 @@ func (s step) checkReports() error {
 	if err := s.check(try{build: build, code: 1, words: []string{"Cache ~/.cache: "}}); err != nil {
 		return err
 	}
-	if text, err := os.ReadFile(filepath.Join(s.dir, "out", "reports", "result")); err != nil || string(text) != s.name+"\n" {
+	if text, err := os.ReadFile(filepath.Join(s.dir, "artifacts", "reports", "result")); err != nil || string(text) != s.name+"\n" {
 		return fmt.Errorf("%s has downloaded the report %q: %v", s.name, text, err)
 	}
 	return nil
