@@ -286,15 +286,15 @@ func TestUsers(t *testing.T) {
 	if _, err := LookupUser("root"); err == nil {
 		t.Error("root may be a job user")
 	}
+	if os.Geteuid() != 0 {
+		if _, err := LookupUser("daemon"); err == nil {
+			t.Error("a user other than root may become daemon")
+		}
+		return
+	}
 	u, err := LookupUser("65534")
 	if err != nil || u.UID != nobody {
 		t.Fatalf("nobody: %+v, %v", u, err)
-	}
-	if os.Geteuid() != 0 {
-		if _, err := LookupUser("daemon"); err == nil {
-			t.Error("nobody may become daemon")
-		}
-		return
 	}
 	eachMode(t, func(t *testing.T, r *Runner) {
 		c := shellCommand("m", "id -u; id -g; id -G; grep -E 'Cap(Eff|Prm|Amb)' /proc/self/status; kill -KILL $PPID 2>/dev/null && echo killed; cat /proc/$PPID/environ 2>/dev/null; true")

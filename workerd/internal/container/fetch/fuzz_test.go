@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 )
 
@@ -83,6 +84,7 @@ func treeIn(t *testing.T, dir string) tree {
 // FuzzLayers unpacks layers of a few names, each chosen by two bytes, and compares the tree with a model.
 // If there are links as well, nothing outside the tree may change.
 func FuzzLayers(f *testing.F) {
+	testenv.NeedRoot(f)
 	f.Add([]byte("\x01\x11\x12\x22\x83\x01\x31\x14\x05"), false)
 	for seed := range byte(40) {
 		choices := make([]byte, 40)
@@ -140,6 +142,7 @@ func FuzzLayers(f *testing.F) {
 // An opaque mark may follow its layer's own entries in the directory; only those stay, at any depth. A
 // whiteout that names no entry is refused.
 func TestWhiteouts(t *testing.T) {
+	testenv.NeedRoot(t)
 	below := []fetchtest.Entry{fetchtest.File("a/b/old", "1", 0o644), fetchtest.File("a/c/old", "1", 0o644)}
 	mark := func(names ...string) (layer []fetchtest.Entry) {
 		for _, name := range names {

@@ -99,6 +99,7 @@ func TestCutConnections(t *testing.T) {
 
 // If a mirror fails in the middle of a layer, the download continues from the registry itself.
 func TestMirrorFailureFallsBackToRegistry(t *testing.T) {
+	testenv.NeedRoot(t)
 	noise := make([]byte, 3<<20)
 	if _, err := rand.Read(noise); err != nil {
 		t.Fatal(err)
