@@ -1,7 +1,7 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 11
+const FeatureLevel = 12
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
@@ -50,6 +50,9 @@ const (
 	BundleLevel     = 11 // artifacts, uploaded sources and saved caches
 	CacheWorthLevel = 11 // builds that were cut short make no cache, and do not overstate its worth
 	PhasesLevel     = 11 // attempts record where their time went
+
+	AboutLevel    = 12 // jobs have a name, a ref and a link
+	LogTimesLevel = 12 // complete logs record when their parts were written
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

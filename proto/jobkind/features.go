@@ -34,6 +34,9 @@ const (
 	Inputs
 	Upload
 	Caches
+	PrivateNetwork
+	Services
+	GitCredentials
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -65,11 +68,18 @@ var features = []struct {
 	{Inputs, "inputs", 11, "--input", func(s *pb.JobSpec) bool { return len(s.GetInputs()) > 0 }},
 	{Upload, "upload", 11, "--upload", func(s *pb.JobSpec) bool { return s.GetUpload() != "" }},
 	{Caches, "caches", 11, "--cache", func(s *pb.JobSpec) bool { return len(s.GetCaches()) > 0 }},
+	{PrivateNetwork, "private-network", 12, "--network private", usesPrivateNetwork},
+	{Services, "services", 12, "--service", func(s *pb.JobSpec) bool { return len(s.GetServices()) > 0 }},
+	{GitCredentials, "git-credentials", 12, "git credentials of the job's own", func(s *pb.JobSpec) bool { return s.GetGit().GetCredentialsSecret() != "" }},
 }
 
 func usesLimits(s *pb.JobSpec) bool {
 	l := s.GetLimits()
 	return l.GetCpuMillis() != 0 || l.GetMemoryBytes() != 0 || l.GetPids() != 0
+}
+
+func usesPrivateNetwork(s *pb.JobSpec) bool {
+	return s.GetSandbox().GetNetwork() == "private" || s.GetCommand().GetNetwork() != "" || s.GetSandbox().GetCommand().GetNetwork() != ""
 }
 
 func usesExtendedAddress(s *pb.JobSpec) bool {

@@ -30,6 +30,7 @@ type SubmitRequest struct {
 	Spec          *JobSpec               `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`
 	Key           *RequestKey            `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	Client        string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"` // admins and operators only: submit on behalf of this client
+	About         *JobAbout              `protobuf:"bytes,6,opt,name=about,proto3" json:"about,omitempty"`   // from level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -97,6 +98,13 @@ func (x *SubmitRequest) GetClient() string {
 		return x.Client
 	}
 	return ""
+}
+
+func (x *SubmitRequest) GetAbout() *JobAbout {
+	if x != nil {
+		return x.About
+	}
+	return nil
 }
 
 type SubmitReply struct {
@@ -308,6 +316,11 @@ type ListJobsRequest struct {
 	Commit        string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
 	MaxAgeMs      int64                  `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // since the submit
 	Outcomes      []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only jobs that settled with one of these
+	Search        string                 `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
+	Name          string                 `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
+	Ref           string                 `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
+	Worker        string                 `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
+	Unrunnable    bool                   `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -419,10 +432,46 @@ func (x *ListJobsRequest) GetOutcomes() []OutcomeKind {
 	return nil
 }
 
+func (x *ListJobsRequest) GetSearch() string {
+	if x != nil {
+		return x.Search
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetRef() string {
+	if x != nil {
+		return x.Ref
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetWorker() string {
+	if x != nil {
+		return x.Worker
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetUnrunnable() bool {
+	if x != nil {
+		return x.Unrunnable
+	}
+	return false
+}
+
 type ListJobsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // for the next page; 0: this is the last
+	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"`    // for the next page; 0: this is the last
+	FilterLevel   uint32                 `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"` // the feature level whose filters were applied; 0: those up to outcomes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -467,6 +516,13 @@ func (x *ListJobsReply) GetJobs() []*Job {
 func (x *ListJobsReply) GetNextBefore() uint64 {
 	if x != nil {
 		return x.NextBefore
+	}
+	return 0
+}
+
+func (x *ListJobsReply) GetFilterLevel() uint32 {
+	if x != nil {
+		return x.FilterLevel
 	}
 	return 0
 }
@@ -768,6 +824,7 @@ type ReadLogRequest struct {
 	PassedOn      bool                   `protobuf:"varint,6,opt,name=passed_on,json=passedOn,proto3" json:"passed_on,omitempty"` // between nodes: do not forward the call again
 	Packed        bool                   `protobuf:"varint,7,opt,name=packed,proto3" json:"packed,omitempty"`                     // the reader accepts packed data
 	Stale         bool                   `protobuf:"varint,8,opt,name=stale,proto3" json:"stale,omitempty"`                       // answer from this node's own state and copy, which may be some seconds old
+	Times         bool                   `protobuf:"varint,9,opt,name=times,proto3" json:"times,omitempty"`                       // the reader wants LogData.times
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -858,6 +915,13 @@ func (x *ReadLogRequest) GetStale() bool {
 	return false
 }
 
+func (x *ReadLogRequest) GetTimes() bool {
+	if x != nil {
+		return x.Times
+	}
+	return false
+}
+
 type LogData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -868,6 +932,7 @@ type LogData struct {
 	Note          string                 `protobuf:"bytes,6,opt,name=note,proto3" json:"note,omitempty"`                                        // for people: why the log pauses
 	Packed        []byte                 `protobuf:"bytes,7,opt,name=packed,proto3" json:"packed,omitempty"`                                    // instead of data: the data as an S2 block
 	Lease         uint64                 `protobuf:"varint,8,opt,name=lease,proto3" json:"lease,omitempty"`                                     // the attempt's; it changes if a restore or recovery makes the attempt run again; 0: unknown
+	Times         []byte                 `protobuf:"bytes,9,opt,name=times,proto3" json:"times,omitempty"`                                      // when parts of the log were written, as package logtime encodes it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -956,6 +1021,13 @@ func (x *LogData) GetLease() uint64 {
 		return x.Lease
 	}
 	return 0
+}
+
+func (x *LogData) GetTimes() []byte {
+	if x != nil {
+		return x.Times
+	}
+	return nil
 }
 
 type WatchSettledRequest struct {
@@ -1050,13 +1122,14 @@ var File_weir_v1_client_proto protoreflect.FileDescriptor
 
 const file_weir_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\"\x9a\x01\n" +
+	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\"\xc3\x01\n" +
 	"\rSubmitRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12$\n" +
 	"\x04spec\x18\x03 \x01(\v2\x10.weir.v1.JobSpecR\x04spec\x12%\n" +
 	"\x03key\x18\x04 \x01(\v2\x13.weir.v1.RequestKeyR\x03key\x12\x16\n" +
-	"\x06client\x18\x05 \x01(\tR\x06client\"\xa3\x01\n" +
+	"\x06client\x18\x05 \x01(\tR\x06client\x12'\n" +
+	"\x05about\x18\x06 \x01(\v2\x11.weir.v1.JobAboutR\x05about\"\xa3\x01\n" +
 	"\vSubmitReply\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x16\n" +
@@ -1070,7 +1143,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x05retry\x18\x03 \x01(\bR\x05retry\"5\n" +
 	"\rGetJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xd3\x02\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xc9\x03\n" +
 	"\x0fListJobsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12)\n" +
@@ -1087,11 +1160,19 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\n" +
 	"max_age_ms\x18\n" +
 	" \x01(\x03R\bmaxAgeMs\x120\n" +
-	"\boutcomes\x18\v \x03(\x0e2\x14.weir.v1.OutcomeKindR\boutcomes\"R\n" +
+	"\boutcomes\x18\v \x03(\x0e2\x14.weir.v1.OutcomeKindR\boutcomes\x12\x16\n" +
+	"\x06search\x18\f \x01(\tR\x06search\x12\x12\n" +
+	"\x04name\x18\r \x01(\tR\x04name\x12\x10\n" +
+	"\x03ref\x18\x0e \x01(\tR\x03ref\x12\x16\n" +
+	"\x06worker\x18\x0f \x01(\tR\x06worker\x12\x1e\n" +
+	"\n" +
+	"unrunnable\x18\x10 \x01(\bR\n" +
+	"unrunnable\"u\n" +
 	"\rListJobsReply\x12 \n" +
 	"\x04jobs\x18\x01 \x03(\v2\f.weir.v1.JobR\x04jobs\x12\x1f\n" +
 	"\vnext_before\x18\x02 \x01(\x04R\n" +
-	"nextBefore\" \n" +
+	"nextBefore\x12!\n" +
+	"\ffilter_level\x18\x03 \x01(\rR\vfilterLevel\" \n" +
 	"\x0eExplainRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"p\n" +
 	"\fExplainReply\x12\x1e\n" +
@@ -1109,7 +1190,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\bJobEvent\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x14\n" +
 	"\x05ahead\x18\x02 \x01(\x04R\x05ahead\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xcd\x01\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xe3\x01\n" +
 	"\x0eReadLogRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -1118,7 +1199,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x05local\x18\x05 \x01(\bR\x05local\x12\x1b\n" +
 	"\tpassed_on\x18\x06 \x01(\bR\bpassedOn\x12\x16\n" +
 	"\x06packed\x18\a \x01(\bR\x06packed\x12\x14\n" +
-	"\x05stale\x18\b \x01(\bR\x05stale\"\xd4\x01\n" +
+	"\x05stale\x18\b \x01(\bR\x05stale\x12\x14\n" +
+	"\x05times\x18\t \x01(\bR\x05times\"\xea\x01\n" +
 	"\aLogData\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x12\n" +
@@ -1127,7 +1209,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x0eincomplete_why\x18\x05 \x01(\tR\rincompleteWhy\x12\x12\n" +
 	"\x04note\x18\x06 \x01(\tR\x04note\x12\x16\n" +
 	"\x06packed\x18\a \x01(\fR\x06packed\x12\x14\n" +
-	"\x05lease\x18\b \x01(\x04R\x05lease\"\x15\n" +
+	"\x05lease\x18\b \x01(\x04R\x05lease\x12\x14\n" +
+	"\x05times\x18\t \x01(\fR\x05times\"\x15\n" +
 	"\x13WatchSettledRequest\"S\n" +
 	"\vSettledJobs\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\x120\n" +
@@ -1176,47 +1259,49 @@ var file_weir_v1_client_proto_goTypes = []any{
 	(*SettledJobs)(nil),         // 14: weir.v1.SettledJobs
 	(*JobSpec)(nil),             // 15: weir.v1.JobSpec
 	(*RequestKey)(nil),          // 16: weir.v1.RequestKey
-	(JobState)(0),               // 17: weir.v1.JobState
-	(OutcomeKind)(0),            // 18: weir.v1.OutcomeKind
-	(*Job)(nil),                 // 19: weir.v1.Job
-	(*WatchEventsRequest)(nil),  // 20: weir.v1.WatchEventsRequest
-	(*Events)(nil),              // 21: weir.v1.Events
+	(*JobAbout)(nil),            // 17: weir.v1.JobAbout
+	(JobState)(0),               // 18: weir.v1.JobState
+	(OutcomeKind)(0),            // 19: weir.v1.OutcomeKind
+	(*Job)(nil),                 // 20: weir.v1.Job
+	(*WatchEventsRequest)(nil),  // 21: weir.v1.WatchEventsRequest
+	(*Events)(nil),              // 22: weir.v1.Events
 }
 var file_weir_v1_client_proto_depIdxs = []int32{
 	15, // 0: weir.v1.SubmitRequest.spec:type_name -> weir.v1.JobSpec
 	16, // 1: weir.v1.SubmitRequest.key:type_name -> weir.v1.RequestKey
-	2,  // 2: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
-	17, // 3: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
-	18, // 4: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
-	19, // 5: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
-	19, // 6: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
-	19, // 7: weir.v1.JobEvent.job:type_name -> weir.v1.Job
-	18, // 8: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
-	0,  // 9: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
-	0,  // 10: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
-	3,  // 11: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
-	4,  // 12: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
-	6,  // 13: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
-	8,  // 14: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
-	9,  // 15: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
-	11, // 16: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
-	13, // 17: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
-	20, // 18: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
-	1,  // 19: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
-	1,  // 20: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
-	19, // 21: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
-	5,  // 22: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
-	7,  // 23: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
-	19, // 24: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
-	10, // 25: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
-	12, // 26: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
-	14, // 27: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
-	21, // 28: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
-	19, // [19:29] is the sub-list for method output_type
-	9,  // [9:19] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	17, // 2: weir.v1.SubmitRequest.about:type_name -> weir.v1.JobAbout
+	2,  // 3: weir.v1.SubmitReply.error:type_name -> weir.v1.SubmitError
+	18, // 4: weir.v1.ListJobsRequest.states:type_name -> weir.v1.JobState
+	19, // 5: weir.v1.ListJobsRequest.outcomes:type_name -> weir.v1.OutcomeKind
+	20, // 6: weir.v1.ListJobsReply.jobs:type_name -> weir.v1.Job
+	20, // 7: weir.v1.ExplainReply.job:type_name -> weir.v1.Job
+	20, // 8: weir.v1.JobEvent.job:type_name -> weir.v1.Job
+	19, // 9: weir.v1.SettledJobs.outcomes:type_name -> weir.v1.OutcomeKind
+	0,  // 10: weir.v1.JobService.Submit:input_type -> weir.v1.SubmitRequest
+	0,  // 11: weir.v1.JobService.SubmitStream:input_type -> weir.v1.SubmitRequest
+	3,  // 12: weir.v1.JobService.GetJob:input_type -> weir.v1.GetJobRequest
+	4,  // 13: weir.v1.JobService.ListJobs:input_type -> weir.v1.ListJobsRequest
+	6,  // 14: weir.v1.JobService.Explain:input_type -> weir.v1.ExplainRequest
+	8,  // 15: weir.v1.JobService.Cancel:input_type -> weir.v1.CancelRequest
+	9,  // 16: weir.v1.JobService.Watch:input_type -> weir.v1.WatchRequest
+	11, // 17: weir.v1.JobService.ReadLog:input_type -> weir.v1.ReadLogRequest
+	13, // 18: weir.v1.JobService.WatchSettled:input_type -> weir.v1.WatchSettledRequest
+	21, // 19: weir.v1.JobService.WatchEvents:input_type -> weir.v1.WatchEventsRequest
+	1,  // 20: weir.v1.JobService.Submit:output_type -> weir.v1.SubmitReply
+	1,  // 21: weir.v1.JobService.SubmitStream:output_type -> weir.v1.SubmitReply
+	20, // 22: weir.v1.JobService.GetJob:output_type -> weir.v1.Job
+	5,  // 23: weir.v1.JobService.ListJobs:output_type -> weir.v1.ListJobsReply
+	7,  // 24: weir.v1.JobService.Explain:output_type -> weir.v1.ExplainReply
+	20, // 25: weir.v1.JobService.Cancel:output_type -> weir.v1.Job
+	10, // 26: weir.v1.JobService.Watch:output_type -> weir.v1.JobEvent
+	12, // 27: weir.v1.JobService.ReadLog:output_type -> weir.v1.LogData
+	14, // 28: weir.v1.JobService.WatchSettled:output_type -> weir.v1.SettledJobs
+	22, // 29: weir.v1.JobService.WatchEvents:output_type -> weir.v1.Events
+	20, // [20:30] is the sub-list for method output_type
+	10, // [10:20] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_client_proto_init() }

@@ -976,6 +976,7 @@ type SubmitJob struct {
 	SlidingHour    bool         `protobuf:"varint,17,opt,name=sliding_hour,json=slidingHour,proto3" json:"sliding_hour,omitempty"`                   // count urgent jobs over the last hour, not in hours that begin with the first one
 	Upload         string       `protobuf:"bytes,18,opt,name=upload,proto3" json:"upload,omitempty"`                                                 // as in the spec; from level 11
 	Inputs         []uint64     `protobuf:"varint,19,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`
+	About          *JobAbout    `protobuf:"bytes,20,opt,name=about,proto3" json:"about,omitempty"` // from level 12
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1139,6 +1140,13 @@ func (x *SubmitJob) GetUpload() string {
 func (x *SubmitJob) GetInputs() []uint64 {
 	if x != nil {
 		return x.Inputs
+	}
+	return nil
+}
+
+func (x *SubmitJob) GetAbout() *JobAbout {
+	if x != nil {
+		return x.About
 	}
 	return nil
 }
@@ -1339,6 +1347,7 @@ type SealLog struct {
 	Bytes         int64                  `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Sha256        []byte                 `protobuf:"bytes,4,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Holders       []string               `protobuf:"bytes,5,rep,name=holders,proto3" json:"holders,omitempty"` // node ids, sorted
+	Times         []byte                 `protobuf:"bytes,6,opt,name=times,proto3" json:"times,omitempty"`     // as in LogInfo; from level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1404,6 +1413,13 @@ func (x *SealLog) GetSha256() []byte {
 func (x *SealLog) GetHolders() []string {
 	if x != nil {
 		return x.Holders
+	}
+	return nil
+}
+
+func (x *SealLog) GetTimes() []byte {
+	if x != nil {
+		return x.Times
 	}
 	return nil
 }
@@ -3630,7 +3646,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xcb\x04\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xf4\x04\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3653,7 +3669,8 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\bleash_ms\x18\x10 \x01(\x03R\aleashMs\x12!\n" +
 	"\fsliding_hour\x18\x11 \x01(\bR\vslidingHour\x12\x16\n" +
 	"\x06upload\x18\x12 \x01(\tR\x06upload\x12\x16\n" +
-	"\x06inputs\x18\x13 \x03(\x04R\x06inputs\"q\n" +
+	"\x06inputs\x18\x13 \x03(\x04R\x06inputs\x12'\n" +
+	"\x05about\x18\x14 \x01(\v2\x11.weir.v1.JobAboutR\x05about\"q\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
@@ -3668,13 +3685,14 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\rFinishAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12*\n" +
-	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\x90\x01\n" +
+	"\aoutcome\x18\x03 \x01(\v2\x10.weir.v1.OutcomeR\aoutcome\"\xa6\x01\n" +
 	"\aSealLog\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12'\n" +
 	"\x06holder\x18\x02 \x01(\v2\x0f.weir.v1.HolderR\x06holder\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x04 \x01(\fR\x06sha256\x12\x18\n" +
-	"\aholders\x18\x05 \x03(\tR\aholders\"O\n" +
+	"\aholders\x18\x05 \x03(\tR\aholders\x12\x14\n" +
+	"\x05times\x18\x06 \x01(\fR\x05times\"O\n" +
 	"\aMoveLog\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x18\n" +
@@ -3897,12 +3915,13 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*Autopilot)(nil),        // 48: weir.v1.Autopilot
 	(*Label)(nil),            // 49: weir.v1.Label
 	(*Concurrency)(nil),      // 50: weir.v1.Concurrency
-	(*Outcome)(nil),          // 51: weir.v1.Outcome
-	(OutcomeKind)(0),         // 52: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 53: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 54: weir.v1.PrunedHint
-	(*Capability)(nil),       // 55: weir.v1.Capability
-	(*Bundle)(nil),           // 56: weir.v1.Bundle
+	(*JobAbout)(nil),         // 51: weir.v1.JobAbout
+	(*Outcome)(nil),          // 52: weir.v1.Outcome
+	(OutcomeKind)(0),         // 53: weir.v1.OutcomeKind
+	(*PoolConfig)(nil),       // 54: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 55: weir.v1.PrunedHint
+	(*Capability)(nil),       // 56: weir.v1.Capability
+	(*Bundle)(nil),           // 57: weir.v1.Bundle
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -3952,26 +3971,27 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	3,  // 44: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
 	49, // 45: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
 	50, // 46: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	6,  // 47: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	51, // 48: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	6,  // 49: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	52, // 50: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	49, // 51: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	21, // 52: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 53: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	53, // 54: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	53, // 55: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	53, // 56: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	54, // 57: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	55, // 58: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	56, // 59: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	6,  // 60: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	6,  // 61: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	62, // [62:62] is the sub-list for method output_type
-	62, // [62:62] is the sub-list for method input_type
-	62, // [62:62] is the sub-list for extension type_name
-	62, // [62:62] is the sub-list for extension extendee
-	0,  // [0:62] is the sub-list for field type_name
+	51, // 47: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	6,  // 48: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	52, // 49: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	6,  // 50: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	53, // 51: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	49, // 52: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	21, // 53: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 54: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	54, // 55: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	54, // 56: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	54, // 57: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	55, // 58: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	56, // 59: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	57, // 60: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	6,  // 61: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	6,  // 62: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	63, // [63:63] is the sub-list for method output_type
+	63, // [63:63] is the sub-list for method input_type
+	63, // [63:63] is the sub-list for extension type_name
+	63, // [63:63] is the sub-list for extension extendee
+	0,  // [0:63] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }

@@ -296,6 +296,7 @@ type JobSpec struct {
 	Inputs             []uint64       `protobuf:"varint,27,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`                                              // finished jobs whose artifacts are unpacked into the working directory, in this order
 	Upload             string         `protobuf:"bytes,28,opt,name=upload,proto3" json:"upload,omitempty"`                                                      // instead of git: the digest of a directory that the client has uploaded
 	Caches             []string       `protobuf:"bytes,29,rep,name=caches,proto3" json:"caches,omitempty"`                                                      // directories that are kept from one job to the next
+	Services           []*Service     `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                                  // containers that run beside the job, in its private network
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -522,6 +523,13 @@ func (x *JobSpec) GetCaches() []string {
 	return nil
 }
 
+func (x *JobSpec) GetServices() []*Service {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
 type isJobSpec_Kind interface {
 	isJobSpec_Kind()
 }
@@ -556,6 +564,213 @@ func (*JobSpec_Docker) isJobSpec_Kind() {}
 
 func (*JobSpec_Custom) isJobSpec_Kind() {}
 
+// Service is a container that runs as long as a job does. The job reaches it by its name.
+type Service struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
+	Env           []*EnvVar              `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
+	Ports         []uint32               `protobuf:"varint,4,rep,packed,name=ports,proto3" json:"ports,omitempty"` // the job starts when these TCP ports answer; empty: those that the image exposes
+	Args          []string               `protobuf:"bytes,5,rep,name=args,proto3" json:"args,omitempty"`           // for the image's entry point, in place of the image's command
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Service) Reset() {
+	*x = Service{}
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Service) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Service) ProtoMessage() {}
+
+func (x *Service) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Service.ProtoReflect.Descriptor instead.
+func (*Service) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Service) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Service) GetImage() string {
+	if x != nil {
+		return x.Image
+	}
+	return ""
+}
+
+func (x *Service) GetEnv() []*EnvVar {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *Service) GetPorts() []uint32 {
+	if x != nil {
+		return x.Ports
+	}
+	return nil
+}
+
+func (x *Service) GetArgs() []string {
+	if x != nil {
+		return x.Args
+	}
+	return nil
+}
+
+// JobAbout tells people what a job is. It is no part of the spec, and workers never see it.
+type JobAbout struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                       // such as "unit tests"
+	Ref           string                 `protobuf:"bytes,2,opt,name=ref,proto3" json:"ref,omitempty"`                         // the branch, tag or pull request
+	Link          string                 `protobuf:"bytes,3,opt,name=link,proto3" json:"link,omitempty"`                       // http or https URL of the CI run that submitted it
+	RerunOf       uint64                 `protobuf:"varint,4,opt,name=rerun_of,json=rerunOf,proto3" json:"rerun_of,omitempty"` // the job that it repeats
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobAbout) Reset() {
+	*x = JobAbout{}
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobAbout) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobAbout) ProtoMessage() {}
+
+func (x *JobAbout) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
+func (*JobAbout) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *JobAbout) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *JobAbout) GetRef() string {
+	if x != nil {
+		return x.Ref
+	}
+	return ""
+}
+
+func (x *JobAbout) GetLink() string {
+	if x != nil {
+		return x.Link
+	}
+	return ""
+}
+
+func (x *JobAbout) GetRerunOf() uint64 {
+	if x != nil {
+		return x.RerunOf
+	}
+	return 0
+}
+
+// JobSummary is what lists show of a job's spec.
+type JobSummary struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Command       string                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"` // one line, clipped; for other kinds of job, what they build
+	Repository    string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
+	Commits       []string               `protobuf:"bytes,3,rep,name=commits,proto3" json:"commits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *JobSummary) Reset() {
+	*x = JobSummary{}
+	mi := &file_weir_v1_job_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *JobSummary) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*JobSummary) ProtoMessage() {}
+
+func (x *JobSummary) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
+func (*JobSummary) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *JobSummary) GetCommand() string {
+	if x != nil {
+		return x.Command
+	}
+	return ""
+}
+
+func (x *JobSummary) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
+}
+
+func (x *JobSummary) GetCommits() []string {
+	if x != nil {
+		return x.Commits
+	}
+	return nil
+}
+
 // Limits bound the processor, memory and processes that a job's program, or each step of
 // its OBuilder spec, may use. The worker's own limits apply as well. Zero sets no further
 // limit.
@@ -570,7 +785,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +797,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +810,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -630,7 +845,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +857,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +870,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -686,7 +901,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -698,7 +913,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -711,7 +926,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -739,15 +954,16 @@ func (x *SealedSecrets) GetBox() []byte {
 type CommandJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Argv          []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`
-	Env           []*EnvVar              `protobuf:"bytes,2,rep,name=env,proto3" json:"env,omitempty"` // added to the documented minimal environment
-	Dir           string                 `protobuf:"bytes,3,opt,name=dir,proto3" json:"dir,omitempty"` // relative to the checkout
+	Env           []*EnvVar              `protobuf:"bytes,2,rep,name=env,proto3" json:"env,omitempty"`         // added to the documented minimal environment
+	Dir           string                 `protobuf:"bytes,3,opt,name=dir,proto3" json:"dir,omitempty"`         // relative to the checkout
+	Network       string                 `protobuf:"bytes,4,opt,name=network,proto3" json:"network,omitempty"` // of a job on the host: host (also when empty), or private
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -759,7 +975,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -772,7 +988,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -796,6 +1012,13 @@ func (x *CommandJob) GetDir() string {
 	return ""
 }
 
+func (x *CommandJob) GetNetwork() string {
+	if x != nil {
+		return x.Network
+	}
+	return ""
+}
+
 // ObuilderJob builds an OBuilder spec; the checkout is what it copies from.
 type ObuilderJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -806,7 +1029,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -818,7 +1041,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -831,7 +1054,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -847,14 +1070,14 @@ type SandboxJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Command       *CommandJob            `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`     // a reference; pulled once, then kept
-	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // none (also when empty), or host
+	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // none (also when empty), private or host
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -866,7 +1089,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -879,7 +1102,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -930,7 +1153,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -942,7 +1165,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -955,7 +1178,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -1101,7 +1324,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1113,7 +1336,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1126,7 +1349,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -1153,7 +1376,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1165,7 +1388,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1178,7 +1401,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *EnvVar) GetName() string {
@@ -1205,7 +1428,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1217,7 +1440,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1230,7 +1453,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Label) GetName() string {
@@ -1255,14 +1478,15 @@ type GitContext struct {
 	Commits []string               `protobuf:"bytes,2,rep,name=commits,proto3" json:"commits,omitempty"`
 	// Fetch the only commit without its history if the git server supports that. Builds that
 	// do not see .git always do.
-	NoHistory     bool `protobuf:"varint,3,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NoHistory         bool   `protobuf:"varint,3,opt,name=no_history,json=noHistory,proto3" json:"no_history,omitempty"`
+	CredentialsSecret string `protobuf:"bytes,4,opt,name=credentials_secret,json=credentialsSecret,proto3" json:"credentials_secret,omitempty"` // id of the job's secret with which the worker fetches; the build does not get it
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1274,7 +1498,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1287,7 +1511,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -1311,6 +1535,13 @@ func (x *GitContext) GetNoHistory() bool {
 	return false
 }
 
+func (x *GitContext) GetCredentialsSecret() string {
+	if x != nil {
+		return x.CredentialsSecret
+	}
+	return ""
+}
+
 // Outcome is how an attempt, or a job, ended.
 type Outcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1326,7 +1557,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1338,7 +1569,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1351,7 +1582,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -1407,7 +1638,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1419,7 +1650,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1432,7 +1663,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Phase) GetName() string {
@@ -1468,7 +1699,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1711,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1724,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -1573,13 +1804,14 @@ type LogInfo struct {
 	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Holders       []string               `protobuf:"bytes,3,rep,name=holders,proto3" json:"holders,omitempty"`  // node ids, sorted
 	Expired       bool                   `protobuf:"varint,4,opt,name=expired,proto3" json:"expired,omitempty"` // removed to stay within the nodes' log budget
+	Times         []byte                 `protobuf:"bytes,5,opt,name=times,proto3" json:"times,omitempty"`      // when its parts were written, as package logtime encodes it; not in replies; from level 12
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +1823,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +1836,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -1635,6 +1867,13 @@ func (x *LogInfo) GetExpired() bool {
 	return false
 }
 
+func (x *LogInfo) GetTimes() []byte {
+	if x != nil {
+		return x.Times
+	}
+	return nil
+}
+
 // Job is a job as clients see it.
 type Job struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -1656,13 +1895,15 @@ type Job struct {
 	Concurrency     *Concurrency           `protobuf:"bytes,16,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority        uint32                 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
 	Artifacts       *Artifacts             `protobuf:"bytes,18,opt,name=artifacts,proto3" json:"artifacts,omitempty"` // absent: it has none, or no result yet
+	About           *JobAbout              `protobuf:"bytes,19,opt,name=about,proto3" json:"about,omitempty"`         // from level 12
+	Summary         *JobSummary            `protobuf:"bytes,20,opt,name=summary,proto3" json:"summary,omitempty"`     // only set in replies
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1915,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1928,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Job) GetId() uint64 {
@@ -1816,6 +2057,20 @@ func (x *Job) GetArtifacts() *Artifacts {
 	return nil
 }
 
+func (x *Job) GetAbout() *JobAbout {
+	if x != nil {
+		return x.About
+	}
+	return nil
+}
+
+func (x *Job) GetSummary() *JobSummary {
+	if x != nil {
+		return x.Summary
+	}
+	return nil
+}
+
 // Pool is a named group of workers that share a queue.
 type Pool struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -1830,15 +2085,16 @@ type Pool struct {
 	WorkersConnected int32       `protobuf:"varint,13,opt,name=workers_connected,json=workersConnected,proto3" json:"workers_connected,omitempty"`
 	WorkersKnown     int32       `protobuf:"varint,14,opt,name=workers_known,json=workersKnown,proto3" json:"workers_known,omitempty"`
 	FreeSlots        int64       `protobuf:"varint,15,opt,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
-	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"` // the configuration with every default filled in
-	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`        // of the connected workers
+	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`    // the configuration with every default filled in
+	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`           // of the connected workers
+	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"` // waiting jobs that no worker known to the pool could run
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1850,7 +2106,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1863,7 +2119,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Pool) GetName() string {
@@ -1950,6 +2206,13 @@ func (x *Pool) GetSlots() int64 {
 	return 0
 }
 
+func (x *Pool) GetUnrunnable() int64 {
+	if x != nil {
+		return x.Unrunnable
+	}
+	return 0
+}
+
 // PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes
 // and wait_limit_ms apply to jobs that do not set their own. If the pool sets one, no job
 // may ask for more.
@@ -1987,7 +2250,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1999,7 +2262,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2012,7 +2275,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -2208,7 +2471,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2220,7 +2483,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2233,7 +2496,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -2260,25 +2523,26 @@ type Worker struct {
 	FirstSeenMs int64                  `protobuf:"varint,6,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`
 	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"` // present while the worker is paused: it gets no new jobs
 	// Known to the leader only, set in replies.
-	Connected      bool      `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
-	State          string    `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
-	Running        uint32    `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
-	LastHeardMsAgo int64     `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
-	RelayedBy      string    `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
-	BootId         string    `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
-	Updates        bool      `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
-	UpdateError    string    `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
-	Kinds          []string  `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
-	Why            string    `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
-	Revision       *Revision `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
-	Disk           *Disk     `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
+	Connected      bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
+	State          string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
+	Running        uint32            `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
+	LastHeardMsAgo int64             `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
+	RelayedBy      string            `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
+	BootId         string            `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
+	Updates        bool              `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
+	UpdateError    string            `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
+	Kinds          []string          `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
+	Why            string            `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
+	Revision       *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Disk           *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
+	Missing        []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2290,7 +2554,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2303,7 +2567,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Worker) GetPool() string {
@@ -2439,6 +2703,66 @@ func (x *Worker) GetDisk() *Disk {
 	return nil
 }
 
+func (x *Worker) GetMissing() []*MissingFeature {
+	if x != nil {
+		return x.Missing
+	}
+	return nil
+}
+
+// MissingFeature is a feature of jobs that a worker knows but cannot enforce on its machine.
+type MissingFeature struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // as in WorkerHello.features
+	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MissingFeature) Reset() {
+	*x = MissingFeature{}
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MissingFeature) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MissingFeature) ProtoMessage() {}
+
+func (x *MissingFeature) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
+func (*MissingFeature) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *MissingFeature) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *MissingFeature) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
 // Disk is the space on a file system.
 type Disk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2450,7 +2774,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2462,7 +2786,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2475,7 +2799,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -2503,7 +2827,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2839,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2852,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Revision) GetCommit() string {
@@ -2563,7 +2887,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2899,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2912,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Client) GetName() string {
@@ -2675,7 +2999,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2687,7 +3011,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2700,7 +3024,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -2750,7 +3074,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +3086,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +3099,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -2808,7 +3132,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +3144,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +3157,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Capability) GetId() string {
@@ -2889,7 +3213,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xaf\a\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xdd\a\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -2917,8 +3241,27 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\tartifacts\x18\x1a \x03(\tR\tartifacts\x12\x16\n" +
 	"\x06inputs\x18\x1b \x03(\x04R\x06inputs\x12\x16\n" +
 	"\x06upload\x18\x1c \x01(\tR\x06upload\x12\x16\n" +
-	"\x06caches\x18\x1d \x03(\tR\x06cachesB\x06\n" +
-	"\x04kind\"^\n" +
+	"\x06caches\x18\x1d \x03(\tR\x06caches\x12,\n" +
+	"\bservices\x18\x1e \x03(\v2\x10.weir.v1.ServiceR\bservicesB\x06\n" +
+	"\x04kind\"\x80\x01\n" +
+	"\aService\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
+	"\x03env\x18\x03 \x03(\v2\x0f.weir.v1.EnvVarR\x03env\x12\x14\n" +
+	"\x05ports\x18\x04 \x03(\rR\x05ports\x12\x12\n" +
+	"\x04args\x18\x05 \x03(\tR\x04args\"_\n" +
+	"\bJobAbout\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x12\n" +
+	"\x04link\x18\x03 \x01(\tR\x04link\x12\x19\n" +
+	"\brerun_of\x18\x04 \x01(\x04R\arerunOf\"`\n" +
+	"\n" +
+	"JobSummary\x12\x18\n" +
+	"\acommand\x18\x01 \x01(\tR\acommand\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x02 \x01(\tR\n" +
+	"repository\x12\x18\n" +
+	"\acommits\x18\x03 \x03(\tR\acommits\"^\n" +
 	"\x06Limits\x12\x1d\n" +
 	"\n" +
 	"cpu_millis\x18\x01 \x01(\x03R\tcpuMillis\x12!\n" +
@@ -2930,12 +3273,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rSealedSecrets\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x10\n" +
 	"\x03ids\x18\x02 \x03(\tR\x03ids\x12\x10\n" +
-	"\x03box\x18\x03 \x01(\fR\x03box\"U\n" +
+	"\x03box\x18\x03 \x01(\fR\x03box\"o\n" +
 	"\n" +
 	"CommandJob\x12\x12\n" +
 	"\x04argv\x18\x01 \x03(\tR\x04argv\x12!\n" +
 	"\x03env\x18\x02 \x03(\v2\x0f.weir.v1.EnvVarR\x03env\x12\x10\n" +
-	"\x03dir\x18\x03 \x01(\tR\x03dir\"!\n" +
+	"\x03dir\x18\x03 \x01(\tR\x03dir\x12\x18\n" +
+	"\anetwork\x18\x04 \x01(\tR\anetwork\"!\n" +
 	"\vObuilderJob\x12\x12\n" +
 	"\x04spec\x18\x01 \x01(\tR\x04spec\"w\n" +
 	"\n" +
@@ -2974,13 +3318,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value\"1\n" +
 	"\x05Label\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"W\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"\x86\x01\n" +
 	"\n" +
 	"GitContext\x12\x10\n" +
 	"\x03url\x18\x01 \x01(\tR\x03url\x12\x18\n" +
 	"\acommits\x18\x02 \x03(\tR\acommits\x12\x1d\n" +
 	"\n" +
-	"no_history\x18\x03 \x01(\bR\tnoHistory\"\xc2\x01\n" +
+	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
+	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\"\xc2\x01\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -3004,12 +3349,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06cached\x18\b \x01(\bR\x06cached\x12\x19\n" +
 	"\bleash_ms\x18\t \x01(\x03R\aleashMs\x12\x12\n" +
 	"\x04held\x18\n" +
-	" \x01(\bR\x04held\"k\n" +
+	" \x01(\bR\x04held\"\x81\x01\n" +
 	"\aLogInfo\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
-	"\aexpired\x18\x04 \x01(\bR\aexpired\"\xf2\x04\n" +
+	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\"\xca\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -3031,7 +3377,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\rfair_start_ms\x18\x0f \x01(\x03R\vfairStartMs\x126\n" +
 	"\vconcurrency\x18\x10 \x01(\v2\x14.weir.v1.ConcurrencyR\vconcurrency\x12\x1a\n" +
 	"\bpriority\x18\x11 \x01(\rR\bpriority\x120\n" +
-	"\tartifacts\x18\x12 \x01(\v2\x12.weir.v1.ArtifactsR\tartifacts\"\x92\x03\n" +
+	"\tartifacts\x18\x12 \x01(\v2\x12.weir.v1.ArtifactsR\tartifacts\x12'\n" +
+	"\x05about\x18\x13 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12-\n" +
+	"\asummary\x18\x14 \x01(\v2\x13.weir.v1.JobSummaryR\asummary\"\xb2\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -3047,7 +3395,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"free_slots\x18\x0f \x01(\x03R\tfreeSlots\x121\n" +
 	"\teffective\x18\x10 \x01(\v2\x13.weir.v1.PoolConfigR\teffective\x12\x14\n" +
-	"\x05slots\x18\x11 \x01(\x03R\x05slots\"\xa4\b\n" +
+	"\x05slots\x18\x11 \x01(\x03R\x05slots\x12\x1e\n" +
+	"\n" +
+	"unrunnable\x18\x12 \x01(\x03R\n" +
+	"unrunnable\"\xa4\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -3083,7 +3434,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xba\x04\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xed\x04\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -3105,7 +3456,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05kinds\x18\x12 \x03(\tR\x05kinds\x12\x10\n" +
 	"\x03why\x18\x13 \x01(\tR\x03why\x12-\n" +
 	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12!\n" +
-	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\"D\n" +
+	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\x121\n" +
+	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\"6\n" +
+	"\x0eMissingFeature\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"D\n" +
 	"\x04Disk\x12\x1d\n" +
 	"\n" +
 	"free_bytes\x18\x01 \x01(\x03R\tfreeBytes\x12\x1d\n" +
@@ -3199,83 +3554,92 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_weir_v1_job_proto_goTypes = []any{
-	(JobState)(0),         // 0: weir.v1.JobState
-	(OutcomeKind)(0),      // 1: weir.v1.OutcomeKind
-	(Switch)(0),           // 2: weir.v1.Switch
-	(CapabilityKind)(0),   // 3: weir.v1.CapabilityKind
-	(*JobSpec)(nil),       // 4: weir.v1.JobSpec
-	(*Limits)(nil),        // 5: weir.v1.Limits
-	(*Concurrency)(nil),   // 6: weir.v1.Concurrency
-	(*SealedSecrets)(nil), // 7: weir.v1.SealedSecrets
-	(*CommandJob)(nil),    // 8: weir.v1.CommandJob
-	(*ObuilderJob)(nil),   // 9: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),    // 10: weir.v1.SandboxJob
-	(*DockerJob)(nil),     // 11: weir.v1.DockerJob
-	(*CustomJob)(nil),     // 12: weir.v1.CustomJob
-	(*EnvVar)(nil),        // 13: weir.v1.EnvVar
-	(*Label)(nil),         // 14: weir.v1.Label
-	(*GitContext)(nil),    // 15: weir.v1.GitContext
-	(*Outcome)(nil),       // 16: weir.v1.Outcome
-	(*Phase)(nil),         // 17: weir.v1.Phase
-	(*Attempt)(nil),       // 18: weir.v1.Attempt
-	(*LogInfo)(nil),       // 19: weir.v1.LogInfo
-	(*Job)(nil),           // 20: weir.v1.Job
-	(*Pool)(nil),          // 21: weir.v1.Pool
-	(*PoolConfig)(nil),    // 22: weir.v1.PoolConfig
-	(*Pause)(nil),         // 23: weir.v1.Pause
-	(*Worker)(nil),        // 24: weir.v1.Worker
-	(*Disk)(nil),          // 25: weir.v1.Disk
-	(*Revision)(nil),      // 26: weir.v1.Revision
-	(*Client)(nil),        // 27: weir.v1.Client
-	(*ClientInPool)(nil),  // 28: weir.v1.ClientInPool
-	(*PrunedHint)(nil),    // 29: weir.v1.PrunedHint
-	(*Capability)(nil),    // 30: weir.v1.Capability
-	(*Artifacts)(nil),     // 31: weir.v1.Artifacts
-	(CacheSharing)(0),     // 32: weir.v1.CacheSharing
+	(JobState)(0),          // 0: weir.v1.JobState
+	(OutcomeKind)(0),       // 1: weir.v1.OutcomeKind
+	(Switch)(0),            // 2: weir.v1.Switch
+	(CapabilityKind)(0),    // 3: weir.v1.CapabilityKind
+	(*JobSpec)(nil),        // 4: weir.v1.JobSpec
+	(*Service)(nil),        // 5: weir.v1.Service
+	(*JobAbout)(nil),       // 6: weir.v1.JobAbout
+	(*JobSummary)(nil),     // 7: weir.v1.JobSummary
+	(*Limits)(nil),         // 8: weir.v1.Limits
+	(*Concurrency)(nil),    // 9: weir.v1.Concurrency
+	(*SealedSecrets)(nil),  // 10: weir.v1.SealedSecrets
+	(*CommandJob)(nil),     // 11: weir.v1.CommandJob
+	(*ObuilderJob)(nil),    // 12: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),     // 13: weir.v1.SandboxJob
+	(*DockerJob)(nil),      // 14: weir.v1.DockerJob
+	(*CustomJob)(nil),      // 15: weir.v1.CustomJob
+	(*EnvVar)(nil),         // 16: weir.v1.EnvVar
+	(*Label)(nil),          // 17: weir.v1.Label
+	(*GitContext)(nil),     // 18: weir.v1.GitContext
+	(*Outcome)(nil),        // 19: weir.v1.Outcome
+	(*Phase)(nil),          // 20: weir.v1.Phase
+	(*Attempt)(nil),        // 21: weir.v1.Attempt
+	(*LogInfo)(nil),        // 22: weir.v1.LogInfo
+	(*Job)(nil),            // 23: weir.v1.Job
+	(*Pool)(nil),           // 24: weir.v1.Pool
+	(*PoolConfig)(nil),     // 25: weir.v1.PoolConfig
+	(*Pause)(nil),          // 26: weir.v1.Pause
+	(*Worker)(nil),         // 27: weir.v1.Worker
+	(*MissingFeature)(nil), // 28: weir.v1.MissingFeature
+	(*Disk)(nil),           // 29: weir.v1.Disk
+	(*Revision)(nil),       // 30: weir.v1.Revision
+	(*Client)(nil),         // 31: weir.v1.Client
+	(*ClientInPool)(nil),   // 32: weir.v1.ClientInPool
+	(*PrunedHint)(nil),     // 33: weir.v1.PrunedHint
+	(*Capability)(nil),     // 34: weir.v1.Capability
+	(*Artifacts)(nil),      // 35: weir.v1.Artifacts
+	(CacheSharing)(0),      // 36: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	8,  // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	9,  // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	10, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	11, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	12, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	15, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	14, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	7,  // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	6,  // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	5,  // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	13, // 10: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	8,  // 11: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	13, // 12: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 13: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	17, // 14: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	16, // 15: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	19, // 16: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 17: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 18: weir.v1.Job.state:type_name -> weir.v1.JobState
-	16, // 19: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	18, // 20: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	6,  // 21: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	31, // 22: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	22, // 23: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	23, // 24: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	22, // 25: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 26: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 27: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	32, // 28: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	14, // 29: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	23, // 30: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	26, // 31: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	25, // 32: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	28, // 33: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 34: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	11, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	12, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	13, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	14, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	15, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	18, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	17, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	10, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	9,  // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	8,  // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	5,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	16, // 11: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	16, // 12: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	11, // 13: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	16, // 14: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	1,  // 15: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	20, // 16: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	19, // 17: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	22, // 18: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	4,  // 19: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 20: weir.v1.Job.state:type_name -> weir.v1.JobState
+	19, // 21: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	21, // 22: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	9,  // 23: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	35, // 24: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	6,  // 25: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	7,  // 26: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	25, // 27: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	26, // 28: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	25, // 29: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	2,  // 30: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	2,  // 31: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	36, // 32: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	17, // 33: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	26, // 34: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	30, // 35: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	29, // 36: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	28, // 37: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	32, // 38: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 39: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	40, // [40:40] is the sub-list for method output_type
+	40, // [40:40] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -3291,7 +3655,7 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[7].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[10].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
@@ -3301,7 +3665,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   27,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

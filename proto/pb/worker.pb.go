@@ -84,6 +84,7 @@ type WorkerMessage struct {
 	ProbeReply    *ProbeReply            `protobuf:"bytes,6,opt,name=probe_reply,json=probeReply,proto3" json:"probe_reply,omitempty"`
 	Pages         []*Page                `protobuf:"bytes,7,rep,name=pages,proto3" json:"pages,omitempty"`
 	Pruned        []*PrunedHint          `protobuf:"bytes,8,rep,name=pruned,proto3" json:"pruned,omitempty"` // repeated until acknowledged
+	Leave         bool                   `protobuf:"varint,9,opt,name=leave,proto3" json:"leave,omitempty"`  // it has no jobs or logs left, and will not return: forget it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -174,6 +175,13 @@ func (x *WorkerMessage) GetPruned() []*PrunedHint {
 	return nil
 }
 
+func (x *WorkerMessage) GetLeave() bool {
+	if x != nil {
+		return x.Leave
+	}
+	return false
+}
+
 type WorkerHello struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Pool         string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
@@ -190,12 +198,13 @@ type WorkerHello struct {
 	Status       *WorkerStatus          `protobuf:"bytes,12,opt,name=status,proto3" json:"status,omitempty"`
 	// The kinds of job that it runs, by the names of the fields in JobSpec. Empty: all kinds
 	// (workers of old releases).
-	Kinds         []string  `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Keys          []string  `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
-	Updates       bool      `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
-	UpdateError   string    `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
-	Revision      *Revision `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
-	Features      []string  `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
+	Kinds         []string          `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Keys          []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
+	Updates       bool              `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
+	UpdateError   string            `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
+	Revision      *Revision         `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Features      []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
+	Missing       []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -352,6 +361,13 @@ func (x *WorkerHello) GetRevision() *Revision {
 func (x *WorkerHello) GetFeatures() []string {
 	if x != nil {
 		return x.Features
+	}
+	return nil
+}
+
+func (x *WorkerHello) GetMissing() []*MissingFeature {
+	if x != nil {
+		return x.Missing
 	}
 	return nil
 }
@@ -705,6 +721,7 @@ type NodeMessage struct {
 	Pages         []*PageRequest         `protobuf:"bytes,8,rep,name=pages,proto3" json:"pages,omitempty"`
 	Update        *UpdateOrder           `protobuf:"bytes,9,opt,name=update,proto3" json:"update,omitempty"`
 	PrunedAcks    []*PrunedHint          `protobuf:"bytes,10,rep,name=pruned_acks,json=prunedAcks,proto3" json:"pruned_acks,omitempty"` // hints that the cluster has dropped
+	Forgotten     bool                   `protobuf:"varint,11,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                    // answers WorkerMessage.leave
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -807,6 +824,13 @@ func (x *NodeMessage) GetPrunedAcks() []*PrunedHint {
 		return x.PrunedAcks
 	}
 	return nil
+}
+
+func (x *NodeMessage) GetForgotten() bool {
+	if x != nil {
+		return x.Forgotten
+	}
+	return false
 }
 
 // UpdateOrder makes a worker finish its jobs, run its own update command and restart.
@@ -917,6 +941,7 @@ type Welcome struct {
 	HeartbeatMs    int64                  `protobuf:"varint,6,opt,name=heartbeat_ms,json=heartbeatMs,proto3" json:"heartbeat_ms,omitempty"`
 	ReconnectMaxMs int64                  `protobuf:"varint,7,opt,name=reconnect_max_ms,json=reconnectMaxMs,proto3" json:"reconnect_max_ms,omitempty"`
 	ClusterId      string                 `protobuf:"bytes,8,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	FeatureLevel   uint32                 `protobuf:"varint,9,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the cluster's; 0: below 12
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1007,6 +1032,13 @@ func (x *Welcome) GetClusterId() string {
 	return ""
 }
 
+func (x *Welcome) GetFeatureLevel() uint32 {
+	if x != nil {
+		return x.FeatureLevel
+	}
+	return 0
+}
+
 type Redirect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Leader        string                 `protobuf:"bytes,1,opt,name=leader,proto3" json:"leader,omitempty"` // address to dial; empty while there is no leader
@@ -1082,6 +1114,7 @@ type Grant struct {
 	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
 	Files         *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                             // absent below feature level 11
 	WaitedMs      int64                  `protobuf:"varint,13,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`      // how long the job waited for this attempt
+	Client        string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                           // the job's owner; empty: the node is of an older release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1205,6 +1238,13 @@ func (x *Grant) GetWaitedMs() int64 {
 		return x.WaitedMs
 	}
 	return 0
+}
+
+func (x *Grant) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -1729,6 +1769,7 @@ type LogChunk struct {
 	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`     // at most 256 KiB
 	End           *LogEnd                `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`       // with the last chunk: size and digest of the whole log
 	Packed        []byte                 `protobuf:"bytes,5,opt,name=packed,proto3" json:"packed,omitempty"` // instead of data: the data as an S2 block
+	Times         []byte                 `protobuf:"bytes,6,opt,name=times,proto3" json:"times,omitempty"`   // when parts of the log were written, as package logtime encodes it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1794,6 +1835,13 @@ func (x *LogChunk) GetEnd() *LogEnd {
 func (x *LogChunk) GetPacked() []byte {
 	if x != nil {
 		return x.Packed
+	}
+	return nil
+}
+
+func (x *LogChunk) GetTimes() []byte {
+	if x != nil {
+		return x.Times
 	}
 	return nil
 }
@@ -2000,7 +2048,7 @@ var File_weir_v1_worker_proto protoreflect.FileDescriptor
 
 const file_weir_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xf4\x02\n" +
+	"\x14weir/v1/worker.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x8a\x03\n" +
 	"\rWorkerMessage\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x14.weir.v1.WorkerHelloR\x05hello\x120\n" +
 	"\theartbeat\x18\x02 \x01(\v2\x12.weir.v1.HeartbeatR\theartbeat\x124\n" +
@@ -2010,7 +2058,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vprobe_reply\x18\x06 \x01(\v2\x13.weir.v1.ProbeReplyR\n" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
-	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\"\xbd\x04\n" +
+	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\xf0\x04\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2030,7 +2079,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\aupdates\x18\x0f \x01(\bR\aupdates\x12!\n" +
 	"\fupdate_error\x18\x10 \x01(\tR\vupdateError\x12-\n" +
 	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12\x1a\n" +
-	"\bfeatures\x18\x12 \x03(\tR\bfeatures\"C\n" +
+	"\bfeatures\x18\x12 \x03(\tR\bfeatures\x121\n" +
+	"\amissing\x18\x13 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
@@ -2053,7 +2103,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Page\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04gzip\x18\x02 \x01(\fR\x04gzip\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xdc\x03\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\xfa\x03\n" +
 	"\vNodeMessage\x12*\n" +
 	"\awelcome\x18\x01 \x01(\v2\x10.weir.v1.WelcomeR\awelcome\x12-\n" +
 	"\bredirect\x18\x02 \x01(\v2\x11.weir.v1.RedirectR\bredirect\x12&\n" +
@@ -2067,12 +2117,13 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x06update\x18\t \x01(\v2\x14.weir.v1.UpdateOrderR\x06update\x124\n" +
 	"\vpruned_acks\x18\n" +
 	" \x03(\v2\x13.weir.v1.PrunedHintR\n" +
-	"prunedAcks\"&\n" +
+	"prunedAcks\x12\x1c\n" +
+	"\tforgotten\x18\v \x01(\bR\tforgotten\"&\n" +
 	"\vUpdateOrder\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\"7\n" +
 	"\vPageRequest\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x12\n" +
-	"\x04name\x18\x02 \x01(\tR\x04name\"\xfb\x01\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\"\xa0\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\tR\asession\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
@@ -2083,11 +2134,12 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\fheartbeat_ms\x18\x06 \x01(\x03R\vheartbeatMs\x12(\n" +
 	"\x10reconnect_max_ms\x18\a \x01(\x03R\x0ereconnectMaxMs\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\b \x01(\tR\tclusterId\"R\n" +
+	"cluster_id\x18\b \x01(\tR\tclusterId\x12#\n" +
+	"\rfeature_level\x18\t \x01(\rR\ffeatureLevel\"R\n" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\xf1\x02\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\x89\x03\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2103,7 +2155,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bleash_ms\x18\n" +
 	" \x01(\x03R\aleashMs\x12)\n" +
 	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\x12\x1b\n" +
-	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\"\xc6\x02\n" +
+	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\x12\x16\n" +
+	"\x06client\x18\x0e \x01(\tR\x06client\"\xc6\x02\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2141,13 +2194,14 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bLogOffer\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
-	"\aattempt\x18\x03 \x01(\rR\aattempt\"\x87\x01\n" +
+	"\aattempt\x18\x03 \x01(\rR\aattempt\"\x9d\x01\n" +
 	"\bLogChunk\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x16\n" +
 	"\x06offset\x18\x02 \x01(\x03R\x06offset\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12!\n" +
 	"\x03end\x18\x04 \x01(\v2\x0f.weir.v1.LogEndR\x03end\x12\x16\n" +
-	"\x06packed\x18\x05 \x01(\fR\x06packed\"P\n" +
+	"\x06packed\x18\x05 \x01(\fR\x06packed\x12\x14\n" +
+	"\x05times\x18\x06 \x01(\fR\x05times\"P\n" +
 	"\x06LogEnd\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
@@ -2216,9 +2270,10 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*PrunedHint)(nil),      // 27: weir.v1.PrunedHint
 	(*Label)(nil),           // 28: weir.v1.Label
 	(*Revision)(nil),        // 29: weir.v1.Revision
-	(*Disk)(nil),            // 30: weir.v1.Disk
-	(*Outcome)(nil),         // 31: weir.v1.Outcome
-	(CacheSharing)(0),       // 32: weir.v1.CacheSharing
+	(*MissingFeature)(nil),  // 30: weir.v1.MissingFeature
+	(*Disk)(nil),            // 31: weir.v1.Disk
+	(*Outcome)(nil),         // 32: weir.v1.Outcome
+	(CacheSharing)(0),       // 33: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2232,37 +2287,38 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
 	29, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
-	30, // 11: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	31, // 12: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 13: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 14: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 15: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	16, // 16: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	17, // 17: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	18, // 18: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	19, // 19: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 20: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 21: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	27, // 22: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	15, // 23: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	32, // 24: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	0,  // 25: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	31, // 26: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	21, // 27: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	22, // 28: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	23, // 29: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	24, // 30: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 31: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	26, // 32: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 33: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	20, // 34: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 35: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	25, // 36: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	35, // [35:37] is the sub-list for method output_type
-	33, // [33:35] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	30, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
+	31, // 12: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	32, // 13: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	12, // 14: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	13, // 15: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	14, // 16: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	16, // 17: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	17, // 18: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	18, // 19: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	19, // 20: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	11, // 21: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	10, // 22: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	27, // 23: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	15, // 24: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	33, // 25: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	0,  // 26: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	32, // 27: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	21, // 28: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	22, // 29: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	23, // 30: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	24, // 31: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 32: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	26, // 33: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 34: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	20, // 35: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 36: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	25, // 37: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	36, // [36:38] is the sub-list for method output_type
+	34, // [34:36] is the sub-list for method input_type
+	34, // [34:34] is the sub-list for extension type_name
+	34, // [34:34] is the sub-list for extension extendee
+	0,  // [0:34] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }
