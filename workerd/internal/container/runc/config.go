@@ -7,20 +7,15 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strconv"
 	"strings"
 
+	"github.com/opencontainers/runtime-spec/specs-go"
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
-)
-
-type (
-	object map[string]any
-	array  []any
 )
 
 // allowedCapabilities returns root's capabilities in the container. They are Docker's, but on the machine's
@@ -30,7 +25,7 @@ func (k *container) allowedCapabilities() []string {
 		"CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FSETID", "CAP_FOWNER", "CAP_MKNOD", "CAP_SETGID", "CAP_SETUID",
 		"CAP_SETFCAP", "CAP_SETPCAP", "CAP_SYS_CHROOT", "CAP_KILL", "CAP_AUDIT_WRITE",
 	}
-	if k.Network != spec.HostNetwork {
+	if !k.usesHostNetwork() {
 		all = append(all, "CAP_NET_BIND_SERVICE", "CAP_NET_RAW")
 	}
 	return all
@@ -38,8 +33,8 @@ func (k *container) allowedCapabilities() []string {
 
 // networkSysctls returns the settings with which every user may bind any port and ping, as in Docker.
 // They are for a container's own network.
-func networkSysctls() object {
-	settings := object{"net.ipv4.ip_unprivileged_port_start": "0"}
+func networkSysctls() map[string]string {
+	settings := map[string]string{"net.ipv4.ip_unprivileged_port_start": "0"}
 	if groups, err := os.ReadFile("/proc/self/gid_map"); err != nil || strings.Contains(string(groups), "4294967295") {
 		settings["net.ipv4.ping_group_range"] = "0 2147483647" // invalid in a user namespace
 	}
@@ -63,63 +58,69 @@ var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", 
 
 // marshalConfig returns runc's configuration of the container.
 func (k *container) marshalConfig() ([]byte, error) {
-	linux := object{
-		"namespaces":    k.namespaceConfig(),
-		"cgroupsPath":   k.group,
-		"resources":     k.resourceConfig(),
-		"maskedPaths":   maskedPaths,
-		"readonlyPaths": readonlyPaths,
+	linux := &specs.Linux{
+		Namespaces:    k.namespaceConfig(),
+		CgroupsPath:   k.group,
+		Resources:     k.resourceConfig(),
+		MaskedPaths:   maskedPaths,
+		ReadonlyPaths: readonlyPaths,
 	}
 	if k.cfg.FastSync {
-		linux["seccomp"] = noSyncFilter()
+		linux.Seccomp = noSyncFilter()
 	}
-	if k.Network != spec.HostNetwork {
-		linux["sysctl"] = networkSysctls()
+	if k.makesNetwork() {
+		linux.Sysctl = networkSysctls()
 	}
 	capabilities := k.allowedCapabilities()
-	return json.Marshal(object{
-		"ociVersion": "1.0.2",
-		"hostname":   obuilder.Hostname,
-		"root":       object{"path": k.root},
-		"process": object{
-			"user": object{"uid": k.User.UID, "gid": k.User.GID},
-			"args": k.processArgs(),
-			"env":  k.Env,
-			"cwd":  k.Dir,
-			"capabilities": object{
-				"bounding": capabilities, "effective": capabilities, "permitted": capabilities,
-			},
-			"rlimits": array{openFilesLimit()}, // core dumps: see package supervise
+	return json.Marshal(specs.Spec{
+		Version:  "1.0.2",
+		Hostname: obuilder.Hostname,
+		Root:     &specs.Root{Path: k.root},
+		Process: &specs.Process{
+			User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID)},
+			Args:         k.processArgs(),
+			Env:          k.Env,
+			Cwd:          k.Dir,
+			Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
+			Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // core dumps: see package supervise
 		},
-		"mounts": k.mountConfig(),
-		"linux":  linux,
+		Mounts: k.mountConfig(),
+		Linux:  linux,
 	})
 }
 
+// usesHostNetwork reports whether the container is on the machine's network.
+func (k *container) usesHostNetwork() bool { return k.Join == nil && k.Network == spec.HostNetwork }
+
+// makesNetwork reports whether runc makes a network namespace for the container.
+func (k *container) makesNetwork() bool { return k.Join == nil && k.Network != spec.HostNetwork }
+
 // openFilesLimit limits open files to the number that programs expect, or to this process's own limit if
 // that is lower.
-func openFilesLimit() object {
+func openFilesLimit() specs.POSIXRlimit {
 	ours := unix.Rlimit{Max: 1024}
 	_ = unix.Getrlimit(unix.RLIMIT_NOFILE, &ours) // on failure, keep the default
-	return object{"type": "RLIMIT_NOFILE", "hard": min(ours.Max, 65536), "soft": min(ours.Max, 1024)}
+	return specs.POSIXRlimit{Type: "RLIMIT_NOFILE", Hard: min(ours.Max, 65536), Soft: min(ours.Max, 1024)}
 }
 
-func (k *container) namespaceConfig() array {
-	all := array{}
-	for _, kind := range []string{"pid", "ipc", "uts", "mount", "cgroup", "network"} {
-		if kind != "network" || k.Network != spec.HostNetwork {
-			all = append(all, object{"type": kind})
-		}
+func (k *container) namespaceConfig() []specs.LinuxNamespace {
+	all := []specs.LinuxNamespace{
+		{Type: specs.PIDNamespace}, {Type: specs.IPCNamespace}, {Type: specs.UTSNamespace}, {Type: specs.MountNamespace}, {Type: specs.CgroupNamespace},
+	}
+	if k.Join != nil {
+		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: k.Join.Path})
+	} else if k.makesNetwork() {
+		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace})
 	}
 	return all
 }
 
-func mountEntry(kind, source, target string, options ...string) object {
-	return object{"type": kind, "source": source, "destination": target, "options": options}
+func mountEntry(kind, source, target string, options ...string) specs.Mount {
+	return specs.Mount{Type: kind, Source: source, Destination: target, Options: options}
 }
 
-func (k *container) mountConfig() array {
-	all := array{
+func (k *container) mountConfig() []specs.Mount {
+	all := []specs.Mount{
 		mountEntry("proc", "proc", "/proc", "nosuid", "noexec", "nodev"),
 		mountEntry("tmpfs", "tmpfs", "/dev", "nosuid", "strictatime", "mode=755", "size=65536k"),
 		mountEntry("devpts", "devpts", "/dev/pts", "nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"),
@@ -142,18 +143,17 @@ func (k *container) mountConfig() array {
 	return all
 }
 
-func (k *container) resourceConfig() object {
-	r := object{"pids": object{"limit": k.Limits.PIDs}}
+func (k *container) resourceConfig() *specs.LinuxResources {
+	r := &specs.LinuxResources{Pids: &specs.LinuxPids{Limit: new(int64(k.Limits.PIDs))}}
 	if k.Limits.Memory > 0 {
-		m := object{"limit": k.Limits.Memory}
+		r.Memory = &specs.LinuxMemory{Limit: new(k.Limits.Memory)}
 		if k.limitSwap {
-			m["swap"] = k.Limits.Memory // of memory and swap together
+			r.Memory.Swap = r.Memory.Limit // of memory and swap together
 		}
-		r["memory"] = m
 	}
 	if k.Limits.CPUs > 0 {
 		const period = 100_000 // microseconds
-		r["cpu"] = object{"period": period, "quota": int64(k.Limits.CPUs * period)}
+		r.CPU = &specs.LinuxCPU{Period: new(uint64(period)), Quota: new(int64(k.Limits.CPUs * period))}
 	}
 	return r
 }
@@ -173,25 +173,4 @@ func canLimitSwap(f cgroup.Files, group string) bool {
 	}
 	_, err := f.ReadFile(file)
 	return err == nil
-}
-
-// architectures lists the further architectures whose programs a machine can run. The seccomp
-// filter kills programs of architectures that it does not name.
-var architectures = map[string][]string{
-	"amd64": {"SCMP_ARCH_X86", "SCMP_ARCH_X32"},
-	"arm64": {"SCMP_ARCH_ARM"},
-	"s390x": {"SCMP_ARCH_S390"},
-}
-
-// noSyncFilter makes calls such as fsync succeed at once. A crash of the machine discards the build
-// anyway.
-func noSyncFilter() object {
-	return object{
-		"defaultAction": "SCMP_ACT_ALLOW",
-		"architectures": architectures[runtime.GOARCH],
-		"syscalls": array{object{
-			"names":  []string{"fsync", "fdatasync", "msync", "sync", "syncfs", "sync_file_range"},
-			"action": "SCMP_ACT_ERRNO", "errnoRet": 0,
-		}},
-	}
 }

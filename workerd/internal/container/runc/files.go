@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/pidone"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
@@ -23,7 +22,12 @@ const ownHosts = "127.0.0.1 localhost " + obuilder.Hostname + "\n::1 localhost i
 func (k *container) writeFiles() error {
 	hosts := []byte(ownHosts)
 	var errs []error
-	if k.Network == spec.HostNetwork {
+	if k.Join != nil {
+		hosts = append(hosts, k.Join.Hosts...)
+		if k.Join.Resolver != "" {
+			errs = append(errs, k.writeFile("/etc/resolv.conf", []byte(k.Join.Resolver), 0o644))
+		}
+	} else if k.usesHostNetwork() {
 		machine, err := os.ReadFile("/etc/hosts")
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err

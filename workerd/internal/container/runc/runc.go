@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/opencontainers/runtime-spec/specs-go"
+
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/outage"
@@ -170,8 +172,8 @@ type container struct {
 	id      string
 	group   string // its cgroup
 	bundle  string
-	secrets string // a directory in memory
-	files   array  // mounts of files in the bundle
+	secrets string        // a directory in memory
+	files   []specs.Mount // mounts of files in the bundle
 }
 
 func (s *Sandbox) newContainer(root string, c obuilder.Command) *container {

@@ -114,7 +114,7 @@ func TestSwapIsNotCounted(t *testing.T) {
 	for _, counts := range []bool{true, false} {
 		f := groupFiles{"cgroup.controllers": true, "cgroup.subtree_control": true, "memory.max": true, "memory.swap.max": counts}
 		k := &container{Sandbox: &Sandbox{limitSwap: canLimitSwap(f, "/weir-x")}, Command: obuilder.Command{Limits: obuilder.Limits{Memory: 1 << 20}}}
-		if _, limited := k.resourceConfig()["memory"].(object)["swap"]; limited != counts {
+		if limited := k.resourceConfig().Memory.Swap != nil; limited != counts {
 			t.Errorf("the kernel counts swap: %v; runc is to limit it: %v", counts, limited)
 		}
 	}

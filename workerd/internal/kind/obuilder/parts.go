@@ -71,7 +71,8 @@ type Command struct {
 	Env     []string // NAME=VALUE
 	Dir     string   // created if missing
 	User    spec.User
-	Network string // "": only the loopback interface; or spec.HostNetwork
+	Network string         // "": only the loopback interface; or spec.HostNetwork
+	Join    *JoinedNetwork // if not nil, it replaces Network
 	Binds   []Bind
 	Secrets []Secret
 	Limits  Limits
@@ -84,6 +85,14 @@ type Command struct {
 	Grace func(cause error) time.Duration
 	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
+}
+
+// JoinedNetwork is a network namespace that the caller has made, and that several commands can share. The
+// caller also sets its sysctls, such as ip_unprivileged_port_start.
+type JoinedNetwork struct {
+	Path     string // of the namespace's file
+	Hosts    string // further lines of /etc/hosts
+	Resolver string // the text of /etc/resolv.conf; "": the image's
 }
 
 // Bind is a directory of the host that the command can write to.
