@@ -1,5 +1,3 @@
-//go:build linux
-
 package executor
 
 // Cacher is an executor whose jobs leave caches that speed up later jobs with the same

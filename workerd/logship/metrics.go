@@ -1,5 +1,3 @@
-//go:build linux
-
 package logship
 
 import "github.com/prometheus/client_golang/prometheus"

@@ -1,5 +1,3 @@
-//go:build linux
-
 package session
 
 import "github.com/weirbuild/weir/proto/pb"

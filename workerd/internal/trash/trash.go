@@ -1,5 +1,3 @@
-//go:build linux
-
 // Package trash deletes the trees of jobs in the background, so that results do not wait for it.
 package trash
 

@@ -1,5 +1,3 @@
-//go:build linux
-
 package git
 
 // memo is what the worker remembers of a clone until it stops or prunes the clone. It only saves
