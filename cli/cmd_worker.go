@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
+	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
@@ -41,7 +42,7 @@ func newWorker(e *env) *cobra.Command {
 			"  4  the cluster refuses this worker\n" +
 			"  7  any other error",
 		Example: "  weir worker --connect worker.cap --slots 8 --state-dir /var/lib/weir-worker \\\n" +
-			"    --allow-command --job-user weir-build",
+			"    --allow-command --job-user weir-build --isolate",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
@@ -70,6 +71,7 @@ func newWorker(e *env) *cobra.Command {
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
 		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials",
+		"Keeping jobs apart", isolation.FlagNames,
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit",
 	}, ofEngines, []string{

@@ -87,11 +87,26 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 			cannot = append(cannot, k.Name)
 		}
 	}
+	printProtections(w, r.Protections)
 	printMissingLimits(w, r.Parts)
 	if len(cannot) > 0 {
 		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
 	}
 	return nil
+}
+
+// printProtections prints what --isolate would do on this machine.
+func printProtections(w io.Writer, protections []machine.Part) {
+	if len(protections) > 0 {
+		fmt.Fprintln(w, "\nWith --isolate:")
+	}
+	for _, p := range protections {
+		state := "off"
+		if p.OK {
+			state = "on"
+		}
+		fmt.Fprintf(w, "%-10s %-8s %s\n", p.Name, state, ui.Clean(p.Says))
+	}
 }
 
 // printMissingLimits prints a note if the machine cannot enforce the resource limits of jobs.

@@ -24,6 +24,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -33,6 +34,9 @@ type Engines struct {
 	flags  map[*Kind][]*pflag.Flag
 	limits cgroup.Limits // of a command or step
 	custom []string      // KIND=PATH
+
+	isolation   isolation.Config
+	protections isolation.Set // those that are on; set before any kind is opened
 
 	jobUser  *supervise.User // nil: the worker's own
 	runner   *supervise.Runner
@@ -52,6 +56,7 @@ func New(f *pflag.FlagSet) *Engines {
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", runc.DefaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
+	x.isolation.AddFlags(f)
 	for _, k := range Kinds {
 		own := pflag.NewFlagSet("", pflag.ContinueOnError)
 		own.SortFlags = false
@@ -121,6 +126,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 	if most := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > most {
 		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), most))
 	}
+	errs = append(errs, x.isolation.Check(cfg.Slots, cfg.Labels))
 	if cfg.JobUser != "" {
 		_, err := supervise.LookupUser(cfg.JobUser)
 		errs = append(errs, err)
@@ -154,6 +160,7 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	if x.runner.FallbackReason != nil {
 		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.FallbackReason)
 	}
+	x.chooseProtections(ctx, env)
 	clones := filepath.Join(env.StateDir, "git")
 	x.source, err = git.New(ctx, git.Config{
 		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),

@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
+	"github.com/weirbuild/weir/workerd/isolation"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -60,6 +61,8 @@ func Kinds() (kinds []*engines.Kind) {
 type Report struct {
 	Parts []Part
 	Kinds []Kind
+	// Protections says which protections --isolate would turn on. No kind needs them.
+	Protections []Part
 }
 
 // Check checks the machine.
@@ -77,6 +80,13 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 		r.Parts = append(r.Parts, look(ctx))
 	}
 	r.Kinds = kindsOf(r.Parts)
+	for _, p := range isolation.Protections {
+		part := okPart(p.Name, "%s", p.Gives)
+		if err := p.Probe(ctx, k.scratch); err != nil {
+			part = Part{Name: p.Name, Says: err.Error()}
+		}
+		r.Protections = append(r.Protections, part)
+	}
 	return r, nil
 }
 

@@ -24,13 +24,23 @@ type job struct {
 
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
-	if s.mode.HasNamespaces() {
+	switch {
+	case !c.View.isZero():
+		return s.runInView(c, files)
+	case c.Probe:
+		return report{}
+	case s.mode.HasNamespaces():
 		show, err := hideAll(c.Hide, c.Keep, c.Alias)
 		defer func() { rep.Unfit = show() != nil }()
 		if err != nil {
 			return report{Broken: err.Error()}
 		}
 	}
+	return s.superviseCommand(c, files)
+}
+
+// superviseCommand runs a command in the mounts of the calling thread.
+func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	pid, err := launchCommand(c, files)
 	closeAll(files) // the output ends with the command
 	var fault *StartError

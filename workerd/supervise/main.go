@@ -56,7 +56,7 @@ func supervisorMain(mode string) error {
 		rep := report{}
 		if unfit != nil {
 			rep.Broken = unfit.Error()
-		} else if !o.Start.Probe {
+		} else {
 			rep = s.runCommand(*o.Start, o.files)
 		}
 		closeAll(o.files)

@@ -47,23 +47,31 @@ func (s *supervisor) prepareProcess() error {
 		}
 		preallocateThreads()
 	}
-	if s.mode == UserNamespace {
-		if err := keepCapabilities(); err != nil {
-			return fmt.Errorf("keep capabilities from commands: %w", err)
-		}
+	if err := s.restrictThread(); err != nil {
+		return err
 	}
 	syscall.Umask(0o022)
 	if err := forbidCoreDumps(); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
+	// A command of the same user must not trace its supervisor.
+	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
+		return fmt.Errorf("forbid tracing: %w", err)
+	}
+	return nil
+}
+
+// restrictThread sets up what commands inherit from the thread that starts them.
+func (s *supervisor) restrictThread() error {
+	if s.mode == UserNamespace {
+		if err := keepCapabilities(); err != nil {
+			return fmt.Errorf("keep capabilities from commands: %w", err)
+		}
+	}
 	if s.mode != Runtime {
 		if err := unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0); err != nil {
 			return fmt.Errorf("forbid new privileges: %w", err)
 		}
-	}
-	// A command of the same user must not trace its supervisor.
-	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
-		return fmt.Errorf("forbid tracing: %w", err)
 	}
 	return nil
 }

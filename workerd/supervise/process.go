@@ -107,19 +107,27 @@ func (p *process) shutDown() { p.conn.Close() }
 
 // runCommand runs one command from start to end.
 func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
+	var network *os.File
+	if c.View.Network != "" {
+		var err error
+		if network, err = os.Open(c.View.Network); err != nil {
+			return Exit{}, fmt.Errorf("open network namespace: %w", err)
+		}
+		defer network.Close()
+	}
 	read, write, err := OutputPipe()
 	if err != nil {
 		return Exit{}, fmt.Errorf("make output pipe: %w", err)
 	}
 	defer read.Close()
 	files := []*os.File{write}
-	for _, f := range []*os.File{c.Stdin, c.Result} {
+	for _, f := range []*os.File{c.Stdin, c.Result, network} {
 		if f != nil {
 			files = append(files, f)
 		}
 	}
 	err = p.orders.send(order{Start: &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(),
-		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Alias: c.Alias, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe}}, files...)
+		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Alias: c.Alias, View: c.View, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe}}, files...)
 	write.Close()
 	if err != nil {
 		return Exit{}, p.reapAfterFailure(err)

@@ -22,7 +22,7 @@ import (
 type order struct {
 	Start *startOrder
 	Stop  *stopOrder
-	files []int // received with a start: output, then input and result if used
+	files []int // received with a start: output, then input, result and network if used
 }
 
 type startOrder struct {
@@ -35,6 +35,7 @@ type startOrder struct {
 	Hide    []string
 	Keep    []string
 	Alias   Alias
+	View    View
 	Group   string
 	PIDFile string
 	Probe   bool
@@ -113,7 +114,7 @@ func (r *orderReceiver) receiveOrder() (o order, err error) {
 }
 
 func (r *orderReceiver) Read(p []byte) (int, error) {
-	oob := make([]byte, unix.CmsgSpace(3*4))
+	oob := make([]byte, unix.CmsgSpace(4*4))
 	for {
 		n, oobn, _, _, err := unix.Recvmsg(fdControl, p, oob, unix.MSG_CMSG_CLOEXEC)
 		switch {

@@ -1,0 +1,134 @@
+package isolation
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+)
+
+// Protection is one way in which jobs are kept apart.
+type Protection struct {
+	Name  string   // in --isolate-except, and in its label
+	Gives string   // what it gives, for people
+	Kinds []string // the kinds of job that it applies to
+}
+
+// The names of the protections.
+const (
+	Tmp  = "tmp"
+	IPC  = "ipc"
+	User = "user"
+)
+
+var hostKinds = []string{"command", "custom"}
+
+// Protections lists all protections. Each has an entry in probes on the systems that have it.
+var Protections = []Protection{
+	{Tmp, "jobs on the host have their own /tmp and /dev/shm", hostKinds},
+	{IPC, "jobs on the host have their own queues and shared memory", hostKinds},
+	{User, "each job on the host has its own user, from --job-uids", hostKinds},
+}
+
+// Label returns the name of the label that a worker has, with the value yes, while p is on.
+func (p Protection) Label() string { return "isolate/" + p.Name }
+
+// Probe tries the protection as the current user, and returns why it does not work here. It may use
+// the directory scratch, which is on the disk of the state directory, and leaves nothing in it.
+func (p Protection) Probe(ctx context.Context, scratch string) error {
+	if probe := probes[p.Name]; probe != nil {
+		return probe(ctx, scratch)
+	}
+	return errors.New("it needs Linux")
+}
+
+// Config holds the flags.
+type Config struct {
+	Isolate     bool
+	Except      []string // names of protections
+	JobUIDs     UIDRange
+	SharedPaths []string
+}
+
+// FlagNames names the flags of AddFlags, for the help text.
+const FlagNames = "isolate isolate-except job-uids shared-path"
+
+// AddFlags adds a flag for each field.
+func (c *Config) AddFlags(f *pflag.FlagSet) {
+	f.BoolVar(&c.Isolate, "isolate", false, "keep jobs apart from each other and from this machine, with each protection that works here; weir worker check lists them")
+	f.StringSliceVar(&c.Except, "isolate-except", nil, "turn off these `protections` of --isolate: "+listNames())
+	f.Var(&c.JobUIDs, "job-uids", "unused user and group ids, as `FIRST-LAST`, at least one for each slot: with --isolate, each job on the host runs as a user of its own (root only)")
+	f.StringArrayVar(&c.SharedPaths, "shared-path", nil, "`path` that jobs on the host still share with the machine under --isolate, such as /tmp/.X11-unix; may be repeated")
+}
+
+func listNames() string {
+	var names []string
+	for _, p := range Protections {
+		names = append(names, p.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// Check reports all problems with the flags of a worker that has these slots and NAME=VALUE labels.
+func (c *Config) Check(slots int, labels []string) error {
+	var errs []error
+	for _, name := range c.Except {
+		if !slices.ContainsFunc(Protections, func(p Protection) bool { return p.Name == name }) {
+			errs = append(errs, fmt.Errorf("--isolate-except %q is unknown: choose from %s", name, listNames()))
+		}
+	}
+	for _, p := range Protections {
+		if slices.ContainsFunc(labels, func(l string) bool { return strings.HasPrefix(l, p.Label()+"=") }) {
+			errs = append(errs, fmt.Errorf("--label %s: the worker sets this label itself, if the protection is on: remove it", p.Label()))
+		}
+	}
+	for _, path := range c.SharedPaths {
+		if !filepath.IsAbs(path) {
+			errs = append(errs, fmt.Errorf("--shared-path %q: give an absolute path", path))
+		}
+	}
+	switch {
+	case c.JobUIDs.Len() == 0:
+	case !c.Isolate:
+		errs = append(errs, errors.New("--job-uids needs --isolate, or a job would find the files of earlier jobs with its id: add --isolate"))
+	case c.Wants(User):
+		errs = append(errs, c.JobUIDs.check(slots))
+	}
+	return errors.Join(errs...)
+}
+
+// Wants reports whether the flags ask for a protection.
+func (c *Config) Wants(name string) bool { return c.Isolate && !slices.Contains(c.Except, name) }
+
+// Set holds the protections that are on, by their names.
+type Set map[string]bool
+
+// Choose returns the protections that are wanted, apply to one of the kinds of job, and work here. It
+// warns about the others, unless the operator has turned them off.
+func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) Set {
+	on := Set{}
+	if !c.Isolate {
+		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; set --isolate unless all clients of the pool trust each other")
+		return on
+	}
+	for _, p := range Protections {
+		if !c.Wants(p.Name) || !slices.ContainsFunc(p.Kinds, func(k string) bool { return slices.Contains(kinds, k) }) {
+			continue
+		}
+		err := p.Probe(ctx, scratch)
+		if err == nil && p.Name == User && c.JobUIDs.Len() == 0 {
+			err = errors.New("--job-uids is not set")
+		}
+		if err != nil {
+			log.Warn("a protection of --isolate is off", "protection", p.Name, "why", err)
+			continue
+		}
+		on[p.Name] = true
+	}
+	return on
+}
