@@ -8,6 +8,9 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// MaxLogTimesBytes limits the times of a log. The state does not look into them.
+const MaxLogTimesBytes = 4 << 10
+
 // completeLog records that an attempt's log is complete, and which nodes have it. The worker may
 // do so as long as the attempt is kept. If the worker is gone, the leader may declare the bytes
 // that it has complete, once the attempt has ended.
@@ -52,6 +55,9 @@ func (s *State) completeLogInfo(c *pb.SealLog) (*pb.LogInfo, error) {
 	})
 	log.sum = sum
 	log.info.Bytes, log.info.Sha256, log.info.Holders = c.GetBytes(), log.sum[:], holders
+	if times := c.GetTimes(); s.level >= LogTimesLevel && len(times) > 0 && len(times) <= MaxLogTimesBytes {
+		log.info.Times = bytes.Clone(times) // a log is worth keeping without them
+	}
 	return &log.info, nil
 }
 
@@ -102,7 +108,7 @@ func (s *State) moveLog(c *pb.MoveLog) Result {
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):
 		return Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
-	info := &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: slices.Clone(c.GetHolders())}
+	info := &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: slices.Clone(c.GetHolders()), Times: a.Log.GetTimes()}
 	s.setLog(j, a.No, info, LogMoved)
 	return Result{Job: j.ID, Attempt: a.No}
 }
@@ -145,4 +151,12 @@ func (s *State) setLog(j *Job, no AttemptNo, info *pb.LogInfo, kind EventKind) {
 	a.Log = info
 	s.storeJob(j, next)
 	s.emitEvent(Event{Kind: kind, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker, Client: j.Client})
+}
+
+// withoutTimes returns a log as replies show it. Only ReadLog returns its times.
+func withoutTimes(log *pb.LogInfo) *pb.LogInfo {
+	if len(log.GetTimes()) == 0 {
+		return log
+	}
+	return &pb.LogInfo{Bytes: log.Bytes, Sha256: log.Sha256, Holders: log.Holders, Expired: log.Expired}
 }

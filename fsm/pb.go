@@ -12,6 +12,9 @@ func JobPB(j *Job, withSpec bool) *pb.Job {
 	m := new(pb.Job)
 	fillJob(m, j)
 	m.Outcome = shownOutcome(j)
+	for _, a := range m.Attempts {
+		a.Log = withoutTimes(a.Log)
+	}
 	if withSpec {
 		if spec := new(pb.JobSpec); proto.Unmarshal(j.Spec, spec) == nil {
 			m.Spec = spec

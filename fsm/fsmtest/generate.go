@@ -242,7 +242,9 @@ func (g *Generator) completeLog(s *fsm.State) *pb.Command {
 	if g.oneIn(4) {
 		holder = nil
 	}
-	return CompleteLog(id, holder, int64(g.r.IntN(2)))
+	c := CompleteLog(id, holder, int64(g.r.IntN(2)))
+	c.GetSealLog().Times = make([]byte, []int{0, 8, 8, fsm.MaxLogTimesBytes + 1}[id%4])
+	return c
 }
 
 func (g *Generator) randomLogHolders() []string {

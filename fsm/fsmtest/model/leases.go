@@ -150,6 +150,9 @@ func (m *Model) completeLog(c *pb.SealLog) fsm.Result {
 	r := fsm.Result{Job: j.ID, Lease: a.Lease, Attempt: a.No, Worker: a.Worker, Repeat: a.Log != nil}
 	if a.Log == nil {
 		a.Log = &pb.LogInfo{Bytes: c.GetBytes(), Sha256: c.GetSha256(), Holders: c.GetHolders()}
+		if m.level >= fsm.LogTimesLevel && len(c.GetTimes()) <= fsm.MaxLogTimesBytes {
+			a.Log.Times = c.GetTimes()
+		}
 		m.emitAttemptEvent(fsm.LogSealed, j, a)
 	}
 	return r
@@ -186,7 +189,7 @@ func (m *Model) moveLog(c *pb.MoveLog) fsm.Result {
 	case slices.Equal(a.Log.GetHolders(), c.GetHolders()):
 		return fsm.Result{Job: j.ID, Attempt: a.No, Repeat: true}
 	}
-	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders()}
+	a.Log = &pb.LogInfo{Bytes: a.Log.GetBytes(), Sha256: a.Log.GetSha256(), Holders: c.GetHolders(), Times: a.Log.GetTimes()}
 	m.emitAttemptEvent(fsm.LogMoved, j, a)
 	return fsm.Result{Job: j.ID, Attempt: a.No}
 }

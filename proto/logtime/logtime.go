@@ -1,0 +1,125 @@
+// Package logtime records when the parts of a build's log were written, beside the log's bytes.
+//
+// The times of a log of any size take at most MaxBytes. They are right to a tenth of a second for a
+// short build, and to about a thousandth of its duration for a long one. Output that follows a
+// longer silence than that, and the first lines of sections, have their exact times.
+//
+// To read them, set Times in a ReadLogRequest. Each LogData then has the marks for its data, and
+// the message that completes the log has all of them. See docs/design/buildlog.md.
+package logtime
+
+import (
+	"encoding/binary"
+	"errors"
+	"sort"
+	"time"
+)
+
+// MaxBytes limits the encoded marks of a log.
+const MaxBytes = 4 << 10
+
+const (
+	format    = 1       // the first byte
+	maxOffset = 1 << 50 // beyond any log
+	maxMs     = 1 << 47 // in the year 6429
+)
+
+// Mark says when the byte at an offset was written. It also stands for the bytes up to the next mark.
+type Mark struct {
+	Offset  int64
+	Ms      int64 // since the epoch, by the worker's clock
+	section bool  // a section begins here, so thinning keeps the mark
+}
+
+// Marks are marks of one log. Their offsets rise, and their times never fall. No method changes them.
+type Marks []Mark
+
+// countUpTo returns how many marks are at or before an offset.
+func (m Marks) countUpTo(offset int64) int {
+	return sort.Search(len(m), func(i int) bool { return m[i].Offset > offset })
+}
+
+// At returns when the byte at an offset was written. ok is false if that was not recorded.
+func (m Marks) At(offset int64) (t time.Time, ok bool) {
+	n := m.countUpTo(offset)
+	if n == 0 {
+		return time.Time{}, false
+	}
+	return time.UnixMilli(m[n-1].Ms), true
+}
+
+// Covering returns the marks that stand for n bytes at an offset.
+func (m Marks) Covering(offset, n int64) Marks {
+	if n <= 0 {
+		return nil
+	}
+	return m[max(m.countUpTo(offset)-1, 0):m.countUpTo(offset+n-1)]
+}
+
+// Merge returns m with its end replaced by newer marks, from the first of those on. It thins the
+// result if it is larger than MaxBytes.
+func (m Marks) Merge(newer Marks) Marks {
+	if len(newer) == 0 {
+		return m
+	}
+	if last := len(m) - 1; last >= 0 && len(newer) == 1 && m[last] == newer[0] {
+		return m // the usual case while a build writes fast
+	}
+	n := m.countUpTo(newer[0].Offset - 1)
+	for n > 0 && m[n-1].Ms > newer[0].Ms {
+		n--
+	}
+	merged := append(m[:n:n], newer...)
+	for step := int64(finestStep); len(merged.Encode()) > MaxBytes; step = coarserStep(step) {
+		merged = merged.thin(step)
+	}
+	return merged
+}
+
+// Encode returns the marks as bytes, or nil if there are none: a format number, and for each mark
+// two varints with its distances from the one before.
+func (m Marks) Encode() []byte {
+	if len(m) == 0 {
+		return nil
+	}
+	data, last := append(make([]byte, 0, 16+4*len(m)), format), Mark{}
+	for _, mark := range m {
+		data, last = appendMark(data, last, mark), mark
+	}
+	return data
+}
+
+func appendMark(data []byte, last, mark Mark) []byte {
+	elapsed := uint64(mark.Ms-last.Ms) << 1
+	if mark.section {
+		elapsed |= 1
+	}
+	return binary.AppendUvarint(binary.AppendUvarint(data, uint64(mark.Offset-last.Offset)), elapsed)
+}
+
+var errInvalid = errors.New("the times of the log are damaged, or in a later format")
+
+// Decode is the inverse of Encode. It is safe for untrusted data.
+func Decode(data []byte) (Marks, error) {
+	if len(data) == 0 {
+		return nil, nil
+	}
+	if len(data) > MaxBytes || data[0] != format {
+		return nil, errInvalid
+	}
+	var marks Marks
+	var last Mark
+	for data = data[1:]; len(data) > 0; {
+		distance, n := binary.Uvarint(data)
+		if n <= 0 || distance > uint64(maxOffset-last.Offset) || distance == 0 && len(marks) > 0 {
+			return nil, errInvalid
+		}
+		elapsed, k := binary.Uvarint(data[n:])
+		if k <= 0 || elapsed>>1 > uint64(maxMs-last.Ms) {
+			return nil, errInvalid
+		}
+		last = Mark{last.Offset + int64(distance), last.Ms + int64(elapsed>>1), elapsed&1 == 1}
+		marks, data = append(marks, last), data[n+k:]
+	}
+	return marks, nil
+}

@@ -1,0 +1,102 @@
+package logtime
+
+import (
+	"bytes"
+	"time"
+)
+
+const (
+	finestStep = 100 // milliseconds between the marks of a short build
+	// Marks that are less than a second apart may take fineBytes. The cluster keeps the marks of all
+	// jobs in memory.
+	fineBytes = 512
+	// maxSections is how many marks are kept for sections. They fit in MaxBytes however large their
+	// numbers are.
+	maxSections  = 200
+	sectionStep  = 10      // milliseconds; a section that begins sooner after a mark needs none
+	scannedBytes = 2 << 10 // of a write, for the start of a section
+)
+
+func coarserStep(step int64) int64 { return step + step/4 }
+
+// thin returns the marks that are at least step milliseconds after the last one kept, and those
+// of sections. No smaller choice has errors below step.
+func (m Marks) thin(step int64) Marks {
+	kept, sections := make(Marks, 0, len(m)), 0
+	for i, mark := range m {
+		if mark.section = mark.section && sections < maxSections; mark.section {
+			sections++
+		}
+		if i == 0 || mark.section || mark.Ms-kept[len(kept)-1].Ms >= step {
+			kept = append(kept, mark)
+		}
+	}
+	return kept
+}
+
+// Recorder collects the marks of a log while it is written. The zero value is ready for a new log.
+type Recorder struct {
+	marks    Marks
+	size     int       // of the marks, encoded
+	step     int64     // milliseconds between marks
+	sections int       // marks of sections
+	began    time.Time // later times are measured from it, so that setting the clock changes nothing
+}
+
+// Resume returns a recorder that continues after the given marks.
+func Resume(marks Marks) Recorder { return Recorder{marks: marks, size: len(marks.Encode())} }
+
+// Marks returns the marks so far. Later calls of Record do not change them.
+func (r *Recorder) Marks() Marks { return r.marks[:len(r.marks):len(r.marks)] }
+
+// Record notes that data was written at an offset, and reports whether that changed the marks.
+func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
+	if r.began.IsZero() {
+		r.began, r.step = now, finestStep
+	}
+	mark, last := Mark{Offset: offset, Ms: r.began.Add(now.Sub(r.began)).UnixMilli()}, Mark{}
+	if len(data) == 0 || mark.Ms < 0 || mark.Ms > maxMs {
+		return false
+	}
+	if len(r.marks) == 0 {
+		r.size = 1
+	} else {
+		last = r.marks[len(r.marks)-1]
+		if offset <= last.Offset || mark.Ms-last.Ms < sectionStep {
+			return false
+		}
+		if mark.section = r.sections < maxSections && mayBeginSection(data); mark.section {
+			r.sections++
+		} else if mark.Ms-last.Ms < r.step {
+			return false
+		}
+	}
+	r.marks = append(r.marks, mark)
+	r.size += len(appendMark(nil, last, mark))
+	for r.size > MaxBytes || r.size > fineBytes && r.step < 900 {
+		r.step = coarserStep(r.step)
+		r.marks = r.marks.thin(r.step)
+		r.size = len(r.marks.Encode())
+	}
+	return true
+}
+
+var sectionPrefixes = []string{"::group::", "::endgroup::", "##[group]", "##[endgroup]", "--- ", "+++ ", "~~~ ", "Step ", "(run "}
+
+// mayBeginSection reports whether a line near the start of data looks like the border of a section.
+// A wrong guess only costs a mark, or a little precision.
+func mayBeginSection(data []byte) bool {
+	for line := range bytes.Lines(data[:min(len(data), scannedBytes)]) {
+		if line[0] == '[' && bytes.Contains(line, []byte("] RUN ")) {
+			return true
+		}
+		for _, prefix := range sectionPrefixes {
+			if line[0] == prefix[0] && bytes.HasPrefix(line, []byte(prefix)) {
+				if isGoResult := len(line) > 8 && line[0] == '-' && line[8] == ':'; !isGoResult {
+					return true
+				}
+			}
+		}
+	}
+	return false
+}
