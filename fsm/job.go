@@ -63,7 +63,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 	if limit := c.GetWaitLimitMs(); limit < 0 || limit > MaxDuration {
 		return nil, fmt.Errorf("wait limit of %d ms is out of range: 0 to %d", limit, MaxDuration)
 	}
-	if err := validateRules(c); err != nil {
+	if err := cmp.Or(validateRules(c), ValidateAbout(c.GetAbout())); err != nil {
 		return nil, err
 	}
 	sum, err := digestOf("spec digest", c.GetSpecSha256())
@@ -74,7 +74,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 		Pool: c.GetPool(), Urgent: c.GetUrgent(), Sealed: c.GetSealed(), State: pb.JobState_JOB_STATE_QUEUED,
 		Submission: &Submission{
 			Client: c.GetClient(), Spec: c.GetSpec(), SpecSHA256: sum,
-			RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(),
+			RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), About: KnownAbout(c.GetAbout()),
 			Slots: max(c.GetSlots(), 1), WaitLimit: c.GetWaitLimitMs(),
 			Terms: Terms{
 				Labels: labelsOf(c.GetLabels()), Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),

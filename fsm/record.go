@@ -60,8 +60,9 @@ type Submission struct {
 	RequestKey string // empty: none
 	Hint       string // cache hint; empty: none
 	Submitted  int64
-	WaitLimit  int64  // ms, applied to each wait separately; 0: none
-	Slots      uint32 // at least 1
+	WaitLimit  int64        // ms, applied to each wait separately; 0: none
+	Slots      uint32       // at least 1
+	About      *pb.JobAbout // nil: it has no name, ref or link
 	Terms
 }
 

@@ -265,7 +265,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 		Files: jobFilesOf(m),
 		Submission: &Submission{
 			Client: v.GetClient(), Spec: m.GetSpec(), SpecSHA256: sum,
-			RequestKey: m.GetRequestKey(), Hint: v.GetCacheHint(),
+			RequestKey: m.GetRequestKey(), Hint: v.GetCacheHint(), About: KnownAbout(v.GetAbout()),
 			Slots: v.GetSlots(), Submitted: v.GetSubmittedMs(), WaitLimit: m.GetWaitLimitMs(),
 			Terms: Terms{
 				Labels: labelsOf(m.GetLabels()), Concurrency: v.GetConcurrency().GetKey(), AtMost: v.GetConcurrency().GetMost(),

@@ -182,10 +182,24 @@ func (g *Generator) submitJob(*fsm.State) *pb.Command {
 		if g.oneIn(4) {
 			c.RetryExitCodes = []int32{7}
 		}
+		if g.oneIn(3) {
+			c.About = g.randomAbout()
+		}
 		if g.oneIn(50) {
 			c.CacheHint = "a\x00b"
 		}
 	})
+}
+
+func (g *Generator) randomAbout() *pb.JobAbout {
+	a := &pb.JobAbout{Name: g.randomName("tests ", 3), Ref: g.randomName("branch", 2), RerunOf: uint64(g.r.IntN(3))}
+	if g.oneIn(2) {
+		a.Link = g.randomName("https://ci.example.org/runs/", 9)
+	}
+	if g.oneIn(20) {
+		a.Link = "javascript:alert(1)"
+	}
+	return a
 }
 
 func (g *Generator) randomLabels() []*pb.Label {

@@ -124,10 +124,17 @@ var errLate = errors.New("the node has not answered in time")
 // Invoke makes a unary call on any node that answers.
 func (c *Client) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
 	if req, ok := args.(*pb.SubmitRequest); ok {
-		if err := c.checkFeatures(ctx, req.GetSpec()); err != nil {
+		if err := c.checkSubmit(ctx, req); err != nil {
 			return err
 		}
 	}
+	if err := c.invokeWithRetries(ctx, method, args, reply, opts); err != nil {
+		return err
+	}
+	return checkFiltersApplied(args, reply)
+}
+
+func (c *Client) invokeWithRetries(ctx context.Context, method string, args, reply any, opts []grpc.CallOption) error {
 	t := c.newTry(ctx)
 	defer t.stop()
 	defer c.warnIfSlow(t)()

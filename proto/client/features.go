@@ -29,6 +29,14 @@ func (c *Client) Unsupported(ctx context.Context, wanted jobkind.Features) (jobk
 	return c.awaitFeatures(ctx, wanted, 0)
 }
 
+// checkSubmit refuses a request of which the cluster would ignore a part.
+func (c *Client) checkSubmit(ctx context.Context, req *pb.SubmitRequest) error {
+	if err := c.checkFeatures(ctx, req.GetSpec()); err != nil {
+		return err
+	}
+	return c.checkAbout(ctx, req.GetAbout())
+}
+
 // checkFeatures refuses a job with an option that the cluster does not understand. A node of an
 // older release would accept the job and ignore the option.
 func (c *Client) checkFeatures(ctx context.Context, spec *pb.JobSpec) error {
@@ -50,12 +58,21 @@ func newRefusal(code codes.Code, why, message string) error {
 	return refusal.Err()
 }
 
-// awaitFeatures returns the wanted features that the cluster lacks. If the node that answers has
-// them, it gives the cluster up to wait to agree on them. A node without a leader may not know the
-// cluster's level, so that counts as an outage.
+// awaitFeatures returns the wanted features that the cluster lacks.
 func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wait time.Duration) (jobkind.Features, error) {
-	if wanted.Above(max(c.pool.level.Load(), oldestLevel)) == 0 {
-		return 0, nil
+	level, err := c.awaitLevel(ctx, wanted.Level(), wait)
+	if err != nil {
+		return 0, err
+	}
+	return wanted.Above(level), nil
+}
+
+// awaitLevel returns the cluster's feature level. If the node that answers has the wanted level, it
+// gives the cluster up to wait to agree on it. A node without a leader may not know the cluster's
+// level, so that counts as an outage.
+func (c *Client) awaitLevel(ctx context.Context, wanted uint32, wait time.Duration) (uint32, error) {
+	if known := max(c.pool.level.Load(), oldestLevel); known >= wanted {
+		return known, nil
 	}
 	t := c.newTry(ctx)
 	defer t.stop()
@@ -65,13 +82,13 @@ func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wai
 		if err != nil {
 			return 0, err
 		}
-		lacking := wanted.Above(max(node.AgreedLevel, oldestLevel))
+		agreed := max(node.AgreedLevel, oldestLevel)
 		switch {
-		case lacking == 0:
+		case agreed >= wanted:
 			c.pool.level.Store(node.AgreedLevel)
-			return 0, nil
-		case lacking.Above(node.FeatureLevel) != 0:
-			return lacking, nil
+			return agreed, nil
+		case node.FeatureLevel < wanted:
+			return agreed, nil
 		case !hasRecentLeader(node):
 			if n, err := c.pool.readyNode(t.ctx); err == nil {
 				c.pool.deprioritizeNode(n) // another node may have a leader
@@ -84,7 +101,7 @@ func (c *Client) awaitFeatures(ctx context.Context, wanted jobkind.Features, wai
 			deadline = time.Now().Add(wait)
 		}
 		if !time.Now().Before(deadline) {
-			return lacking, nil
+			return agreed, nil
 		}
 		select {
 		case <-time.After(levelPollInterval):

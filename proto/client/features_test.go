@@ -61,3 +61,31 @@ func TestSubmitChecksTheFeatureLevel(t *testing.T) {
 		t.Errorf("the level was forgotten: %v", err)
 	}
 }
+
+func TestOlderClustersDoNotIgnoreNamesAndSearches(t *testing.T) {
+	var level atomic.Uint32
+	node := &fakeNode{
+		status: func() (*pb.NodeStatus, error) {
+			return &pb.NodeStatus{State: "leader", FeatureLevel: level.Load(), AgreedLevel: level.Load()}, nil
+		},
+		submit: func(*pb.SubmitRequest) (*pb.SubmitReply, error) { return &pb.SubmitReply{Job: 1}, nil },
+	}
+	cl := newCluster(t, node).client(t, Options{RetryFor: time.Minute})
+	for _, n := range []uint32{aboutLevel - 1, aboutLevel} {
+		level.Store(n)
+		supported, err := cl.SupportsAbout(t.Context())
+		if err != nil || supported != (n == aboutLevel) {
+			t.Errorf("level %d supports names: %v (%v)", n, supported, err)
+		}
+		_, err = cl.Submit(t.Context(), &pb.SubmitRequest{Spec: &pb.JobSpec{}, About: &pb.JobAbout{Name: "lint"}})
+		if Refused(err) == supported {
+			t.Errorf("level %d: submit with a name: %v", n, err)
+		}
+		if err := checkFiltersApplied(&pb.ListJobsRequest{Search: "lint"}, &pb.ListJobsReply{FilterLevel: n}); Refused(err) == supported {
+			t.Errorf("level %d: search: %v", n, err)
+		}
+	}
+	if err := checkFiltersApplied(&pb.ListJobsRequest{Pool: "p"}, &pb.ListJobsReply{}); err != nil {
+		t.Errorf("a filter that every release knows: %v", err)
+	}
+}

@@ -57,7 +57,7 @@ func (c *Client) openOnce(ctx, tryCtx context.Context, desc *grpc.StreamDesc, me
 // SendMsg implements grpc.ClientStream. A job that it refuses is not sent, and the stream stays open.
 func (s *stream) SendMsg(m any) error {
 	if req, ok := m.(*pb.SubmitRequest); ok {
-		if err := s.client.checkFeatures(s.ctx, req.GetSpec()); err != nil {
+		if err := s.client.checkSubmit(s.ctx, req); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,7 @@
 package rerun
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,9 +23,14 @@ func (e *RunningError) Error() string {
 	return fmt.Sprintf("job %d is %s: it can be submitted again once it has finished", e.Job.Id, ui.State(e.Job))
 }
 
-// Submit submits a job again, with the same spec, pool and client. key returns the new request's
-// key. If that is nil, each call creates a new job.
+// Submit submits a job again, with the same spec, pool, client, name, ref and link. key returns
+// the new request's key. If that is nil, each call creates a new job.
 func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey) (*pb.SubmitReply, error) {
+	return SubmitAs(ctx, cl, id, key, nil)
+}
+
+// SubmitAs is like Submit, but the fields that are set in changes replace the job's name, ref and link.
+func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey, changes *pb.JobAbout) (*pb.SubmitReply, error) {
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	switch {
 	case err != nil:
@@ -37,9 +43,27 @@ func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job)
 		return nil, ErrSecrets
 	}
 	j.Spec.CancelOnDisconnect = false // nobody follows it now
-	r, err := cl.Submit(ctx, &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: key(j)})
+	req := &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: key(j)}
+	if req.About, err = describeRerun(ctx, cl, j, changes); err != nil {
+		return nil, fmt.Errorf("submit job %d again: %w", id, err)
+	}
+	r, err := cl.Submit(ctx, req)
 	if err != nil {
 		return nil, fmt.Errorf("submit job %d again: %w", id, err)
 	}
 	return r, nil
+}
+
+// describeRerun returns what the new job says about itself. An older cluster cannot record which
+// job it repeats.
+func describeRerun(ctx context.Context, cl *client.Client, j *pb.Job, changes *pb.JobAbout) (*pb.JobAbout, error) {
+	if j.About == nil {
+		if ok, err := cl.SupportsAbout(ctx); !ok {
+			return changes, err
+		}
+	}
+	return &pb.JobAbout{
+		Name: cmp.Or(changes.GetName(), j.About.GetName()), Ref: cmp.Or(changes.GetRef(), j.About.GetRef()),
+		Link: cmp.Or(changes.GetLink(), j.About.GetLink()), RerunOf: j.Id,
+	}, nil
 }

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weirbuild/weir/internal/plural"
+	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -116,17 +117,4 @@ func cutWord(word string, n int) (parts []string) {
 }
 
 // CommandLine quotes a command for a shell.
-func CommandLine(argv []string) string {
-	words := make([]string, len(argv))
-	for i, a := range argv {
-		if words[i] = a; a == "" || strings.ContainsFunc(a, needsQuoting) {
-			words[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
-		}
-	}
-	return strings.Join(words, " ")
-}
-
-// needsQuoting reports whether a character needs quotes in a shell.
-func needsQuoting(r rune) bool {
-	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=:,./@%^", r))
-}
+func CommandLine(argv []string) string { return shellquote.Join(argv) }

@@ -10,7 +10,8 @@ import (
 
 func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if fsm.ValidateName("client", c.GetClient()) != nil || fsm.ValidateName("pool", c.GetPool()) != nil ||
-		fsm.ValidateHint(c.GetCacheHint()) != nil || fsm.ValidateLabels(c.GetLabels()) != nil || c.GetSlots() > fsm.MaxSlots {
+		fsm.ValidateHint(c.GetCacheHint()) != nil || fsm.ValidateLabels(c.GetLabels()) != nil || c.GetSlots() > fsm.MaxSlots ||
+		fsm.ValidateAbout(c.GetAbout()) != nil {
 		return refuse(fsm.Invalid)
 	}
 	id := [2]string{c.GetClient(), c.GetKey().GetId()}
@@ -73,7 +74,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 		ID: m.lastJob, Pool: c.GetPool(), Urgent: c.GetUrgent(), State: queued, Sealed: c.GetSealed(),
 		Submission: &fsm.Submission{
 			Client: c.GetClient(), Spec: c.GetSpec(), RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), Slots: max(c.GetSlots(), 1),
-			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(),
+			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(), About: c.GetAbout(),
 			Terms: fsm.Terms{
 				Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(),

@@ -1,59 +1,61 @@
 package api
 
 import (
+	"cmp"
 	"slices"
-	"strings"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// extraFilterOf returns a filter on the outcome and source that a listing asks for, or nil.
-func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
-	if len(req.Outcomes) == 0 && req.Repository == "" && req.Commit == "" {
-		return nil
-	}
-	return func(j *fsm.Job) bool {
-		if len(req.Outcomes) > 0 && (j.Outcome == nil || !slices.Contains(req.Outcomes, j.Outcome.Kind)) {
-			return false
-		}
-		return req.Repository == "" && req.Commit == "" || fromSource(sourceOf(j.Spec), req)
-	}
-}
-
-func fromSource(git *pb.GitContext, req *pb.ListJobsRequest) bool {
-	if git == nil || req.Repository != "" && git.Url != req.Repository {
-		return false
-	}
-	return req.Commit == "" || slices.ContainsFunc(git.Commits, func(c string) bool { return strings.HasPrefix(c, strings.ToLower(req.Commit)) })
-}
-
 // specGit is the number of JobSpec's field git.
 const specGit = protowire.Number(10)
 
-// sourceOf decodes only the source from a stored spec. It returns nil if there is none.
-func sourceOf(spec []byte) *pb.GitContext {
-	for len(spec) > 0 {
-		number, kind, n := protowire.ConsumeTag(spec)
-		if n < 0 {
-			return nil
-		}
-		spec = spec[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, spec); n < 0 {
-			return nil
-		}
-		if number == specGit {
-			data, _ := protowire.ConsumeBytes(spec)
-			git := &pb.GitContext{}
-			if proto.Unmarshal(data, git) != nil {
-				return nil
-			}
-			return git
-		}
-		spec = spec[n:]
+// extraFilterOf returns the filters of a listing that the state does not apply itself, or nil.
+func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
+	if len(req.Outcomes) == 0 && cmp.Or(req.Repository, req.Commit, req.Search, req.Name, req.Ref, req.Worker) == "" {
+		return nil
 	}
-	return nil
+	search, commit := newJobSearch(req.Search), []byte(req.Commit)
+	isRepository := func(url []byte) bool { return string(url) == req.Repository }
+	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
+	return func(j *fsm.Job) bool {
+		return (len(req.Outcomes) == 0 || j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind)) &&
+			(req.Name == "" || req.Name == j.About.GetName()) &&
+			(req.Ref == "" || req.Ref == j.About.GetRef()) &&
+			(req.Worker == "" || slices.ContainsFunc(j.Attempts, isOnWorker)) &&
+			(req.Repository == "" || repositoryPath.hasValue(j.Spec, isRepository)) &&
+			(req.Commit == "" || hasCommit(j.Spec, commit)) &&
+			search.matches(j)
+	}
+}
+
+const (
+	defaultPage = 50
+	scanBatch   = 2000                   // jobs that are taken from the state at a time
+	scanTimeout = 500 * time.Millisecond // then a listing returns what it has found
+)
+
+// scanJobs returns a page of the jobs that match f and isWanted, and where the next page begins.
+// Commands wait during a view, so it takes the records in batches and examines them outside.
+func scanJobs(view func(func(*fsm.State)), f fsm.Filter, isWanted func(*fsm.Job) bool) (page []*fsm.Job, next fsm.JobID) {
+	limit, deadline := cmp.Or(f.Limit, defaultPage), time.Now().Add(scanTimeout)
+	for f.Limit = limit + 1; ; f.Limit = scanBatch { // most listings want all of the first batch
+		var batch []*fsm.Job
+		view(func(st *fsm.State) { batch, f.Before = st.Jobs(f) })
+		for _, j := range batch {
+			if len(page) == limit {
+				return page, page[limit-1].ID
+			}
+			if isWanted(j) {
+				page = append(page, j)
+			}
+		}
+		if f.Before == 0 || len(page) == limit || time.Now().After(deadline) {
+			return page, f.Before
+		}
+	}
 }

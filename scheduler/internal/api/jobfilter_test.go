@@ -41,6 +41,6 @@ func TestJobsAreFoundBySourceAndOutcome(t *testing.T) {
 		}
 	}
 	for n := range spec { // a damaged spec is no source, and no crash
-		sourceOf(spec[:n])
+		hasCommit(spec[:n], []byte("aa"))
 	}
 }

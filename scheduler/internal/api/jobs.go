@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
 // Limits on one answer of ListJobs. The limit in bytes leaves room for one more job
@@ -40,7 +41,7 @@ func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, er
 	if err := auth.From(ctx).MaySee(job); err != nil {
 		return nil, err
 	}
-	return fsm.JobPB(job, true), nil
+	return showJob(job, true), nil
 }
 
 // ListJobs returns a page of jobs, newest first. A page may be short or empty although more
@@ -54,11 +55,8 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	if req.MaxAgeMs > 0 {
 		filter.Since = max(s.Store.Now()-req.MaxAgeMs, 0)
 	}
-	var page []*fsm.Job
-	var next fsm.JobID
 	known := true
 	err = s.readState(ctx, req.Stale, func(st *fsm.State) {
-		page, next = st.Jobs(filter)
 		// Between two pages a deleted pool may lose its last jobs: that is the end of the list.
 		known = req.Pool == "" || req.Before > 0 || hasPool(st, req.Pool)
 	})
@@ -68,13 +66,15 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	case !known:
 		return nil, noPool(req.Pool)
 	}
-	reply := &pb.ListJobsReply{NextBefore: uint64(next)}
+	isWanted, err := s.jobSelector(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	page, next := scanJobs(s.Store.View, filter, isWanted)
+	reply := &pb.ListJobsReply{NextBefore: uint64(next), FilterLevel: fsm.AboutLevel}
 	size := 0
 	for _, job := range page {
-		if !id.SeesJob(job.ID, job.Client, job.Pool) {
-			continue
-		}
-		shown := fsm.JobPB(job, false)
+		shown := showJob(job, false)
 		reply.Jobs = append(reply.Jobs, shown)
 		if size += proto.Size(shown); size > maxPageBytes {
 			reply.NextBefore = shown.Id
@@ -82,6 +82,32 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 		}
 	}
 	return reply, nil
+}
+
+// jobSelector returns a function that reports whether the caller may see a job, and asks for it.
+func (s *Server) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ func(*fsm.Job) bool, err error) {
+	var unrunnable map[fsm.JobID]string
+	if req.Unrunnable {
+		if unrunnable, err = s.findUnrunnable(ctx, req.Pool); err != nil {
+			return nil, err
+		}
+	}
+	id, extra := auth.From(ctx), extraFilterOf(req)
+	return func(j *fsm.Job) bool {
+		return (!req.Unrunnable || unrunnable[j.ID] != "") && id.SeesJob(j.ID, j.Client, j.Pool) && (extra == nil || extra(j))
+	}, nil
+}
+
+// showJob returns a job as clients see it, with the summary of its spec.
+func showJob(j *fsm.Job, withSpec bool) *pb.Job {
+	shown := fsm.JobPB(j, true)
+	if shown.Spec != nil {
+		shown.Summary = kinds.Summarize(shown.Spec)
+	}
+	if !withSpec {
+		shown.Spec = nil
+	}
+	return shown
 }
 
 // hasPool reports whether there is a pool to list jobs of. A deleted pool that still has some
@@ -94,7 +120,10 @@ func hasPool(st *fsm.State, name string) bool {
 func listFilter(id auth.Identity, req *pb.ListJobsRequest) (fsm.Filter, error) {
 	f := fsm.Filter{
 		Pool: req.Pool, Client: req.Client, States: req.States,
-		Before: fsm.JobID(req.Before), Limit: int(min(req.Limit, maxPage)), Hint: req.CacheHint, Also: extraFilterOf(req),
+		Before: fsm.JobID(req.Before), Limit: int(min(req.Limit, maxPage)), Hint: req.CacheHint,
+	}
+	if err := checkSearch(req.Search); err != nil {
+		return f, err
 	}
 	if id.Kind == auth.Submit {
 		client, err := id.SubmitsFor(req.Client)
@@ -148,7 +177,7 @@ func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, er
 	if job, refusal = s.localJob(req.Id); refusal != nil {
 		return nil, refusal
 	}
-	return fsm.JobPB(job, true), nil
+	return showJob(job, true), nil
 }
 
 // localJob finds a job in this node's own state.

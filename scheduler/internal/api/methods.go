@@ -111,6 +111,9 @@ func (m *method) isServedLocally(req any) bool {
 	if m.local {
 		return true
 	}
+	if list, ok := req.(*pb.ListJobsRequest); ok && list.Unrunnable { // only the leader knows
+		return false
+	}
 	s, ok := req.(interface{ GetStale() bool })
 	return ok && s.GetStale()
 }

@@ -169,6 +169,7 @@ func (s *Server) ListPools(ctx context.Context, req *pb.ListPoolsRequest) (*pb.L
 	}
 	for _, p := range reply.Pools {
 		s.addLive(p)
+		s.addUnrunnable(id, p)
 	}
 	return reply, nil
 }
@@ -183,7 +184,11 @@ func (s *Server) GetPool(ctx context.Context, req *pb.GetPoolRequest) (*pb.Pool,
 			return nil, err
 		}
 	}
-	return s.localPool(req.Name)
+	pool, err := s.localPool(req.Name)
+	if err == nil {
+		s.addUnrunnable(auth.From(ctx), pool)
+	}
+	return pool, err
 }
 
 func (s *Server) localPool(name string) (*pb.Pool, error) {

@@ -30,6 +30,8 @@ type Leader interface {
 	AwaitPlanner(ctx context.Context) error
 	Explain(id fsm.JobID) (ahead int, why string, details []string, err error)
 	Why(id fsm.JobID, since time.Time) (ahead int, why string, err error)
+	CountUnrunnable(pool string) int
+	Unrunnable(pool string) (map[fsm.JobID]string, error)
 }
 
 // Logs serves the build logs on this node.

@@ -67,7 +67,11 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkMaySeeInputs(id, req.Spec.Inputs); err != nil {
 		return submission{}, err
 	}
-	slots := max(req.Spec.Slots, 1)
+	slots, about := max(req.Spec.Slots, 1), fsm.KnownAbout(req.About)
+	level := submitLevel(req.Spec)
+	if about != nil {
+		level = max(level, fsm.AboutLevel)
+	}
 	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
@@ -75,12 +79,13 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	}
 	return submission{
 		release: release, await: await,
-		command: &pb.Command{MinLevel: submitLevel(req.Spec), Actor: onBehalf(id), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
+		command: &pb.Command{MinLevel: level, Actor: onBehalf(id), Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 			Client: client, Pool: req.Pool, Key: req.Key, Spec: spec, SpecSha256: digest[:],
 			CacheHint: jobkind.CacheHint(req.Spec), Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
 			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: req.Spec.Upload, Inputs: req.Spec.Inputs,
+			About: about,
 		}}},
 	}, nil
 }
@@ -147,6 +152,9 @@ func checkSubmit(req *pb.SubmitRequest) error {
 		if err := fsm.ValidateRequestKey(req.Key.Id); err != nil {
 			return invalidError("%v", err)
 		}
+	}
+	if err := fsm.ValidateAbout(req.About); err != nil {
+		return invalidError("%v", err)
 	}
 	return validateSpec(req.Spec)
 }

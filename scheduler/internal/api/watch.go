@@ -59,7 +59,7 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 		}
 		s.watches.setWaiting(w, job.Pool, job.Waiting())
 		if now := s.seeJob(job, since); now != w.seen {
-			event := &pb.JobEvent{Job: fsm.JobPB(job, true), Ahead: now.ahead, Why: now.why}
+			event := &pb.JobEvent{Job: showJob(job, true), Ahead: now.ahead, Why: now.why}
 			if err := stream.Send(event); err != nil {
 				return err
 			}

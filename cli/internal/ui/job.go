@@ -1,0 +1,35 @@
+package ui
+
+import (
+	"cmp"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// JobTitle is a job's name, or else its command. A node of an older release sends neither in
+// lists: then it is the cache hint, which may be empty.
+func JobTitle(j *pb.Job) string {
+	return Clean(cmp.Or(j.GetAbout().GetName(), j.GetSummary().GetCommand(), j.GetCacheHint()))
+}
+
+// ShortRepository is the last two parts of a repository's path, such as acme/api.
+func ShortRepository(url string) string {
+	address, err := gitaddress.Parse(url)
+	if err != nil {
+		return Clean(url)
+	}
+	parts := strings.Split(strings.TrimSuffix(strings.Trim(address.Path, "/"), "/.git"), "/")
+	short := strings.TrimSuffix(strings.Join(parts[max(len(parts)-2, 0):], "/"), ".git")
+	return Clean(cmp.Or(short, address.Host))
+}
+
+// ShortCommit is the first seven digits of a job's first commit, or "".
+func ShortCommit(j *pb.Job) string {
+	commits := j.GetSummary().GetCommits()
+	if len(commits) == 0 {
+		return ""
+	}
+	return Clean(commits[0][:min(len(commits[0]), 7)])
+}

@@ -1,0 +1,63 @@
+package fsm
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Limits of what a job says about itself, in bytes.
+const (
+	MaxJobNameLen = 200
+	MaxRefLen     = 256
+	MaxLinkLen    = 1024
+)
+
+// ValidateAbout checks a job's name, ref and link. All of them are optional.
+func ValidateAbout(a *pb.JobAbout) error {
+	return cmp.Or(
+		validateAboutText("name", a.GetName(), MaxJobNameLen),
+		validateAboutText("ref", a.GetRef(), MaxRefLen),
+		validateAboutText("link", a.GetLink(), MaxLinkLen),
+		validateLink(a.GetLink()),
+	)
+}
+
+func validateAboutText(what, text string, limit int) error {
+	if len(text) > limit {
+		return fmt.Errorf("the job's %s is %d bytes long; the limit is %d", what, len(text), limit)
+	}
+	return validateText("the job's "+what, text)
+}
+
+// validateLink does not quote a link that may contain a password.
+func validateLink(link string) error {
+	if link == "" {
+		return nil
+	}
+	scheme, rest, _ := strings.Cut(link, "://")
+	host := rest
+	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
+		host = rest[:end]
+	}
+	isWeb := strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https")
+	switch {
+	case strings.Contains(host, "@"):
+		return errors.New("the job's link has a user or password, which everyone who sees the job could read: leave it out")
+	case !isWeb || host == "" || strings.Contains(host, `\`) || strings.ContainsFunc(link, unicode.IsSpace):
+		return fmt.Errorf("the job's link %s is not an http or https URL: use one like https://ci.example.org/runs/7", quote(link))
+	}
+	return nil
+}
+
+// KnownAbout returns the fields of a that this release knows, or nil if all of them are empty.
+func KnownAbout(a *pb.JobAbout) *pb.JobAbout {
+	if a.GetName() == "" && a.GetRef() == "" && a.GetLink() == "" && a.GetRerunOf() == 0 {
+		return nil
+	}
+	return &pb.JobAbout{Name: a.Name, Ref: a.Ref, Link: a.Link, RerunOf: a.RerunOf}
+}

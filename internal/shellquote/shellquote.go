@@ -1,0 +1,20 @@
+// Package shellquote writes a command as a person would type it into a POSIX shell.
+package shellquote
+
+import "strings"
+
+// Join quotes the arguments that need it, and joins them with spaces.
+func Join(argv []string) string {
+	words := make([]string, len(argv))
+	for i, a := range argv {
+		if words[i] = a; a == "" || strings.ContainsFunc(a, needsQuoting) {
+			words[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// needsQuoting reports whether a character needs quotes in a shell.
+func needsQuoting(r rune) bool {
+	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=:,./@%^", r))
+}
