@@ -1,15 +1,11 @@
-//go:build linux
-
 package cli
 
 import (
 	"context"
 	"errors"
 	"os"
-	"os/signal"
 	"slices"
 	"sync"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -80,6 +76,7 @@ func newWorker(e *env) *cobra.Command {
 	})...)
 	c.AddCommand(withUsualUmask(newWorkerCheck(e)))
 	c.AddCommand(workerCommands(e)...)
+	addServiceCommands(c, e)
 	return c
 }
 
@@ -101,14 +98,7 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	upkeep, endUpkeep := context.WithCancel(c.Context())
 	var background sync.WaitGroup
 	background.Go(func() { x.Maintain(upkeep) })
-	background.Go(func() {
-		onSignal(upkeep, syscall.SIGHUP, func() {
-			if err := w.Reload(); err != nil {
-				log.Named("worker").Error("could not reload; the worker continues with its current capability", "error", err)
-			}
-		})
-	})
-	background.Go(func() { onSignal(upkeep, syscall.SIGUSR2, w.Drain) })
+	background.Go(func() { controlWorker(upkeep, w, log.Named("worker")) })
 	defer func() { endUpkeep(); background.Wait() }()
 	ended := make(chan struct{})
 	listened := make(chan struct{})
@@ -129,19 +119,4 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 		return false, &codedError{exitRefused, err}
 	}
 	return w.Restart(), err
-}
-
-// onSignal calls act each time the signal arrives, until ctx ends.
-func onSignal(ctx context.Context, s os.Signal, act func()) {
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, s)
-	defer signal.Stop(signals)
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-signals:
-			act()
-		}
-	}
 }

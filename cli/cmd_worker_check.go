@@ -1,10 +1,9 @@
-//go:build linux
-
 package cli
 
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,14 +11,13 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
 func newWorkerCheck(e *env) *cobra.Command {
-	c := machine.Config{Dir: "/var/lib/weir-worker", BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	c := machine.Config{Dir: usualStateDir(), BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, k.Name)
@@ -88,7 +86,12 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 		}
 	}
 	printProtections(w, r.Protections)
-	printMissingLimits(w, r.Parts)
+	if len(r.Missing) > 0 {
+		fmt.Fprintln(w)
+	}
+	for _, f := range slices.Sorted(maps.Keys(r.Missing)) {
+		fmt.Fprintf(w, "This worker gets no jobs with %v; %s\n", f, ui.Clean(r.Missing[f]))
+	}
 	if len(cannot) > 0 {
 		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
 	}
@@ -106,18 +109,5 @@ func printProtections(w io.Writer, protections []machine.Part) {
 			state = "on"
 		}
 		fmt.Fprintf(w, "%-10s %-8s %s\n", p.Name, state, ui.Clean(p.Says))
-	}
-}
-
-// printMissingLimits prints a note if the machine cannot enforce the resource limits of jobs.
-func printMissingLimits(w io.Writer, parts []machine.Part) {
-	var missing []string
-	for _, p := range parts {
-		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {
-			missing = append(missing, p.Name)
-		}
-	}
-	if len(missing) > 0 {
-		fmt.Fprintf(w, "\nThis worker gets no jobs with %v; missing: %s\n", jobkind.Limits, strings.Join(missing, ", "))
 	}
 }

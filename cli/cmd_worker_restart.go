@@ -1,5 +1,3 @@
-//go:build linux
-
 package cli
 
 import (
@@ -7,7 +5,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"syscall"
 )
 
 // program holds everything needed to restart this process.
@@ -27,11 +24,4 @@ func thisProgram() (program, error) {
 		return program{}, fmt.Errorf("find this program, to restart it after updates: %w", err)
 	}
 	return program{path, os.Args, os.Environ()}, nil
-}
-
-// execSelf replaces this process with the program that is on disk now. Supervisors do not see
-// the process end.
-func (p program) execSelf() error {
-	err := syscall.Exec(p.path, p.args, p.env)
-	return fmt.Errorf("restart %s after an update: %w", p.path, err)
 }

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -40,6 +42,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 	showPause(t, w.Pause)
 	showWrapped(t, "why", w.Why)
 	showWrapped(t, "takes", strings.Join(w.Kinds, " "))
+	for _, m := range w.Missing {
+		showWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
+	}
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))

@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const startHere = "This program has the commands for users and operators. Nodes and workers need Linux."
+const startHere = "This program has the worker, and the commands for users and operators. Nodes need Linux."
 
 // needsLinux stands in for a command on other systems. Help does not list it; running it
 // explains why.
@@ -30,25 +30,3 @@ func newOBuilderBuild(*env) *cobra.Command { return needsLinux("build") }
 
 // figuresSchema is unused here: only weir bench prints figures.
 func figuresSchema() (*jsonschema.Schema, error) { return &jsonschema.Schema{}, nil }
-
-// newWorker has only the commands that manage workers.
-func newWorker(e *env) *cobra.Command {
-	c := &cobra.Command{
-		Use: "worker", Short: "List, show, pause, drain and update workers",
-		Long: "List, show, pause, drain and update workers. The workers themselves need Linux.",
-		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
-	}
-	c.SetFlagErrorFunc(func(called *cobra.Command, err error) error {
-		if called == c { // with the flags of the daemon
-			return linuxOnly(c)
-		}
-		return c.Root().FlagErrorFunc()(called, err)
-	})
-	c.AddCommand(needsLinux("check"))
-	c.AddCommand(workerCommands(e)...)
-	return c
-}
-
-// withUsualUmask changes nothing: builds run on Linux only.
-func withUsualUmask(c *cobra.Command) *cobra.Command { return c }

@@ -9,7 +9,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
-	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/syserr"
 )
 
 // httpServer serves metrics and health on loopback.
@@ -26,7 +27,7 @@ func (w *Worker) listenHTTP() (*httpServer, error) {
 		return nil, nil
 	}
 	lis, err := net.Listen("tcp", addr)
-	if errors.Is(err, unix.EADDRINUSE) && addr == DefaultMetricsListen {
+	if syserr.IsAddressInUse(err) && addr == DefaultMetricsListen {
 		w.log.Warn("not serving metrics: another process uses the default address; give this worker its own --metrics-listen", "address", addr)
 		return nil, nil
 	}

@@ -2,14 +2,10 @@ package workerd
 
 import (
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
 // maxLabels is how many labels the cluster accepts from a worker.
@@ -50,21 +46,6 @@ func withFound(given, found []*pb.Label) []*pb.Label {
 
 func sortLabels(labels []*pb.Label) {
 	slices.SortFunc(labels, func(a, b *pb.Label) int { return strings.Compare(a.Name, b.Name) })
-}
-
-// machineLabels detects labels that describe the machine.
-func machineLabels(files cgroup.Files) []*pb.Label {
-	labels := []*pb.Label{{Name: "os", Value: runtime.GOOS}, {Name: "arch", Value: runtime.GOARCH}}
-	var u unix.Utsname
-	if unix.Uname(&u) == nil {
-		if v := kernelVersion(unix.ByteSliceToString(u.Release[:])); v != "" {
-			labels = append(labels, &pb.Label{Name: "kernel", Value: v})
-		}
-	}
-	if version, needed, missing, err := cgroup.Find(files); err == nil && len(missing) < len(needed) {
-		labels = append(labels, &pb.Label{Name: "cgroup", Value: "v" + version})
-	}
-	return labels
 }
 
 // kernelVersion returns 6.8 for 6.8.0-45-generic, and "" if release looks different.

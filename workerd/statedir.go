@@ -14,8 +14,6 @@ import (
 	"strings"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -124,13 +122,7 @@ func checkDir(path string) error {
 	if !info.IsDir() {
 		return misconfig.Errorf("open state directory: %s is not a directory: check --state-dir", path)
 	}
-	if mode := info.Mode().Perm(); mode&0o077 != 0 {
-		return misconfig.Errorf("open state directory: other users can reach %s (mode %04o), which holds the worker's secrets: run chmod 700 %s", path, mode, path)
-	}
-	if owner := info.Sys().(*syscall.Stat_t).Uid; int(owner) != os.Geteuid() {
-		return misconfig.Errorf("open state directory: %s belongs to user %d and this worker runs as %d: start it as the owner, or give the directory to this user", path, owner, os.Geteuid())
-	}
-	return nil
+	return checkPrivate(path, info)
 }
 
 // lockDir makes sure that no other worker uses the directory. The lock ends with the
@@ -143,7 +135,7 @@ func lockDir(path string) (*os.File, error) {
 	if err := fsutil.TryLockFile(f); err != nil {
 		holder, _ := os.ReadFile(f.Name()) // only for the message
 		_ = f.Close()
-		if errors.Is(err, unix.EWOULDBLOCK) {
+		if errors.Is(err, syscall.EWOULDBLOCK) {
 			return nil, fmt.Errorf("lock state directory: another worker (pid %s) uses %s: give each worker its own --state-dir",
 				strings.TrimSpace(string(holder)), path)
 		}

@@ -22,7 +22,6 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/cachehints"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/health"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -146,7 +145,7 @@ func (w *Worker) openResources(build Build) error {
 	w.trash = trash.New(max(4, 2*w.cfg.Slots), 2*w.cfg.MinFree, w.log.Named("trash"))
 	w.pruner = &diskspace.Pruner{AwaitDeletions: w.trash.Wait, MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
 		Running: func() int { n, _ := w.table.currentLoad(); return n }}
-	found := machineLabels(cgroup.Machine)
+	found := detectLabels()
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
 		AddCache: func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:  func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) }}
@@ -190,12 +189,13 @@ func (w *Worker) openResources(build Build) error {
 	if err != nil {
 		return err
 	}
+	missing := w.findMissingFeatures(executors)
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
 		Page: pages.gzippedPage, Disk: w.disk.Load,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
-		Features:  featuresOf(executors).Names(),
+		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(),
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()

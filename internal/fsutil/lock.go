@@ -1,5 +1,3 @@
-//go:build unix
-
 package fsutil
 
 import (
@@ -7,15 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // The two ways to hold a lock.
 const (
-	Shared    = unix.LOCK_SH
-	Exclusive = unix.LOCK_EX
+	Shared = iota + 1
+	Exclusive
 )
 
 // ErrBusy is returned by Try if the lock is taken.
@@ -27,9 +24,10 @@ func Try(ctx context.Context, path string) (unlock func(), err error) {
 }
 
 // TryLockFile locks an open file or directory exclusively until it is closed. If another process holds
-// the lock, the error is syscall.EWOULDBLOCK. Unlike with Try, the file must never be deleted.
+// the lock, the error is syscall.EWOULDBLOCK. Unlike with Try, the file must never be deleted. Windows
+// cannot lock directories.
 func TryLockFile(f *os.File) error {
-	return unix.Flock(int(f.Fd()), Exclusive|unix.LOCK_NB)
+	return tryLock(f, Exclusive)
 }
 
 // pollInterval is how often a taken lock is tried again.
@@ -58,20 +56,20 @@ func isFileAtPath(f *os.File, path string) bool {
 }
 
 func openAndLock(ctx context.Context, path string, how int, waits func() error) (*os.File, error) {
-	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|unix.O_NOFOLLOW, 0o600)
+	f, err := OpenFile(path, os.O_RDWR|os.O_CREATE|noFollow, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock: %w", err)
 	}
 	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
-		err := unix.Flock(int(f.Fd()), how|unix.LOCK_NB)
+		err := tryLock(f, how)
 		switch {
 		case err == nil:
 			return f, nil
-		case errors.Is(err, unix.EINTR):
+		case errors.Is(err, syscall.EINTR):
 			continue
-		case !errors.Is(err, unix.EWOULDBLOCK):
+		case !errors.Is(err, syscall.EWOULDBLOCK):
 			f.Close()
 			return nil, fmt.Errorf("lock %s: %w", path, err)
 		}

@@ -12,7 +12,9 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"syscall"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/syserr"
 )
 
 // Mark is the name of an empty file in each directory that weir has claimed.
@@ -51,7 +53,7 @@ func (l Layout) Claim(dir string) error {
 		return err
 	}
 	f, err := os.OpenFile(filepath.Join(dir, Mark), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+	if syserr.IsDiskFull(err) {
 		return nil // a full disk must not prevent a restart; the next one writes the mark
 	}
 	if err != nil {
@@ -71,7 +73,7 @@ func (l Layout) Prepare(dir string) error {
 	case err != nil:
 		return err
 	case len(foreign) == 0:
-		return setMode(dir, l.Mode)
+		return fsutil.SetDirMode(dir, l.Mode)
 	case isMarked(dir), l.Shared != nil && l.Shared(dir):
 		return nil
 	}
@@ -116,14 +118,7 @@ func Make(dir string, mode fs.FileMode) error {
 	} else if err != nil {
 		return err
 	}
-	return setMode(dir, mode)
-}
-
-func setMode(dir string, mode fs.FileMode) error {
-	if info, err := os.Stat(dir); err != nil || info.Mode().Perm() == mode {
-		return err
-	}
-	return os.Chmod(dir, mode)
+	return fsutil.SetDirMode(dir, mode)
 }
 
 func isMarked(dir string) bool {

@@ -1,6 +1,7 @@
 package jobkind
 
 import (
+	"cmp"
 	"regexp"
 	"slices"
 	"strings"
@@ -37,6 +38,7 @@ const (
 	PrivateNetwork
 	Services
 	GitCredentials
+	Secrets
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -71,6 +73,7 @@ var features = []struct {
 	{PrivateNetwork, "private-network", 12, "--network private", usesPrivateNetwork},
 	{Services, "services", 12, "--service", func(s *pb.JobSpec) bool { return len(s.GetServices()) > 0 }},
 	{GitCredentials, "git-credentials", 12, "git credentials of the job's own", func(s *pb.JobSpec) bool { return s.GetGit().GetCredentialsSecret() != "" }},
+	{Secrets, "secrets", 0, "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
 }
 
 func usesLimits(s *pb.JobSpec) bool {
@@ -121,11 +124,35 @@ func RequiredByBytes(spec []byte) Features {
 func Supported(hello *pb.WorkerHello) (set Features) {
 	for _, f := range features {
 		isImplied := len(hello.GetFeatures()) == 0 && f.level < announcingLevel && f.level <= hello.GetFeatureLevel()
+		if f.feature == Secrets { // released workers have it, but do not name it
+			isImplied = WhyMissing(hello.GetMissing(), Secrets) == ""
+		}
 		if isImplied || slices.Contains(hello.GetFeatures(), f.name) {
 			set |= f.feature
 		}
 	}
 	return set
+}
+
+// Named returns the feature that workers announce by a name; 0 if this program does not know it.
+func Named(name string) Features {
+	for _, f := range features {
+		if f.name == name {
+			return f.feature
+		}
+	}
+	return 0
+}
+
+// WhyMissing returns a worker's reason for lacking the first of the wanted features that it lists as
+// missing; "" if it lists none of them.
+func WhyMissing(missing []*pb.MissingFeature, wanted Features) string {
+	for _, m := range missing {
+		if Named(m.GetName())&wanted != 0 {
+			return cmp.Or(m.GetWhy(), "it gives no reason")
+		}
+	}
+	return ""
 }
 
 // Has reports whether the set contains all of the wanted features.

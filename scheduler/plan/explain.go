@@ -216,7 +216,13 @@ func explainFeatures(c *class, able []*worker, areAll bool) string {
 	if areAll {
 		which = "connected"
 	}
-	return fmt.Sprintf("no %s worker of the pool supports %v: %s", which, lacking, lacking.Remedy())
+	why, first := lacking.Remedy(), ""
+	for _, w := range able {
+		if own := jobkind.WhyMissing(w.missing, lacking); own != "" && (first == "" || w.name < first) {
+			why, first = fmt.Sprintf("worker %q says: %s", w.name, own), w.name
+		}
+	}
+	return fmt.Sprintf("no %s worker of the pool supports %v: %s", which, lacking, why)
 }
 
 // explainLabels says which labels the workers lack.

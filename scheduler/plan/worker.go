@@ -7,6 +7,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Worker holds the properties of a connected worker that affect decisions.
@@ -14,11 +15,12 @@ type Worker struct {
 	Name     string
 	Slots    uint32
 	Labels   []fsm.Label
-	Kinds    []string         // kinds of jobs that it takes; empty: all
-	Keys     []string         // ids of the keys with which it can decrypt secrets
-	Features jobkind.Features // features of jobs that it supports
-	Inactive string           // why it takes no jobs, such as "is draining"; empty: it takes jobs
-	MaxJobs  *uint32          // it takes no job beyond this many at a time, even with free slots; nil: only slots count
+	Kinds    []string             // kinds of jobs that it takes; empty: all
+	Keys     []string             // ids of the keys with which it can decrypt secrets
+	Features jobkind.Features     // features of jobs that it supports
+	Missing  []*pb.MissingFeature // why it lacks some of the others
+	Inactive string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
+	MaxJobs  *uint32              // it takes no job beyond this many at a time, even with free slots; nil: only slots count
 }
 
 type worker struct {
@@ -28,6 +30,7 @@ type worker struct {
 	kinds      []string
 	keys       []string
 	features   jobkind.Features
+	missing    []*pb.MissingFeature
 	connected  bool
 	inactive   string
 	maxJobs    int // at a time, even with free slots
@@ -70,7 +73,7 @@ func (p *Pool) Join(offer Worker) {
 	w := p.getOrAddWorker(offer.Name)
 	p.disconnectWorker(w)
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
-	w.features, w.connected, w.inactive = offer.Features, true, offer.Inactive
+	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
 	w.setMaxJobs(offer.MaxJobs)
 	p.updateAlternatives(w)
 	for _, c := range p.classes {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-
-	"golang.org/x/sys/unix"
+	"runtime"
+	"syscall"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -26,7 +26,7 @@ var (
 // its own.
 func (x *Engines) claimDirectories(env workerd.Env) error {
 	err := cloneLayout.Claim(filepath.Join(env.StateDir, "git"))
-	if err == nil && x.docker.kind != "" {
+	if err == nil && x.buildsDockerfiles() {
 		err = stepLogLayout.Claim(filepath.Join(env.StateDir, "docker"))
 	}
 	if err != nil {
@@ -41,12 +41,16 @@ func (x *Engines) claimDirectories(env workerd.Env) error {
 // lockWorkDir keeps out a second worker, which would mistake running attempts for leftovers of a crash and
 // delete them. If the file system cannot lock a directory, the worker runs without the lock.
 func (x *Engines) lockWorkDir(path string) error {
-	dir, err := os.Open(path)
+	lockable := path
+	if runtime.GOOS == "windows" { // which locks only files
+		lockable = filepath.Join(path, owndir.Mark)
+	}
+	dir, err := os.Open(lockable)
 	if err != nil {
 		return fmt.Errorf("lock work directory: %w", err)
 	}
 	x.closers = append(x.closers, func() { _ = dir.Close() }) // it was only read
-	if errors.Is(fsutil.TryLockFile(dir), unix.EWOULDBLOCK) {
+	if errors.Is(fsutil.TryLockFile(dir), syscall.EWOULDBLOCK) {
 		return fmt.Errorf("another worker is using the work directory %s: give each worker its own --work-dir", path)
 	}
 	return nil

@@ -19,7 +19,6 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
@@ -42,9 +41,8 @@ type Engines struct {
 	runner   *supervise.Runner
 	source   *git.Source
 	commands *command.Executor // nil: no jobs run on the host
-	obuilder obuilderEngine
-	docker   dockerEngine
-	log      hclog.Logger
+	containerEngines
+	log hclog.Logger
 
 	maintenanceLoops []func(context.Context) // each runs until its context ends
 	closers          []func()                // in the order in which things were opened
@@ -55,7 +53,7 @@ func New(f *pflag.FlagSet) *Engines {
 	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
-	f.Int64Var(&x.limits.PIDs, "step-pids", runc.DefaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
+	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
 	x.isolation.AddFlags(f)
 	for _, k := range Kinds {
 		own := pflag.NewFlagSet("", pflag.ContinueOnError)
@@ -64,6 +62,7 @@ func New(f *pflag.FlagSet) *Engines {
 		own.VisitAll(func(f *pflag.Flag) { x.flags[k] = append(x.flags[k], f) })
 		f.AddFlagSet(own)
 	}
+	addSystemFlags(f)
 	return x
 }
 
@@ -106,10 +105,7 @@ func (x *Engines) Labels() (labels []string) {
 // Check reports all problems with the flags, before anything is opened.
 func (x *Engines) Check(cfg workerd.Config) error {
 	x.cfg = cfg
-	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
-		x.docker.kind = ""
-	}
-	var errs []error
+	errs := []error{x.checkSystemFlags()}
 	if len(x.allowedKinds()) == 0 {
 		var flags []string
 		for _, k := range Kinds {
@@ -210,15 +206,12 @@ func (x *Engines) Maintain(ctx context.Context) {
 	background.Wait()
 }
 
-// openSecrets opens an area for the secrets of jobs. Without one, jobs with secrets fail.
-func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
+func (x *Engines) tryOpenSecrets(dir string) (*secretdir.Area, error) {
 	area, err := secretdir.Open(dir)
-	if err != nil {
-		log.Warn("jobs with secrets will fail", "error", err)
-		return nil
+	if err == nil {
+		x.closers = append(x.closers, area.Close)
 	}
-	x.closers = append(x.closers, area.Close)
-	return area
+	return area, err
 }
 
 // Close closes the engines and the supervisors.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"runtime"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
@@ -63,16 +64,17 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if x.cfg.JobUser == "" {
 		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
 	}
-	if x.canCreateUserNamespaces() {
+	if runtime.GOOS == "linux" && x.canCreateUserNamespaces() {
 		env.Feature("userns")
 	}
 	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
 	if paths == command.AutoPaths && x.cfg.Slots == 1 {
 		paths = command.HostPaths // which are the same for all jobs then
 	}
+	secrets, whyNoSecrets := x.tryOpenSecrets(env.WorkDir)
 	x.commands, err = command.New(command.Config{
 		Paths:   paths,
-		Secrets: x.openSecrets(env.WorkDir, env.Logger),
+		Secrets: secrets, WhyNoSecrets: whyNoSecrets,
 		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
 		Grace: x.cfg.Grace, Limits: x.limits, Trash: env.Trash, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),
 	})

@@ -1,9 +1,10 @@
 package engines
 
 import (
+	"slices"
+
 	"github.com/spf13/pflag"
 
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/executor"
 )
@@ -23,14 +24,11 @@ type Kind struct {
 // Executors maps the kinds that the worker announces to their executors; see package jobkind.
 type Executors = map[string]executor.Executor
 
-var (
-	hostNeeds      = []string{"git", "processes", "disk"}
-	containerNeeds = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
-)
+var hostNeeds = []string{"git", "processes", "disk"}
 
 // Kinds are the kinds of job that a worker can run, in the order in which help and errors name
 // their flags.
-var Kinds = []*Kind{
+var Kinds = slices.Concat([]*Kind{
 	{
 		Name: "command", Needs: hostNeeds,
 		flags: func(_ *Engines, f *pflag.FlagSet) {
@@ -38,28 +36,7 @@ var Kinds = []*Kind{
 		},
 		open: (*Engines).openCommand,
 	},
-	{
-		Name: "sandbox", Needs: containerNeeds,
-		flags: func(_ *Engines, f *pflag.FlagSet) {
-			f.Bool("allow-sandbox", false, "run commands in containers from base images, for weir submit --image (root only)")
-		},
-		open: (*Engines).openSandbox,
-	},
-	{
-		Name: "obuilder", Needs: containerNeeds, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
-		flags: func(x *Engines, f *pflag.FlagSet) {
-			f.Bool("allow-obuilder", false, "run OBuilder jobs in containers (root only)")
-			x.obuilder.addFlags(f)
-		},
-		check: func(x *Engines) error { return x.obuilder.checkFlags() },
-		open:  (*Engines).openOBuilder,
-	},
-	{
-		Name: "docker", Needs: []string{"git", "processes", "disk", "buildkit or docker"}, Section: "Dockerfiles",
-		flags: func(x *Engines, f *pflag.FlagSet) { x.docker.addFlags(f) },
-		check: func(x *Engines) error { return x.docker.checkFlags() },
-		open:  (*Engines).openDocker,
-	},
+}, containerKinds, []*Kind{
 	{
 		Name: "custom", Needs: hostNeeds,
 		flags: func(x *Engines, f *pflag.FlagSet) {
@@ -68,4 +45,4 @@ var Kinds = []*Kind{
 		check: (*Engines).checkCustom,
 		open:  (*Engines).openCustom,
 	},
-}
+})

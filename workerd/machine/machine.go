@@ -12,10 +12,8 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd/engines"
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
-	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
-	"github.com/weirbuild/weir/workerd/internal/kind/docker"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/isolation"
@@ -59,8 +57,9 @@ func Kinds() (kinds []*engines.Kind) {
 
 // Report is the result of Check.
 type Report struct {
-	Parts []Part
-	Kinds []Kind
+	Parts   []Part
+	Kinds   []Kind
+	Missing executor.Missing // features of jobs that a worker could not enforce
 	// Protections says which protections --isolate would turn on. No kind needs them.
 	Protections []Part
 }
@@ -76,10 +75,10 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	defer func() { err = errors.Join(err, os.RemoveAll(k.scratch)) }()
 	defer k.close()
 	r := &Report{}
-	for _, look := range []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkRunc, k.checkCgroups, k.checkOverlayfs, k.checkBuildKit, k.checkDocker} {
+	for _, look := range k.listChecks() {
 		r.Parts = append(r.Parts, look(ctx))
 	}
-	r.Kinds = kindsOf(r.Parts)
+	r.Kinds, r.Missing = kindsOf(r.Parts), k.findMissingFeatures(r.Parts)
 	for _, p := range isolation.Protections {
 		part := okPart(p.Name, "%s", p.Gives)
 		if err := p.Probe(ctx, k.scratch); err != nil {
@@ -149,13 +148,6 @@ func okPart(name, format string, args ...any) Part {
 	return Part{Name: name, OK: true, Says: fmt.Sprintf(format, args...)}
 }
 
-func (k *checker) checkRoot(context.Context) Part {
-	if os.Geteuid() == 0 {
-		return okPart("root", "yes")
-	}
-	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
-}
-
 func (k *checker) checkDisk(context.Context) Part {
 	if k.stateDirErr != nil {
 		return Part{Name: "disk", Says: k.stateDirErr.Error(), Fix: "choose a --state-dir that this user can create, or run the worker as root"}
@@ -166,7 +158,7 @@ func (k *checker) checkDisk(context.Context) Part {
 	return okPart("disk", "at least %v free", bytesize.Size(k.MinFree))
 }
 
-// checkProcesses checks supervisors. A job's processes always end with it; the best mode also
+// checkProcesses checks supervisors. The best mode also
 // hides other processes from jobs.
 func (k *checker) checkProcesses(ctx context.Context) Part {
 	r, err := supervise.New(ctx)
@@ -176,6 +168,9 @@ func (k *checker) checkProcesses(ctx context.Context) Part {
 	k.runner = r
 	if r.FallbackReason != nil {
 		return okPart("processes", "each job runs in a %s, since nothing better works here: %v", r.Mode, r.FallbackReason)
+	}
+	if err := r.Mode.CheckComplete(); err != nil {
+		return okPart("processes", "each job runs in a %s; %v", r.Mode, err)
 	}
 	return okPart("processes", "each job runs in a %s", r.Mode)
 }
@@ -190,13 +185,6 @@ func (k *checker) checkGit(ctx context.Context) Part {
 	return k.checkVersion(ctx, "git", "--version")
 }
 
-func (k *checker) checkRunc(ctx context.Context) Part {
-	if _, err := exec.LookPath("runc"); err != nil {
-		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
-	}
-	return k.checkVersion(ctx, "runc", "--version")
-}
-
 // checkVersion returns the first line that a program prints about its version.
 func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
 	var out strings.Builder
@@ -207,39 +195,4 @@ func (k *checker) checkVersion(ctx context.Context, program, flag string) Part {
 	}
 	first, _, _ := strings.Cut(out.String(), "\n")
 	return okPart(program, "%s", first)
-}
-
-func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
-
-// checkOverlayfs is optional: without it, directories are copied.
-func (k *checker) checkOverlayfs(context.Context) Part {
-	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
-	if err == nil {
-		err = s.Close()
-	}
-	if err != nil {
-		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
-	}
-	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
-}
-
-func (k *checker) checkBuildKit(ctx context.Context) Part {
-	if k.runner == nil {
-		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
-	}
-	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
-		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
-	}
-	return okPart("buildkit", "answers at %s", k.BuildkitAddr)
-}
-
-func (k *checker) checkDocker(ctx context.Context) Part {
-	if k.runner == nil {
-		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
-	}
-	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
-	if err != nil {
-		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
-	}
-	return okPart("docker", "%s", d)
 }

@@ -8,10 +8,8 @@ import (
 	"net"
 	"net/url"
 	"sync/atomic"
-	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
@@ -98,15 +96,6 @@ func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, t
 		return nil, err
 	}
 	return conn, nil
-}
-
-// setUserTimeout makes the kernel close a connection whose other end is gone.
-func setUserTimeout(_, _ string, raw syscall.RawConn) error {
-	var option error
-	err := raw.Control(func(fd uintptr) {
-		option = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(ackTimeout.Milliseconds()))
-	})
-	return errors.Join(err, option)
 }
 
 func isTimeout(err error) bool {

@@ -3,18 +3,7 @@ package session
 import (
 	"sync"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
-
-// Boottime returns the time since this machine started, including time asleep.
-func Boottime() time.Duration {
-	var t unix.Timespec
-	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic("session: read the boot-time clock: " + err.Error()) // Linux has it since 2.6.39
-	}
-	return time.Duration(t.Nano())
-}
 
 // renewals tracks when the worker's leases were last renewed. It uses the time at which an
 // acknowledged heartbeat was sent, since the cluster may have received it right away.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/dial"
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -31,9 +31,10 @@ type Config struct {
 	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
 	Labels      []*pb.Label
-	Kinds       []string // job kinds that the worker runs; see package jobkind
-	Features    []string // job features that it supports; see package jobkind
-	Keys        []string // ids of the pool's keys that the worker has
+	Kinds       []string             // job kinds that the worker runs; see package jobkind
+	Features    []string             // job features that it supports; see package jobkind
+	Missing     []*pb.MissingFeature // job features that it cannot enforce
+	Keys        []string             // ids of the pool's keys that the worker has
 	Version     string
 	Revision    *pb.Revision
 	Level       uint32   // the feature level of this binary
@@ -189,7 +190,7 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 		if unreached.timedOut {
 			s.spread.recordTimeout()
 		}
-		if !errors.Is(err, syscall.ECONNREFUSED) { // refused connections put no load on a node
+		if !syserr.IsConnectionRefused(err) { // refused connections put no load on a node
 			s.delayReconnect(ctx)
 		}
 	default:
@@ -355,6 +356,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Labels:       s.cfg.Labels,
 		Kinds:        s.cfg.Kinds,
 		Features:     s.cfg.Features,
+		Missing:      s.cfg.Missing,
 		Keys:         keys,
 		Version:      s.cfg.Version,
 		Revision:     s.cfg.Revision,

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -24,7 +25,7 @@ func (d directory) String() string { return strconv.Quote(d.path) }
 
 func (d directory) create(id ID) (backing, error) {
 	name := openName(id)
-	f, err := os.OpenFile(filepath.Join(d.path, name), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
+	f, err := fsutil.OpenFile(filepath.Join(d.path, name), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +36,7 @@ func (d directory) create(id ID) (backing, error) {
 	return created, nil
 }
 
-func (d directory) syncNames() error { return syncPath(d.path) }
+func (d directory) syncNames() error { return fsutil.SyncDir(d.path) }
 
 func openName(id ID) string { return fmt.Sprintf("%d-%d-%d.open", id.Lease, id.Job, id.Attempt) }
 
@@ -110,7 +111,7 @@ func (f *file) append(p []byte, last bool) (int, error) {
 }
 
 func (f *file) open() error {
-	opened, err := os.OpenFile(f.path(), os.O_RDWR|os.O_APPEND, 0o600)
+	opened, err := fsutil.OpenFile(f.path(), os.O_RDWR|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -147,7 +148,7 @@ func (f *file) readAt(p []byte, off int64) (int, error) {
 	if f.f != nil {
 		return f.f.ReadAt(p, off)
 	}
-	r, err := os.Open(f.path())
+	r, err := fsutil.OpenFile(f.path(), os.O_RDONLY, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -198,22 +199,14 @@ func (f *file) close() error {
 // sync uses a file descriptor of its own. If the file was renamed meanwhile, it tries the
 // new name; if it was removed, there is nothing to sync.
 func (f *file) sync() error {
-	err := syncPath(f.path())
+	err := fsutil.SyncFile(f.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		err = syncPath(f.path())
+		err = fsutil.SyncFile(f.path())
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
-}
-
-func syncPath(path string) error {
-	f, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 var _ io.WriteCloser = (*Log)(nil)

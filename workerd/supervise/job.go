@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -41,7 +41,7 @@ func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 
 // superviseCommand runs a command in the mounts of the calling thread.
 func (s *supervisor) superviseCommand(c startOrder, files []int) report {
-	pid, err := launchCommand(c, files)
+	pid, err := launchCommand(s.mode, c, files)
 	closeAll(files) // the output ends with the command
 	var fault *StartError
 	switch {
@@ -121,7 +121,7 @@ func (j *job) terminateGroup(group int) {
 // terminateOrphans sends SIGTERM to the process groups that the first process has left behind.
 func (j *job) terminateOrphans() {
 	told := map[int]bool{j.pid: true, unix.Getpgrp(): true}
-	for _, pid := range listChildren(os.Getpid()) {
+	for _, pid := range j.listOrphans() {
 		if group, err := unix.Getpgid(pid); err == nil && group > 1 && !told[group] {
 			told[group] = true
 			j.terminateGroup(group)
@@ -144,6 +144,9 @@ func readPIDFile(file string) int {
 // children, no process is left.
 func (j *job) reapChildren() {
 	defer close(j.allExited)
+	if j.mode == ProcessGroup { // orphans go to init
+		defer awaitEmptySession()
+	}
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus

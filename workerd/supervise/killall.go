@@ -1,12 +1,10 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
 import (
 	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
+	"slices"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -39,10 +37,12 @@ func (j *job) signalAll() {
 		_ = unix.Kill(-1, unix.SIGKILL) // everything in the namespace but us
 		return
 	}
-	found := listChildren(os.Getpid())
+	found := j.listOrphans()
 	for i := 0; i < len(found); i++ {
 		pid := found[i]
-		found = append(found, listChildren(pid)...)
+		if j.mode != ProcessGroup {
+			found = append(found, listChildren(pid)...)
+		}
 		// Killing a whole group at once stops chains of short-lived processes. Every
 		// group below us belongs to the command.
 		if group, err := unix.Getpgid(pid); err == nil && group > 1 && group != unix.Getpgrp() {
@@ -52,39 +52,31 @@ func (j *job) signalAll() {
 	}
 }
 
-// listChildren lists the children of all threads of a process.
-func listChildren(pid int) []int {
-	files, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
-	if len(files) == 0 {
-		return scanChildren(pid)
+// listOrphans returns the processes of the command that need not have a parent in it.
+func (j *job) listOrphans() []int {
+	if j.mode == ProcessGroup {
+		return listSession()
 	}
-	var found []int
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // gone: it has no children any more
-		for field := range strings.FieldsSeq(string(text)) {
-			if child, err := strconv.Atoi(field); err == nil {
-				found = append(found, child)
-			}
-		}
-	}
-	return found
+	return listChildren(os.Getpid())
 }
 
-// scanChildren is for kernels without CONFIG_PROC_CHILDREN.
-func scanChildren(pid int) []int {
-	dirs, _ := filepath.Glob("/proc/[0-9]*")
-	var found []int
-	for _, dir := range dirs {
-		stat, err := os.ReadFile(dir + "/stat")
-		if err != nil {
-			continue
-		}
-		// "PID (NAME) STATE PPID": the name may hold anything, also ")".
-		rest := string(stat[strings.LastIndexByte(string(stat), ')')+1:])
-		if fields := strings.Fields(rest); len(fields) > 1 && fields[1] == strconv.Itoa(pid) {
-			child, _ := strconv.Atoi(filepath.Base(dir))
-			found = append(found, child)
+// listSession returns the other processes of this process's session that it may kill.
+func listSession() []int {
+	self := os.Getpid()
+	return slices.DeleteFunc(listProcesses(), func(pid int) bool {
+		session, err := unix.Getsid(pid)
+		return err != nil || session != self || pid == self || unix.Kill(pid, 0) != nil || isZombie(pid)
+	})
+}
+
+// awaitEmptySession returns when this process is alone in its session. It looks twice, because a process
+// may fork and exit during one look.
+func awaitEmptySession() {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for empty := 0; empty < 2; empty++ {
+		if len(listSession()) > 0 {
+			empty = -1
+			time.Sleep(backoff.Next())
 		}
 	}
-	return found
 }

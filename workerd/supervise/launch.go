@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -10,12 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
-
-	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
-// launchCommand starts the command in its own session, with its input, output and result files.
-func launchCommand(c startOrder, files []int) (pid int, err error) {
+// launchCommand starts the command in its own process group, with its input, output and result files.
+func launchCommand(m Mode, c startOrder, files []int) (pid int, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
 	}
@@ -33,7 +31,7 @@ func launchCommand(c startOrder, files []int) (pid int, err error) {
 			Dir:   c.Dir,
 			Env:   c.Env,
 			Files: all,
-			Sys:   &syscall.SysProcAttr{Setsid: true, Credential: c.User, Pdeathsig: syscall.SIGKILL},
+			Sys:   killWithParent(&syscall.SysProcAttr{Setsid: m != ProcessGroup, Setpgid: m == ProcessGroup, Credential: c.User}),
 		})
 	})
 }
@@ -68,15 +66,6 @@ func (c startOrder) classifyStartError(err error) error {
 		return c.startError(errno, errno.Error())
 	}
 	return err
-}
-
-// forkInCgroup starts the command, in its cgroup.
-func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
-	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
-	if c.Group == "" {
-		return fork()
-	}
-	return cgroup.Here().Start(c.Group, attr.Sys, fork)
 }
 
 func (c startOrder) startError(errno syscall.Errno, why string) error {
@@ -123,14 +112,4 @@ func (c startOrder) checkExecutable(path string) (string, error) {
 		return "", c.startError(syscall.EACCES, "permission denied: it is not executable")
 	}
 	return path, nil
-}
-
-// lookUpEnv returns the last value of a variable in env.
-func lookUpEnv(env []string, name string) (value string) {
-	for _, kv := range env {
-		if v, ok := strings.CutPrefix(kv, name+"="); ok {
-			value = v
-		}
-	}
-	return value
 }

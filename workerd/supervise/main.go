@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -9,12 +9,8 @@ import (
 	"os/signal"
 	"runtime"
 	"strconv"
-	"sync/atomic"
 	"syscall"
 )
-
-// mainCalled is true if this program calls Main, and can thus start supervisors.
-var mainCalled atomic.Bool
 
 // Main must be the first call in main and in a test's TestMain. If this process was
 // started as a supervisor, Main does that work and exits. Otherwise it returns at once.

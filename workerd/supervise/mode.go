@@ -1,13 +1,8 @@
-//go:build linux
-
 package supervise
 
 import (
+	"errors"
 	"fmt"
-	"os"
-	"syscall"
-
-	"golang.org/x/sys/unix"
 )
 
 // Mode is how a supervisor keeps track of its command's processes.
@@ -28,6 +23,13 @@ const (
 	// supervised like its own. It is the only mode in which processes may gain privileges, as far as
 	// the container allows. It is not for a job's own commands.
 	Runtime
+	// ProcessGroup works on every Unix: the command gets a process group in its supervisor's session,
+	// and the supervisor kills all other processes of that session. A process that starts a session
+	// of its own, as daemons do, is left behind.
+	ProcessGroup
+	// JobObject is the mode of Windows, which needs no supervisor: the kernel ends all processes of a
+	// job object when the caller says so, or dies.
+	JobObject
 )
 
 func (m Mode) String() string {
@@ -40,6 +42,10 @@ func (m Mode) String() string {
 		return "subreaper"
 	case Runtime:
 		return "subreaper of containers"
+	case ProcessGroup:
+		return "process group"
+	case JobObject:
+		return "job object"
 	default:
 		return fmt.Sprintf("mode %d", int(m))
 	}
@@ -48,20 +54,10 @@ func (m Mode) String() string {
 // HasNamespaces reports whether commands have their own /proc, and whether Command.Hide works.
 func (m Mode) HasNamespaces() bool { return m == Namespace || m == UserNamespace }
 
-// processAttributes returns the attributes of the supervisor process. Pdeathsig tells it of our
-// death in addition to the closed control socket.
-func (m Mode) processAttributes() *syscall.SysProcAttr {
-	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
-	switch m {
-	case Subreaper, Runtime:
-		attr.Pdeathsig = syscall.SIGTERM // it has to kill the others before it ends
-	case Namespace:
-		attr.Cloneflags = unix.CLONE_NEWPID | unix.CLONE_NEWNS
-	case UserNamespace:
-		attr.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS
-		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
-		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
-		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN} // to mount; the command gets none
+// CheckComplete says how a process of a command can outlive it in this mode; nil if none can.
+func (m Mode) CheckComplete() error {
+	if m == ProcessGroup {
+		return errors.New("a process that starts its own session, as daemons do, outlives its job")
 	}
-	return attr
+	return nil
 }

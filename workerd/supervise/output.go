@@ -1,11 +1,10 @@
-//go:build linux
-
 package supervise
 
 import (
 	"errors"
 	"io"
 	"os"
+	"runtime"
 	"time"
 )
 
@@ -22,6 +21,9 @@ const pipeSize = 64 << 10
 func OutputPipe() (read, write *os.File, err error) {
 	if read, write, err = os.Pipe(); err != nil {
 		return nil, nil, err
+	}
+	if runtime.GOOS != "linux" { // other systems duplicate the descriptor, and check nothing
+		return read, write, nil
 	}
 	if err := write.Chmod(0o666); err != nil {
 		return nil, nil, errors.Join(err, read.Close(), write.Close())

@@ -8,7 +8,6 @@ import (
 	"os"
 	"strconv"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -41,6 +40,8 @@ func (s *supervisor) prepareProcess() error {
 		if err := isolateMounts(); err != nil {
 			return err
 		}
+	} else if s.mode == ProcessGroup {
+		preallocateThreads()
 	} else {
 		if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
 			return fmt.Errorf("become subreaper: %w", err)
@@ -99,21 +100,4 @@ func keepCapabilities() error {
 		unix.Prctl(unix.PR_CAP_AMBIENT, unix.PR_CAP_AMBIENT_CLEAR_ALL, 0, 0, 0),
 		unix.Capset(&head, &caps[0]),
 	)
-}
-
-// preallocateThreads makes the Go runtime create its threads now. A command that fills the process
-// table must not keep a subreaper from killing it.
-func preallocateThreads() {
-	const threads = 6
-	done := make(chan struct{}, threads)
-	for range threads {
-		go func() {
-			ts := unix.NsecToTimespec(int64(2 * time.Millisecond))
-			_ = unix.Nanosleep(&ts, nil) // each sleeper holds a thread
-			done <- struct{}{}
-		}()
-	}
-	for range threads {
-		<-done
-	}
 }

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -17,8 +17,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // processTitle is argv[0] of a supervisor, which Main checks. The mode follows.
@@ -47,7 +45,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 	defer theirs.Close()
 	p := &process{conn: conn, orders: newOrderSender(conn), reports: gob.NewDecoder(conn), dead: make(chan struct{})}
 	cmd := &exec.Cmd{
-		Path:        "/proc/self/exe", // also after an upgrade has replaced the file
+		Path:        executable,
 		Args:        []string{processTitle, strconv.Itoa(int(m))},
 		Env:         []string{},
 		Dir:         "/",
@@ -77,7 +75,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 }
 
 func controlSocket() (ours *net.UnixConn, theirs *os.File, err error) {
-	pair, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	pair, err := newSocketPair()
 	if err != nil {
 		return nil, nil, err
 	}

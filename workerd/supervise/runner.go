@@ -1,5 +1,3 @@
-//go:build linux
-
 package supervise
 
 import (
@@ -7,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -17,7 +14,7 @@ import (
 // takes longer than most small commands. Close ends them.
 type Runner struct {
 	Mode Mode
-	// FallbackReason is why New had to fall back to Subreaper, or nil.
+	// FallbackReason is why New had to fall back to a lesser mode, or nil.
 	FallbackReason error
 
 	mu       sync.Mutex
@@ -35,26 +32,19 @@ const (
 
 var errClosed = errors.New("this runner is closed")
 
-// New returns a runner in the best mode that works here: a PID namespace for root, one
-// inside a user namespace for other users, or else a subreaper. It tests each mode with a
-// real supervisor.
+// New returns a runner in the best mode that works here. On Linux, that is a PID namespace for root, one
+// inside a user namespace for other users, or else a subreaper. It tests each mode with a real
+// supervisor.
 func New(ctx context.Context) (*Runner, error) {
-	best := Namespace
-	if os.Geteuid() != 0 {
-		best = UserNamespace
-	}
-	r := &Runner{Mode: best}
-	lesser := r.probeMode(ctx)
-	if lesser == nil {
-		return r, nil
-	}
-	r.Close()
-	r = &Runner{Mode: Subreaper, FallbackReason: lesser}
-	if err := r.probeMode(ctx); err != nil {
+	var lesser error
+	for _, mode := range listModes() {
+		r := &Runner{Mode: mode, FallbackReason: lesser}
+		if lesser = r.probeMode(ctx); lesser == nil {
+			return r, nil
+		}
 		r.Close()
-		return nil, fmt.Errorf("supervise commands: %w", err)
 	}
-	return r, nil
+	return nil, fmt.Errorf("supervise commands: %w", lesser)
 }
 
 // Unmapped returns a runner for commands that must see the real owners of files, as ssh
@@ -74,7 +64,7 @@ func (r *Runner) Unmapped() *Runner {
 
 // probeMode starts a supervisor to test its namespaces and mounts.
 func (r *Runner) probeMode(ctx context.Context) error {
-	c := Command{Argv: []string{"probe"}, Dir: "/", probe: true}
+	c := Command{Argv: []string{"probe"}, Dir: RootDir(), probe: true}
 	if _, err := r.Run(ctx, c, io.Discard); err != nil {
 		return fmt.Errorf("try a %s: %w", r.Mode, err)
 	}

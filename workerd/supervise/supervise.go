@@ -1,5 +1,3 @@
-//go:build linux
-
 package supervise
 
 import (
@@ -7,11 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"time"
-
-	"golang.org/x/sys/unix"
 )
 
 // DefaultGrace is the default time between SIGTERM and SIGKILL.
@@ -26,7 +24,7 @@ type Command struct {
 	// Stdin is read by the command; nil means /dev/null. The caller closes it.
 	Stdin *os.File
 	// Result becomes the command's file descriptor 3, for writing; nil: it has none. The
-	// caller makes it with OutputPipe, and closes it.
+	// caller makes it with OutputPipe, and closes it. Windows has no such thing.
 	Result *os.File
 
 	// Grace returns the time between SIGTERM and SIGKILL, depending on the cause of the
@@ -71,6 +69,9 @@ func (e Exit) String() string {
 	if e.Signal != 0 {
 		return "killed by " + e.SignalName()
 	}
+	if uint32(e.Code) >= 1<<31 { // on Windows, a status such as 0xC0000005, an access violation
+		return fmt.Sprintf("exited with code 0x%X", uint32(e.Code))
+	}
 	return fmt.Sprintf("exited with code %d", e.Code)
 }
 
@@ -79,10 +80,10 @@ func (e Exit) SignalName() string {
 	switch {
 	case e.Signal == 0:
 		return ""
-	case unix.SignalName(e.Signal) == "":
+	case signalName(e.Signal) == "":
 		return fmt.Sprintf("signal %d", int(e.Signal)) // a real-time one
 	default:
-		return unix.SignalName(e.Signal)
+		return signalName(e.Signal)
 	}
 }
 
@@ -133,4 +134,25 @@ func (c Command) gracePeriod(cause error) time.Duration {
 		return DefaultGrace
 	}
 	return c.Grace(cause)
+}
+
+// mainCalled is true if this program calls Main, and can thus start supervisors.
+var mainCalled atomic.Bool
+
+// lookUpEnv returns the last value of a variable in env.
+func lookUpEnv(env []string, name string) (value string) {
+	for _, kv := range env {
+		if k, v, _ := strings.Cut(kv, "="); k == name || runtime.GOOS == "windows" && strings.EqualFold(k, name) {
+			value = v
+		}
+	}
+	return value
+}
+
+// User is the user that a command runs as. Only root can choose a different user.
+type User struct {
+	Name   string
+	UID    uint32
+	GID    uint32
+	Groups []uint32
 }

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -116,7 +116,7 @@ func (r *orderReceiver) receiveOrder() (o order, err error) {
 func (r *orderReceiver) Read(p []byte) (int, error) {
 	oob := make([]byte, unix.CmsgSpace(4*4))
 	for {
-		n, oobn, _, _, err := unix.Recvmsg(fdControl, p, oob, unix.MSG_CMSG_CLOEXEC)
+		n, oobn, _, _, err := unix.Recvmsg(fdControl, p, oob, receiveFlags)
 		switch {
 		case err == unix.EINTR:
 			continue
@@ -140,6 +140,9 @@ func (r *orderReceiver) collectFiles(oob []byte) error {
 		fds, err := unix.ParseUnixRights(&m)
 		if err != nil {
 			return err
+		}
+		for _, fd := range fds {
+			unix.CloseOnExec(fd) // not every system can do that while it receives them
 		}
 		r.files = append(r.files, fds...)
 	}

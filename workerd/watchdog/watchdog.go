@@ -64,3 +64,6 @@ func (w *Watchdog) sendEarliest() (err error) {
 	w.lastSent = until
 	return w.process.sendDeadline(until)
 }
+
+// Check says why this system has no watchdog. Linux has one.
+func Check() error { return nil }

@@ -30,9 +30,10 @@ type session struct {
 	key           fsm.Digest
 	bootID        string
 	update        updateSupport
-	kinds         []string         // job kinds that the worker accepts
-	features      jobkind.Features // job features that the worker supports
-	revision      *pb.Revision     // of the worker's binary
+	kinds         []string             // job kinds that the worker accepts
+	features      jobkind.Features     // job features that the worker supports
+	missing       []*pb.MissingFeature // job features that it cannot enforce
+	revision      *pb.Revision         // of the worker's binary
 	slots         uint32
 	updateOrdered atomic.Bool // an update order was sent in this session
 	caller        Caller

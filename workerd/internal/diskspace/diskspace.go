@@ -3,36 +3,14 @@ package diskspace
 import (
 	"errors"
 	"fmt"
-	"math"
-	"os"
-
-	"golang.org/x/sys/unix"
+	"io/fs"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/syserr"
 )
 
-// Reserve allocates a file's blocks up to an offset without changing its size, and returns the offset
-// reached. If the file system cannot reserve space, it returns the largest offset, so that callers do
-// not try again.
-func Reserve(f *os.File, upTo int64) (kept int64, err error) {
-	for {
-		err := unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, upTo)
-		switch {
-		case err == nil:
-			return upTo, nil
-		case errors.Is(err, unix.EINTR):
-		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENOSYS):
-			return math.MaxInt64, nil
-		default:
-			return 0, fmt.Errorf("reserve space for %s: %w", f.Name(), err)
-		}
-	}
-}
-
 // IsFull reports whether an error means that a disk is full or a quota is exceeded.
-func IsFull(err error) bool {
-	return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT)
-}
+func IsFull(err error) bool { return syserr.IsDiskFull(err) }
 
 // Usage returns the size of a directory's disk, and how much of it users other than root
 // can still use.
@@ -52,7 +30,7 @@ func Full(dir string) string { return Shortage(dir, 1<<20) }
 // root, or an equally small share of its inodes. Otherwise it returns "".
 func Shortage(dir string, least int64) string {
 	disk, err := fsutil.StatDisk(dir)
-	if errors.Is(err, unix.ENOENT) {
+	if errors.Is(err, fs.ErrNotExist) {
 		return "" // the code that uses the directory creates it or reports the error
 	} else if err != nil {
 		return fmt.Sprintf("cannot read the free space of %s: %v", dir, err)

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
@@ -199,16 +198,11 @@ func (p *Pruner) cacheShortage(c Cache) string {
 func (p *Pruner) requiredFreePercent(c Cache) float64 {
 	most := c.FreePercent
 	for _, other := range p.Caches {
-		if other.FreePercent > most && sameDisk(c.Dir, other.Dir) {
+		if other.FreePercent > most && fsutil.IsSameDisk(c.Dir, other.Dir) {
 			most = other.FreePercent
 		}
 	}
 	return most
-}
-
-func sameDisk(a, b string) bool {
-	var x, y unix.Stat_t
-	return unix.Stat(a, &x) == nil && unix.Stat(b, &y) == nil && x.Dev == y.Dev
 }
 
 // FreePercent returns the free share of a directory's disk for users other than root, in

@@ -11,13 +11,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/internal/container/inroot"
-	"github.com/weirbuild/weir/workerd/internal/container/tree"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 )
 
@@ -88,7 +85,7 @@ func (c *Caches) openOne(ctx context.Context, p cachePath) (origin string, err e
 	if p.isMount {
 		return c.openMounted(ctx, p)
 	}
-	parent, err := holdDir(c.place.Tree.Root, path.Dir(p.path), func(dir string) error { return makeDir(dir, c.place.Owner) })
+	parent, err := holdDir(c.place.Tree.Root, path.Dir(p.path), &c.place)
 	if err != nil {
 		return "", unusableError{err}
 	}
@@ -104,40 +101,16 @@ func (c *Caches) openOne(ctx context.Context, p cachePath) (origin string, err e
 		return "", unusableError{err}
 	}
 	if exists {
-		err = keepExisting(own, func(aside string) error { return errors.Join(allowChanges(target), os.Rename(target, aside)) })
+		err = keepExisting(own, func(aside string) error {
+			return errors.Join(allowChanges(target), parent.moveOut(path.Base(p.path), aside))
+		})
 	}
 	if err == nil {
-		if err = os.Rename(own.treeDir(), target); err != nil && !exists {
+		if err = parent.moveIn(own.treeDir(), path.Base(p.path)); err != nil && !exists {
 			err = unusableError{err}
 		}
 	}
 	return origin, c.addCopy(p, own, err)
-}
-
-func (c *Caches) openMounted(ctx context.Context, p cachePath) (origin string, err error) {
-	inImage, err := inroot.Resolve(c.place.Image, p.path)
-	if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) {
-		return "", unusableError{errors.New("the image has a file there")}
-	}
-	exists, existing := err == nil, filepath.Join(c.place.Image, inImage)
-	var owner *bundle.Owner
-	var stat syscall.Stat_t
-	if exists && syscall.Lstat(existing, &stat) == nil {
-		owner = &bundle.Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
-	}
-	own, origin, err := c.attempt.obtainCopy(ctx, p.name, owner, c.uid())
-	if err != nil {
-		return "", unusableError{err}
-	}
-	if owner != nil {
-		err = errors.Join(keepExisting(own, func(aside string) error { return copyTree(existing, aside) }),
-			os.Lchown(own.treeDir(), owner.UID, owner.GID), syscall.Chmod(own.treeDir(), stat.Mode&0o7777))
-	}
-	if err != nil {
-		return "", c.addCopy(p, own, unusableError{err}) // the image still has its files
-	}
-	c.Mounts = append(c.Mounts, Mount{Source: own.treeDir(), Target: p.path})
-	return origin, c.addCopy(p, own, nil)
 }
 
 func (c *Caches) uid() int {
@@ -163,17 +136,13 @@ func keepExisting(c *cacheCopy, bring func(dir string) error) error {
 	if err := bring(aside); err != nil {
 		return unusableError{err}
 	}
+	if !isDir(aside) { // another job of the same user can have replaced it
+		return unusableError{fmt.Errorf("it is %w", errNotDirectory)}
+	}
 	if err := moveEntries(aside, c.treeDir()); err != nil {
 		return err
 	}
 	return owndir.RemoveAll(aside)
-}
-
-func copyTree(from, to string) error {
-	if err := os.Mkdir(to, 0o700); err != nil {
-		return err
-	}
-	return tree.Copy(from, to, nil)
 }
 
 // obtainCopy returns a copy of a cache for this attempt alone, as warm as possible, and says where it is from.
@@ -286,13 +255,14 @@ func (c *Caches) takeBack(open openCache) error {
 	if err != nil {
 		return err
 	}
-	defer dir.close()
+	allowed := allowChanges(dir.path())
+	dir.close() // Windows moves no open directory
 	parent, err := holdDir(c.place.Tree.Root, path.Dir(open.path), nil)
 	if err != nil {
 		return err
 	}
 	defer parent.close()
-	err = errors.Join(allowChanges(parent.path()), allowChanges(dir.path()), os.Rename(parent.path()+"/"+path.Base(open.path), open.copy.treeDir()))
+	err = errors.Join(allowChanges(parent.path()), allowed, parent.moveOut(path.Base(open.path), open.copy.treeDir()))
 	if err == nil && !isDir(open.copy.treeDir()) { // another job of the same user can have replaced it
 		return fmt.Errorf("it is %w", errNotDirectory)
 	}

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/owndir"
@@ -347,12 +346,8 @@ func (s *cacheStore) syncCopies() error {
 	if len(unsynced) == 0 {
 		return nil
 	}
-	dir, err := os.Open(s.dir)
+	err := syncDisk(s.dir)
 	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	if err := unix.Syncfs(int(dir.Fd())); err != nil {
 		return err
 	}
 	s.mu.Lock()

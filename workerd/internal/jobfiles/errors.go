@@ -3,13 +3,12 @@ package jobfiles
 import (
 	"errors"
 	"fmt"
-	"slices"
-	"syscall"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 )
@@ -34,14 +33,6 @@ func isFromCluster(err error) bool {
 	return hasStatus || isOutage(err)
 }
 
-// isMachineFault reports whether an error about files would not happen on another worker.
-func isMachineFault(err error) bool {
-	errno, _ := errors.AsType[syscall.Errno](err)
-	return slices.Contains([]syscall.Errno{
-		syscall.ENOSPC, syscall.EDQUOT, syscall.EIO, syscall.EROFS, syscall.EMFILE, syscall.ENFILE, syscall.ENOMEM,
-	}, errno)
-}
-
 // explainLimit adds to an error about a limit the setting that it comes from.
 func (a *Attempt) explainLimit(err error) error {
 	limit, ok := errors.AsType[*bundle.LimitError](err)
@@ -62,3 +53,6 @@ func describeSize(files, bytes int64) string {
 	}
 	return fmt.Sprintf("%d files, %s", files, bytesize.Rounded(bytes))
 }
+
+// isMachineFault reports whether an error about files would not happen on another worker.
+func isMachineFault(err error) bool { return syserr.IsExhausted(err) }

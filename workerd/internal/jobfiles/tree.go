@@ -3,14 +3,10 @@ package jobfiles
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path"
 	"path/filepath"
-	"strconv"
 	"strings"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -33,7 +29,7 @@ func CheckoutTree(checkout, dir string) (Tree, error) {
 	if err != nil {
 		return Tree{}, fmt.Errorf("find the working directory: %w", err)
 	}
-	below, ok := cutDir(real, filepath.Join(root, filepath.Base(checkout)))
+	below, ok := cutDir(filepath.ToSlash(real), filepath.ToSlash(filepath.Join(root, filepath.Base(checkout))))
 	if !ok {
 		return Tree{}, newFailure("the working directory %q is outside the checkout", dir)
 	}
@@ -54,49 +50,6 @@ func isWithin(name, dir string) bool {
 func isInGit(name string) bool { return strings.Contains("/"+strings.ToLower(name)+"/", "/.git/") }
 
 var errNotDirectory = errors.New("a symbolic link or a file, not a directory")
-
-// heldDir is an open directory, which stays the same whatever happens to its path.
-type heldDir int
-
-func (d heldDir) path() string { return "/proc/self/fd/" + strconv.Itoa(int(d)) }
-func (d heldDir) close()       { _ = unix.Close(int(d)) } // nothing was written to it
-
-// holdDir opens a directory below root without following links. If create is not nil, it is called
-// for each directory that is missing.
-func holdDir(root, dir string, create func(path string) error) (heldDir, error) {
-	const flags = unix.O_PATH | unix.O_DIRECTORY | unix.O_CLOEXEC
-	fd, err := unix.Open(root, flags, 0)
-	if err != nil {
-		return 0, &fs.PathError{Op: "open", Path: root, Err: err}
-	}
-	for name := range strings.SplitSeq(path.Clean("./"+dir), "/") {
-		parent := heldDir(fd)
-		fd, err = unix.Openat(int(parent), name, flags|unix.O_NOFOLLOW, 0)
-		if errors.Is(err, unix.ENOENT) && create != nil {
-			if err = create(parent.path() + "/" + name); err == nil {
-				fd, err = unix.Openat(int(parent), name, flags|unix.O_NOFOLLOW, 0)
-			}
-		}
-		parent.close()
-		if errors.Is(err, unix.ENOTDIR) {
-			return 0, fmt.Errorf("%q is %w", name, errNotDirectory)
-		}
-		if err != nil {
-			return 0, fmt.Errorf("open %q: %w", name, err)
-		}
-	}
-	return heldDir(fd), nil
-}
-
-// openRoot opens a directory below root without following links.
-func openRoot(root, dir string) (*os.Root, error) {
-	held, err := holdDir(root, dir, nil)
-	if err != nil {
-		return nil, err
-	}
-	defer held.close()
-	return os.OpenRoot(held.path())
-}
 
 // makeDir makes a directory as a job would. owner may be nil.
 func makeDir(dir string, owner *bundle.Owner) error {

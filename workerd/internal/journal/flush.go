@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"time"
 
 	"github.com/weirbuild/weir/internal/dataformat"
@@ -142,7 +143,7 @@ func (j *Journal) stagingPath() string { return j.path() + ".new" }
 
 // stageFile writes the new file beside the old one and reserves its space.
 func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err error) {
-	f, err = os.OpenFile(j.stagingPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
+	f, err = fsutil.OpenFile(j.stagingPath(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -160,6 +161,9 @@ func (j *Journal) stageFile(image []byte) (f *os.File, reservedTo int64, err err
 }
 
 func (j *Journal) installFile(f *os.File, reservedTo int64, image []byte) error {
+	if runtime.GOOS == "windows" && j.file != nil { // an open file cannot be replaced there
+		_ = j.file.Close() // if the rename fails, so does the next append, and a new file is written
+	}
 	err := os.Rename(j.stagingPath(), j.path())
 	if err == nil {
 		err = fsutil.SyncDir(j.dir)
@@ -211,7 +215,7 @@ func (j *Journal) loadFile() error {
 }
 
 func (j *Journal) openForAppend(size int64) error {
-	f, err := os.OpenFile(j.path(), os.O_RDWR, 0)
+	f, err := fsutil.OpenFile(j.path(), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

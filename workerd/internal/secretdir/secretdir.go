@@ -1,5 +1,3 @@
-//go:build linux
-
 package secretdir
 
 import (
@@ -10,9 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -32,6 +30,9 @@ type Area struct {
 // Open makes or empties the area of the worker with this work directory, and removes the areas
 // of dead workers.
 func Open(workDir string) (*Area, error) {
+	if runtime.GOOS != "linux" {
+		return nil, fmt.Errorf("%s has no private place in memory for them", runtime.GOOS)
+	}
 	a, err := openArea(sharedMemoryDir, workDir)
 	if err != nil {
 		return nil, fmt.Errorf("make an in-memory directory for secrets: %w", err)
@@ -113,7 +114,7 @@ func (a *Area) checkOwner() error {
 	if err != nil {
 		return err
 	}
-	if stat, ok := info.Sys().(*syscall.Stat_t); !info.IsDir() || !ok || int(stat.Uid) != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
+	if uid, _, ok := fsutil.OwnerOf(info); !info.IsDir() || !ok || uid != os.Geteuid() || info.Mode().Perm()&0o022 != 0 {
 		return fmt.Errorf("%s is not a directory that only this user can write to (%s): remove it", a.dir, info.Mode())
 	}
 	return nil

@@ -41,7 +41,8 @@ type Config struct {
 	Hide  []string
 	Paths Paths // "": HostPaths
 	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
-	Secrets *secretdir.Area
+	Secrets      *secretdir.Area
+	WhyNoSecrets error // why Secrets is nil
 	// Limits apply to each job, all its processes together. If cgroups cannot be used, New
 	// ignores a limit on processes, and fails for other limits.
 	Limits cgroup.Limits
@@ -65,6 +66,7 @@ type Executor struct {
 	log     hclog.Logger
 	account string // name of the user that runs jobs
 
+	whyNoSecrets        error
 	paths               Paths
 	engineSockets       []string
 	canLinkForeignFiles bool // see findLinkHazard
@@ -95,7 +97,7 @@ func New(c Config) (*Executor, error) {
 		uid = int(c.JobUser.UID)
 	}
 	e.paths, e.engineSockets = c.Paths, listEngineSockets(uid)
-	if c.Secrets != nil {
+	if e.whyNoSecrets = c.WhyNoSecrets; c.Secrets != nil {
 		e.secrets, e.hide = c.Secrets, append(e.hide, c.Secrets.Dir())
 	}
 	if e.grace == 0 {
@@ -127,7 +129,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error {
-	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}, e.Run)
+	return executor.Healthcheck(ctx, &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: TrivialProgram}}}, e.Run)
 }
 
 // HasCache implements executor.Cacher: jobs leave a cached clone.
@@ -214,7 +216,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 
 // runInDir runs the program in its working directory.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
-	exit, outOfMemory, err := a.runWithLimits(ctx, supervise.Command{
+	exit, outOfMemory, err := a.runProgram(ctx, supervise.Command{
 		Argv:   a.program.Argv,
 		Env:    a.buildEnvironment(),
 		Dir:    a.jobPath(dir),
@@ -279,7 +281,7 @@ func outcomeOf(exit supervise.Exit) *pb.Outcome {
 	if exit.Signal != 0 {
 		failed = executor.Failed("the program was %s", exit)
 	}
-	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName()
+	failed.ExitCode, failed.Signal = int32(max(0, exit.Code)), exit.SignalName() // above 2^31, negative as in %ERRORLEVEL%
 	return failed
 }
 

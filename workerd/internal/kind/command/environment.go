@@ -14,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
-// buildEnvironment returns the job's whole environment. A later line overrides an earlier one:
+// buildEnvironment returns the job's whole environment. A later line overrides an earlier one. Other systems
+// than Linux differ in what setSystemVariables sets.
 //
 //	PATH          /usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 //	HOME TMPDIR   private directories of the attempt, removed with it
@@ -33,13 +34,11 @@ import (
 //	                                     the first commit, and all commits separated by spaces
 func (a *attempt) buildEnvironment() []string {
 	var env variables
-	env.set("PATH", "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
+	a.setSystemVariables(&env)
 	env.set("HOME", a.jobPath(a.home))
 	env.set("TMPDIR", a.jobPath(a.tmp))
 	env.set("USER", a.account)
 	env.set("LOGNAME", a.account)
-	env.set("SHELL", "/bin/sh")
-	env.set("LANG", "C.UTF-8")
 	env.set("TERM", "dumb")
 	env.set("CI", "true")
 	for _, kv := range a.passed {
@@ -74,10 +73,10 @@ func (v *variables) set(name, value string) {
 	if v.at == nil {
 		v.at = make(map[string]int)
 	}
-	i, has := v.at[name]
+	i, has := v.at[foldName(name)]
 	if !has {
 		i = len(v.list)
-		v.at[name] = i
+		v.at[foldName(name)] = i
 		v.list = append(v.list, "")
 	}
 	v.list[i] = name + "=" + value
@@ -92,7 +91,7 @@ var plainName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 // that several machines can share the list.
 func passedEnv(names []string) (env []string, err error) {
 	for _, name := range names {
-		if !plainName.MatchString(name) || strings.HasPrefix(name, reservedPrefix) {
+		if !plainName.MatchString(name) || strings.HasPrefix(foldName(name), reservedPrefix) {
 			return nil, misconfig.Errorf("pass variable %q to jobs: use a name of letters, digits and underscores that does not begin with %s", name, reservedPrefix)
 		}
 		if value, set := os.LookupEnv(name); set {
@@ -116,7 +115,7 @@ func validateCommand(c *pb.CommandJob) error {
 		switch {
 		case !plainName.MatchString(v.GetName()):
 			return fmt.Errorf("variable %q of the job: use a name of letters, digits and underscores", v.GetName())
-		case strings.HasPrefix(v.GetName(), reservedPrefix):
+		case strings.HasPrefix(foldName(v.GetName()), reservedPrefix):
 			return fmt.Errorf("variable %q of the job: names that begin with %s are reserved for the worker", v.GetName(), reservedPrefix)
 		case strings.ContainsRune(v.GetValue(), 0):
 			return fmt.Errorf("variable %q of the job contains a zero byte", v.GetName())

@@ -16,7 +16,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/misconfig"
@@ -49,22 +48,7 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	if f.unavailable == nil {
 		f.partial = cgroup.TryLimits(f.groups, f.prefix+"0")
 	}
-	if why := cmp.Or(f.unavailable, f.partial); why != nil {
-		log.Info("this worker gets no jobs with "+jobkind.Limits.String(), "why", why)
-	}
 	return f, nil
-}
-
-// Features implements executor.Partial.
-func (e *Executor) Features() jobkind.Features {
-	features := jobkind.AllFeatures
-	if e.limiter.unavailable != nil || e.limiter.partial != nil {
-		features &^= jobkind.Limits
-	}
-	if e.canLinkForeignFiles {
-		features &^= jobkind.Artifacts | jobkind.Caches
-	}
-	return features
 }
 
 func (f *limiter) probeCgroups(workDir string) error {
@@ -107,3 +91,6 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 	kills, err := f.groups.Kills(c.Group)
 	return exit, kills > 0, err
 }
+
+// whyUnavailable says why jobs cannot have limits of their own; nil if they can.
+func (f *limiter) whyUnavailable() error { return cmp.Or(f.unavailable, f.partial) }

@@ -9,10 +9,9 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -50,7 +49,7 @@ func (k Kind) Check() error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("custom kind %s: %w", k.Name, err)
-	case info.IsDir() || info.Mode()&0o111 == 0:
+	case info.IsDir() || info.Mode()&0o111 == 0 && runtime.GOOS != "windows":
 		return misconfig.Errorf("custom kind %s: %s is not executable: run chmod +x on it", k.Name, k.Program)
 	}
 	if err := k.User.CheckAccess(k.Program); err != nil {
@@ -84,6 +83,14 @@ func (e *Executor) Features() jobkind.Features {
 	return jobkind.AllFeatures
 }
 
+// MissingFeatures implements executor.Lacking.
+func (e *Executor) MissingFeatures() executor.Missing {
+	if lacking, ok := e.runner.(executor.Lacking); ok {
+		return lacking.MissingFeatures()
+	}
+	return nil
+}
+
 // HasCache implements executor.Cacher.
 func (e *Executor) HasCache(name string) bool { return e.runner.HasCache(name) }
 
@@ -94,7 +101,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error {
 		return err
 	}
 	return executor.Healthcheck(ctx, &pb.JobSpec{}, func(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
-		return e.runner.RunProgram(ctx, t, command.Program{Argv: []string{"true"}}, out)
+		return e.runner.RunProgram(ctx, t, command.Program{Argv: command.TrivialProgram}, out)
 	})
 }
 
@@ -104,11 +111,11 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	if job.GetKind() != e.kind.Name {
 		return nil, fmt.Errorf("run a job of the custom kind %s: this job is of another kind", e.kind.Name)
 	}
-	payload, err := newMemoryFile(job.GetPayload())
+	payload, closePayload, err := openPayload(job.GetPayload())
 	if err != nil {
 		return nil, fmt.Errorf("give the job its payload: %w", err)
 	}
-	defer payload.Close()
+	defer closePayload()
 	result, err := startOutputReader()
 	if err != nil {
 		return nil, fmt.Errorf("listen for the job's output: %w", err)
@@ -121,23 +128,6 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, err
 	}
 	return executor.WithOutput(outcome, line), nil
-}
-
-// newMemoryFile returns a file with this content that exists only in memory.
-func newMemoryFile(content []byte) (*os.File, error) {
-	fd, err := unix.MemfdCreate("payload", unix.MFD_CLOEXEC)
-	if err != nil {
-		return nil, err
-	}
-	f := os.NewFile(uintptr(fd), "payload")
-	_, err = f.Write(content)
-	if err == nil {
-		_, err = f.Seek(0, io.SeekStart)
-	}
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	return f, nil
 }
 
 // outputCloseTimeout is how long to wait for a process outside the job that still has the output

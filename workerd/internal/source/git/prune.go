@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -139,7 +138,7 @@ func diskUsage(ctx context.Context, dir string) (bytes int64, err error) {
 		case err != nil:
 			return err
 		}
-		bytes += info.Sys().(*syscall.Stat_t).Blocks * 512
+		bytes += fsutil.SpaceOf(info)
 		return context.Cause(ctx)
 	})
 	return bytes, err

@@ -1,4 +1,4 @@
-//go:build linux
+//go:build unix
 
 package supervise
 
@@ -15,14 +15,6 @@ import (
 
 	"golang.org/x/sys/unix"
 )
-
-// User is the user that a command runs as. Only root can choose a different user.
-type User struct {
-	Name   string
-	UID    uint32
-	GID    uint32
-	Groups []uint32
-}
 
 // LookupUser finds a job user by name or number. It refuses root, and unless the caller
 // is root, everyone but the caller.
@@ -96,19 +88,12 @@ func (u *User) hasPermission(info fs.FileInfo, bit uint32) bool {
 	case !ok, u.UID == 0:
 		return true
 	case stat.Uid == u.UID:
-		return stat.Mode&(bit<<6) != 0
+		return uint32(stat.Mode)&(bit<<6) != 0
 	case stat.Gid == u.GID || slices.Contains(u.Groups, stat.Gid):
-		return stat.Mode&(bit<<3) != 0
+		return uint32(stat.Mode)&(bit<<3) != 0
 	default:
-		return stat.Mode&bit != 0
+		return uint32(stat.Mode)&bit != 0
 	}
-}
-
-// hasACL reports whether a file has an access control list, which may allow more than its
-// mode.
-func hasACL(path string) bool {
-	size, err := unix.Getxattr(path, "system.posix_acl_access", nil)
-	return err == nil && size > 0
 }
 
 // processCredential returns the user to switch to, or nil to keep the caller's.

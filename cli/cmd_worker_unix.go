@@ -1,0 +1,63 @@
+//go:build unix
+
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"sync"
+	"syscall"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/workerd"
+)
+
+// controlWorker obeys the signals that only a worker knows, until ctx ends.
+func controlWorker(ctx context.Context, w *workerd.Worker, log hclog.Logger) {
+	var draining sync.WaitGroup
+	defer draining.Wait()
+	draining.Go(func() { onSignal(ctx, syscall.SIGUSR2, w.Drain) })
+	onSignal(ctx, syscall.SIGHUP, func() {
+		if err := w.Reload(); err != nil {
+			log.Error("could not reload; the worker continues with its current capability", "error", err)
+		}
+	})
+}
+
+// onSignal calls act each time the signal arrives, until ctx ends.
+func onSignal(ctx context.Context, s os.Signal, act func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, s)
+	defer signal.Stop(signals)
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-signals:
+			act()
+		}
+	}
+}
+
+// execSelf replaces this process with the program that is on disk now. Supervisors do not see
+// the process end.
+func (p program) execSelf() error {
+	err := syscall.Exec(p.path, p.args, p.env)
+	return fmt.Errorf("restart %s after an update: %w", p.path, err)
+}
+
+// usualStateDir is where the system's service files put a worker's state.
+func usualStateDir() string {
+	if runtime.GOOS == "linux" {
+		return "/var/lib/weir-worker"
+	}
+	return "/var/db/weir-worker"
+}
+
+// addServiceCommands adds nothing: services are files here.
+func addServiceCommands(*cobra.Command, *env) {}

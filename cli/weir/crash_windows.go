@@ -1,0 +1,4 @@
+package main
+
+// abortOnCrash changes nothing: a crash dump would hold keys.
+func abortOnCrash() {}

@@ -1,0 +1,72 @@
+package engines
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+)
+
+var containerNeeds = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
+
+// containerKinds are the kinds of job that only Linux can run.
+var containerKinds = []*Kind{
+	{
+		Name: "sandbox", Needs: containerNeeds,
+		flags: func(_ *Engines, f *pflag.FlagSet) {
+			f.Bool("allow-sandbox", false, "run commands in containers from base images, for weir submit --image (root only)")
+		},
+		open: (*Engines).openSandbox,
+	},
+	{
+		Name: "obuilder", Needs: containerNeeds, Label: jobkind.OBuilderLabel, Section: "Base images and OBuilder jobs",
+		flags: func(x *Engines, f *pflag.FlagSet) {
+			f.Bool("allow-obuilder", false, "run OBuilder jobs in containers (root only)")
+			x.obuilder.addFlags(f)
+		},
+		check: func(x *Engines) error { return x.obuilder.checkFlags() },
+		open:  (*Engines).openOBuilder,
+	},
+	{
+		Name: "docker", Needs: []string{"git", "processes", "disk", "buildkit or docker"}, Section: "Dockerfiles",
+		flags: func(x *Engines, f *pflag.FlagSet) { x.docker.addFlags(f) },
+		check: func(x *Engines) error { return x.docker.checkFlags() },
+		open:  (*Engines).openDocker,
+	},
+}
+
+// containerEngines are the engines of containerKinds.
+type containerEngines struct {
+	obuilder obuilderEngine
+	docker   dockerEngine
+}
+
+// defaultPIDs is the default of --step-pids.
+const defaultPIDs = runc.DefaultPIDs
+
+// addSystemFlags adds flags that belong to no kind of job on this system.
+func addSystemFlags(*pflag.FlagSet) {}
+
+// checkSystemFlags refuses flags that this system cannot honour, and reads --docker=no as no engine.
+func (x *Engines) checkSystemFlags() error {
+	if slices.Contains([]string{"no", "off", "false"}, strings.ToLower(x.docker.kind)) {
+		x.docker.kind = ""
+	}
+	return nil
+}
+
+func (x *Engines) buildsDockerfiles() bool { return x.docker.kind != "" }
+
+// openSecrets opens an area for the secrets of jobs. Without one, jobs with secrets fail.
+func (x *Engines) openSecrets(dir string, log hclog.Logger) *secretdir.Area {
+	area, err := x.tryOpenSecrets(dir)
+	if err != nil {
+		log.Warn("jobs with secrets will fail", "error", err)
+	}
+	return area
+}

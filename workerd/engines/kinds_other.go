@@ -1,0 +1,56 @@
+//go:build !linux
+
+package engines
+
+import (
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+)
+
+// Only Linux runs containers.
+var containerKinds []*Kind
+
+type containerEngines struct{}
+
+const (
+	defaultPIDs = 0
+	// DefaultBuildkitAddr is empty, as no Dockerfiles are built here.
+	DefaultBuildkitAddr = ""
+)
+
+// addSystemFlags adds hidden flags for the kinds of Linux, so that they are refused with a reason.
+func addSystemFlags(f *pflag.FlagSet) {
+	for _, name := range []string{"allow-sandbox", "allow-obuilder", "docker"} {
+		flag := f.VarPF(linuxOnlyFlag{}, name, "", "")
+		flag.Hidden, flag.NoOptDefVal = true, "true"
+	}
+}
+
+// linuxOnlyFlag can only be turned off.
+type linuxOnlyFlag struct{}
+
+func (linuxOnlyFlag) String() string { return "false" }
+func (linuxOnlyFlag) Type() string   { return "string" }
+
+func (linuxOnlyFlag) Set(value string) error {
+	if slices.Contains([]string{"", "no", "off", "false"}, strings.ToLower(value)) {
+		return nil
+	}
+	return fmt.Errorf("containers need Linux; on %s, use --allow-command or --custom", runtime.GOOS)
+}
+
+// checkSystemFlags refuses flags that this system cannot honour.
+func (x *Engines) checkSystemFlags() error {
+	if x.limits != (cgroup.Limits{}) {
+		return fmt.Errorf("--step-cpus, --step-memory and --step-pids need the cgroups of Linux: leave them out on %s", runtime.GOOS)
+	}
+	return nil
+}
+
+func (x *Engines) buildsDockerfiles() bool { return false }

@@ -1,0 +1,62 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// TrivialProgram does nothing and succeeds.
+var TrivialProgram = []string{"cmd", "/c", "exit 0"}
+
+// setSystemVariables gives the job the variables that describe the machine, and private directories in
+// place of the account's own.
+func (a *attempt) setSystemVariables(env *variables) {
+	for _, kv := range supervise.MachineVariables() {
+		name, value, _ := strings.Cut(kv, "=")
+		env.set(name, value)
+	}
+	env.set("PATH", supervise.DefaultPath())
+	env.set("USERNAME", a.account[strings.LastIndex(a.account, `\`)+1:])
+	env.set("USERPROFILE", a.home)
+	env.set("TEMP", a.tmp)
+	env.set("TMP", a.tmp)
+	env.set("APPDATA", filepath.Join(a.home, "AppData", "Roaming"))
+	env.set("LOCALAPPDATA", filepath.Join(a.home, "AppData", "Local"))
+}
+
+// foldName returns the form in which the system compares the names of variables.
+func foldName(name string) string { return strings.ToUpper(name) }
+
+// runProgram runs a command within the attempt's limits; see runWithLimits. Windows has no file
+// descriptor 3, so a program writes its result to the file that WEIR_OUTPUT names.
+func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+	for _, dir := range []string{"Roaming", "Local"} {
+		if err := os.MkdirAll(filepath.Join(a.home, "AppData", dir), 0o700); err != nil {
+			return exit, false, fmt.Errorf("make the job's home: %w", err)
+		}
+	}
+	result, path := c.Result, filepath.Join(a.dir, "output")
+	if result == nil {
+		return a.runWithLimits(ctx, c, out)
+	}
+	c.Result, c.Env = nil, append(c.Env, "WEIR_OUTPUT="+path)
+	if exit, outOfMemory, err = a.runWithLimits(ctx, c, out); err != nil {
+		return exit, outOfMemory, err
+	}
+	written, err := os.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return exit, outOfMemory, nil
+	} else if err == nil {
+		defer written.Close()
+		_, err = io.Copy(result, written)
+	}
+	return exit, outOfMemory, err
+}

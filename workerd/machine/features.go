@@ -1,0 +1,38 @@
+package machine
+
+import (
+	"errors"
+	"runtime"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/secretdir"
+	"github.com/weirbuild/weir/workerd/watchdog"
+)
+
+// findMissingFeatures returns the features of jobs that a worker on this machine would not announce.
+func (k *checker) findMissingFeatures(parts []Part) executor.Missing {
+	missing := executor.Missing{}
+	missing.Add(jobkind.ConcurrencyKey, watchdog.Check())
+	if k.runner != nil {
+		missing.Add(jobkind.ConcurrencyKey, k.runner.Mode.CheckComplete())
+	}
+	area, err := secretdir.Open(k.scratch)
+	if missing.Add(jobkind.Secrets, err); err == nil {
+		area.Close()
+	}
+	if runtime.GOOS != "linux" {
+		missing.Add(jobkind.Limits|jobkind.PrivateNetwork|jobkind.Services, errors.New("that needs Linux"))
+	}
+	var forLimits []string
+	for _, p := range parts {
+		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {
+			forLimits = append(forLimits, p.Name)
+		}
+	}
+	if len(forLimits) > 0 {
+		missing.Add(jobkind.Limits, errors.New("missing: "+strings.Join(forLimits, ", ")))
+	}
+	return missing
+}

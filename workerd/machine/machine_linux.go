@@ -1,0 +1,66 @@
+package machine
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/kind/docker"
+)
+
+// listChecks returns the checks of this system, in the order of the report.
+func (k *checker) listChecks() []func(context.Context) Part {
+	return []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkRunc, k.checkCgroups, k.checkOverlayfs, k.checkBuildKit, k.checkDocker}
+}
+
+func (k *checker) checkRoot(context.Context) Part {
+	if os.Geteuid() == 0 {
+		return okPart("root", "yes")
+	}
+	return Part{Name: "root", Says: "this user is not root", Fix: "run the worker as root, with --job-user for its jobs: containers and mounts need root"}
+}
+
+func (k *checker) checkRunc(ctx context.Context) Part {
+	if _, err := exec.LookPath("runc"); err != nil {
+		return Part{Name: "runc", Says: err.Error(), Fix: "apt-get install runc (or your system's package)"}
+	}
+	return k.checkVersion(ctx, "runc", "--version")
+}
+
+func (k *checker) checkCgroups(context.Context) Part { return checkControllers(cgroup.Machine) }
+
+// checkOverlayfs is optional: without it, directories are copied.
+func (k *checker) checkOverlayfs(context.Context) Part {
+	s, err := overlay.Open(filepath.Join(k.scratch, "overlay"))
+	if err == nil {
+		err = s.Close()
+	}
+	if err != nil {
+		return Part{Name: "overlayfs", Says: err.Error(), Fix: "optional: without it, OBuilder steps copy their base, which takes time and disk space. It needs Linux 5.11 or later, root, and a local file system such as ext4 or xfs"}
+	}
+	return okPart("overlayfs", "works in %s", filepath.Dir(k.scratch))
+}
+
+func (k *checker) checkBuildKit(ctx context.Context) Part {
+	if k.runner == nil {
+		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
+	}
+	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
+		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
+	}
+	return okPart("buildkit", "answers at %s", k.BuildkitAddr)
+}
+
+func (k *checker) checkDocker(ctx context.Context) Part {
+	if k.runner == nil {
+		return Part{Name: "docker", Says: "not checked, as job processes do not work", Fix: "see processes"}
+	}
+	d, err := docker.OpenProgram(ctx, docker.EngineConfig{Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
+	if err != nil {
+		return Part{Name: "docker", Says: err.Error(), Fix: "install docker.io and start its daemon, or set its address in DOCKER_HOST"}
+	}
+	return okPart("docker", "%s", d)
+}

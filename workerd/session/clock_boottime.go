@@ -1,0 +1,7 @@
+//go:build linux || openbsd
+
+package session
+
+import "golang.org/x/sys/unix"
+
+const bootClock = unix.CLOCK_BOOTTIME

@@ -1,0 +1,115 @@
+package supervise
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/windows"
+
+	"github.com/weirbuild/weir/internal/syserr"
+)
+
+// On Windows, a program gets one line, and splits it into arguments itself. Nearly all do that as the C
+// library does. cmd.exe does not, and it also runs batch files.
+
+// buildCommandLine returns the program to start and its command line.
+func (c Command) buildCommandLine() (program, line string, err error) {
+	if program, err = c.lookPath(); err != nil {
+		return "", "", err
+	}
+	switch name := strings.ToLower(filepath.Base(program)); {
+	case name == "cmd.exe":
+		return program, quoteForCmd(program, c.Argv[1:]), nil
+	case strings.HasSuffix(name, ".bat"), strings.HasSuffix(name, ".cmd"):
+		if slices.ContainsFunc(c.Argv, func(arg string) bool { return strings.ContainsAny(arg, "\r\n") }) {
+			return "", "", c.startError(syscall.EINVAL, "the arguments of a batch file cannot contain line breaks")
+		}
+		shell := filepath.Join(RootDir(), "System32", "cmd.exe")
+		return shell, `"` + shell + `" /d /e:on /v:off /s /c "` + quoteForBatch(append([]string{program}, c.Argv[1:]...)) + `"`, nil
+	}
+	return program, windows.ComposeCommandLine(append([]string{program}, c.Argv[1:]...)), nil
+}
+
+// quoteForCmd returns the command line of cmd.exe. A single argument after /c is a line of its language,
+// as with sh -c, and reaches it unchanged. Of several, those with spaces are put in quotes.
+func quoteForCmd(program string, args []string) string {
+	at := slices.IndexFunc(args, func(arg string) bool { return strings.EqualFold(arg, "/c") || strings.EqualFold(arg, "/k") })
+	if at < 0 {
+		return windows.ComposeCommandLine(append([]string{program}, args...))
+	}
+	words := slices.Clone(args[at+1:])
+	for i, word := range words {
+		if len(words) > 1 && (word == "" || strings.ContainsAny(word, " \t") && !strings.Contains(word, `"`)) {
+			words[i] = `"` + word + `"`
+		}
+	}
+	// With /s, cmd.exe removes the outer quotes and no others.
+	return windows.ComposeCommandLine(slices.Concat([]string{program}, args[:at], []string{"/s", args[at]})) + ` "` + strings.Join(words, " ") + `"`
+}
+
+var plainWord = regexp.MustCompile(`^[\w#$*+./:?@\\-]+$`)
+
+// quoteForBatch joins words so that cmd.exe runs and expands nothing in them. A quote is doubled, and each
+// percent sign is followed by an empty part of a variable, which keeps it from beginning a name.
+func quoteForBatch(words []string) string {
+	escape := strings.NewReplacer(`"`, `""`, `%`, `%%cd:~,%`)
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		if quoted[i] = word; !plainWord.MatchString(word) {
+			quoted[i] = `"` + escape.Replace(word) + `"`
+		}
+	}
+	return strings.Join(quoted, " ")
+}
+
+// lookPath finds a program with the command's own PATH and PATHEXT. As on Unix, a program in the working
+// directory needs a path, so that a repository cannot replace git or cmd.
+func (c Command) lookPath() (string, error) {
+	name, dirs, why := c.Argv[0], []string{""}, "no such file"
+	if !strings.ContainsAny(name, `/\:`) {
+		dirs, why = slices.DeleteFunc(filepath.SplitList(lookUpEnv(c.Env, "PATH")), func(dir string) bool { return dir == "" }), "command not found"
+	}
+	extensions := filepath.SplitList(strings.ToLower(cmp.Or(lookUpEnv(c.Env, "PATHEXT"), ".com;.exe;.bat;.cmd")))
+	if filepath.Ext(name) != "" {
+		extensions = slices.Insert(extensions, 0, "")
+	}
+	for _, dir := range dirs {
+		for _, extension := range extensions {
+			path := filepath.Join(dir, name+extension)
+			if !filepath.IsAbs(path) {
+				path = filepath.Join(c.Dir, path)
+			}
+			if info, err := os.Stat(path); err == nil && !info.IsDir() {
+				return filepath.Abs(path) // drops dots and spaces at the end, which would hide a batch file
+			}
+		}
+	}
+	return "", c.startError(syscall.ENOENT, why)
+}
+
+// classifyStartError returns a *StartError, unless the machine is at fault.
+func (c Command) classifyStartError(err error) error {
+	errno, ok := errors.AsType[syscall.Errno](err)
+	switch {
+	case !ok, syserr.IsExhausted(err):
+		return fmt.Errorf("start %q: %w", c.Argv[0], err)
+	case errno == windows.ERROR_BAD_EXE_FORMAT:
+		return c.startError(errno, "it is not a program for Windows: put its interpreter before it")
+	case errno == windows.ERROR_FILENAME_EXCED_RANGE:
+		return c.startError(errno, "its arguments are too long")
+	case errno == windows.ERROR_DIRECTORY:
+		return c.startError(errno, "Windows starts no program in a directory whose path is longer than 258 characters")
+	}
+	return c.startError(errno, errno.Error())
+}
+
+func (c Command) startError(errno syscall.Errno, why string) error {
+	return &StartError{Argv0: c.Argv[0], Errno: errno, Why: why}
+}

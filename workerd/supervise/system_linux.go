@@ -1,0 +1,130 @@
+package supervise
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+)
+
+const (
+	executable   = "/proc/self/exe" // also after an upgrade has replaced the file
+	receiveFlags = unix.MSG_CMSG_CLOEXEC
+)
+
+// ModeVariable, set to "portable", makes New choose ProcessGroup, so that Linux can test what macOS
+// and OpenBSD run.
+const ModeVariable = "TEST_WEIR_SUPERVISOR"
+
+// listModes returns the modes to try, the best first.
+func listModes() []Mode {
+	switch {
+	case os.Getenv(ModeVariable) == "portable":
+		return []Mode{ProcessGroup}
+	case os.Geteuid() == 0:
+		return []Mode{Namespace, Subreaper}
+	}
+	return []Mode{UserNamespace, Subreaper}
+}
+
+// processAttributes returns the attributes of the supervisor process. Pdeathsig tells it of our
+// death in addition to the closed control socket.
+func (m Mode) processAttributes() *syscall.SysProcAttr {
+	attr := &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	switch m {
+	case Subreaper, Runtime, ProcessGroup:
+		attr.Pdeathsig = syscall.SIGTERM // it has to kill the others before it ends
+	case Namespace:
+		attr.Cloneflags = unix.CLONE_NEWPID | unix.CLONE_NEWNS
+	case UserNamespace:
+		attr.Cloneflags = unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNS
+		attr.UidMappings = []syscall.SysProcIDMap{{ContainerID: os.Geteuid(), HostID: os.Geteuid(), Size: 1}}
+		attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: os.Getegid(), HostID: os.Getegid(), Size: 1}}
+		attr.AmbientCaps = []uintptr{unix.CAP_SYS_ADMIN} // to mount; the command gets none
+	}
+	return attr
+}
+
+func killWithParent(attr *syscall.SysProcAttr) *syscall.SysProcAttr {
+	attr.Pdeathsig = syscall.SIGKILL
+	return attr
+}
+
+func newSocketPair() ([2]int, error) {
+	return unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+}
+
+// forkInCgroup starts the command, in its cgroup.
+func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
+	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
+	if c.Group == "" {
+		return fork()
+	}
+	return cgroup.Here().Start(c.Group, attr.Sys, fork)
+}
+
+// hasACL reports whether a file has an access control list, which may allow more than its
+// mode.
+func hasACL(path string) bool {
+	size, err := unix.Getxattr(path, "system.posix_acl_access", nil)
+	return err == nil && size > 0
+}
+
+// listChildren lists the children of all threads of a process.
+func listChildren(pid int) []int {
+	files, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
+	if len(files) == 0 {
+		return scanChildren(pid)
+	}
+	var found []int
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // gone: it has no children any more
+		for field := range strings.FieldsSeq(string(text)) {
+			if child, err := strconv.Atoi(field); err == nil {
+				found = append(found, child)
+			}
+		}
+	}
+	return found
+}
+
+// scanChildren is for kernels without CONFIG_PROC_CHILDREN.
+func scanChildren(pid int) []int {
+	dirs, _ := filepath.Glob("/proc/[0-9]*")
+	var found []int
+	for _, dir := range dirs {
+		stat, err := os.ReadFile(dir + "/stat")
+		if err != nil {
+			continue
+		}
+		// "PID (NAME) STATE PPID": the name may hold anything, also ")".
+		rest := string(stat[strings.LastIndexByte(string(stat), ')')+1:])
+		if fields := strings.Fields(rest); len(fields) > 1 && fields[1] == strconv.Itoa(pid) {
+			child, _ := strconv.Atoi(filepath.Base(dir))
+			found = append(found, child)
+		}
+	}
+	return found
+}
+
+func listProcesses() (pids []int) {
+	entries, _ := os.ReadDir("/proc") // what was read before an error counts
+	for _, e := range entries {
+		if pid, err := strconv.Atoi(e.Name()); err == nil {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// isZombie reports whether a process only waits for init, which in a container may never collect it.
+func isZombie(pid int) bool {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	return bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))
+}
