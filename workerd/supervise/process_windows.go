@@ -64,11 +64,11 @@ func (p *process) stopCommand(time.Duration) {
 
 // runCommand runs one command from start to end.
 func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exit, error) {
+	if c.Result != nil || c.User != nil || c.Group != "" || !c.View.isZero() {
+		return Exit{}, errors.New("file descriptor 3, job users, cgroups and namespaces do not exist on Windows")
+	}
 	if c.probe {
 		return Exit{}, nil
-	}
-	if c.Result != nil || c.User != nil || c.Group != "" {
-		return Exit{}, errors.New("file descriptor 3, job users and cgroups do not exist on Windows")
 	}
 	read, write, err := OutputPipe()
 	if err != nil {

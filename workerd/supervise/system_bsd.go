@@ -81,3 +81,7 @@ func listPossibleProcesses() (pids []int) {
 	}
 	return pids
 }
+
+func (*supervisor) runInView(startOrder, []int) report {
+	return report{Broken: "only Linux can give a command its own mounts or network"}
+}
