@@ -131,10 +131,10 @@ func decodeNetwork(n sexp.Node) (string, error) {
 		return "", err
 	case len(names) == 0 || slices.Equal(names, []string{"none"}):
 		return "", nil
-	case slices.Equal(names, []string{HostNetwork}):
-		return HostNetwork, nil
+	case slices.Equal(names, []string{HostNetwork}), slices.Equal(names, []string{PrivateNetwork}):
+		return names[0], nil
 	}
-	return "", sexp.Errorf(n.Start, "unknown network %s: write (network host), or leave the field out for no network", strings.Join(names, " "))
+	return "", sexp.Errorf(n.Start, "unknown network %s: write (network private) or (network host), or leave the field out for no network", strings.Join(names, " "))
 }
 
 // decodeMounts reads the caches or secrets of a run.

@@ -88,7 +88,7 @@ var badInput = []struct {
 	{"((from a) (run (network host)))", 1, 11, "write (run (shell COMMAND))"},
 	{"((from a) (run (shell b c)))", 1, 16, "one argument, in double quotes"},
 	{"((from a) (run (shel b)))", 1, 16, "run has no field shel: did you mean shell?"},
-	{"((from a) (run (network lan) (shell b)))", 1, 16, "unknown network lan: write (network host)"},
+	{"((from a) (run (network lan) (shell b)))", 1, 16, "unknown network lan: write (network private) or (network host)"},
 	{"((from a) (run (network host host) (shell b)))", 1, 16, "unknown network"},
 	{"((from a) (run (cache b) (shell c)))", 1, 23, "a cache is (NAME (target PATH))"},
 	{"((from a) (run (cache (b)) (shell c)))", 1, 23, "write (b (target PATH))"},

@@ -82,13 +82,16 @@ type User struct{ UID, GID uint32 }
 // Run runs a command in the shell.
 type Run struct {
 	Caches  []Mount
-	Network string // empty: only the loopback interface; or HostNetwork
+	Network string // empty: only the loopback interface; or PrivateNetwork or HostNetwork
 	Secrets []Mount
 	Command string
 }
 
 // HostNetwork is the network of the machine.
 const HostNetwork = "host"
+
+// PrivateNetwork reaches the outside, but not the machine or other builds. It is an addition of weir.
+const PrivateNetwork = "private"
 
 // Mount is a cache or a secret, and the path where a command finds it.
 type Mount struct {

@@ -1,0 +1,101 @@
+//go:build linux
+
+package privatenet
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"sync"
+)
+
+// Network is a private network.
+type Network struct {
+	job, router *os.File // namespaces
+	resolver    string
+	hosts       string // the worker's
+
+	stop       context.CancelCauseFunc
+	background sync.WaitGroup
+}
+
+var errClosed = errors.New("the network was closed")
+
+// Open makes a network, which lasts until Close even if ctx ends. If it loses its connection to the
+// outside, note is called once, from another goroutine, with a line for the job's log.
+func (p Policy) Open(ctx context.Context, note func(line string)) (*Network, error) {
+	program, err := findSlirp()
+	if err != nil {
+		return nil, err
+	}
+	life, stop := context.WithCancelCause(context.Background())
+	n := &Network{stop: stop}
+	if err := n.connect(ctx, life, program, p.Denied, note); err != nil {
+		n.Close()
+		return nil, fmt.Errorf("make a private network: %w", err)
+	}
+	return n, nil
+}
+
+// connect makes the parts of the network. Those that keep running do so until life ends.
+func (n *Network) connect(ctx, life context.Context, program string, denied []netip.Prefix, note func(string)) (err error) {
+	if n.router, err = newNamespace(routerSettings); err != nil {
+		return err
+	}
+	helper, err := startSlirp(life, program, n.router) // it starts while the rest is made
+	if err != nil {
+		return err
+	}
+	isConnected := make(chan bool, 1)
+	defer func() { isConnected <- err == nil }()
+	n.background.Go(func() {
+		why := helper.wait()
+		if <-isConnected && !errors.Is(context.Cause(life), errClosed) {
+			note(fmt.Sprintf("[the private network has lost its connection to the outside: %v]", cmp.Or(context.Cause(life), why)))
+		}
+	})
+	if n.job, err = newNamespace(jobSettings); err != nil {
+		return err
+	}
+	if err := linkNamespaces(n.job, n.router); err != nil {
+		return err
+	}
+	if err := n.relayNames(life); err != nil {
+		return err
+	}
+	if err := n.refuseRanges(life, denied); err != nil {
+		return err
+	}
+	if err := helper.awaitReady(ctx); err != nil {
+		return err
+	}
+	return RunIn(n.router, routeToSlirp)
+}
+
+// Close removes the network. The namespace itself goes with its last process.
+func (n *Network) Close() {
+	n.stop(errClosed)
+	n.background.Wait()
+	_, _ = n.job.Close(), n.router.Close() // they may be nil
+}
+
+// File returns the namespace for jobs. It belongs to the network.
+func (n *Network) File() *os.File { return n.job }
+
+// Path returns a name of File for other processes of root.
+func (n *Network) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), n.job.Fd()) }
+
+// IsListening reports whether a TCP port of the network's loopback interface accepts a connection.
+func (n *Network) IsListening(ctx context.Context, port uint16) bool {
+	return nil == RunIn(n.job, func() error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+}
