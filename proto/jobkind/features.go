@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/gitaddress"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -82,7 +83,17 @@ func usesLimits(s *pb.JobSpec) bool {
 }
 
 func usesPrivateNetwork(s *pb.JobSpec) bool {
-	return s.GetSandbox().GetNetwork() == "private" || s.GetCommand().GetNetwork() != "" || s.GetSandbox().GetCommand().GetNetwork() != ""
+	return s.GetSandbox().GetNetwork() == spec.PrivateNetwork || s.GetCommand().GetNetwork() != "" || s.GetSandbox().GetCommand().GetNetwork() != "" ||
+		hasPrivateStep(s.GetObuilder().GetSpec())
+}
+
+// hasPrivateStep reports whether an OBuilder spec asks for a private network. Most need not be parsed.
+func hasPrivateStep(text string) bool {
+	if !strings.Contains(text, spec.PrivateNetwork) {
+		return false
+	}
+	parsed, err := spec.Parse(text)
+	return err == nil && parsed.UsesNetwork(spec.PrivateNetwork)
 }
 
 func usesExtendedAddress(s *pb.JobSpec) bool {

@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path"
@@ -19,13 +20,18 @@ var command = Kind{
 	Limited: true,
 	Flags: func(*pflag.FlagSet) func(*Submission) error {
 		return func(s *Submission) error {
+			if s.Network != hostNetwork { // the default, which every release understands
+				s.Command.Network = s.Network
+			}
 			s.Spec.Kind = &pb.JobSpec_Command{Command: s.Command}
-			return nil
+			return checkHostNetwork(s.Network)
 		}
 	},
 	Command: (*pb.JobSpec).GetCommand,
-	Check:   func(s *pb.JobSpec) error { return checkCommand(s.GetCommand()) },
-	Show:    func(*pb.JobSpec) []Row { return nil },
+	Check: func(s *pb.JobSpec) error {
+		return cmp.Or(checkCommand(s.GetCommand()), checkHostNetwork(s.GetCommand().GetNetwork()))
+	},
+	Show: func(s *pb.JobSpec) []Row { return showNetwork(s.GetCommand().GetNetwork(), nil) },
 }
 
 // Limits of commands.
@@ -42,6 +48,10 @@ func checkCommand(c *pb.CommandJob) error {
 	if len(argv) == 0 || argv[0] == "" {
 		return errors.New("the job has no command: give one after --")
 	}
+	return cmp.Or(checkArguments(argv), checkEnv(c.GetEnv()), checkDir(c.GetDir()))
+}
+
+func checkArguments(argv []string) error {
 	if len(argv) > MaxArgs {
 		return fmt.Errorf("the command has %d arguments, at most %d are allowed", len(argv), MaxArgs)
 	}
@@ -55,10 +65,7 @@ func checkCommand(c *pb.CommandJob) error {
 	if size > MaxArgBytes {
 		return fmt.Errorf("the command's arguments are %d bytes, at most %d are allowed: put long ones in a file of the repository", size, MaxArgBytes)
 	}
-	if err := checkEnv(c.GetEnv()); err != nil {
-		return err
-	}
-	return checkDir(c.GetDir())
+	return nil
 }
 
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]{0,127}$`)

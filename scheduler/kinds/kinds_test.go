@@ -49,7 +49,7 @@ func TestCheck(t *testing.T) {
 		"bad image":     {sandbox(func(b *pb.SandboxJob) { b.Image = "-v" }), "want a reference"},
 		"spaced image":  {sandbox(func(b *pb.SandboxJob) { b.Image = "a b" }), "want a reference"},
 		"long image":    {sandbox(func(b *pb.SandboxJob) { b.Image = strings.Repeat("x", 513) }), "513 bytes"},
-		"odd network":   {sandbox(func(b *pb.SandboxJob) { b.Network = "bridge" }), "use none or host"},
+		"odd network":   {sandbox(func(b *pb.SandboxJob) { b.Network = "bridge" }), "use none, private or host"},
 		"no command":    {sandbox(func(b *pb.SandboxJob) { b.Command = nil }), "no command"},
 		"dir outside":   {sandbox(func(b *pb.SandboxJob) { b.Command.Dir = ".." }), "without '..'"},
 

@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 
@@ -17,39 +18,30 @@ var sandbox = Kind{
 	HasImages: true,
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		image := f.String("image", "", "run the command in a container from this base `image`, with the checkout mounted")
-		network := f.String("network", noNetwork, "with --image: the container's `network`, none or host")
-		return func(s *Submission) error {
-			s.Spec.Kind = &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Command: s.Command, Image: *image, Network: *network}}
-			return nil
+		services := addServiceFlags(f)
+		return func(s *Submission) (err error) {
+			if s.Spec.Services, err = services.parseServices(); err != nil {
+				return err
+			}
+			job := &pb.SandboxJob{Command: s.Command, Image: *image, Network: cmp.Or(s.Network, noNetwork)}
+			if len(s.Spec.Services) > 0 {
+				job.Network = cmp.Or(s.Network, privateNetwork)
+			}
+			s.Spec.Kind = &pb.JobSpec_Sandbox{Sandbox: job}
+			return checkServices(s.Spec)
 		}
 	},
 	Command: func(s *pb.JobSpec) *pb.CommandJob { return s.GetSandbox().GetCommand() },
 	Check:   func(s *pb.JobSpec) error { return checkSandbox(s.GetSandbox()) },
 	Show: func(s *pb.JobSpec) []Row {
-		rows := []Row{{Title: "image", Text: s.GetSandbox().GetImage()}}
-		if n := s.GetSandbox().GetNetwork(); n != "" {
-			rows = append(rows, Row{Title: "network", Text: n})
-		}
-		return rows
+		return append([]Row{{Title: "image", Text: s.GetSandbox().GetImage()}}, showNetwork(s.GetSandbox().GetNetwork(), s.GetServices())...)
 	},
 }
 
-const (
-	hostNetwork  = "host"
-	noNetwork    = "none"
-	maxReference = 512 // bytes of an image's name
-)
+const maxReference = 512 // bytes of an image's name
 
 func checkSandbox(b *pb.SandboxJob) error {
-	if err := checkReference("base image", b.GetImage()); err != nil {
-		return err
-	}
-	switch n := b.GetNetwork(); n {
-	case "", noNetwork, hostNetwork:
-	default:
-		return fmt.Errorf("network %s is unknown: use %s or %s", Quote(n), noNetwork, hostNetwork)
-	}
-	return checkCommand(b.GetCommand())
+	return cmp.Or(checkReference("base image", b.GetImage()), checkContainerNetwork(b), checkCommand(b.GetCommand()))
 }
 
 // reference matches the characters of an image's name. Registries check the rest.

@@ -18,6 +18,7 @@ type Submission struct {
 	Spec    *pb.JobSpec    // to fill in
 	Command *pb.CommandJob // for kinds that run one
 	Dir     string         // for kinds that take --dir without a command
+	Network string         // for kinds that run a command; empty: the kind's default
 	Stdin   io.Reader
 	Secrets []string // ids of the secrets that the job uses; nil: any
 }
@@ -30,6 +31,7 @@ type Options struct {
 	command *pflag.FlagSet // for kinds that run a command
 	env     *[]string
 	dir     *string
+	network *string
 
 	limits *pflag.FlagSet // for kinds whose processes can be limited
 	cpus   *float64
@@ -46,6 +48,7 @@ func AddFlags(f *pflag.FlagSet) *Options {
 	o := &Options{own: map[*Kind]*pflag.FlagSet{}, describe: map[*Kind]func(*Submission) error{}, command: newFlags(), limits: newFlags(), images: newFlags()}
 	o.env = o.command.StringArray("env", nil, "variable for the command, as `NAME=VALUE`; not for secrets: everyone who sees the job can read it")
 	o.dir = o.command.String("dir", "", "`directory` of the checkout to run the command in, or to use as a Dockerfile's build context")
+	o.network = o.command.String("network", "", "the command's `network`: private (reaches the outside, but not the worker or other jobs), host, or with --image none (default: none with --image, otherwise host)")
 	o.cpus = o.limits.Float64("cpu", 0, "`processors` that the command, or each step of an OBuilder spec, may use (default: the worker's limit)")
 	o.limits.Var(&o.memory, "memory", "memory `size` that the command or step may use, e.g. 2GiB (default: the worker's limit)")
 	o.pids = o.limits.Int64("pids", 0, "`number` of processes and threads that the command or step may have at a time (default: the worker's limit)")
@@ -71,7 +74,7 @@ func newFlags() *pflag.FlagSet {
 // Sections groups the flags of all kinds for the help: those without a heading of their own,
 // and pairs of a heading and the flags below it.
 func (o *Options) Sections() (common string, titlesAndFlags []string) {
-	common = "dir env"
+	common = "dir env network"
 	for _, k := range All {
 		switch names := strings.Join(namesIn(o.own[k]), " "); {
 		case k.Section != "":
@@ -99,7 +102,7 @@ func (o *Options) Describe(s *Submission, argv []string) error {
 		if err != nil {
 			return err
 		}
-		s.Command = &pb.CommandJob{Argv: argv, Dir: *o.dir, Env: env}
+		s.Command, s.Network = &pb.CommandJob{Argv: argv, Dir: *o.dir, Env: env}, *o.network
 	}
 	return o.describe[k](s)
 }
@@ -131,7 +134,7 @@ func (o *Options) chooseKind(argv []string) (*Kind, error) {
 		chosen = &command
 	case chosen.Command != nil && len(argv) == 0:
 		return nil, fmt.Errorf("%s needs a command to run in it: give one after --", by)
-	case chosen.NoCommand != "" && (len(argv) > 0 || slices.ContainsFunc(namesIn(o.command), o.command.Changed)):
+	case chosen.NoCommand != "" && (len(argv) > 0 || o.command.Changed("env") || o.command.Changed("dir")):
 		return nil, fmt.Errorf("%s: %s: leave out the command, --env and --dir", by, chosen.NoCommand)
 	case chosen.Command == nil && len(argv) > 0:
 		return nil, fmt.Errorf("%s takes no command: leave out %q", by, argv[0])

@@ -22,7 +22,7 @@ func TestDescribe(t *testing.T) {
 		"--image x":                                "--image needs a command to run in it",
 		"--image x --kind deploy":                  "--image and --kind choose two kinds of job",
 		"--dockerfile x --dockerfile-from y":       "--dockerfile and --dockerfile-from choose two kinds of job",
-		"--network host -- make":                   "--network has no effect with a command: it is for --image",
+		"--obuilder - --network host":              "--network has no effect with --obuilder: it is for a command",
 		"--dockerfile x --cpu 2":                   "--cpu has no effect with --dockerfile: it is for a command",
 		"--obuilder - --env A=1":                   "--obuilder: the spec itself sets the commands",
 		"--kind deploy -- make":                    `--kind takes no command: leave out "make"`,

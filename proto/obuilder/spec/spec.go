@@ -38,6 +38,21 @@ func (s *Spec) Secrets() []string {
 	return ids
 }
 
+// UsesNetwork reports whether a step of the spec or of its nested builds asks for a network.
+func (s *Spec) UsesNetwork(name string) bool {
+	for _, b := range s.Builds {
+		if b.Spec.UsesNetwork(name) {
+			return true
+		}
+	}
+	for _, step := range s.Steps {
+		if run, ok := step.Op.(Run); ok && run.Network == name {
+			return true
+		}
+	}
+	return false
+}
+
 // Build is a nested spec with a name.
 type Build struct {
 	Name string

@@ -1,0 +1,76 @@
+package kinds
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func TestNetworkAndServiceFlags(t *testing.T) {
+	const db = "--image x --service db=postgres:16 "
+	for line, want := range map[string]string{ // what is shown and required, or the error
+		"--network host":              "[] needs []",
+		"--network private":           "[{network private false}] needs [private-network]",
+		"--network none":              "cannot run without a network",
+		"--network bridge":            `network "bridge" is unknown: use private or host`,
+		"--image x":                   "{network none false}] needs []",
+		"--image x --network private": "{network private false}] needs [private-network]",
+		"--image x --network bridge":  "use none, private or host",
+		db + "--service-env db:A=hunter2:x --service-port db:5433 --service-arg db:-p=1": "{network private false} " +
+			"{service db=postgres:16, ports 5433, variables A true} { arguments -p=1 false}] needs [private-network services]",
+		"--service db=x":                                            "--service has no effect with a command: it is for --image",
+		"--image x --service postgres:16":                           "want NAME=IMAGE",
+		"--image x --service db=":                                   `service "db": the job names no image for it`,
+		"--image x --service 1=x":                                   "begins with a letter",
+		"--image x --service localhost=x":                           "the job's own container",
+		db + "--network none":                                       "leave out --network none",
+		db + "--network host":                                       "leave out --network host",
+		db + "--service db=x":                                       "two services have the name db",
+		db + "--service-env A=hunter2:x":                            `--service-env "A": want NAME:VARIABLE=VALUE`,
+		db + "--service-env db:A":                                   "want NAME:VARIABLE=VALUE",
+		db + "--service-env pg:A=hunter2":                           `the job has no service "pg"`,
+		db + "--service-env db:WEIR_A=1":                            "reserved for the worker",
+		db + "--service-port db:0":                                  "from 1 to 65535",
+		db + "--service-port db:70000":                              "want NAME:PORT",
+		db + "--service-port 5432":                                  "want NAME:PORT",
+		strings.Repeat(db, MaxServices+1):                           "at most 8 are allowed",
+		db + "--service b=x --service-port db:1 --service-port b:1": "db and b both use port 1",
+	} {
+		f := pflag.NewFlagSet("submit", pflag.ContinueOnError)
+		o := AddFlags(f)
+		s := &Submission{Spec: &pb.JobSpec{}}
+		err := cmp.Or(f.Parse(strings.Fields(line)), o.Describe(s, []string{"make"}))
+		if err == nil {
+			err = Check(s.Spec)
+		}
+		got := fmt.Sprint(err)
+		if err == nil {
+			got = fmt.Sprint(Of(s.Spec).Show(s.Spec), " needs ", jobkind.Required(s.Spec).Names())
+		}
+		if !strings.Contains(got, want) || strings.Contains(got, "hunter2") {
+			t.Errorf("%s: %s, want %s", line, got, want)
+		}
+	}
+}
+
+func TestOBuilderNetworks(t *testing.T) {
+	for step, want := range map[string]jobkind.Features{
+		`(run (network private) (shell a))`:                     jobkind.PrivateNetwork,
+		`(run (network host) (shell "echo (network private)"))`: 0,
+	} {
+		s := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: "((build b ((from a) " + step + ")) (from a))"}}}
+		if got := jobkind.Required(s); got != want {
+			t.Errorf("%s requires %q, want %q", step, got, want)
+		}
+		s.Services = []*pb.Service{{Name: "db", Image: "x"}}
+		if err := Check(s); err == nil || !strings.Contains(err.Error(), "only a command in a container") {
+			t.Errorf("with a service: %v", err)
+		}
+	}
+}
