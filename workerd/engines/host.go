@@ -71,9 +71,13 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if paths == command.AutoPaths && x.cfg.Slots == 1 {
 		paths = command.HostPaths // which are the same for all jobs then
 	}
+	isolated, err := x.openHostIsolation(env)
+	if err != nil {
+		return err
+	}
 	secrets, whyNoSecrets := x.tryOpenSecrets(env.WorkDir)
 	x.commands, err = command.New(command.Config{
-		Paths:   paths,
+		Paths: paths, Isolation: isolated,
 		Secrets: secrets, WhyNoSecrets: whyNoSecrets,
 		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
 		Grace: x.cfg.Grace, Limits: x.limits, Trash: env.Trash, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),

@@ -2,9 +2,17 @@ package engines
 
 import (
 	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/internal/kind/command"
 	"github.com/weirbuild/weir/workerd/isolation"
+	"github.com/weirbuild/weir/workerd/misconfig"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // chooseProtections decides which protections are on, and gives the worker their labels.
@@ -19,4 +27,34 @@ func (x *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
 			env.Feature(p.Label())
 		}
 	}
+}
+
+// openHostIsolation returns how jobs on the host are kept apart, and reserves their users' ids.
+func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
+	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths}
+	for _, path := range host.Shared {
+		if _, err := os.Stat(path); err != nil && host.Tmp {
+			env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", err)
+		}
+	}
+	if !x.protections[isolation.User] {
+		return host, nil
+	}
+	host.UIDs = x.isolation.JobUIDs
+	user := supervise.User{Name: "of --job-uids", UID: host.UIDs.First, GID: host.UIDs.First, Groups: x.jobUser.Groups}
+	places := []string{filepath.Dir(env.WorkDir)}
+	for _, text := range x.custom {
+		_, program, _ := strings.Cut(text, "=")
+		places = append(places, program)
+	}
+	for _, path := range places {
+		if err := user.CheckAccess(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return host, misconfig.Errorf("%w", err)
+		}
+	}
+	release, err := host.UIDs.Reserve()
+	if err == nil {
+		x.closers = append(x.closers, release)
+	}
+	return host, err
 }

@@ -90,6 +90,8 @@ func (c *Config) Check(slots int, labels []string) error {
 	for _, path := range c.SharedPaths {
 		if !filepath.IsAbs(path) {
 			errs = append(errs, fmt.Errorf("--shared-path %q: give an absolute path", path))
+		} else if filepath.Clean(path) == "/tmp" {
+			errs = append(errs, errors.New("--shared-path /tmp: name a path in it, or give --isolate-except tmp"))
 		}
 	}
 	switch {

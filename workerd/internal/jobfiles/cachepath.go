@@ -17,6 +17,8 @@ import (
 type Place struct {
 	Tree  Tree          // from CheckoutTree
 	Owner *bundle.Owner // nil: the worker's user
+	// JobUID is the worker's job user, whose caches pass from one Owner to the next; 0: Owner.
+	JobUID int
 	// Home is the job's home: on the host as a path below Tree.Root, in a container as the job sees it.
 	Home string
 

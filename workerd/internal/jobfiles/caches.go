@@ -1,6 +1,7 @@
 package jobfiles
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -100,6 +101,9 @@ func (c *Caches) openOne(ctx context.Context, p cachePath) (origin string, err e
 	if err != nil {
 		return "", unusableError{err}
 	}
+	if err := reownTree(own.treeDir(), c.place.Owner); err != nil {
+		return "", c.addCopy(p, own, unusableError{err})
+	}
 	if exists {
 		err = keepExisting(own, func(aside string) error {
 			return errors.Join(allowChanges(target), parent.moveOut(path.Base(p.path), aside))
@@ -117,7 +121,7 @@ func (c *Caches) uid() int {
 	if c.place.Owner == nil {
 		return os.Geteuid()
 	}
-	return c.place.Owner.UID
+	return cmp.Or(c.place.JobUID, c.place.Owner.UID)
 }
 
 // addCopy records a copy for Close, or discards it after an error, which it returns.

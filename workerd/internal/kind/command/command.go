@@ -40,6 +40,8 @@ type Config struct {
 	// of the runner cannot do this, so their permissions must protect them too.
 	Hide  []string
 	Paths Paths // "": HostPaths
+	// Isolation needs a runner with namespaces, and for its ids a JobUser.
+	Isolation Isolation
 	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
 	Secrets      *secretdir.Area
 	WhyNoSecrets error // why Secrets is nil
@@ -64,7 +66,9 @@ type Executor struct {
 	limiter *limiter
 	trash   *trash.Bin
 	log     hclog.Logger
-	account string // name of the user that runs jobs
+
+	isolation Isolation
+	uids      *uidPool // nil: all jobs run as user
 
 	whyNoSecrets        error
 	paths               Paths
@@ -91,7 +95,7 @@ func New(c Config) (*Executor, error) {
 		return nil, err
 	}
 	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed, trash: c.Trash,
-		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, account: accountName(c.JobUser)}
+		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, isolation: c.Isolation, uids: newUIDPool(c.Isolation.UIDs)}
 	uid := os.Geteuid()
 	if c.JobUser != nil {
 		uid = int(c.JobUser.UID)
@@ -147,10 +151,16 @@ type Program struct {
 // RunProgram runs one attempt with a given program, for kinds of jobs that do not name it
 // themselves.
 func (e *Executor) RunProgram(ctx context.Context, t executor.Task, p Program, out io.Writer) (*pb.Outcome, error) {
+	user, releaseUser, err := e.chooseUser(ctx, t)
+	if err != nil {
+		return executor.Ended(ctx)
+	}
+	defer releaseUser()
 	a, err := e.newAttempt(t, p)
 	if err != nil {
 		return nil, err
 	}
+	a.user = user
 	defer func() {
 		if err := e.trash.Discard(a.dir); err != nil {
 			e.log.Warn("could not remove a job's work directory", "job", t.Job, "dir", a.dir, "error", err)
@@ -178,6 +188,8 @@ type attempt struct {
 	*Executor
 	task                     executor.Task
 	program                  Program
+	user                     *supervise.User // that it runs as; nil: the worker's own
+	view                     supervise.View  // of its program
 	dir, checkout, home, tmp string
 	seenAs                   string // the path of dir for the job
 	secretDir                string // in memory; "": the job has no secrets
@@ -196,13 +208,15 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 		return nil, err
 	}
 	var owner *bundle.Owner
+	var jobUID int
 	if a.user != nil {
 		owner = &bundle.Owner{UID: int(a.user.UID), GID: int(a.user.GID)}
+		jobUID = int(a.Executor.user.UID)
 	}
 	if err := a.task.Files.UnpackInputs(ctx, tree, owner, out); err != nil {
 		return nil, err
 	}
-	caches, err := a.task.Files.OpenCaches(ctx, jobfiles.Place{Tree: tree, Owner: owner, Home: filepath.Base(a.home)}, out)
+	caches, err := a.task.Files.OpenCaches(ctx, jobfiles.Place{Tree: tree, Owner: owner, JobUID: jobUID, Home: filepath.Base(a.home)}, out)
 	if err != nil {
 		return nil, err
 	}
@@ -216,9 +230,13 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 
 // runInDir runs the program in its working directory.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
+	env := a.buildEnvironment()
+	if err := a.isolateView(&a.view, env); err != nil {
+		return nil, err
+	}
 	exit, outOfMemory, err := a.runProgram(ctx, supervise.Command{
 		Argv:   a.program.Argv,
-		Env:    a.buildEnvironment(),
+		Env:    env,
 		Dir:    a.jobPath(dir),
 		User:   a.user,
 		Stdin:  a.program.Stdin,
@@ -228,6 +246,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		Hide:   a.hide,
 		Keep:   a.visibleDirs(),
 		Alias:  supervise.Alias{Dir: a.dir, Path: a.seenAs},
+		View:   a.view,
 	}, out)
 	var fault *supervise.StartError
 	switch {
@@ -269,7 +288,7 @@ func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 	if err := a.chownToJobUser(); err != nil {
 		return err
 	}
-	place := git.Place{Dir: a.checkout, Home: a.home, Hide: a.hide, Keep: a.dir}
+	place := git.Place{Dir: a.checkout, Home: a.home, Hide: a.hide, Keep: a.dir, User: a.user}
 	return a.source.Checkout(ctx, r, place, out)
 }
 

@@ -27,7 +27,7 @@ func TestEnvironmentMatchesDocumentation(t *testing.T) {
 		o, log := run(t, e, script(`env -u PWD | sort; [ -w "$HOME" ] && [ -w "$TMPDIR" ] && echo "private: $(stat -c %a "$HOME" "$TMPDIR" .. | tr '\n' ' ')"; pwd`,
 			&pb.EnvVar{Name: "MINE", Value: "a b\nc"}, &pb.EnvVar{Name: "LANG", Value: "de_DE"}))
 		dir := filepath.Join(e.work, attemptPrefix)
-		got := strings.NewReplacer(dir, "DIR-", "USER="+e.account, "USER=me", "LOGNAME="+e.account, "LOGNAME=me").Replace(log)
+		got := strings.NewReplacer(dir, "DIR-", "USER="+accountName(e.user), "USER=me", "LOGNAME="+accountName(e.user), "LOGNAME=me").Replace(log)
 		for i := leases.Load(); i > 0; i-- {
 			got = strings.ReplaceAll(got, "DIR-"+itoa(i), "DIR")
 		}

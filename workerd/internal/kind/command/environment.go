@@ -37,8 +37,8 @@ func (a *attempt) buildEnvironment() []string {
 	a.setSystemVariables(&env)
 	env.set("HOME", a.jobPath(a.home))
 	env.set("TMPDIR", a.jobPath(a.tmp))
-	env.set("USER", a.account)
-	env.set("LOGNAME", a.account)
+	env.set("USER", accountName(a.user))
+	env.set("LOGNAME", accountName(a.user))
 	env.set("TERM", "dumb")
 	env.set("CI", "true")
 	for _, kv := range a.passed {

@@ -1,6 +1,7 @@
 package git
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strings"
+
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // Place is the directory of a job's checkout.
@@ -17,6 +20,7 @@ type Place struct {
 	Home string   // a directory of the job
 	Hide []string // directories that git and the job cannot see: see supervise.Command
 	Keep string
+	User *supervise.User // that owns Dir; nil: Config.JobUser
 }
 
 // Checkout checks out the first commit, merges the others and updates all submodules. It runs
@@ -116,7 +120,7 @@ func (w *worktree) runProgram(ctx context.Context, log io.Writer, program string
 	if w.lfs {
 		settings = append(settings, lfsFilters...)
 	}
-	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: w.jobUser, local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: settings, env: []string{
+	return w.runGit(ctx, command{program: program, dir: w.Dir, args: args, user: cmp.Or(w.User, w.jobUser), local: true, log: log, hide: w.Hide, keep: w.Keep, home: w.Home, settings: settings, env: []string{
 		"GIT_CEILING_DIRECTORIES=" + filepath.Dir(w.Dir),
 		"GIT_AUTHOR_NAME=weir", "GIT_AUTHOR_EMAIL=weir@localhost", "GIT_AUTHOR_DATE=" + mergeDate,
 		"GIT_COMMITTER_NAME=weir", "GIT_COMMITTER_EMAIL=weir@localhost", "GIT_COMMITTER_DATE=" + mergeDate,

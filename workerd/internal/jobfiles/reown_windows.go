@@ -1,0 +1,6 @@
+package jobfiles
+
+import "github.com/weirbuild/weir/proto/bundle"
+
+// reownTree does nothing: all jobs have the same user here.
+func reownTree(string, *bundle.Owner) error { return nil }

@@ -1,0 +1,124 @@
+package command
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/workerd/isolation"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// Isolation says how jobs are kept apart. The zero value shares everything that is not hidden.
+type Isolation struct {
+	Tmp    bool               // each job has its own temporaryDirs
+	IPC    bool               // and its own System V objects and message queues
+	UIDs   isolation.UIDRange // and its own user; empty: all run as the job user
+	Shared []string           // paths below temporaryDirs that all jobs still see
+}
+
+// temporaryDirs are the directories that every user may write to.
+var temporaryDirs = []struct {
+	path   string
+	onDisk string // the name of the job's own one; empty: that is in memory
+}{{"/tmp", "tmp"}, {"/var/tmp", "var-tmp"}, {"/dev/shm", ""}, {"/run/lock", ""}}
+
+// isolateView adds the worker's protections to the view of the attempt's program. The files that they need
+// are in the attempt's directory, and are removed with it.
+func (a *attempt) isolateView(view *supervise.View, env []string) error {
+	view.PrivateIPC = a.isolation.IPC
+	if !a.isolation.Tmp && !a.hasOwnUser() {
+		return nil
+	}
+	dir := filepath.Join(a.dir, "isolation")
+	err := makeDirWithMode(dir, 0o755)
+	if err == nil && a.isolation.Tmp {
+		err = a.addTemporaryDirs(view, dir, env)
+	}
+	if err == nil && a.hasOwnUser() {
+		err = a.addAccount(view, dir)
+	}
+	if err != nil {
+		return fmt.Errorf("isolate the job: %w", err)
+	}
+	return nil
+}
+
+// makeDirWithMode makes a directory with exactly this mode, whatever the umask.
+func makeDirWithMode(dir string, mode fs.FileMode) error {
+	if err := os.Mkdir(dir, 0o700); err != nil {
+		return err
+	}
+	return os.Chmod(dir, mode)
+}
+
+func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []string) error {
+	var covered []string
+	for _, tmp := range temporaryDirs {
+		target, err := filepath.EvalSymlinks(tmp.path)
+		if errors.Is(err, fs.ErrNotExist) || slices.Contains(covered, target) {
+			continue
+		}
+		mount := supervise.Mount{Target: target}
+		if err == nil && tmp.onDisk != "" {
+			mount.Source = filepath.Join(dir, tmp.onDisk)
+			err = makeDirWithMode(mount.Source, 0o777|fs.ModeSticky)
+		}
+		if err != nil {
+			return err
+		}
+		view.Mounts, covered = append(view.Mounts, mount), append(covered, target)
+	}
+	view.Shared = append(slices.Clone(a.isolation.Shared), a.work)
+	if a.secretDir != "" {
+		view.Shared = append(view.Shared, a.secrets.Dir())
+	}
+	for _, file := range a.findProgramFiles(env) {
+		if isBelowAny(file, covered) && !isBelowAny(file, view.Shared) {
+			view.Shared = append(view.Shared, file)
+		}
+	}
+	return nil
+}
+
+// findProgramFiles returns the paths on the host under which the job's user could run its program.
+func (a *attempt) findProgramFiles(env []string) (files []string) {
+	name := a.program.Argv[0]
+	candidates := []string{name}
+	if !strings.Contains(name, "/") {
+		for _, variable := range env {
+			if list, ok := strings.CutPrefix(variable, "PATH="); ok {
+				for _, dir := range filepath.SplitList(list) {
+					candidates = append(candidates, filepath.Join(dir, name))
+				}
+			}
+		}
+	}
+	for _, path := range candidates {
+		if !filepath.IsAbs(path) {
+			continue
+		}
+		target, err := filepath.EvalSymlinks(path)
+		if err != nil || isBelowAny(target, a.hide) {
+			continue
+		}
+		info, err := os.Stat(target)
+		if err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 && cmp.Or(a.user.CheckAccess(path), a.user.CheckAccess(target)) == nil {
+			files = append(files, filepath.Clean(path), target)
+		}
+	}
+	return files
+}
+
+// isBelowAny reports whether path is one of dirs, or is in one.
+func isBelowAny(path string, dirs []string) bool {
+	return slices.ContainsFunc(dirs, func(dir string) bool {
+		rel, err := filepath.Rel(dir, path)
+		return err == nil && filepath.IsLocal(rel)
+	})
+}

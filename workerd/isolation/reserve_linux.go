@@ -1,0 +1,30 @@
+package isolation
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"golang.org/x/sys/unix"
+)
+
+// uidLockFile stays empty. Each worker of a machine locks the bytes whose offsets are its ids.
+const uidLockFile = "/run/weir-job-uids.lock"
+
+// Reserve keeps other workers of this machine from using the ids until release is called.
+func (r UIDRange) Reserve() (release func(), err error) {
+	f, err := os.OpenFile(uidLockFile, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("reserve --job-uids: %w", err)
+	}
+	release = func() { _ = f.Close() } // nothing was written
+	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: int64(r.First), Len: int64(r.Len())})
+	if err == nil {
+		return release, nil
+	}
+	release()
+	if errors.Is(err, unix.EAGAIN) {
+		return nil, fmt.Errorf("another worker of this machine uses ids of --job-uids %s: give each worker its own", &r)
+	}
+	return nil, fmt.Errorf("reserve --job-uids: %w", err)
+}
