@@ -39,6 +39,7 @@ type logState struct {
 	acked       int64 // stored by the leader
 	next        int64 // sent
 	endSent     bool
+	timesSent   bool // the leader has had all marks once, and only needs new ones
 	queued      bool // in ready
 
 	crc      uint32 // CRC-32C of the first crcBytes bytes, as sent
@@ -154,10 +155,22 @@ func (s *shipment) nextChunk(p *logState) (_ *pb.LogChunk, n int64) {
 		c.End = &pb.LogEnd{Bytes: end.Bytes, Sha256: end.SHA256[:], Vouched: p.canVouch(end)}
 		p.endSent = true
 	}
-	if n == 0 && c.End == nil {
+	c.Times = p.timesFor(c, n)
+	if n == 0 && c.End == nil && c.Times == nil {
 		return nil, 0
 	}
 	return c, n
+}
+
+// timesFor returns the marks to send with a chunk of n bytes. The first chunk on a stream has all
+// of them, because a new leader has none. So has the last one, whose marks are kept.
+func (p *logState) timesFor(c *pb.LogChunk, n int64) []byte {
+	marks := p.log.Marks()
+	if p.timesSent && c.End == nil {
+		marks = marks.Covering(c.Offset, n)
+	}
+	p.timesSent = true
+	return marks.Encode()
 }
 
 // canVouch reports whether this stream sent the whole log, and read from disk exactly what
@@ -200,7 +213,7 @@ func (s *shipment) enqueueIfReady(p *logState) {
 	if p.queued || !p.offered || !p.offsetKnown || p.next-p.acked >= logWindow {
 		return
 	}
-	if _, ended := p.log.End(); p.log.Size() > p.next || (ended && !p.endSent) {
+	if _, ended := p.log.End(); p.log.Size() > p.next || (ended && !p.endSent) || (!p.timesSent && len(p.log.Marks()) > 0) {
 		p.queued = true
 		s.ready = append(s.ready, p)
 	}
@@ -255,7 +268,7 @@ func (s *shipment) updateOffset(p *logState, a *pb.LogAck) {
 	want := min(a.Want, p.log.Size())
 	if !p.offsetKnown || a.Resend {
 		s.inFlight -= p.next - p.acked
-		p.offsetKnown, p.endSent = true, false
+		p.offsetKnown, p.endSent, p.timesSent = true, false, false
 		p.acked, p.next = want, want
 		p.crc, p.crcBytes = 0, 0
 		return

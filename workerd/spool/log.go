@@ -26,8 +26,9 @@ type Log struct {
 	end           End
 	finished      bool
 	dropped       bool
-	finishPending bool        // Finish failed for lack of disk space
-	dirty         bool        // changed since the last sync
+	finishPending bool // Finish failed for lack of disk space
+	dirty         bool // changed since the last sync
+	times         logTimes
 	truncation    *truncation // nil: the log was not cut off
 }
 
@@ -94,6 +95,7 @@ func (l *Log) appendWithinBudget(p []byte) (int, error) {
 // appendBytes appends to the file; mu is held.
 func (l *Log) appendBytes(p []byte, last bool) (int, error) {
 	n, err := l.file.append(p, last)
+	l.recordTime(p[:n])
 	l.hash.Write(p[:n])
 	l.crc = crc32.Update(l.crc, castagnoli, p[:n])
 	l.size += int64(n)
@@ -216,7 +218,7 @@ func (l *Log) deleteFile() (int64, error) {
 	if l.file == nil {
 		return size, nil
 	}
-	return size, l.file.remove()
+	return size, errors.Join(l.removeTimes(), l.file.remove())
 }
 
 // retryFinish finishes a log that could not be finished before.
@@ -237,6 +239,7 @@ func (l *Log) sync() (done bool, err error) {
 	l.mu.Lock()
 	file, dirty := l.file, l.dirty && !l.dropped
 	l.dirty = false
+	l.saveTimes()
 	l.mu.Unlock()
 	if !dirty || file == nil {
 		return false, nil

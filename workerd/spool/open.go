@@ -43,6 +43,7 @@ func Open(dir string, budget int64) (*Spool, error) {
 			return nil, fmt.Errorf("open spool: %w", err)
 		}
 	}
+	s.loadTimes(dir, entries)
 	if err := s.verifyAfterReboot(dir); err != nil {
 		return nil, fmt.Errorf("open spool: %w", err)
 	}

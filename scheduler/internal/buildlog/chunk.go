@@ -77,6 +77,7 @@ func (h *shipment) admitChunks(chunks []*pb.LogChunk) []delivery {
 	h.t.mu.Lock()
 	for _, c := range chunks {
 		if f := h.flows[c.Lease]; f != nil {
+			f.mergeTimes(c.Times) // before the bytes are stored, which wakes their readers
 			admitted = append(admitted, delivery{LogChunk: c, flow: f})
 		}
 	}

@@ -21,7 +21,8 @@ const (
 
 // readLive reads an incomplete log on the leader.
 func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Attempt) (done bool, err error) {
-	if err := r.awaitPlacement(ctx, t, a); err != nil {
+	f, err := r.awaitPlacement(ctx, t, a)
+	if err != nil {
 		return true, err
 	}
 	grew, cancel := r.Disk.Watch(r.logKey())
@@ -33,6 +34,7 @@ func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Atte
 	defer func() { r.recent = nil }()
 	for {
 		size := r.statLog(r.logKey()).Size
+		r.useLiveTimes(t, f)
 		if err := r.resolveOffset(size, false); err != nil {
 			return true, err
 		}
@@ -60,7 +62,7 @@ func (r *reader) readLive(ctx context.Context, t *term, pool string, a *fsm.Atte
 
 // awaitPlacement waits briefly until this node has as much of the log as any other node. After the
 // timeout, the reader starts with the bytes that are here.
-func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) error {
+func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) (*flow, error) {
 	t.mu.Lock()
 	f := t.openFlow(r.logKey(), uint64(a.Lease), a.Started > t.began, r.statLog(r.logKey()).Size)
 	t.mu.Unlock()
@@ -71,9 +73,9 @@ func (r *reader) awaitPlacement(ctx context.Context, t *term, a *fsm.Attempt) er
 	case <-timer.C:
 	case <-t.ctx.Done():
 	case <-ctx.Done():
-		return context.Cause(ctx)
+		return nil, context.Cause(ctx)
 	}
-	return nil
+	return f, nil
 }
 
 // incompleteAttempt returns the current attempt, and false if its log is complete or the attempt is gone.

@@ -61,7 +61,7 @@ func (r *reader) proxyFrom(ctx context.Context, from raftnode.NodeID, whole bool
 		defer stall.Stop()
 	}
 	stream, err := pb.NewJobServiceClient(conn).ReadLog(ctx, &pb.ReadLogRequest{
-		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.acceptsPacked,
+		Job: uint64(r.job), Attempt: uint32(r.attempt), Offset: r.offset, Follow: r.follow, PassedOn: true, Packed: r.acceptsPacked, Times: r.wantsTimes,
 	})
 	if err != nil {
 		return false, cmp.Or(stallError(ctx), err)
@@ -111,6 +111,7 @@ func (r *reader) forwardMessage(d *pb.LogData) (done bool, err error) {
 		if d.Offset != r.offset {
 			return false, fmt.Errorf("%w: at %d, not %d", errSplit, d.Offset, r.offset)
 		}
+		r.useTimes(d.Times)
 		return false, r.sendBytes(d.Data, d.Packed, int64(n))
 	}
 	return d.Complete || d.IncompleteWhy != "", r.sendMessage(d)

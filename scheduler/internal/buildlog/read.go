@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/logpack"
+	"github.com/weirbuild/weir/proto/logtime"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -39,7 +40,8 @@ func (s *Service) Read(ctx context.Context, req *pb.ReadLogRequest, send func(*p
 	defer leave()
 	r := &reader{
 		Service: s, job: fsm.JobID(req.Job), attempt: fsm.AttemptNo(req.Attempt), offset: req.Offset,
-		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, acceptsPacked: req.Packed, to: send, wake: wake,
+		follow: req.Follow, stale: req.Stale, passedOn: req.PassedOn, acceptsPacked: req.Packed, wantsTimes: req.Times,
+		to: send, wake: wake,
 	}
 	for {
 		if done, err := r.readNextSource(ctx); done || err != nil {
@@ -69,6 +71,8 @@ type reader struct {
 	stale         bool
 	passedOn      bool
 	acceptsPacked bool // it takes packed data
+	wantsTimes    bool
+	marks         logtime.Marks // of the bytes that are sent next; nil unless wantsTimes
 	recent        func(offset int64) (packed []byte, n int64)
 	to            func(*pb.LogData) error
 	wake          chan struct{} // signalled when the job changes in the state
@@ -110,7 +114,8 @@ func (r *reader) readNextSource(ctx context.Context) (done bool, err error) {
 	if t := r.currentTerm(); t != nil {
 		return r.readLive(ctx, t, j.Pool, a)
 	}
-	if r.stale && a.Outcome == nil { // afterwards only the leader knows whether the rest will come
+	r.marks = nil
+	if r.stale && a.Outcome == nil && !r.needsLeaderForTimes() { // afterwards only the leader knows whether the rest will come
 		return r.readOwnCopy(ctx)
 	}
 	return r.readFromLeader(ctx)
@@ -180,9 +185,10 @@ func (r *reader) readComplete(ctx context.Context, log *pb.LogInfo) (done bool, 
 		return true, err
 	}
 	if r.hasWholeLog(r.logKey(), log) {
+		r.useTimes(log.Times)
 		err := r.sendStored(ctx, log.Bytes)
 		if err == nil {
-			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true})
+			return true, r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Complete: true, Times: r.marks.Encode()})
 		}
 		if !isLogMissing(err) {
 			return true, err
@@ -263,7 +269,7 @@ func (r *reader) sendPlain(data []byte) error {
 
 // sendBytes sends n bytes of the log, plain or packed.
 func (r *reader) sendBytes(data, packed []byte, n int64) error {
-	err := r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed})
+	err := r.sendMessage(&pb.LogData{Attempt: uint32(r.attempt), Offset: r.offset, Data: data, Packed: packed, Times: r.marks.Covering(r.offset, n).Encode()})
 	r.offset += n
 	r.lastSentAt, r.unservedSince, r.noted = time.Now(), time.Time{}, false
 	r.metrics.out.Add(float64(n))

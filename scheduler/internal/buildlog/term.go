@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/logtime"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
@@ -96,7 +97,8 @@ type flow struct {
 	upTo      int64       // the others get it up to here
 	paced     time.Time   // when upTo was last moved
 	recent    recent
-	again     bool // it has been started over, and will not be once more
+	marks     logtime.Marks // when its parts were written
+	again     bool          // it has been started over, and will not be once more
 
 	limit        atomic.Int64  // bytes it may have; 0: not looked up yet
 	placed       chan struct{} // closed once no other node can have more of it than this one

@@ -1,0 +1,37 @@
+package buildlog
+
+import "github.com/weirbuild/weir/proto/logtime"
+
+// mergeTimes adds the marks that came with a chunk. It ignores invalid ones: the log is worth
+// keeping without them. term.mu is held.
+func (f *flow) mergeTimes(times []byte) {
+	if marks, err := logtime.Decode(times); err == nil && f.stage == growing {
+		f.marks = f.marks.Merge(marks)
+	}
+}
+
+// useTimes sets the marks of the bytes that are sent next.
+func (r *reader) useTimes(times []byte) {
+	if r.wantsTimes {
+		r.marks, _ = logtime.Decode(times) // a later format reads as no times
+	}
+}
+
+// useLiveTimes takes the marks of a growing log. They cover all that was stored before the call.
+func (r *reader) useLiveTimes(t *term, f *flow) {
+	if r.wantsTimes {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		r.marks = f.marks
+	}
+}
+
+// needsLeaderForTimes reports whether a stale reader must ask the leader all the same: no other node
+// has the marks of a growing log.
+func (r *reader) needsLeaderForTimes() bool {
+	if !r.wantsTimes {
+		return false
+	}
+	_, led := r.Leader()
+	return led
+}
