@@ -36,6 +36,7 @@ type poolGauge struct {
 type poolStats struct {
 	*fsm.Pool
 	urgent  int
+	wanted  int          // slots
 	waiting []clientJobs // the most first
 	workerCounts
 }
@@ -71,6 +72,7 @@ func (m *metrics) registerGauges(l *Leader) {
 			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolStats) int { return f.lost }),
 			gauge("slots", "Slots of connected workers.", func(f *poolStats) int { return f.slots }),
 			gauge("slots_free", "Free slots of connected workers.", func(f *poolStats) int { return f.free }),
+			gauge("slots_wanted", "Slots of running jobs, and of waiting jobs that more workers would start.", func(f *poolStats) int { return f.wanted }),
 		},
 	})
 }
@@ -103,6 +105,7 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 	}
 	for _, f := range pools {
 		f.workerCounts = t.countWorkers(f.Name, f.Workers)
+		f.wanted = t.countWantedSlots(f.Name)
 		for _, p := range g.perPool {
 			send(p.desc, p.read(f), f.Name)
 		}
@@ -112,6 +115,20 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		for _, c := range topWaitingClients(f.waiting) {
 			send(g.clients, c.jobs, f.Name, c.client)
 		}
+	}
+}
+
+// countWantedSlots returns how many slots a pool could use now.
+func (t *term) countWantedSlots(pool string) int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	switch p, ok := t.pools[pool]; {
+	case !ok:
+		return 0
+	case p.pause != nil:
+		return p.plan.LeasedSlots()
+	default:
+		return p.plan.LeasedSlots() + p.plan.WaitingSlots()
 	}
 }
 

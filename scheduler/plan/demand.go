@@ -1,0 +1,69 @@
+package plan
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+)
+
+// WaitingSlots returns the slots of the waiting jobs that would start if the pool had more workers like
+// those that are connected. It leaves out jobs that a limit holds back, and jobs that none of the connected
+// workers could run. Without workers, it cannot tell which those are, and counts them.
+func (p *Pool) WaitingSlots() (slots int) {
+	hasWorkers := false
+	for _, w := range p.workers {
+		hasWorkers = hasWorkers || w.connected
+	}
+	counted := map[*class]bool{}
+	for _, c := range p.classes {
+		if c.jobs > 0 && (!hasWorkers || p.hasWorkerFor(c)) {
+			counted[c] = true
+			slots += c.slots * (c.waiting.Len() + c.claiming.Len() + c.reserved.Len())
+		}
+	}
+	return slots - p.slotsOverLimits(counted)
+}
+
+func (p *Pool) hasWorkerFor(c *class) bool {
+	for _, w := range p.workers {
+		if w.connected && c.couldRun(w) {
+			return true
+		}
+	}
+	return false
+}
+
+// slotsOverLimits returns the slots of admitted jobs that could not all start. Each lane admits as
+// many jobs as its limits have room for, but several lanes may share a limit.
+func (p *Pool) slotsOverLimits(counted map[*class]bool) (slots int) {
+	taken := map[*limit]int{}
+	for _, l := range slices.SortedFunc(maps.Values(p.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) }) {
+		l.admitted.Scan(func(j *job) bool {
+			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
+			if !counted[j.class] || !isLastLane || j.place == limited || j.place == granted {
+				return true
+			}
+			limits := l.limits
+			if first := j.lanes[keyStage]; first != nil && first != l {
+				limits = slices.Concat(first.limits, limits)
+			}
+			if slices.ContainsFunc(limits, func(g *limit) bool { return taken[g] >= g.free() }) {
+				slots += j.slots()
+				return true
+			}
+			for _, g := range limits {
+				taken[g]++
+			}
+			return true
+		})
+	}
+	return slots
+}
+
+// LeasedSlots returns the slots of the running jobs.
+func (p *Pool) LeasedSlots() (slots int) {
+	for _, l := range p.leases {
+		slots += l.slots
+	}
+	return slots
+}
