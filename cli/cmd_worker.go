@@ -30,10 +30,11 @@ func newWorker(e *env) *cobra.Command {
 			"Signals:\n" +
 			"  SIGTERM  take no new jobs, and exit when the running ones have finished;\n" +
 			"           a second SIGTERM kills them, and they run again elsewhere\n" +
-			"  SIGUSR2  the same, but never kill a job\n" +
+			"           (with --hand-back, the first does, at no cost to them)\n" +
+			"  SIGUSR2  the same, but never kill a job, and stay in the cluster's list\n" +
 			"  SIGHUP   read the capability's file again, for a new key of the pool\n\n" +
 			"Exit codes:\n" +
-			"  0  the worker was stopped\n" +
+			"  0  the worker was stopped, or is done (--exit-when-idle, --one-job)\n" +
 			"  2  the configuration is invalid\n" +
 			"  4  the cluster refuses this worker\n" +
 			"  7  any other error",
@@ -72,6 +73,7 @@ func newWorker(e *env) *cobra.Command {
 		"Disk space", "min-free spool-limit git-cache-limit",
 	}, ofEngines, []string{
 		"Updates and stopping", "update-command drain-wait",
+		"Workers that come and go", workerd.LifetimeFlagNames,
 		"Health, metrics and logs", "health-check metrics-listen metrics-page log-level log-json",
 	})...)
 	c.AddCommand(withUsualUmask(newWorkerCheck(e)))
@@ -104,7 +106,7 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	listened := make(chan struct{})
 	go func() { // ends with the worker
 		defer close(listened)
-		for _, act := range []func(){w.Drain, w.Stop} {
+		for _, act := range []func(){w.Terminate, w.Stop} {
 			if !interrupts.awaitNext(ended) {
 				return
 			}

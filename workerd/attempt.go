@@ -48,7 +48,9 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
 	}
 	label := ""
-	if err != nil {
+	if returned := w.returnedOutcome(a, err); returned != nil {
+		outcome = returned
+	} else if err != nil {
 		outcome, label = workerError(err), errorLabel(err)
 	}
 	if hint := jobkind.CacheHint(task.Spec); hint != "" {

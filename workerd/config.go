@@ -43,6 +43,8 @@ type Config struct {
 	JobPaths      string // auto, same or host
 	UpdateCommand string // a program; empty: the cluster cannot have the worker updated
 
+	Lifetime
+
 	// Tuning.
 	Grace          time.Duration
 	DrainWait      time.Duration
@@ -113,6 +115,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringVar(&c.JobPaths, "job-paths", c.JobPaths, "`kind` of paths that jobs on the host get: same (equal for all jobs, so that compilers' caches hit), host (also valid outside the job, as docker run -v needs), or auto (same, unless the job can use Docker or Podman)")
 
 	fs.StringVar(&c.UpdateCommand, "update-command", c.UpdateCommand, "`program` that installs the worker's next release when you run weir worker update; it runs as the worker's user, without arguments (default: no updates)")
+	c.Lifetime.addFlags(fs)
 	fs.DurationVar(&c.Grace, "grace", c.Grace, "`time` between SIGTERM and SIGKILL for a job that is cancelled or exceeds its time limit")
 	fs.DurationVar(&c.DrainWait, "drain-wait", c.DrainWait, "longest `time` to deliver results and logs before the worker stops; it delivers the rest at its next start")
 	fs.Var((*bytesize.Size)(&c.LogLimit), "log-limit", "largest log `size` of a job; 0: the pool's limit")
@@ -186,6 +189,7 @@ func (c *Config) Validate() error {
 	bad(!slices.Contains([]string{"", "auto", "same", "host"}, c.JobPaths), "--job-paths %q is unknown: use auto, same or host", c.JobPaths)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
 	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)
+	bad(c.ExitWhenIdle < 0, "--exit-when-idle %v is negative", c.ExitWhenIdle)
 	bad(c.DrainWait < 0, "--drain-wait %v is negative", c.DrainWait)
 	bad(c.SpoolLimit < minSpool, "--spool-limit %v is too small: give at least %v", bytesize.Size(c.SpoolLimit), bytesize.Size(minSpool))
 	bad(c.MetricsListen != "" && !isLoopback(c.MetricsListen),

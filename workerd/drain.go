@@ -46,9 +46,14 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 	}
 	if w.stop.isRaised() || isClosed(refused) {
 		w.killAll()
-		w.awaitDelivery(refused, nil, min(finalDeliveryTimeout, w.cfg.DrainWait))
+		timeout := min(finalDeliveryTimeout, w.cfg.DrainWait)
+		if w.isHandingBack() {
+			timeout = w.cfg.DrainWait
+		}
+		w.awaitDelivery(refused, nil, timeout)
 		return
 	}
+	w.awaitFullDelivery(refused)
 	w.awaitDelivery(refused, w.stop.ch, w.cfg.DrainWait)
 }
 
@@ -80,8 +85,12 @@ func (w *Worker) killAll() {
 	running, _ := w.table.currentLoad()
 	w.log.Info("stopping: killing running jobs", "running", running)
 	w.StatusChanged()
+	cause := executor.ErrKilled
+	if w.isHandingBack() {
+		cause = errHandedBack
+	}
 	for _, a := range w.table.listAttempts() {
-		a.stop(executor.ErrKilled)
+		a.stop(cause)
 	}
 	for running > 0 {
 		<-w.table.wake

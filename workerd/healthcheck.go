@@ -39,8 +39,11 @@ func (w *Worker) missingService() string {
 	return ""
 }
 
-// maxJobs is the limit of an executor that sets its own pace; nil: there is none.
+// maxJobs is the limit of --one-job, or of an executor that sets its own pace; nil: there is none.
 func (w *Worker) maxJobs() *uint32 {
+	if w.cfg.OneJob {
+		return new(uint32(1))
+	}
 	if w.paced == nil {
 		return nil
 	}

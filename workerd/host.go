@@ -54,6 +54,7 @@ func (h host) Results() []*pb.FinishedAttempt {
 func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
 	h.cluster.Store(&now)
+	h.warnOfOldNodes(w)
 	if err := h.state.saveCluster(now); err != nil {
 		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
 	}
@@ -85,8 +86,8 @@ func (h host) acceptGrant(g *pb.Grant) {
 	}
 	a := newAttempt(g)
 	task, exec, err := h.prepareTask(a)
-	if refusal := h.table.addAttempt(a); err == nil && refusal != "" {
-		err = errors.New(refusal)
+	if refusal := h.admitAttempt(a); err == nil {
+		err = refusal
 	}
 	h.attempts.Go(func() {
 		if err == nil {

@@ -30,6 +30,8 @@ func newAttemptTable(slots int) *attemptTable {
 	return &attemptTable{slots: slots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
 }
 
+const noFreeSlot = "the worker has no free slot for the job"
+
 // addAttempt adds an attempt. If it returns a refusal, the attempt must not run, but it stays
 // in the table until its result is stored.
 func (t *attemptTable) addAttempt(a *attempt) (refusal string) {
@@ -39,7 +41,7 @@ func (t *attemptTable) addAttempt(a *attempt) (refusal string) {
 	case t.closed != "":
 		refusal = t.closed
 	case t.used-t.fencedSlots()+a.slots > t.slots:
-		refusal = "the worker has no free slot for the job"
+		refusal = noFreeSlot
 	}
 	if refusal != "" {
 		a.slots = 0

@@ -33,8 +33,10 @@ func (w *Worker) beginUpdate() {
 
 // Restart reports, once Run has returned, that the worker was told to update itself: the
 // caller should start the program again with the same arguments. It is false if the worker
-// was also told to stop by its own machine.
-func (w *Worker) Restart() bool { return w.update.isRaised() && !w.leave.isRaised() }
+// was also told to stop by its own machine, or exits by its own decision.
+func (w *Worker) Restart() bool {
+	return w.update.isRaised() && !w.leave.isRaised() && !w.retire.isRaised()
+}
 
 // runUpdate runs the operator's update command. It stores an error for the next process,
 // which reports it to the cluster. The worker restarts in any case: it is needed, even

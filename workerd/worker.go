@@ -87,6 +87,9 @@ type Worker struct {
 	stop   signal
 	leave  signal // a signal on this machine told it to stop or drain
 	update signal // the cluster requested an update
+
+	terminate signal // its machine is shutting down
+	retire    signal // it exits by its own decision
 }
 
 // signal is an event that happens once.
@@ -113,6 +116,7 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
 		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots),
 		drain: newSignal(), stop: newSignal(), leave: newSignal(), update: newSignal(),
+		terminate: newSignal(), retire: newSignal(),
 	}
 	w.metrics = newMetrics(w.reg)
 	err := w.openResources(build)
@@ -243,7 +247,9 @@ func (w *Worker) Run(ctx context.Context) error {
 	if w.http != nil {
 		group.Go(func() error { return w.http.run(background) })
 	}
+	group.Go(func() error { w.retireWhenIdle(background); return nil })
 	w.runUntilShutdown(ctx, background)
+	w.leaveCluster(background.Done())
 	w.trash.Stop()
 	end()
 	err := group.Wait()

@@ -29,6 +29,9 @@ const (
 	// ParamKey is a secret key of the pool, in a worker's capability. There may be several,
 	// the current one first.
 	ParamKey = "key"
+	// ParamPending is "yes" in a worker capability that was made before its cluster. A new worker
+	// then waits until the cluster knows the capability, instead of exiting.
+	ParamPending = "pending"
 	// ParamVia is "balancer" if the addresses are those of load balancers, not of nodes.
 	ParamVia    = "via"
 	viaBalancer = "balancer"
@@ -39,7 +42,7 @@ const (
 
 // shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
 // later version.
-var shown = []string{paramCA, ParamKind, ParamPool, ParamSeal, ParamVia}
+var shown = []string{paramCA, ParamKind, ParamPending, ParamPool, ParamSeal, ParamVia}
 
 // Capability contains the addresses of a cluster, the pins of its authorities, and a secret that
 // gives access. It is immutable.

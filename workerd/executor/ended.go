@@ -57,7 +57,7 @@ func Ended(ctx context.Context) (*pb.Outcome, error) {
 	}
 }
 
-// Returned is the outcome of a job that the executor gives back without having started it. The
+// Returned is the outcome of a job that is given back, unstarted or killed. The
 // cluster queues the job again, and counts no failed attempt.
 func Returned(why string) *pb.Outcome {
 	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_EVICTED, Message: why}

@@ -26,6 +26,7 @@ type outbox struct {
 	pages    []*pb.Page
 	status   bool
 	pruned   bool
+	leave    bool
 }
 
 func newOutbox() *outbox { return &outbox{wake: make(chan struct{}, 1)} }
@@ -61,7 +62,7 @@ func (o *outbox) put(add func()) {
 // nextMessage returns the next message, or nil if there is nothing to send.
 func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 	o.mu.Lock()
-	m := &pb.WorkerMessage{Started: o.started}
+	m := &pb.WorkerMessage{Started: o.started, Leave: o.leave}
 	n := min(len(o.finished), maxFinished)
 	m.Finished, o.finished = o.finished[:n:n], o.finished[n:]
 	if len(o.finished) == 0 {
@@ -75,7 +76,7 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 		m.Pages, o.pages = o.pages[:1:1], o.pages[1:]
 	}
 	status, pruned := o.status, o.pruned
-	o.started, o.status, o.pruned = nil, false, false
+	o.started, o.status, o.pruned, o.leave = nil, false, false, false
 	o.mu.Unlock()
 	if status {
 		m.Status = host.Status()
@@ -83,7 +84,7 @@ func (o *outbox) nextMessage(host Host) *pb.WorkerMessage {
 	if pruned {
 		m.Pruned = host.Pruned(maxPruned)
 	}
-	if n == 0 && m.Started == nil && m.ProbeReply == nil && m.Pages == nil && len(m.Pruned) == 0 && !status {
+	if n == 0 && m.Started == nil && m.ProbeReply == nil && m.Pages == nil && len(m.Pruned) == 0 && !status && !m.Leave {
 		return nil
 	}
 	return m

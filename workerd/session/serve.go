@@ -180,6 +180,7 @@ func (s *Session) handleWelcome(w *pb.Welcome, st dialTarget) error {
 			"it is cluster %s, but this worker's state directory belongs to cluster %s: use a new --state-dir, or a capability of the old cluster",
 			w.ClusterId, s.cluster)}
 	}
+	s.leaderKnowsLeaving.Store(w.FeatureLevel != 0)
 	if err := s.host.Welcome(w); err != nil {
 		return &RefusedError{Reason: reason.Refused, Err: err}
 	}
@@ -295,6 +296,10 @@ func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServe
 		}
 		if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
 			s.cfg.Update()
+		}
+		if m.Forgotten {
+			s.isForgotten = true
+			return errForgotten
 		}
 		if m.Redirect != nil {
 			return newRedirectError(m.Redirect)

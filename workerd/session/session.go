@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -72,6 +73,9 @@ type Session struct {
 	timing   timing
 	renewed  renewals
 
+	leaderKnowsLeaving atomic.Bool
+	forgotten          chan struct{}
+
 	// Only Run's goroutine uses these, or a session's receiver while Run waits for it.
 	route      *route
 	backoff    backoff
@@ -81,6 +85,8 @@ type Session struct {
 	logLimiter logLimiter
 	conns      map[string]*conn
 	cluster    string
+
+	isForgotten bool
 }
 
 // New creates a session, which Run starts.
@@ -99,6 +105,8 @@ func New(cfg Config, host Host, log hclog.Logger, reg prometheus.Registerer) *Se
 		route:    newRoute(cfg.Capability.Addrs(), cfg.Addresses),
 		conns:    map[string]*conn{},
 		cluster:  cfg.ClusterID,
+
+		forgotten: make(chan struct{}),
 	}
 }
 
@@ -124,8 +132,8 @@ func (s *Session) Pruned() {
 	s.out.put(func() { s.out.pruned = true })
 }
 
-// Run keeps a session with the cluster until ctx ends, and then returns nil. It returns a
-// *RefusedError if the cluster will never accept this worker.
+// Run keeps a session with the cluster until ctx ends or the worker has left, and then returns nil.
+// It returns a *RefusedError if the cluster will never accept this worker.
 func (s *Session) Run(ctx context.Context) error {
 	defer dial.OwnLookups()()
 	defer s.closeAll()
@@ -141,6 +149,10 @@ func (s *Session) Run(ctx context.Context) error {
 		}
 		first = false
 		err := s.connectAndServe(ctx, st)
+		if s.isForgotten {
+			close(s.forgotten)
+			return nil
+		}
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -193,6 +205,10 @@ func (s *Session) handleDisconnect(ctx context.Context, st dialTarget, err error
 		if !syserr.IsConnectionRefused(err) { // refused connections put no load on a node
 			s.delayReconnect(ctx)
 		}
+	case s.isAwaitingSetup(err):
+		s.warnLimited(now, "the cluster does not accept this worker yet: waiting for weir setup finish", "node", st.addr, "error", errorText(err))
+		s.route.advanceAddress()
+		_ = retry.Sleep(ctx, jitter(fatalBackoff))
 	default:
 		return s.handleRefusal(ctx, st, err, now)
 	}

@@ -33,7 +33,7 @@ func (s *session) holdsLease(id fsm.LeaseID) (holds bool) {
 	return holds
 }
 
-// returnJob ends the lease of a job that the worker gives back without having started it. Like an
+// returnJob ends the lease of a job that the worker gives back, unstarted or killed. Like an
 // eviction, this does not count as a failed attempt.
 func (s *session) returnJob(f *pb.FinishedAttempt) {
 	expire := &pb.ExpireLease{Lease: f.Lease, Why: pb.OutcomeKind_OUTCOME_EVICTED, Message: f.Outcome.Message}

@@ -134,7 +134,7 @@ func (t *term) sendWelcome(s *session) {
 	s.endOnError(s.out.queueWelcome(&pb.Welcome{
 		Session: s.id, Term: t.number, Leader: node.Name(), Addresses: t.memberAddresses(), ClusterId: cmp.Or(s.caller.Cluster, node.ClusterID().Origin()),
 		LeaseTtlMs: s.pool.roster.ttl.Milliseconds(), HeartbeatMs: s.pool.roster.heartbeatInterval.Milliseconds(),
-		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(),
+		ReconnectMaxMs: t.config.ReconnectMax.Milliseconds(), FeatureLevel: t.welcomeLevel(),
 	}))
 }
 

@@ -212,7 +212,7 @@ func (p *pool) handleWorkerPaused(name string, w *fsm.Worker) {
 	}
 }
 
-// handleWorkerForgotten handles an operator's order to forget a worker or to delete its pool. current
+// handleWorkerForgotten handles a worker that has left or was forgotten, also with its pool. current
 // is the pool's record, or nil if the pool was deleted.
 func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 	m, ok := p.roster.workers[name]
@@ -222,6 +222,8 @@ func (t *term) handleWorkerForgotten(p *pool, name string, current *fsm.Pool) {
 		delete(p.roster.workers, name)
 	case current == nil:
 		m.session.end(poolNotFound(p.name))
+	case m.session.leaving.Load():
+		m.session.confirmLeave()
 	default:
 		m.session.end(&fsm.Refusal{Kind: fsm.Refused, Message: "the worker was forgotten by an operator; it may register again"})
 	}

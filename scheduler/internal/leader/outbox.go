@@ -34,6 +34,7 @@ type outbox struct {
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
 	update       *pb.UpdateOrder
+	forgotten    bool
 	redirect     *pb.Redirect // names the new leader; sent last
 }
 
@@ -108,11 +109,11 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		o.probe = nil
 		return &pb.NodeMessage{Probe: p}
 	}
-	if o.heartbeatAck == nil && o.update == nil && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages) == 0 {
+	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages) == 0 {
 		return o.takeRedirect()
 	}
-	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update}
-	o.heartbeatAck, o.update = nil, nil
+	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}
+	o.heartbeatAck, o.update, o.forgotten = nil, nil, false
 	m.Pages, o.pages = o.pages, nil
 	room := targetMessageBytes
 	m.Stops, o.stops = takeWhileRoom(o.stops, &room)

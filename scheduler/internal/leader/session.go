@@ -36,6 +36,7 @@ type session struct {
 	revision      *pb.Revision         // of the worker's binary
 	slots         uint32
 	updateOrdered atomic.Bool // an update order was sent in this session
+	leaving       atomic.Bool // the worker is being forgotten at its own request
 	caller        Caller
 	out           *outbox
 
@@ -152,6 +153,9 @@ func (s *session) handleMessage(m *pb.WorkerMessage) error {
 	}
 	for _, f := range m.Finished {
 		s.proposeFinish(f)
+	}
+	if m.Leave {
+		s.proposeLeave()
 	}
 	return nil
 }

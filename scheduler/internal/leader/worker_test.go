@@ -30,6 +30,8 @@ type worker struct {
 	acks     []*pb.FinishAck
 	pruned   []*pb.PrunedHint // acknowledged
 
+	isForgotten bool
+
 	mu     sync.Mutex
 	frozen bool // sends no heartbeats and answers no probes
 	runs   []uint64
@@ -185,6 +187,7 @@ func (w *worker) handleMessage(m *pb.NodeMessage) {
 		return runs
 	})
 	w.stops = append(w.stops, m.Stops...)
+	w.isForgotten = w.isForgotten || m.Forgotten
 	w.acks = append(w.acks, m.FinishAcks...)
 	w.pruned = append(w.pruned, m.PrunedAcks...)
 	if m.Probe != nil && !w.isFrozen() {

@@ -1,0 +1,210 @@
+package workerd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// Lifetime holds the settings of a worker that comes and goes.
+type Lifetime struct {
+	ExitWhenIdle time.Duration // 0: never
+	OneJob       bool
+	HandBack     bool // at Terminate
+	ForgetOnExit bool
+}
+
+// LifetimeFlagNames are the flags of a Lifetime, for a section of the help.
+const LifetimeFlagNames = "exit-when-idle one-job hand-back forget-on-exit"
+
+func (l *Lifetime) addFlags(fs *pflag.FlagSet) {
+	fs.DurationVar(&l.ExitWhenIdle, "exit-when-idle", l.ExitWhenIdle, "exit after this `time` without a job, counted from the first connection to the cluster; 0: never")
+	fs.BoolVar(&l.OneJob, "one-job", l.OneJob, "run one job, deliver its result, log and artifacts, and exit")
+	fs.BoolVar(&l.HandBack, "hand-back", l.HandBack, "at SIGTERM, kill running jobs and let them start elsewhere at once, without costing them an attempt; for spot machines")
+	fs.BoolVar(&l.ForgetOnExit, "forget-on-exit", l.ForgetOnExit, "remove this worker from the cluster's list when it exits, except for an update or SIGUSR2")
+}
+
+// maxFreeHandBacks is the last attempt of a job that is handed back at no cost. Without a limit, a
+// job that outlasts every machine would run for ever.
+const maxFreeHandBacks = 10
+
+var errHandedBack = errors.New("the worker is shutting down, and hands the job back to the cluster")
+
+// grantRefusedError is why a worker that leaves does not start a job.
+type grantRefusedError struct{ why string }
+
+func (e *grantRefusedError) Error() string { return e.why }
+
+// Terminate is what a machine asks of its worker before it shuts down: Drain, or with
+// [Lifetime.HandBack], Stop without cost to the jobs.
+func (w *Worker) Terminate() {
+	w.terminate.raise()
+	if w.cfg.HandBack {
+		w.Stop()
+		return
+	}
+	w.Drain()
+}
+
+// isHandingBack reports whether jobs that are killed now go back to the cluster.
+func (w *Worker) isHandingBack() bool { return w.cfg.HandBack && w.terminate.isRaised() }
+
+// retireWorker drains the worker by its own decision.
+func (w *Worker) retireWorker(why string) {
+	if !w.retire.isRaised() {
+		w.log.Info("takes no more jobs, and will exit", "why", why)
+	}
+	w.retire.raise()
+	w.drain.raise()
+	w.StatusChanged() // before any result, so that the leader does not fill the free slots
+}
+
+// admitAttempt adds an attempt to the table. It returns an error if the attempt must not run.
+func (w *Worker) admitAttempt(a *attempt) error {
+	refusal := w.table.addAttempt(a)
+	if w.cfg.OneJob {
+		w.table.refuseNewGrants("the worker runs only one job")
+		w.retireWorker("--one-job")
+	}
+	switch {
+	case refusal == "":
+		return nil
+	case refusal == noFreeSlot:
+		return errors.New(refusal)
+	}
+	return &grantRefusedError{refusal}
+}
+
+// returnedOutcome returns the outcome of an attempt that ended with err because the worker leaves, or
+// nil if it ended for another reason.
+func (w *Worker) returnedOutcome(a *attempt, err error) *pb.Outcome {
+	_, isRefused := errors.AsType[*grantRefusedError](err)
+	isHandedBack := err != nil && context.Cause(a.ctx) == errHandedBack
+	switch {
+	case isHandedBack && !w.session.LeaderKnowsLeaving():
+		return workerError(errors.New("the worker was shut down; the cluster's nodes are too old to take the job back without counting the attempt"))
+	case isHandedBack && !isRefused && a.grant.Attempt > maxFreeHandBacks:
+		return workerError(fmt.Errorf("the worker was shut down; after %d attempts, handing a job back counts as a failure", maxFreeHandBacks))
+	case isRefused && w.session.LeaderKnowsLeaving():
+		return executor.Returned(err.Error())
+	case isHandedBack:
+		return executor.Returned("the worker was shut down, and handed the job back")
+	}
+	return nil
+}
+
+// warnOfOldNodes says which settings the leader cannot honour.
+func (w *Worker) warnOfOldNodes(welcome *pb.Welcome) {
+	if welcome.FeatureLevel != 0 {
+		return
+	}
+	if w.cfg.HandBack || w.cfg.OneJob {
+		w.log.Warn("the leader is of an older release: a job that this worker hands back loses an attempt; upgrade the nodes")
+	}
+	if w.cfg.ForgetOnExit {
+		w.log.Warn("the leader is of an older release: --forget-on-exit has no effect; upgrade the nodes, or use weir worker forget")
+	}
+}
+
+// retireWhenIdle drains the worker once it has had no job for ExitWhenIdle. A worker that has never
+// been connected is not idle: jobs may be waiting for it.
+func (w *Worker) retireWhenIdle(ctx context.Context) {
+	limit := w.cfg.ExitWhenIdle
+	if limit == 0 {
+		return
+	}
+	tick := time.NewTicker(min(max(limit/10, 10*time.Millisecond), time.Second))
+	defer tick.Stop()
+	idleSince, lastLease, wasBusy := time.Now(), w.journal.Highest(), true
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-w.drain.ch: // perhaps for an update, after which it returns
+			return
+		case <-tick.C:
+		}
+		running, _ := w.table.currentLoad()
+		lease := w.journal.Highest() // shows a job that began and ended between two ticks
+		isBusy := running > 0 || lease != lastLease || w.cluster.Load() == nil
+		if isBusy || wasBusy {
+			idleSince = time.Now()
+		} else if time.Since(idleSince) >= limit {
+			w.retireWorker(fmt.Sprintf("it has had no job for %v", limit))
+			return
+		}
+		lastLease, wasBusy = lease, isBusy
+	}
+}
+
+// isDelivered reports whether the cluster has every result and every log.
+func (w *Worker) isDelivered() bool {
+	logs, _, _ := w.spool.Usage()
+	return logs == 0 && w.journal.Waiting() == 0
+}
+
+// awaitFullDelivery holds a worker that exits by its own decision until the cluster has all results
+// and logs, however long that takes: its disk may not outlast it. A signal ends the wait.
+func (w *Worker) awaitFullDelivery(refused <-chan struct{}) {
+	tick := time.NewTicker(deliveryPollInterval)
+	defer tick.Stop()
+	late := time.After(finalDeliveryTimeout)
+	for w.retire.isRaised() && !w.isDelivered() {
+		select {
+		case <-tick.C:
+		case <-late:
+			w.log.Warn("waiting for the cluster to take results and logs; the worker exits when it has, or after SIGTERM")
+		case <-w.leave.ch:
+			return
+		case <-refused:
+			return
+		}
+	}
+}
+
+const (
+	// forgetTimeout is how long a worker waits to be removed from the list. It covers an election.
+	forgetTimeout = 10 * time.Second
+	// forgetInterval is how often it asks. The leader ignores the request while a grant is on its way.
+	forgetInterval = 200 * time.Millisecond
+)
+
+// leaveCluster has the cluster forget a worker that will not return.
+func (w *Worker) leaveCluster(refused <-chan struct{}) {
+	isFinal := w.terminate.isRaised() || w.retire.isRaised()
+	if !w.cfg.ForgetOnExit || !isFinal || isClosed(refused) || w.cluster.Load() == nil {
+		return
+	}
+	tick := time.NewTicker(forgetInterval)
+	defer tick.Stop()
+	over := time.After(forgetTimeout)
+	why := "the cluster did not answer in time"
+	switch {
+	case !w.session.LeaderKnowsLeaving():
+		why, over = "the leader is of an older release", time.After(0)
+	case !w.isDelivered():
+		why = "the cluster does not have all its results and logs"
+	}
+	for {
+		if running, _ := w.table.currentLoad(); running == 0 && w.isDelivered() {
+			w.session.AskToLeave()
+		}
+		select {
+		case <-tick.C:
+		case <-w.session.Forgotten():
+			w.log.Info("the cluster has removed this worker from its list")
+			return
+		case <-refused:
+			return
+		case <-over:
+			w.log.Warn("this worker stays in the cluster's list", "why", why, "remove_with", "weir worker forget "+w.cfg.Pool+" "+w.cfg.Name)
+			return
+		}
+	}
+}

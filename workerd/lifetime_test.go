@@ -1,0 +1,146 @@
+//go:build linux
+
+package workerd
+
+import (
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/session/sessiontest"
+)
+
+// startWithLifetime starts a worker in a cluster of a feature level, and waits for its session.
+func startWithLifetime(t *testing.T, level uint32, l Lifetime, change ...func(*Config)) *fixture {
+	b := newFixture(t)
+	b.Welcome.FeatureLevel = level
+	b.start(append([]func(*Config){func(c *Config) { c.Lifetime, c.DrainWait = l, deadline }}, change...)...)
+	return b
+}
+
+// confirmLeave waits for the worker's request to leave, and answers it.
+func (b *fixture) confirmLeave() {
+	b.t.Helper()
+	for over := time.After(deadline); ; {
+		select {
+		case m := <-b.Ups:
+			if m.Leave {
+				b.send(&pb.NodeMessage{Forgotten: true})
+				return
+			}
+		case <-over:
+			b.t.Fatal("the worker does not ask to leave")
+		}
+	}
+}
+
+func (b *fixture) mustStop() {
+	b.t.Helper()
+	if err := b.stopped(); err != nil || b.worker.Restart() {
+		b.t.Fatalf("the worker ended with %v; restart: %v", err, b.worker.Restart())
+	}
+}
+
+func TestOneJobWorkerReturnsASecondJobAndAwaitsDelivery(t *testing.T) {
+	b := startWithLifetime(t, 12, Lifetime{OneJob: true, ForgetOnExit: true}, func(c *Config) { c.DrainWait = 0 })
+	if most := (host{b.worker}).Status().GetMaxJobs(); most != 1 {
+		t.Errorf("it asks for %d jobs", most)
+	}
+	b.grant(1, "wait")
+	b.grant(2, "ok")
+	if o := b.result(2); o.Kind != pb.OutcomeKind_OUTCOME_EVICTED {
+		t.Errorf("second job: %v", o)
+	}
+	b.ack(2)
+	b.runs(1)
+	close(b.script.release)
+	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(b.script.started) > 0 {
+		t.Errorf("first job: %v; %d more have started", o, len(b.script.started))
+	}
+	b.ack(1)
+	b.confirmLeave()
+	b.mustStop()
+	if _, ok := b.logs.CompleteLog(1); !ok || len(b.Hellos) > 0 {
+		t.Errorf("log complete: %v; %d more hellos", ok, len(b.Hellos))
+	}
+}
+
+func TestIdleWorkerExits(t *testing.T) {
+	b := startWithLifetime(t, 12, Lifetime{ExitWhenIdle: 50 * time.Millisecond, ForgetOnExit: true})
+	b.confirmLeave()
+	b.mustStop()
+}
+
+func TestHandBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		level, attempt uint32
+		want           pb.OutcomeKind
+		says           string
+	}{
+		"free":      {12, maxFreeHandBacks, pb.OutcomeKind_OUTCOME_EVICTED, "handed the job back"},
+		"too often": {12, maxFreeHandBacks + 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "counts as a failure"},
+		"old nodes": {0, 1, pb.OutcomeKind_OUTCOME_WORKER_ERROR, "too old"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := startWithLifetime(t, c.level, Lifetime{HandBack: true, ForgetOnExit: c.level == 0})
+			spec, _ := proto.Marshal(&pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"stubborn"}}}})
+			b.send(&pb.NodeMessage{Grants: []*pb.Grant{{Lease: 1, Job: 1, Attempt: c.attempt, Pool: "p", Spec: spec}}})
+			b.runs(1)
+			b.worker.Terminate()
+			if o := b.result(1); o.Kind != c.want || !strings.Contains(o.Message, c.says) {
+				t.Errorf("outcome %v", o)
+			}
+			b.ack(1)
+			b.mustStop()
+			if text, ok := b.logs.CompleteLog(1); !ok || !strings.Contains(text, "hands the job back") {
+				t.Errorf("log %q, complete %v", text, ok)
+			}
+		})
+	}
+}
+
+// Drain is how a package upgrade restarts the worker.
+func TestDrainNeitherHandsBackNorLeaves(t *testing.T) {
+	b := startWithLifetime(t, 12, Lifetime{HandBack: true, ForgetOnExit: true})
+	b.grant(1, "wait")
+	b.runs(1)
+	b.worker.Drain()
+	b.draining()
+	close(b.script.release)
+	if o := b.result(1); o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		t.Errorf("outcome %v", o)
+	}
+	b.ack(1)
+	b.mustStop()
+	for len(b.Ups) > 0 {
+		if m := <-b.Ups; m.Leave {
+			t.Error("it asked to leave")
+		}
+	}
+}
+
+func TestPendingCapabilityOutlastsRefusals(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	b := newFixture(t)
+	var first atomic.Pointer[time.Time]
+	var lateRefusals atomic.Int32 // after which another worker would have given up
+	b.cluster.Nodes[0].OnSession(func(s sessiontest.Stream) error {
+		first.CompareAndSwap(nil, new(time.Now()))
+		if time.Since(*first.Load()) > 5*time.Second && lateRefusals.Add(1) > 1 {
+			return b.Serve(s)
+		}
+		return sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "unknown capability")(s)
+	})
+	b.start(func(c *Config) { c.capability, _ = c.capability.With(capability.ParamPending, "yes") })
+	b.grant(1, "ok")
+	b.runs(1)
+}
