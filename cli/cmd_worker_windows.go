@@ -54,7 +54,7 @@ func controlWorker(ctx context.Context, w *workerd.Worker, _ hclog.Logger) {
 				w.Stop()
 				return
 			}
-			w.Drain()
+			w.Terminate()
 		}
 	}
 }
