@@ -113,7 +113,7 @@ func newRoot(e *env) *cobra.Command {
 	addToGroup(root, "build", newRun(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
 	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
-	addToGroup(root, "set up", newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
+	addToGroup(root, "set up", newSetup(e), newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
 	addToGroup(root, "other", newSchema(e))
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")

@@ -1,0 +1,207 @@
+//go:build linux
+
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/textfile"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/scheduler"
+	"github.com/weirbuild/weir/workerd"
+)
+
+type applyOptions struct {
+	worker    setup.Worker
+	behindNAT bool
+	wait      time.Duration
+}
+
+func newSetupApply(e *env) *cobra.Command {
+	var o applyOptions
+	c := &cobra.Command{
+		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
+		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
+			"now and at every boot. This needs root, systemd and weir's package.\n\n" +
+			"FILE is a node's file from `weir setup plan`, or any worker capability. The command never replaces keys, data, " +
+			"or a configuration that you have edited.",
+		Example: "  weir setup apply n1.setup\n" +
+			"  weir setup apply worker.cap --slots 4",
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if err := e.applySetupFile(c, args[0], o); err != nil {
+				return err
+			}
+			if file, err := os.Stat(args[0]); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
+				fmt.Fprintf(e.stdout, "%s contains secrets and is no longer needed here: delete it.\n", args[0])
+			}
+			return nil
+		},
+	}
+	c.Flags().StringVar(&o.worker.Name, "name", "", "a worker's `name` (default: the host's name)")
+	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors)")
+	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
+	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")
+	return c
+}
+
+func isSameFile(file os.FileInfo, path string) bool {
+	other, err := os.Stat(path)
+	return err == nil && os.SameFile(file, other)
+}
+
+func (e *env) applySetupFile(c *cobra.Command, file string, o applyOptions) error {
+	if strings.Contains(file, "://") {
+		return usageError("give the name of a file, not a capability itself, which other users can see in ps")
+	}
+	data, err := mtls.ReadSecret(file)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	text := strings.TrimSpace(textfile.String(data))
+	if strings.HasPrefix(text, "weir://") {
+		if o.worker.Capability, err = capability.Parse(text); err != nil {
+			return usageError("%s: %w", file, err)
+		}
+		if kind := o.worker.Capability.Param(capability.ParamKind); kind != "worker" {
+			return usageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
+		}
+		return e.applyWorker(c.Context(), o)
+	}
+	f, err := setup.ParseNodeFile([]byte(text))
+	if err != nil {
+		return usageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
+	}
+	if c.Flags().Changed("name") || c.Flags().Changed("slots") {
+		return usageError("--name and --slots are for workers, but %s is the file of node %s", file, f.Name)
+	}
+	return e.applyNode(c.Context(), f, o)
+}
+
+func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) error {
+	service := setup.NodeService
+	m, err := service.OpenMachine(ctx)
+	if err == nil {
+		err = errors.Join(f.CheckHosts(ctx, o.behindNAT), f.CheckClock(e.now()))
+	}
+	if err == nil && !service.IsRunning(ctx) {
+		err = f.Node().CheckPort()
+	}
+	if m.Notify = e.printStatus; err == nil {
+		err = m.InstallNode(f)
+	}
+	if err != nil {
+		return usageError("%w", err)
+	}
+	address, isSet := m.Setting(setup.NodeConfig, "http-listen")
+	if !isSet {
+		address = scheduler.Default().HTTPListen
+	}
+	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, true) }); err != nil {
+		return err
+	}
+	fmt.Fprintf(e.stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
+	return nil
+}
+
+func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
+	service, w := setup.WorkerService, o.worker
+	m, err := service.OpenMachine(ctx)
+	if m.Notify = e.printStatus; err == nil {
+		err = checkNewWorker(w)
+	}
+	wasRunning := service.IsRunning(ctx)
+	if err == nil {
+		err = m.InstallWorker(w)
+	}
+	if err != nil {
+		return usageError("%w", err)
+	}
+	address, isSet := m.Setting(setup.WorkerConfig, "metrics-listen")
+	if !isSet {
+		address = workerd.DefaultMetricsListen
+	}
+	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, true) }); err != nil {
+		return err
+	}
+	pool, unreached := w.Capability.Param(capability.ParamPool), e.reachAnyNode(ctx, w.Capability)
+	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
+	case isPending:
+		if unreached != nil {
+			e.printStatus("warning: %v", unreached)
+		}
+		fmt.Fprintf(e.stdout, "The worker runs as the service %s. It joins pool %s as soon as\n`weir setup finish` has created the pool.\n", service.Unit, pool)
+		return nil
+	case unreached != nil && !wasRunning:
+		return &codedError{exitUnreachable, unreached}
+	}
+	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
+		return errors.Join(err, unreached)
+	}
+	fmt.Fprintf(e.stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
+	return nil
+}
+
+// checkNewWorker refuses what would keep a worker from starting.
+func checkNewWorker(w setup.Worker) error {
+	if _, err := exec.LookPath("git"); err != nil {
+		return errors.New("a worker needs git: install it (apt install git, or dnf install git)")
+	}
+	if w.Slots < 0 || w.Slots > fsm.MaxSlots {
+		return fmt.Errorf("--slots %d: give a number from 1 to %d", w.Slots, fsm.MaxSlots)
+	}
+	if w.Name != "" {
+		return fsm.ValidateName("worker", w.Name)
+	}
+	host, _ := os.Hostname()
+	if err := fsm.ValidateName("worker", host); err != nil {
+		return fmt.Errorf("this host's name cannot be the worker's: %w; choose one with --name", err)
+	}
+	return nil
+}
+
+// checkServiceHealth asks the node or worker that listens at an address. One that serves no health
+// page on loopback passes.
+func checkServiceHealth(ctx context.Context, listen string, live bool) error {
+	var targets []healthTarget
+	if address, err := loopbackAddress(listen); err == nil {
+		targets = []healthTarget{{address: address}}
+	}
+	_, err := checkHealth(ctx, targets, live)
+	return err
+}
+
+// reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
+func (e *env) reachAnyNode(ctx context.Context, c capability.Capability) error {
+	o, err := e.completeOptions(client.Options{FixedAddresses: true})
+	if err != nil {
+		return err
+	}
+	cl, err := client.New(c, o)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	reports := cl.Survey(ctx)
+	if slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err == nil || client.Reason(r.Err) != "" }) {
+		return nil
+	}
+	var lines strings.Builder
+	for _, r := range reports {
+		fmt.Fprintf(&lines, "\n  %s: %s", r.Address, explainUnreachable(r))
+	}
+	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s", lines.String())
+}

@@ -1,0 +1,277 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const defaultSetupClient = "ci"
+
+type finishOptions struct {
+	dir, client string
+	wait        time.Duration
+}
+
+func newSetupFinish(e *env) *cobra.Command {
+	var o finishOptions
+	c := &cobra.Command{
+		Use: "finish", Short: "Create the pool and a client, and run a test build",
+		Long: "Wait for the nodes of `weir setup plan`, create the admin capability, the pool and a client, and run a test " +
+			"build on a worker. The capabilities are written to the plan's directory. If a step fails, fix the cause and " +
+			"run the command again: it skips what is done.",
+		Example: "  weir setup finish",
+		Args:    cobra.NoArgs,
+		RunE:    func(c *cobra.Command, _ []string) error { return e.finishSetup(c.Context(), o) },
+	}
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` that weir setup plan wrote")
+	c.Flags().StringVar(&o.client, "client", defaultSetupClient, "`name` of the client; its capability is written to NAME.cap")
+	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the nodes, and then for a worker")
+	e.addProxyFlag(c.Flags())
+	return c
+}
+
+// setupFinisher takes the steps of weir setup finish.
+type setupFinisher struct {
+	*env
+	dir    clusterDir
+	plan   setup.Plan
+	client string
+	wait   time.Duration
+}
+
+func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
+	f := setupFinisher{env: e, dir: clusterDir(o.dir), client: o.client, wait: o.wait}
+	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
+		return usageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.dir)
+	}
+	if err = cmp.Or(err, fsm.ValidateName("client", o.client)); err != nil {
+		return usageError("%w", err)
+	}
+	if name := strings.ToLower(o.client); name == "admin" || name == "worker" {
+		return usageError("--client %s: %s.cap is another capability's file; choose another name", o.client, name)
+	}
+	if err := f.createAdmin(ctx); err != nil {
+		return err
+	}
+	admin, err := f.connectWith(f.adminFile())
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, f.createClient, f.awaitWorker, f.runTestBuild} {
+		if err := step(ctx, admin); err != nil {
+			return err
+		}
+	}
+	fmt.Fprintf(e.stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n\n"+
+		"To add a worker, apply %s on it.\n", f.adminFile(), f.clientFile(), f.plan.Pool, f.dir.workerFile())
+	return nil
+}
+
+func (f setupFinisher) adminFile() string  { return f.dir.path("admin.cap") }
+func (f setupFinisher) clientFile() string { return f.dir.path(f.client + ".cap") }
+
+func (f setupFinisher) connectWith(file string) (*client.Client, error) {
+	c, err := capability.Load(file)
+	if err != nil {
+		return nil, usageError("%w", err)
+	}
+	o, err := f.completeOptions(client.Options{RetryFor: f.wait, Notice: f.printNotice})
+	if err != nil {
+		return nil, err
+	}
+	return client.New(c, o)
+}
+
+// createAdmin waits for all nodes, so that a closed port shows now and not at the first failure.
+// Then it makes the admin capability.
+func (f setupFinisher) createAdmin(ctx context.Context) error {
+	tlsDir := f.dir.tlsDir(f.plan.Nodes[0])
+	cl, err := f.clientAsNode(tlsDir, f.plan.Addresses(), f.wait)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if err := f.awaitStep(ctx, "the nodes", func() []string { return f.listNodeProblems(cl.Survey(ctx)) }); err != nil {
+		return err
+	}
+	f.printStatus("all nodes are ready")
+	if _, err := os.Stat(f.adminFile()); err == nil {
+		return nil
+	}
+	return f.mintCapability(f.adminFile(), func(hash []byte) (*pb.NewCapability, error) {
+		made, err := cl.Admin().AdminInit(ctx, &pb.AdminInitRequest{TokenSha256: hash})
+		if client.Reason(err) == reason.Refused {
+			err = fmt.Errorf("%w; copy it to %s, or make another with `weir admin init --again --tls-dir %s --node %s --file %[2]s`",
+				err, f.adminFile(), tlsDir, f.plan.Nodes[0].Address())
+		}
+		return made, err
+	})
+}
+
+// awaitStep waits until problems lists nothing. Meanwhile it says what is missing, when that changes.
+func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func() []string) error {
+	began := f.now()
+	told, toldAt := "", began.Add(-7*time.Second) // a cluster that is just starting needs no comment
+	for {
+		list := problems()
+		if len(list) == 0 {
+			return nil
+		}
+		text := "\n  " + strings.Join(list, "\n  ")
+		if f.now().Sub(began) >= f.wait {
+			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run `weir setup finish` again", what, f.wait, text)}
+		}
+		if text != told && f.now().Sub(toldAt) > 10*time.Second {
+			f.printStatus("waiting for %s:%s", what, text)
+			told, toldAt = text, f.now()
+		}
+		if err := retry.Sleep(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func (f setupFinisher) listNodeProblems(reports []client.NodeReport) (problems []string) {
+	for _, r := range reports {
+		switch {
+		case r.Err != nil:
+			problems = append(problems, r.Address+": "+explainUnreachable(r))
+		case !r.Status.Ready:
+			problem := r.Address + " is not ready: " + ui.Clean(r.Status.Why)
+			if r.Status.LeaderName == "" && len(reports) > 1 {
+				problem += "; each node must reach the others at their addresses"
+			}
+			problems = append(problems, problem)
+		}
+	}
+	return problems
+}
+
+// explainUnreachable says why a node of a new cluster does not answer, and what to do.
+func explainUnreachable(r client.NodeReport) string {
+	why := client.Brief(r.Err)
+	host, port, _ := net.SplitHostPort(r.Address)
+	switch {
+	case mtls.Explain(r.Err) != "":
+		return why
+	case strings.Contains(r.Err.Error(), "lookup "):
+		return fmt.Sprintf("cannot resolve %s: add it to DNS or /etc/hosts (%s)", host, why)
+	}
+	return fmt.Sprintf("%s: check that the node's file is applied there, and that TCP port %s is open", why, port)
+}
+
+// createPool creates the pool with the capability that the workers already have. The cluster learns
+// only the hash of its token and the public half of its key.
+func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
+	file := f.dir.workerFile()
+	c, keys, err := loadWorkerCapability("the workers' file", file, f.plan.Pool)
+	if err != nil || c.Param(capability.ParamPending) == "" {
+		return err
+	}
+	if len(keys) == 0 {
+		return usageError("%s has lost the pool's key: copy it back from a worker", file)
+	}
+	made, err := admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
+		Name: f.plan.Pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
+	})
+	if err != nil {
+		return fmt.Errorf("create pool %s: %w", f.plan.Pool, err)
+	}
+	if c, err = assembleCapability(made.Worker, c.Token(), []finisher{withKeys(keys...)}); err != nil {
+		return err
+	}
+	return f.reportSuccess(c.Save(file), "created pool %s", f.plan.Pool)
+}
+
+func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) error {
+	if _, err := os.Stat(f.clientFile()); err == nil {
+		return nil
+	}
+	pins, err := f.pinPools(ctx, admin, nil, nil)
+	if err != nil {
+		return err
+	}
+	return f.mintCapability(f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
+		made, err := admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: f.client, TokenSha256: hash})
+		if client.Reason(err) == reason.Conflict {
+			err = fmt.Errorf("%w; copy its capability to %s, or name another client with --client", err, f.clientFile())
+		}
+		return made, err
+	}, pins)
+}
+
+func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) error {
+	return f.awaitStep(ctx, "a worker", func() (problems []string) {
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: f.plan.Pool})
+		switch {
+		case err != nil:
+			return []string{client.Message(err)}
+		case len(list.Workers) == 0:
+			return []string{"none has connected: run `weir setup apply worker.cap` on one, or read `journalctl -u weir-worker` there"}
+		case slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" }):
+			return nil
+		}
+		for _, w := range list.Workers {
+			problems = append(problems, strings.TrimSuffix(fmt.Sprintf("%s is %s: %s", w.Name, w.State, ui.Clean(w.Why)), ": "))
+		}
+		return problems
+	})
+}
+
+// runTestBuild runs a command as the new client.
+func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error {
+	cl, err := f.connectWith(f.clientFile())
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	limit := max(f.wait, time.Minute)
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", limit, f.plan.Pool))
+	defer cancel()
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"echo", "Hello from weir"}}}}
+	var log testBuildLog
+	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.plan.Pool, Spec: spec}, &log)
+	if err != nil {
+		return fmt.Errorf("run the test build: %w", err)
+	}
+	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return &codedError{exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed: %s%s", job.Id, ui.Clean(job.Outcome.GetMessage()), log.String())}
+	}
+	f.printStatus("the test build, job %d, succeeded on worker %s", job.Id, job.Attempts[len(job.Attempts)-1].Worker)
+	return nil
+}
+
+// testBuildLog keeps a build's log as indented lines, for an error message.
+type testBuildLog struct{ strings.Builder }
+
+func (*testBuildLog) Event(*pb.JobEvent) error { return nil }
+
+func (l *testBuildLog) Log(d *pb.LogData) error {
+	for line := range strings.Lines(string(d.Data)) {
+		if l.Len() < 16<<10 {
+			l.WriteString("\n  " + ui.Clean(strings.TrimSpace(line)))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,183 @@
+package setup
+
+import (
+	"context"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// NodeConfig is the name of a node's configuration file.
+const NodeConfig = "node.yaml"
+
+func nodeConfig(f NodeFile) config {
+	self := f.Node()
+	var b strings.Builder
+	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
+	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\nbootstrap-expect: %d\n", self.Name, self.Address(), ":"+self.Port, len(f.Nodes))
+	if len(f.Nodes) > 1 {
+		b.WriteString("join:\n")
+	}
+	for _, n := range f.Nodes {
+		if n != self {
+			fmt.Fprintf(&b, "  - %q\n", n.Address())
+		}
+	}
+	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
+	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
+	return config{NodeConfig, b.String(), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
+}
+
+// InstallNode gives the machine a node's keys and configuration.
+func (m Machine) InstallNode(f NodeFile) error {
+	hasOwnKeys, err := m.checkNodeKeys(f)
+	if err != nil {
+		return err
+	}
+	c := nodeConfig(f)
+	isEdited, err := m.checkConfig(c)
+	if err != nil {
+		return err
+	}
+	if err := m.installConfig(c, isEdited); err != nil {
+		return err
+	}
+	if hasOwnKeys {
+		m.Notify("kept the files in %s, which differ from those in the node's file", tlsDir)
+		return nil
+	}
+	err = errors.Join(os.MkdirAll(m.path(tlsDir), 0o700), os.Chown(m.path(tlsDir), m.UID, m.GID))
+	for _, name := range TLSFiles {
+		if file := m.path(tlsDir + "/" + name); err == nil {
+			err = errors.Join(mtls.WriteSecret(file, []byte(f.TLS[name])), os.Lchown(file, m.UID, m.GID))
+		}
+	}
+	return err
+}
+
+// checkNodeKeys refuses a machine that is, or was, another node. hasOwnKeys means that it is this
+// node, with other files: they may have been renewed.
+func (m Machine) checkNodeKeys(f NodeFile) (hasOwnKeys bool, err error) {
+	have, differs := map[string][]byte{}, false
+	for _, name := range TLSFiles {
+		if have[name], err = m.readIfExists(tlsDir + "/" + name); err != nil {
+			return false, err
+		}
+		differs = differs || have[name] != nil && string(have[name]) != f.TLS[name]
+	}
+	certs := parseCertificates(have[certFile])
+	switch {
+	case !differs && len(certs) == 0:
+		return false, m.checkNoData(nodeDataDir, "node")
+	case !differs:
+		return false, nil
+	case len(certs) == 0 || !sharePin(pinsOf(have[caFile]), pinsOf([]byte(f.TLS[caFile]))):
+		return false, fmt.Errorf("%s has the keys of another cluster: if this machine has left it, stop weir-server and move away the content of %[1]s and %s", tlsDir, nodeDataDir)
+	case mtls.NodeName(certs[0]) != f.Name:
+		return false, fmt.Errorf("this machine is already node %s of the cluster, and the file is for %s: apply it on %s", mtls.NodeName(certs[0]), f.Name, f.Node().Host)
+	}
+	return true, nil
+}
+
+func parseCertificates(text []byte) (certs []*x509.Certificate) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		if cert, err := x509.ParseCertificate(block.Bytes); err == nil {
+			certs = append(certs, cert)
+		}
+	}
+	return certs
+}
+
+func pinsOf(caText []byte) (pins []mtls.Pin) {
+	for _, cert := range parseCertificates(caText) {
+		pins = append(pins, mtls.Fingerprint(cert))
+	}
+	return pins
+}
+
+// sharePin reports whether two lists of CAs are those of one cluster.
+func sharePin(a, b []mtls.Pin) bool {
+	return slices.ContainsFunc(a, func(p mtls.Pin) bool { return slices.Contains(b, p) })
+}
+
+// CheckClock refuses a time at which the node's certificate is not valid.
+func (f NodeFile) CheckClock(now time.Time) error {
+	cert := parseCertificates([]byte(f.TLS[certFile]))[0]
+	show := func(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 MST") }
+	switch {
+	case now.Before(cert.NotBefore):
+		return fmt.Errorf("this machine's clock says %s, but the node's certificate is only valid from %s: correct the clock here, or on the machine that made the plan", show(now), show(cert.NotBefore))
+	case now.After(cert.NotAfter):
+		return fmt.Errorf("this machine's clock says %s, but the node's certificate ended on %s: correct the clock, or renew the certificate with `weir tls cert create` and run `weir setup plan` again", show(now), show(cert.NotAfter))
+	}
+	return nil
+}
+
+// LookUp returns the IP addresses of a node.
+func (n Node) LookUp(ctx context.Context) ([]string, error) {
+	if isIP(n.Host) {
+		return []string{n.Host}, nil
+	}
+	ips, err := dial.LookUp(ctx, n.Host)
+	if err != nil {
+		return nil, fmt.Errorf("this machine cannot resolve %s, the host of node %s: add it to DNS or /etc/hosts, or plan with IP addresses (%w)", n.Host, n.Name, err)
+	}
+	return ips, nil
+}
+
+// CheckHosts refuses a machine that cannot resolve all nodes, or that is not the file's host.
+// Behind NAT, a machine does not have the address that others dial.
+func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
+	var own []string
+	var here *Node
+	for _, n := range f.Nodes {
+		ips, err := n.LookUp(ctx)
+		if err != nil {
+			return err
+		}
+		if n.Name == f.Name {
+			own = ips
+		} else if slices.ContainsFunc(ips, isLocalAddress) {
+			here = &n
+		}
+	}
+	hostname, _ := os.Hostname()
+	switch self := f.Node(); {
+	case slices.ContainsFunc(own, isLocalAddress):
+		return nil
+	case here != nil:
+		return fmt.Errorf("the file is for %s, but this machine is %s: apply the file of node %s here", self.Host, here.Host, here.Name)
+	case isBehindNAT || firstLabel(hostname) == firstLabel(self.Host):
+		return nil
+	default:
+		return fmt.Errorf("the file is for %s, but this machine (%s) does not have the address %s: apply it there, or add --behind-nat if that address is forwarded to this machine", self.Host, hostname, own[0])
+	}
+}
+
+// isLocalAddress reports whether an IP address belongs to this machine.
+func isLocalAddress(text string) bool {
+	ip := net.ParseIP(text)
+	own, _ := net.InterfaceAddrs()
+	return ip.IsLoopback() || slices.ContainsFunc(own, func(a net.Addr) bool {
+		network, ok := a.(*net.IPNet)
+		return ok && network.IP.Equal(ip)
+	})
+}
+
+// CheckPort refuses a machine on which another program has the node's port.
+func (n Node) CheckPort() error {
+	l, err := net.Listen("tcp", ":"+n.Port)
+	if err != nil {
+		return fmt.Errorf("node %s cannot use port %s: stop the program that has it, or plan with %s (%w)", n.Name, n.Port, net.JoinHostPort(n.Host, "PORT"), err)
+	}
+	return l.Close()
+}

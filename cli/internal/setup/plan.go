@@ -1,0 +1,189 @@
+// Package setup has the parts of weir setup: the plan of a new cluster, the file that each node
+// gets, and the changes that turn a machine with weir's package into a node or a worker.
+//
+// Every change can be repeated. All checks come before the first change, and nothing replaces keys,
+// data, or a configuration that somebody has edited.
+package setup
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// format is the version of a plan's file and of the nodes' files.
+const format = 1
+
+const defaultPort = "7000"
+
+// Plan describes a new cluster. It has no secrets.
+type Plan struct {
+	Format  int    `json:"weir_setup"`
+	Nodes   []Node `json:"nodes"`
+	Pool    string `json:"pool"`
+	Profile string `json:"profile"`
+}
+
+// Node is a node of a plan.
+type Node struct {
+	Name string `json:"name"`
+	Host string `json:"host"`
+	Port string `json:"port"`
+}
+
+// Address returns the host:port that others dial.
+func (n Node) Address() string { return net.JoinHostPort(n.Host, n.Port) }
+
+// NewPlan makes a plan for nodes that are written as [NAME=]HOST[:PORT]. A node without a name gets
+// the first part of its host name; where that is no use, the nodes are called n1, n2 and so on.
+func NewPlan(nodes []string, pool, profile string) (Plan, error) {
+	p := Plan{Format: format, Pool: pool, Profile: profile}
+	uses := map[string]int{}
+	for _, text := range nodes {
+		n := parseNode(text)
+		p.Nodes = append(p.Nodes, n)
+		uses[cmp.Or(n.Name, firstLabel(n.Host))]++
+	}
+	for i := range p.Nodes {
+		switch n, label := &p.Nodes[i], firstLabel(p.Nodes[i].Host); {
+		case n.Name != "":
+		case isIP(n.Host) || uses[label] > 1:
+			n.Name = fmt.Sprint("n", i+1)
+		default:
+			n.Name = label
+		}
+	}
+	return p, p.validate()
+}
+
+func parseNode(text string) (n Node) {
+	if name, rest, ok := strings.Cut(text, "="); ok {
+		n.Name, text = name, rest
+	}
+	var err error
+	if n.Host, n.Port, err = net.SplitHostPort(text); err != nil || strings.Contains(text, "/") {
+		n.Host, n.Port = strings.Trim(text, "[]"), defaultPort
+	}
+	n.Host = strings.ToLower(strings.TrimSuffix(n.Host, "."))
+	return n
+}
+
+func firstLabel(host string) string {
+	label, _, _ := strings.Cut(host, ".")
+	return strings.ToLower(label)
+}
+
+func isIP(host string) bool {
+	ip, err := netip.ParseAddr(host)
+	return err == nil && ip.Zone() == "" && !ip.IsUnspecified()
+}
+
+// hostName matches a DNS name. Its last part is not a number, as that of a mistyped IP address is.
+var hostName = regexp.MustCompile(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*([0-9-]*[a-z][a-z0-9-]*)$`)
+
+func (p Plan) validate() error {
+	if !slices.Contains([]int{1, 3, 5}, len(p.Nodes)) {
+		return fmt.Errorf("a cluster begins with 1, 3 or 5 nodes, not %d: name the nodes only, without workers", len(p.Nodes))
+	}
+	if !slices.Contains([]string{"local", "default", "wan"}, p.Profile) {
+		return fmt.Errorf("profile %q is unknown: use local, default or wan", p.Profile)
+	}
+	for i, n := range p.Nodes {
+		if !isIP(n.Host) && !hostName.MatchString(n.Host) {
+			return fmt.Errorf("%q is not a host name or IP address that others can dial: write a node as HOST, HOST:PORT or NAME=HOST", n.Host)
+		}
+		if port, err := strconv.ParseUint(n.Port, 10, 16); err != nil || port < 1024 {
+			return fmt.Errorf("port %q of %s: give a number from 1024 to 65535, because a node does not run as root", n.Port, n.Host)
+		}
+		if err := fsm.ValidateName("node", n.Name); err != nil {
+			return err
+		}
+		for _, earlier := range p.Nodes[:i] {
+			if earlier.Host == n.Host {
+				return fmt.Errorf("host %s is named twice: each node needs a machine of its own", n.Host)
+			}
+			if strings.EqualFold(earlier.Name, n.Name) {
+				return fmt.Errorf("two nodes are called %s: name them with NAME=HOST", n.Name)
+			}
+		}
+	}
+	return fsm.ValidateName("pool", p.Pool)
+}
+
+// Addresses returns those of all nodes.
+func (p Plan) Addresses() (addresses []string) {
+	for _, n := range p.Nodes {
+		addresses = append(addresses, n.Address())
+	}
+	return addresses
+}
+
+// Equal reports whether two plans describe the same cluster.
+func (p Plan) Equal(other Plan) bool {
+	return slices.Equal(p.Nodes, other.Nodes) && p.Pool == other.Pool && p.Profile == other.Profile
+}
+
+// NodeFile is all that a machine needs to become a node. It contains the node's key, but not the CA's.
+type NodeFile struct {
+	Plan
+	Name string            `json:"name"`
+	TLS  map[string]string `json:"tls"` // the content of each of TLSFiles
+}
+
+// TLSFiles are the files of a node's TLS directory, in the order in which they are written.
+var TLSFiles = []string{caFile, "gossip.key", "node-key.pem", certFile}
+
+const (
+	caFile   = "ca.pem"
+	certFile = "node.pem"
+)
+
+// Node returns the node that the file is for.
+func (f NodeFile) Node() Node {
+	return f.Nodes[slices.IndexFunc(f.Nodes, func(n Node) bool { return n.Name == f.Name })]
+}
+
+// Encode returns the text of a Plan or NodeFile.
+func Encode[T Plan | NodeFile](v T) []byte {
+	text, _ := json.MarshalIndent(v, "", "  ") // strings and numbers cannot fail
+	return append(text, '\n')
+}
+
+// ErrNotSetupFile means that a text is not from Encode, or is not whole.
+var ErrNotSetupFile = errors.New("weir setup plan did not write it, or a part is missing")
+
+// ParsePlan reads the text of a Plan.
+func ParsePlan(text []byte) (p Plan, err error) {
+	switch err := json.Unmarshal(text, &p); {
+	case p.Format > format:
+		return p, errors.New("it is from a newer release of weir: install that release here")
+	case err != nil || p.Format != format:
+		return p, ErrNotSetupFile
+	}
+	return p, p.validate()
+}
+
+// ParseNodeFile reads the text of a NodeFile. Its errors quote no key.
+func ParseNodeFile(text []byte) (f NodeFile, err error) {
+	if _, err := ParsePlan(text); err != nil {
+		return f, err
+	}
+	if json.Unmarshal(text, &f) != nil || f.Name == "" {
+		return f, errors.New("it is the plan of the whole cluster, not the file of one machine")
+	}
+	if !slices.ContainsFunc(f.Nodes, func(n Node) bool { return n.Name == f.Name }) ||
+		slices.ContainsFunc(TLSFiles, func(name string) bool { return f.TLS[name] == "" }) ||
+		len(parseCertificates([]byte(f.TLS[certFile]))) == 0 {
+		return f, ErrNotSetupFile
+	}
+	return f, nil
+}

@@ -1,0 +1,107 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"os/user"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+)
+
+// Service is a systemd service of the package.
+type Service struct {
+	Unit    string
+	account string // the user that it needs
+}
+
+// The services of a node and of a worker.
+var (
+	NodeService   = Service{"weir-server", "weir"}
+	WorkerService = Service{"weir-worker", buildAccount}
+)
+
+// OpenMachine returns this machine, if the service can be set up on it.
+func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
+	const install = "install weir's .deb or .rpm package first"
+	if os.Geteuid() != 0 {
+		return m, fmt.Errorf("only root can write to %s and start %s: run the command with sudo", configDir, s.Unit)
+	}
+	if _, err := os.Stat("/run/systemd/system"); err != nil {
+		return m, fmt.Errorf("systemd does not run on this machine, so weir cannot start %s: see docs/operate/by-hand.md, or examples/compose for containers", s.Unit)
+	}
+	switch state, err := s.readProperty(ctx, "LoadState"); {
+	case err != nil:
+		return m, err
+	case state == "not-found":
+		return m, fmt.Errorf("this machine has no service %s: %s", s.Unit, install)
+	case state != "loaded":
+		return m, fmt.Errorf("service %s is %s: see `systemctl status %[1]s`", s.Unit, state)
+	}
+	account, err := user.Lookup(s.account)
+	if err != nil {
+		return m, fmt.Errorf("this machine has no user %s: %s", s.account, install)
+	}
+	uid, err1 := strconv.Atoi(account.Uid)
+	gid, err2 := strconv.Atoi(account.Gid)
+	return Machine{Root: "/", UID: uid, GID: gid}, errors.Join(err1, err2)
+}
+
+// IsRunning reports whether the service has a process.
+func (s Service) IsRunning(ctx context.Context) bool {
+	pid, err := s.readProperty(ctx, "MainPID")
+	return err == nil && pid != "0"
+}
+
+// Start starts the service, now and at every boot, and waits until check succeeds. The error has the
+// service's last lines if it exits or the time runs out.
+func (s Service) Start(ctx context.Context, timeout time.Duration, check func() error) error {
+	began := time.Now()
+	if _, err := runTool(ctx, "systemctl", "enable", "--now", "--quiet", s.Unit); err != nil {
+		return err
+	}
+	for {
+		err := check()
+		switch {
+		case !s.IsRunning(ctx) && ctx.Err() == nil:
+			return fmt.Errorf("%s has stopped; fix the cause and run this command again. Its log says:\n%s", s.Unit, s.lastLines(ctx, began))
+		case err == nil:
+			return nil
+		case time.Since(began) > timeout:
+			return fmt.Errorf("%s runs and keeps trying, but is not ready after %v: %w\nIts log says:\n%s", s.Unit, timeout, err, s.lastLines(ctx, began))
+		}
+		if err := retry.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
+
+func (s Service) readProperty(ctx context.Context, name string) (string, error) {
+	return runTool(ctx, "systemctl", "show", "--property", name, "--value", s.Unit)
+}
+
+func (s Service) lastLines(ctx context.Context, since time.Time) string {
+	_, _ = runTool(ctx, "journalctl", "--sync") // or the last line may be missing
+	lines, err := runTool(ctx, "journalctl", "--quiet", "--no-pager", "--output", "cat", "--lines", "8", "--unit", s.Unit, "--since", fmt.Sprint("@", since.Unix()))
+	if err != nil || lines == "" {
+		lines = "(see `journalctl -u " + s.Unit + "`)"
+	}
+	return "  " + strings.ReplaceAll(lines, "\n", "\n  ")
+}
+
+func runTool(ctx context.Context, name string, args ...string) (string, error) {
+	var complaint bytes.Buffer
+	c := exec.CommandContext(ctx, name, args...)
+	c.Stderr = &complaint
+	out, err := c.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s %s: %w: %s", name, strings.Join(args, " "), err, bytes.TrimSpace(complaint.Bytes()))
+	}
+	return strings.TrimSpace(string(out)), nil
+}
