@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -19,12 +20,13 @@ type mountFunc func(m *mount, lowers []string, writable bool) error
 
 // mount is a private directory with a new upper layer and a mount point.
 type mount struct {
-	mountFunc mountFunc
-	discard   func(dir string) error
-	dir       string
-	upper     string
-	merged    string
-	mounted   bool
+	store      *Store
+	dir        string
+	upper      string
+	merged     string
+	mounted    bool
+	lowers     []string // of a writable mount
+	generation int      // see mountAgain
 }
 
 func (s *Store) prepareMount() (*mount, error) {
@@ -32,7 +34,7 @@ func (s *Store) prepareMount() (*mount, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &mount{mountFunc: s.mountFunc, discard: s.Discard, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
+	m := &mount{store: s, dir: dir, upper: filepath.Join(dir, "layer", "fs"), merged: filepath.Join(dir, "merged")}
 	for _, d := range []string{filepath.Dir(m.upper), m.upper, m.merged, m.scratchDir()} {
 		if err := os.Mkdir(d, 0o755); err != nil {
 			return nil, errors.Join(err, m.cleanUp())
@@ -44,7 +46,9 @@ func (s *Store) prepareMount() (*mount, error) {
 	return m, nil
 }
 
-func (m *mount) scratchDir() string { return filepath.Join(m.dir, "scratch") }
+func (m *mount) scratchDir() string {
+	return filepath.Join(m.dir, "scratch"+strconv.Itoa(m.generation))
+}
 
 // mountLayers mounts lowers: see mountFunc.
 func (m *mount) mountLayers(lowers []string, writable bool) error {
@@ -53,8 +57,12 @@ func (m *mount) mountLayers(lowers []string, writable bool) error {
 			return err
 		}
 	}
-	err := m.mountFunc(m, lowers, writable)
+	err := m.store.mountFunc(m, lowers, writable)
 	m.mounted = err == nil
+	if m.mounted && writable {
+		m.lowers = lowers
+		m.store.drafts.Store(m.merged, m)
+	}
 	return err
 }
 
@@ -147,11 +155,12 @@ func (m *mount) unmount() error {
 
 // cleanUp unmounts and removes the directory, even if it is busy.
 func (m *mount) cleanUp() error {
+	m.store.drafts.Delete(m.merged)
 	if m.mounted {
 		if err := unix.Unmount(m.merged, unix.MNT_DETACH); err != nil {
 			return &fs.PathError{Op: "unmount", Path: m.merged, Err: err}
 		}
 		m.mounted = false
 	}
-	return m.discard(m.dir)
+	return m.store.Discard(m.dir)
 }

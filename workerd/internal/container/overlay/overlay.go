@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"golang.org/x/sys/unix"
 
@@ -25,6 +26,7 @@ const MaxLayers = 500
 type Store struct {
 	*layerstore.Store
 	mountFunc mountFunc // the way to mount that works here
+	drafts    sync.Map  // the writable mounts, as *mount, by their mount points
 }
 
 var _ obuilder.Store = (*Store)(nil)
@@ -44,8 +46,8 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 	}
 	var why error // the first way has the best error message
 	for _, c := range calls {
-		s := &Store{d, c}
-		if err := s.probeMount(); err == nil {
+		s := &Store{Store: d, mountFunc: c}
+		if err := s.probeMount(func(string) error { return nil }); err == nil {
 			return s, nil
 		} else if why == nil {
 			why = err
@@ -54,8 +56,8 @@ func openWithMountFuncs(root string, calls ...mountFunc) (*Store, error) {
 	return nil, errors.Join(fmt.Errorf("use overlayfs in %s: %w: choose the copy store, or a directory on ext4, xfs or btrfs", root, why), d.Close())
 }
 
-// probeMount makes a test mount.
-func (s *Store) probeMount() error {
+// probeMount makes a test mount, and calls use with its path.
+func (s *Store) probeMount(use func(merged string) error) error {
 	m, err := s.prepareMount()
 	if err != nil {
 		return err
@@ -64,7 +66,7 @@ func (s *Store) probeMount() error {
 	if err := errors.Join(os.Mkdir(lower, 0o700), m.mountLayers([]string{lower}, true)); err != nil {
 		return errors.Join(err, m.cleanUp())
 	}
-	return m.cleanUp()
+	return errors.Join(use(m.merged), m.cleanUp())
 }
 
 // Create implements obuilder.Store.
@@ -73,7 +75,7 @@ func (s *Store) Create(id, base string) (obuilder.Draft, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create tree: %w", err)
 	}
-	d := &draft{store: s, id: id, base: base, mount: m}
+	d := &draft{id: id, base: base, mount: m}
 	if base == "" {
 		return d, nil
 	}
@@ -106,7 +108,6 @@ func (s *Store) layerDirs(id string) ([]string, error) {
 
 // draft is a tree that is being made.
 type draft struct {
-	store    *Store
 	id, base string
 	*mount
 }

@@ -31,12 +31,14 @@ func (k *container) allowedCapabilities() []string {
 	return all
 }
 
+const pingGroups = "net.ipv4.ping_group_range"
+
 // networkSysctls returns the settings with which every user may bind any port and ping, as in Docker.
 // They are for a container's own network.
 func networkSysctls() map[string]string {
 	settings := map[string]string{"net.ipv4.ip_unprivileged_port_start": "0"}
 	if groups, err := os.ReadFile("/proc/self/gid_map"); err != nil || strings.Contains(string(groups), "4294967295") {
-		settings["net.ipv4.ping_group_range"] = "0 2147483647" // invalid in a user namespace
+		settings[pingGroups] = "0 2147483647" // invalid in a user namespace
 	}
 	for name := range settings {
 		if _, err := os.Stat("/proc/sys/" + strings.ReplaceAll(name, ".", "/")); err != nil {
@@ -56,8 +58,8 @@ var maskedPaths = []string{
 
 var readonlyPaths = []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 
-// marshalConfig returns runc's configuration of the container.
-func (k *container) marshalConfig() ([]byte, error) {
+// prepareConfig returns runc's configuration of the container, and makes the mounts that it names.
+func (k *container) prepareConfig() ([]byte, error) {
 	linux := &specs.Linux{
 		Namespaces:    k.namespaceConfig(),
 		CgroupsPath:   k.group,
@@ -65,14 +67,11 @@ func (k *container) marshalConfig() ([]byte, error) {
 		MaskedPaths:   maskedPaths,
 		ReadonlyPaths: readonlyPaths,
 	}
-	if k.cfg.FastSync {
-		linux.Seccomp = noSyncFilter()
-	}
-	if k.makesNetwork() {
+	if k.makesNetwork() && !k.gvisor {
 		linux.Sysctl = networkSysctls()
 	}
 	capabilities := k.allowedCapabilities()
-	return json.Marshal(specs.Spec{
+	config := &specs.Spec{
 		Version:  "1.0.2",
 		Hostname: obuilder.Hostname,
 		Root:     &specs.Root{Path: k.root},
@@ -86,7 +85,17 @@ func (k *container) marshalConfig() ([]byte, error) {
 		},
 		Mounts: k.mountConfig(),
 		Linux:  linux,
-	})
+	}
+	var err error
+	if linux.Seccomp, err = k.cfg.seccompConfig(config); err != nil {
+		return nil, err
+	}
+	if k.cfg.UserNamespace {
+		if err := k.addUserNamespace(config); err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(config)
 }
 
 // usesHostNetwork reports whether the container is on the machine's network.

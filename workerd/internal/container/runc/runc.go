@@ -23,6 +23,7 @@ import (
 	"github.com/opencontainers/runtime-spec/specs-go"
 
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -31,9 +32,17 @@ import (
 // Config configures a Sandbox.
 type Config struct {
 	Dir      string // for containers; only this process may use it
-	Program  string // "": runc
+	Program  string // the name or path of runc, or of gVisor's runsc; "": runc
 	FastSync bool   // calls such as fsync do nothing
 	Limits   obuilder.Limits
+	Protections
+}
+
+// Protections restrict containers further. They are for runc: gVisor has a kernel of its own instead.
+type Protections struct {
+	UserNamespace bool // each container has user ids of its own
+	Seccomp       bool // Docker's filter of system calls, plus nestingCalls
+	ForbidNesting bool // without nestingCalls
 }
 
 // DefaultPIDs limits the number of a command's processes if nothing else does.
@@ -49,6 +58,10 @@ type Sandbox struct {
 	home      string // the parent of the containers' cgroups
 	limitSwap bool   // see canLimitSwap
 	next      atomic.Int64
+	remapper  Remapper // may be nil
+
+	gvisor      bool
+	gvisorFlags []string
 }
 
 var _ obuilder.Sandbox = (*Sandbox)(nil)
@@ -62,7 +75,7 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 		c.Limits.PIDs = DefaultPIDs
 	}
 	if _, err := exec.LookPath(c.Program); err != nil {
-		return nil, fmt.Errorf("open sandbox: %w: install the package runc", err)
+		return nil, fmt.Errorf("open sandbox: %w: install the package %s", err, filepath.Base(c.Program))
 	}
 	groups := cgroup.Here()
 	home, err := groups.Home()
@@ -76,6 +89,12 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
 	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
+	if s.gvisor = IsGVisor(c.Program); s.gvisor {
+		s.cfg.Protections, s.cfg.FastSync = Protections{}, false
+		if s.gvisorFlags, err = findGVisorFlags(ctx, c.Program); err != nil {
+			return nil, fmt.Errorf("open sandbox: %w", err)
+		}
+	}
 	s.limitSwap = canLimitSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
 	if err := os.MkdirAll(s.pathTo("state"), 0o700); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w", err)
@@ -94,7 +113,7 @@ func (s *Sandbox) pathTo(name string) string { return filepath.Join(s.cfg.Dir, n
 // Close removes the sandbox's files. No command may be running.
 func (s *Sandbox) Close() error {
 	s.runner.Close()
-	return errors.Join(s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
+	return errors.Join(s.removeGVisorState(context.Background()), s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
 }
 
 // removeLeftovers ends the containers of an earlier process, and removes their files.
@@ -103,8 +122,12 @@ func (s *Sandbox) removeLeftovers(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	program := s.cfg.Program
+	if s.gvisor {
+		program = "runc" // the earlier process had another runtime
+	}
 	for _, e := range left {
-		if err := s.callRunc(ctx, "delete", "--force", e.Name()); err != nil {
+		if err := callRuntime(ctx, program, "--root", s.pathTo("state"), "delete", "--force", e.Name()); err != nil {
 			return err
 		}
 		// runc does not know containers that were only half made.
@@ -112,7 +135,7 @@ func (s *Sandbox) removeLeftovers(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := os.RemoveAll(s.pathTo("bundles")); err != nil {
+	if err := errors.Join(s.removeGVisorState(ctx), userns.RemoveLeftovers(), os.RemoveAll(s.pathTo("bundles"))); err != nil {
 		return err
 	}
 	return os.Mkdir(s.pathTo("bundles"), 0o700)
@@ -123,15 +146,23 @@ var runcEnv = []string{"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/
 
 // runcArguments returns the arguments for a call of runc.
 func (s *Sandbox) runcArguments(args ...string) []string {
-	return append([]string{"--root", s.pathTo("state")}, args...)
+	state := "state"
+	if s.gvisor {
+		state = gvisorState
+	}
+	return append([]string{"--root", s.pathTo(state)}, args...)
 }
 
 func (s *Sandbox) callRunc(ctx context.Context, args ...string) error {
+	return callRuntime(ctx, s.cfg.Program, s.runcArguments(args...)...)
+}
+
+func callRuntime(ctx context.Context, program string, args ...string) error {
 	var out bytes.Buffer
-	c := exec.Command(s.cfg.Program, s.runcArguments(args...)...)
+	c := exec.Command(program, args...)
 	c.Env, c.Stdout, c.Stderr = runcEnv, &out, &out
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, c); err != nil {
-		return fmt.Errorf("runc %s: %w: %s", strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
+		return fmt.Errorf("%s %s: %w: %s", program, strings.Join(args, " "), err, bytes.TrimSpace(out.Bytes()))
 	}
 	return nil
 }
@@ -174,6 +205,9 @@ type container struct {
 	bundle  string
 	secrets string        // a directory in memory
 	files   []specs.Mount // mounts of files in the bundle
+
+	ids      *userns.Range  // nil: the machine's
+	restores []func() error // see Remapper
 }
 
 func (s *Sandbox) newContainer(root string, c obuilder.Command) *container {
@@ -195,7 +229,7 @@ func (k *container) writeBundle() error {
 	if err := k.writeFiles(); err != nil {
 		return err
 	}
-	config, err := k.marshalConfig()
+	config, err := k.prepareConfig()
 	if err != nil {
 		return err
 	}
@@ -211,6 +245,9 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 		return obuilder.Exit{}, fmt.Errorf("run container: %w", err)
 	}
 	if err := startError(k.logFile()); err != nil {
+		if kills, _ := k.groups.Kills(k.group); k.gvisor && kills > 0 { // its kernel was killed
+			return obuilder.Exit{Code: 128 + int(syscall.SIGKILL), OutOfMemory: k.Limits.Memory}, nil
+		}
 		return obuilder.Exit{}, err
 	}
 	exit := obuilder.Exit{Code: status.Code}
@@ -227,8 +264,8 @@ func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, erro
 	return exit, err
 }
 
-// superviseRunc runs the container until it ends, and stops it when ctx is done.
-func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os.File, args ...string) (supervise.Exit, error) {
+// superviseRunc runs the container until it ends, and stops it when ctx is done. It completes c.
+func (k *container) superviseRunc(ctx context.Context, out io.Writer, c supervise.Command, args ...string) (supervise.Exit, error) {
 	program, err := exec.LookPath(k.cfg.Program)
 	if err != nil {
 		return supervise.Exit{}, err
@@ -247,8 +284,8 @@ func (k *container) superviseRunc(ctx context.Context, out io.Writer, report *os
 		}
 	}()
 	// The command ends with the container. Only stopContainer ends it, unless this process dies.
-	exit, err := k.runner.Run(context.WithoutCancel(ctx),
-		supervise.Command{Argv: append([]string{program}, k.runcArguments(args...)...), Env: runcEnv, Dir: "/", Result: report, PIDFile: k.pidFile()}, log)
+	c.Argv, c.Env, c.Dir = append([]string{program}, k.runcArguments(args...)...), runcEnv, "/"
+	exit, err := k.runner.Run(context.WithoutCancel(ctx), c, log)
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {
@@ -262,10 +299,12 @@ func (k *container) pidFile() string { return filepath.Join(k.bundle, "pid") }
 // removeContainer removes the container and its files.
 func (k *container) removeContainer() error {
 	var err error
-	if !k.tryFastDelete() {
+	if k.gvisor {
+		err = errors.Join(k.callRunc(context.Background(), "delete", "--force", k.id), k.groups.Remove(k.group))
+	} else if !k.tryFastDelete() {
 		err = k.callRunc(context.Background(), "delete", "--force", k.id)
 	}
-	return errors.Join(err, os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
+	return errors.Join(err, k.releaseIDs(), os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
 }
 
 // tryFastDelete does the same as runc delete for a container that has ended, but much faster. It

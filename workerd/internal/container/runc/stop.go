@@ -20,7 +20,9 @@ import (
 // stopContainer ends the container, after a grace period if the cause allows one.
 func (k *container) stopContainer(cause error, ended <-chan struct{}) {
 	if k.Grace != nil {
-		if grace := k.Grace(cause); grace > 0 {
+		if grace := k.Grace(cause); grace > 0 && k.gvisor {
+			k.terminateInGVisor(grace, ended)
+		} else if grace > 0 {
 			k.terminateProcesses(grace, ended)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -18,12 +19,15 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
-// Run tests a sandbox.
-func Run(t *testing.T, s obuilder.Sandbox) {
+// Run tests a sandbox, except with the named tests.
+func Run(t *testing.T, s obuilder.Sandbox, except ...string) {
 	for name, test := range map[string]func(*suite){
 		"process": testProcess, "outputs": testOutputs, "confined": testConfinement, "user": testUser, "network": testNetwork, "secrets": testSecrets, "binds": testBinds,
 		"failures": testFailures, "background": testBackgroundProcesses, "cancel": testCancel, "limits": testLimits, "big line": testLongLine, "together": testConcurrentRuns,
 	} {
+		if slices.Contains(except, name) {
+			continue
+		}
 		t.Run(name, func(t *testing.T) { test(&suite{T: t, sandbox: s, root: enginetest.BusyboxTree(t)}) })
 	}
 }

@@ -72,11 +72,17 @@ func newFixtureIn(t *testing.T, kind, root string) *fixture {
 func (b *fixture) open(kind string) {
 	b.Helper()
 	var err error
-	if b.sandbox, err = runc.Open(b.Context(), runc.Config{Dir: filepath.Join(b.root, "sandbox")}); err != nil {
+	// The tests with overlayfs have the protections of --isolate, and those with copies do not.
+	isolate := kind == "overlay" && overlay.ProbeRemap(b.root) == nil
+	protections := runc.Protections{UserNamespace: isolate, Seccomp: isolate}
+	if b.sandbox, err = runc.Open(b.Context(), runc.Config{Dir: filepath.Join(b.root, "sandbox"), Protections: protections}); err != nil {
 		b.Fatal(err)
 	}
 	if b.store, err = stores[kind](filepath.Join(b.root, "store")); err != nil {
 		b.Fatal(err)
+	}
+	if layers, ok := b.store.(*overlay.Store); ok {
+		b.sandbox.UseRemapper(layers)
 	}
 	b.metrics = prometheus.NewRegistry()
 	b.Engine, err = obuilder.Open(obuilder.Config{Dir: b.root, Store: b.store, Sandbox: b.sandbox,

@@ -39,6 +39,9 @@ type Config struct {
 	Limits   obuilder.Limits
 	Trash    *trash.Bin // deletes discarded trees in the background; nil: at once
 	Metrics  prometheus.Registerer
+
+	Runtime     string // see runc.Config.Program
+	Protections runc.Protections
 }
 
 // Engine is an engine with its parts.
@@ -49,7 +52,7 @@ type Engine struct {
 
 	lock    *os.File
 	store   obuilder.Store
-	sandbox obuilder.Sandbox
+	sandbox *runc.Sandbox
 }
 
 // Open opens the engine in a directory, and removes what a crash left there. If Docker's
@@ -66,11 +69,15 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 		return nil, fmt.Errorf("open build engine in %s: %w", c.Dir, err)
 	}
 	// The sandbox comes first: it stops containers that still write to trees that the store will remove.
-	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits}); err != nil {
+	if e.sandbox, err = runc.Open(ctx, runc.Config{Dir: filepath.Join(c.Dir, "sandbox"), FastSync: c.FastSync, Limits: c.Limits,
+		Program: c.Runtime, Protections: c.Protections}); err != nil {
 		return nil, errors.Join(err, e.lock.Close())
 	}
 	if e.store, e.FallbackReason, err = openStore(c.Store, filepath.Join(c.Dir, "store"), c.Trash); err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.lock.Close())
+	}
+	if layers, ok := e.store.(*overlay.Store); ok {
+		e.sandbox.UseRemapper(layers)
 	}
 	if c.Scoped {
 		err = e.store.DropUnscoped()

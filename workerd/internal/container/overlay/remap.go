@@ -1,0 +1,89 @@
+//go:build linux
+
+package overlay
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
+)
+
+// Remap lends the draft in dir to a container with its own ids, and returns the path for the container; "":
+// dir is no mount of this store. Most kernels cannot idmap an overlay, so Remap unmounts it, and mounts
+// the same layers again from an idmapped mount of the store.
+//
+// Unless restore is nil, the caller must call it after releasing ids, even if Remap fails. Until then, dir is empty.
+func (s *Store) Remap(dir string, ids *userns.Range) (mapped string, restore func() error, err error) {
+	found, ok := s.drafts.Load(dir)
+	if !ok {
+		return "", nil, nil
+	}
+	m := found.(*mount)
+	root, err := ids.MapDir(s.Root())
+	if err != nil {
+		return "", nil, err
+	}
+	// The overlay keeps what it needs. The rest of the store is not for the container.
+	defer func() { err = errors.Join(err, unix.Unmount(root, unix.MNT_DETACH)) }()
+	if mapped, err = ids.MakeMountPoint(); err != nil {
+		return "", nil, err
+	}
+	translate := func(path string) string { return root + strings.TrimPrefix(path, s.Root()) }
+	var lowers []string
+	for _, l := range m.lowers {
+		lowers = append(lowers, translate(l))
+	}
+	if err := unix.Unmount(m.merged, unix.MNT_DETACH); err != nil {
+		return "", nil, &fs.PathError{Op: "unmount", Path: m.merged, Err: err}
+	}
+	m.mounted = false
+	restore = func() error {
+		err := m.mountAgain(m.lowers)
+		m.mounted = err == nil
+		return err
+	}
+	lent := &mount{store: s, dir: translate(m.dir), upper: translate(m.upper), merged: mapped, generation: m.generation}
+	m.generation++
+	return mapped, restore, lent.mountAgain(lowers)
+}
+
+// mountAgain mounts layers with a new scratch directory: overlayfs refuses one that a volatile mount has used.
+func (m *mount) mountAgain(lowers []string) error {
+	m.generation++
+	if err := os.Mkdir(m.scratchDir(), 0o755); err != nil {
+		return err
+	}
+	return m.store.mountFunc(m, lowers, true)
+}
+
+// ProbeRemap returns why a store on the file system of the directory scratch could not lend its drafts.
+func ProbeRemap(scratch string) (err error) {
+	dir := filepath.Join(scratch, "remap-probe") // always the same, so that Open cleans up after a crash
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	s, err := Open(dir)
+	if err != nil {
+		return userns.Probe(dir) // the store will use copies
+	}
+	defer func() { err = errors.Join(err, s.Close()) }()
+	return s.probeMount(func(merged string) error {
+		ids, err := userns.Claim()
+		if err != nil {
+			return err
+		}
+		mapped, restore, err := s.Remap(merged, ids)
+		if err == nil {
+			err = os.Mkdir(filepath.Join(mapped, "written"), 0o700)
+		}
+		if err != nil && restore != nil {
+			err = fmt.Errorf("use overlayfs on idmapped layers, which needs Linux 5.19: %w", err)
+		}
+		return errors.Join(err, ids.Release())
+	})
+}

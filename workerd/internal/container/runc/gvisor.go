@@ -1,0 +1,104 @@
+//go:build linux
+
+package runc
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// IsGVisor reports whether a runtime's name or path is that of gVisor's.
+func IsGVisor(program string) bool { return strings.HasPrefix(filepath.Base(program), "runsc") }
+
+// gvisorState is the directory in which gVisor keeps its containers. runc cannot read them.
+const gvisorState = "gvisor"
+
+// findGVisorFlags returns the flags that every container needs with this version of gVisor.
+func findGVisorFlags(ctx context.Context, program string) ([]string, error) {
+	var known bytes.Buffer
+	c := exec.Command(program, "flags")
+	c.Env, c.Stdout, c.Stderr = runcEnv, &known, &known
+	if err := outage.RunWithin(ctx, outage.AnswerTimeout, c); err != nil {
+		return nil, fmt.Errorf("%s flags: %w: %s", program, err, bytes.TrimSpace(known.Bytes()))
+	}
+	var flags []string
+	// Without --overlay2=none, what a step writes never reaches its tree.
+	for _, flag := range []string{"-overlay2=none", "-allow-suid=true"} {
+		if name, _, _ := strings.Cut(flag, "="); slices.Contains(strings.Fields(known.String()), name) {
+			flags = append(flags, "-"+flag)
+		}
+	}
+	return flags, nil
+}
+
+// runInGVisor is startAndWait for gVisor, whose processes are not the machine's: runsc itself waits for
+// the command.
+func (k *container) runInGVisor(ctx context.Context, out io.Writer) (supervise.Exit, error) {
+	// runsc removes a cgroup that it has made, with its count of kills.
+	if err := k.groups.Limit(k.group, k.Limits); err != nil {
+		return supervise.Exit{}, err
+	}
+	network := "--network=host" // the sockets of the namespace that the configuration names
+	if k.makesNetwork() {
+		network = "--network=none"
+	}
+	status, err := k.superviseRunc(ctx, out, supervise.Command{},
+		slices.Concat(k.gvisorFlags, []string{network, "--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle, k.id})...)
+	// Process 1 has no way to report here.
+	if err == nil && status.Code == 127 && !slices.ContainsFunc(k.programPaths(), func(file string) bool { return k.readHead(file) != nil }) {
+		err = &execError{errno: syscall.ENOENT}
+	}
+	return status, err
+}
+
+// terminateInGVisor is terminateProcesses for gVisor. It waits for the command alone.
+func (k *container) terminateInGVisor(grace time.Duration, ended <-chan struct{}) {
+	if k.callRunc(context.Background(), "kill", "--all", k.id, "TERM") != nil {
+		return // not started yet, or already ended
+	}
+	select {
+	case <-ended:
+	case <-k.Kill:
+	case <-time.After(grace):
+	}
+}
+
+// removeGVisorState ends the containers that gVisor still has, and removes its files. They may be from an
+// earlier process with another runtime.
+func (s *Sandbox) removeGVisorState(ctx context.Context) error {
+	dir, program := s.pathTo(gvisorState), "runsc"
+	if s.gvisor {
+		program = s.cfg.Program
+	}
+	left, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, e := range left {
+		if name, ok := strings.CutSuffix(e.Name(), ".state"); ok {
+			id, _, _ := strings.Cut(name, "_sandbox:")
+			err = errors.Join(err, callRuntime(ctx, program, "--root", dir, "delete", "--force", id), s.groups.Remove(filepath.Join("/", s.home, id)))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	_ = unix.Unmount(filepath.Join(dir, "null-netns"), unix.MNT_DETACH) // only newer versions mount it
+	return os.RemoveAll(dir)
+}

@@ -1,0 +1,120 @@
+//go:build linux
+
+package runc
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+func openIsolated(t *testing.T) *Sandbox {
+	t.Helper()
+	enginetest.NeedUserNamespaces(t)
+	return open(t, Config{Dir: t.TempDir(), FastSync: true, Protections: Protections{UserNamespace: true, Seccomp: true}})
+}
+
+func shell(script string) obuilder.Command {
+	return obuilder.Command{Argv: []string{"/bin/sh", "-c", script}, Env: []string{"PATH=/bin"}, Dir: "/"}
+}
+
+func TestIsolatedSandbox(t *testing.T) { sandboxtest.Run(t, openIsolated(t), "big line") }
+
+// startContainer starts a container that runs until the test ends, and returns the machine's user id of its root.
+func startContainer(t *testing.T, s *Sandbox) uint32 {
+	t.Helper()
+	k := s.newContainer(enginetest.BusyboxTree(t), shell("id -u; sleep 1000"))
+	ctx, stop := context.WithCancel(t.Context())
+	out, in := io.Pipe()
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, err := k.runAndRemove(ctx, in)
+		_ = in.CloseWithError(err)
+	}()
+	t.Cleanup(func() {
+		stop()
+		_ = out.Close()
+		<-ended
+	})
+	if line, err := bufio.NewReader(out).ReadString('\n'); line != "0\n" {
+		t.Fatalf("its user is %q, %v", line, err)
+	}
+	pids, err := s.groups.Processes(k.group)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, pid := range pids {
+		if info, err := os.Stat("/proc/" + strconv.Itoa(pid)); err == nil {
+			return info.Sys().(*syscall.Stat_t).Uid
+		}
+	}
+	t.Fatalf("none of its processes %v runs", pids)
+	return 0
+}
+
+func TestIsolatedRootIsNotTheMachinesRoot(t *testing.T) {
+	s := openIsolated(t)
+	if uid := startContainer(t, s); uid < userns.FirstID {
+		t.Errorf("the container's root is the machine's user %d", uid)
+	}
+	var out strings.Builder
+	if _, err := s.Run(t.Context(), enginetest.BusyboxTree(t), shell("stat -c %u /bin/busybox /proc/version"), &out); err != nil || out.String() != "0\n65534\n" {
+		t.Errorf("the owners of its own file and of the machine's: %q, %v", &out, err)
+	}
+}
+
+func TestIsolatedContainersHaveDifferentIDs(t *testing.T) {
+	// Two sandboxes are like two workers on one machine.
+	first, second := startContainer(t, openIsolated(t)), startContainer(t, openIsolated(t))
+	if max(first, second)-min(first, second) < userns.Size {
+		t.Errorf("their ranges begin at %d and %d", first, second)
+	}
+}
+
+func TestIsolatedContainerRefusesHighIDs(t *testing.T) {
+	c := shell("true")
+	c.User = spec.User{UID: 70000}
+	_, err := openIsolated(t).Run(t.Context(), enginetest.BusyboxTree(t), c, io.Discard)
+	if f, ok := errors.AsType[*obuilder.Failure](err); !ok || !strings.Contains(f.Text, "ids up to 65535") {
+		t.Errorf("%v", err)
+	}
+}
+
+// A container sees the network that it joins, also in /sys, but cannot change it.
+func TestIsolatedContainerJoinsNetwork(t *testing.T) {
+	s := openIsolated(t)
+	root := enginetest.BusyboxTree(t)
+	owner := exec.Command(filepath.Join(root, "bin/sleep"), "1000")
+	owner.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	if err := owner.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _, _ = owner.Process.Kill(), owner.Wait() }()
+	path := fmt.Sprintf("/proc/%d/ns/net", owner.Process.Pid)
+	name, err := os.Readlink(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c := shell("readlink /proc/self/ns/net; ls /sys/class/net; tail -n 1 /etc/hosts; cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
+	c.Join = &obuilder.JoinedNetwork{Path: path, Hosts: "127.0.0.1 db\n", Resolver: "nameserver 127.0.0.1\n"}
+	var out strings.Builder
+	if _, err := s.Run(t.Context(), root, c, &out); err != nil || out.String() != name+"\nlo\n127.0.0.1 db\nnameserver 127.0.0.1\nrefused\n" {
+		t.Errorf("%q, %v", &out, err)
+	}
+}

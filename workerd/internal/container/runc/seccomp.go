@@ -1,0 +1,69 @@
+//go:build linux
+
+package runc
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+
+	"github.com/moby/profiles/seccomp"
+	"github.com/opencontainers/runtime-spec/specs-go"
+	"golang.org/x/sys/unix"
+)
+
+// architectures lists the further architectures whose programs a machine can run. A seccomp
+// filter kills programs of architectures that it does not name.
+var architectures = map[string][]specs.Arch{
+	"amd64": {specs.ArchX86, specs.ArchX32},
+	"arm64": {specs.ArchARM},
+	"s390x": {specs.ArchS390},
+}
+
+// syncCalls succeed at once with Config.FastSync. A crash of the machine discards the build anyway.
+var syncCalls = []string{"fsync", "fdatasync", "msync", "sync", "syncfs", "sync_file_range"}
+
+// nestingCalls are what bubblewrap needs beyond Docker's profile. The kernel still refuses to mount
+// anything outside a user namespace that the command has made.
+var nestingCalls = []string{"clone", "unshare", "mount", "umount2", "pivot_root"}
+
+// seccompConfig returns the filter of system calls for a container that is otherwise complete; nil: none.
+func (c Config) seccompConfig(container *specs.Spec) (filter *specs.LinuxSeccomp, err error) {
+	switch {
+	case c.Seccomp:
+		if filter, err = seccomp.GetDefaultProfile(container); err != nil {
+			return nil, fmt.Errorf("make the seccomp profile: %w", err)
+		}
+		if !c.ForbidNesting {
+			replaceRules(filter, specs.LinuxSyscall{Names: nestingCalls, Action: specs.ActAllow})
+		}
+	case c.FastSync:
+		filter = &specs.LinuxSeccomp{DefaultAction: specs.ActAllow, Architectures: architectures[runtime.GOARCH]}
+	}
+	if c.FastSync {
+		replaceRules(filter, specs.LinuxSyscall{Names: syncCalls, Action: specs.ActErrno, ErrnoRet: new(uint(0))})
+	}
+	return filter, nil
+}
+
+// replaceRules makes a rule the only one for its calls. A second rule for a call would be ignored.
+func replaceRules(filter *specs.LinuxSeccomp, rule specs.LinuxSyscall) {
+	var rules []specs.LinuxSyscall
+	for _, r := range filter.Syscalls {
+		r.Names = slices.DeleteFunc(slices.Clone(r.Names), func(name string) bool { return slices.Contains(rule.Names, name) })
+		if len(r.Names) > 0 {
+			rules = append(rules, r)
+		}
+	}
+	filter.Syscalls = append(rules, rule)
+}
+
+// ProbeSeccomp returns why the kernel cannot filter system calls.
+func ProbeSeccomp() error {
+	// A kernel that has filters complains about the missing one.
+	if err := unix.Prctl(unix.PR_SET_SECCOMP, unix.SECCOMP_MODE_FILTER, 0, 0, 0); !errors.Is(err, unix.EFAULT) {
+		return fmt.Errorf("this kernel has no seccomp filters: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+//go:build linux
+
+package runc
+
+import (
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+// Remapper lends directories that the kernel cannot idmap, as an *overlay.Store does.
+type Remapper interface {
+	Remap(dir string, ids *userns.Range) (mapped string, restore func() error, err error)
+}
+
+// UseRemapper names the store of the trees that commands run in. Call it before Run.
+func (s *Sandbox) UseRemapper(r Remapper) { s.remapper = r }
+
+// addUserNamespace gives the container ids of its own, and replaces its directories and files by mounts for
+// these ids. releaseIDs undoes it, even after a failure.
+func (k *container) addUserNamespace(config *specs.Spec) (err error) {
+	if k.User.UID >= userns.Size || k.User.GID >= userns.Size {
+		return obuilder.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",
+			k.User.UID, k.User.GID, userns.Size-1)
+	}
+	if k.ids, err = userns.Claim(); err != nil {
+		return err
+	}
+	linux := config.Linux
+	linux.Namespaces = append(linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
+	linux.UIDMappings = []specs.LinuxIDMapping{{HostID: k.ids.First, Size: userns.Size}}
+	linux.GIDMappings = linux.UIDMappings
+	if _, ok := linux.Sysctl[pingGroups]; ok {
+		linux.Sysctl[pingGroups] = fmt.Sprint("0 ", userns.Size-1)
+	}
+	if config.Root.Path, err = k.mapPath(k.root); err != nil {
+		return err
+	}
+	for i := range config.Mounts {
+		switch m := &config.Mounts[i]; {
+		case m.Type == "bind":
+			m.Source, err = k.mapPath(m.Source)
+		case m.Type == "sysfs" && !k.makesNetwork():
+			network := ""
+			if k.Join != nil {
+				network = k.Join.Path
+			}
+			m.Type, m.Options = "bind", append(m.Options, "bind")
+			m.Source, err = k.ids.MountSysfs(network)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mapPath returns the path at which the container finds a directory, or a file that was written for it.
+func (k *container) mapPath(path string) (string, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", err
+	}
+	if !info.IsDir() {
+		return k.ids.GiveFile(path)
+	}
+	if k.remapper != nil {
+		mapped, restore, err := k.remapper.Remap(path, k.ids)
+		if restore != nil {
+			k.restores = append(k.restores, restore)
+		}
+		if mapped != "" || err != nil {
+			return mapped, err
+		}
+	}
+	return k.ids.MapDir(path)
+}
+
+// releaseIDs gives back the ids and the directories of a container that has ended.
+func (k *container) releaseIDs() error {
+	if k.ids == nil {
+		return nil
+	}
+	err := k.ids.Release()
+	for _, restore := range k.restores {
+		err = errors.Join(err, restore())
+	}
+	return err
+}
