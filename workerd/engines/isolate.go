@@ -22,6 +22,7 @@ func (x *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
 		kinds = append(kinds, k.Name)
 	}
 	x.protections = x.isolation.Choose(ctx, kinds, env.StateDir, env.Logger)
+	x.adjustContainerProtections(env)
 	for _, p := range isolation.Protections {
 		if x.protections[p.Name] {
 			env.Feature(p.Label())

@@ -29,7 +29,7 @@ var containerKinds = []*Kind{
 			f.Bool("allow-obuilder", false, "run OBuilder jobs in containers (root only)")
 			x.obuilder.addFlags(f)
 		},
-		check: func(x *Engines) error { return x.obuilder.checkFlags() },
+		check: func(x *Engines) error { return x.obuilder.checkFlags(&x.isolation) },
 		open:  (*Engines).openOBuilder,
 	},
 	{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
@@ -54,3 +55,5 @@ func (x *Engines) checkSystemFlags() error {
 }
 
 func (x *Engines) buildsDockerfiles() bool { return false }
+
+func (x *Engines) adjustContainerProtections(workerd.Env) {}

@@ -5,6 +5,8 @@ package engines
 import (
 	"context"
 	"errors"
+	"fmt"
+	"os/exec"
 	"path/filepath"
 	"time"
 
@@ -13,10 +15,13 @@ import (
 
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
+	"github.com/weirbuild/weir/workerd/isolation"
 )
 
 // resultSyncInterval is how often a worker counts the results of OBuilder jobs and syncs them.
@@ -28,6 +33,8 @@ type obuilderEngine struct {
 	mirrors    []string
 	minFree    float64
 	maxResults int
+	runtime    string
+	nesting    bool
 
 	engine *linux.Engine
 	log    hclog.Logger
@@ -38,15 +45,41 @@ func (o *obuilderEngine) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.store, "obuilder-store", linux.Auto, "`method` of storing base images and build results: overlay, copy (slow), or auto (overlay if it works)")
 	f.Float64Var(&o.minFree, "obuilder-min-free", 10, "remove old build results and caches, and start no new jobs, while the disk has less than this `percentage` of free space or inodes; 0: never")
 	f.IntVar(&o.maxResults, "obuilder-results", 0, "largest `number` of build results to keep; 0: no limit")
+	f.StringVar(&o.runtime, "runtime", "runc", "`program` that runs containers: runc, or runsc for gVisor, which is safer and slower; a name or a path")
+	f.BoolVar(&o.nesting, "nested-namespaces", true, "under --isolate, let containers make namespaces of their own, as bubblewrap and opam do; false is safer")
 }
 
-func (o *obuilderEngine) checkFlags() error {
+func (o *obuilderEngine) checkFlags(protections *isolation.Config) error {
 	var errs []error
+	if _, err := exec.LookPath(o.runtime); err != nil && o.runtime != "runc" {
+		errs = append(errs, fmt.Errorf("--runtime %q is not an installed program: give runc, or runsc for gVisor (apt-get install runsc)", o.runtime))
+	}
+	if !o.nesting && (!protections.Wants(isolation.Seccomp) || runc.IsGVisor(o.runtime)) {
+		errs = append(errs, errors.New("--nested-namespaces=false is part of the protection seccomp: it needs --isolate with that protection, and runc"))
+	}
+	if ids := protections.JobUIDs; ids.First <= userns.LastID && ids.Last >= userns.FirstID {
+		errs = append(errs, fmt.Errorf("--job-uids %s: containers use the ids %d-%d: choose others", &ids, userns.FirstID, userns.LastID))
+	}
 	for _, text := range o.mirrors {
 		_, err := fetch.ParseMirror(text)
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
+}
+
+// adjustContainerProtections turns off what the runtime or the work directory rules out.
+func (x *Engines) adjustContainerProtections(env workerd.Env) {
+	if runc.IsGVisor(x.obuilder.runtime) {
+		delete(x.protections, isolation.UserNamespace)
+		delete(x.protections, isolation.Seccomp)
+	}
+	if !x.protections[isolation.UserNamespace] {
+		return
+	}
+	if err := userns.Probe(env.WorkDir); err != nil {
+		env.Logger.Warn("a protection of --isolate is off", "protection", isolation.UserNamespace, "why", err)
+		delete(x.protections, isolation.UserNamespace)
+	}
 }
 
 // openContainers opens the engine for OBuilder and sandbox jobs.
@@ -57,7 +90,8 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	}
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
-		Limits: x.limits, Trash: env.Trash}
+		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime,
+		Protections: runc.Protections{UserNamespace: x.protections[isolation.UserNamespace], Seccomp: x.protections[isolation.Seccomp], ForbidNesting: !o.nesting}}
 	for _, text := range o.mirrors {
 		m, err := fetch.ParseMirror(text)
 		if err != nil {
@@ -72,6 +106,9 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	x.closers, x.maintenanceLoops = append(x.closers, o.close), append(x.maintenanceLoops, o.runMaintenance)
 	if o.engine.Overlay() {
 		env.Feature("overlayfs")
+	}
+	if runc.IsGVisor(o.runtime) {
+		env.Feature("isolate/gvisor")
 	}
 	if o.minFree > 0 {
 		env.AddCache(diskspace.Cache{Name: "results of OBuilder jobs", Dir: o.engine.Dir(), FreePercent: o.minFree, Prune: o.pruneResults})

@@ -24,15 +24,23 @@ const (
 	Tmp  = "tmp"
 	IPC  = "ipc"
 	User = "user"
+
+	UserNamespace = "userns"
+	Seccomp       = "seccomp"
 )
 
-var hostKinds = []string{"command", "custom"}
+var (
+	hostKinds      = []string{"command", "custom"}
+	containerKinds = []string{"sandbox", "obuilder"}
+)
 
 // Protections lists all protections. Each has an entry in probes on the systems that have it.
 var Protections = []Protection{
 	{Tmp, "jobs on the host have their own /tmp and /dev/shm", hostKinds},
 	{IPC, "jobs on the host have their own queues and shared memory", hostKinds},
 	{User, "each job on the host has its own user, from --job-uids", hostKinds},
+	{UserNamespace, "each container has its own user ids; its root is not ours", containerKinds},
+	{Seccomp, "containers have Docker's filter of system calls", containerKinds},
 }
 
 // Label returns the name of the label that a worker has, with the value yes, while p is on.

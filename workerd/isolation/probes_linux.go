@@ -3,8 +3,12 @@ package isolation
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -20,6 +24,19 @@ var probes = map[string]func(ctx context.Context, scratch string) error{
 		}
 		return probeView(ctx, supervise.View{Mounts: []supervise.Mount{{Source: "/etc/passwd", Target: "/etc/passwd", ReadOnly: true}}})
 	},
+	UserNamespace: probeUserNamespace,
+	Seccomp:       func(context.Context, string) error { return runc.ProbeSeccomp() },
+}
+
+func probeUserNamespace(_ context.Context, scratch string) error {
+	if os.Geteuid() != 0 {
+		return errors.New("it needs root")
+	}
+	ids := UIDRange{userns.FirstID, userns.LastID}
+	if err := ids.checkUnused("/etc"); err != nil {
+		return fmt.Errorf("containers use the ids %s, but %w", &ids, err)
+	}
+	return overlay.ProbeRemap(scratch)
 }
 
 // probeView has a real supervisor make the view.

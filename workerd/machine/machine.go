@@ -86,6 +86,9 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 		}
 		r.Protections = append(r.Protections, part)
 	}
+	if _, err := exec.LookPath("runsc"); err == nil {
+		r.Protections = append(r.Protections, Part{Name: "gvisor", Says: "installed; --runtime runsc uses it instead of userns and seccomp"})
+	}
 	return r, nil
 }
 

@@ -14,12 +14,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
-	"github.com/google/go-containerregistry/pkg/name"
 	"github.com/google/go-containerregistry/pkg/registry"
-	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,9 +25,11 @@ import (
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/command"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -38,6 +38,7 @@ import (
 // The same script gives the same results under Docker and in each kind of job, except for the
 // listed differences.
 func TestCompareWithDocker(t *testing.T) {
+	enginetest.NeedUserNamespaces(t)
 	b := newFixture(t, obuilder.Limits{})
 	docker := dockertest.StartDocker(t, dockertest.Docker20, registry.New(registry.Logger(log.New(io.Discard, "", 0))), "")
 	image := docker.Registry + "/probe"
@@ -63,18 +64,24 @@ func TestCompareWithDocker(t *testing.T) {
 
 	executors := b.openExecutors()
 	steps := fmt.Sprintf(`((from %s) (shell /bin/sh -c) (workdir /workspace) (copy (src .) (dst /workspace/)) (run (shell "exec busybox sh probe.sh")))`, image)
+	imageSpec := &pb.JobSpec{Git: source, Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: image, Command: &pb.CommandJob{Argv: argv}}}}
+	stepSpec := &pb.JobSpec{Git: source, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: steps}}}
+	var running sync.WaitGroup
 	for place, spec := range map[string]*pb.JobSpec{
-		imageJob:     {Git: source, Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: image, Command: &pb.CommandJob{Argv: argv}}}},
-		obuilderStep: {Git: source, Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: steps}}},
-		hostJob:      {Git: source, Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}},
+		imageJob: imageSpec, isolatedImageJob: imageSpec, obuilderStep: stepSpec, isolatedStep: stepSpec,
+		hostJob: {Git: source, Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}},
 	} {
-		var out bytes.Buffer
-		o, err := executors[place].Run(t.Context(), executor.Task{Lease: 1, Job: "7", Attempt: 1, Pool: "p", Spec: spec}, &out)
-		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-			t.Fatalf("%s: %v, %v\n%s", place, o, err, &out)
-		}
-		compareResults(t, place, parseResults(out.String()), want)
+		running.Go(func() {
+			var out bytes.Buffer
+			o, err := executors[place].Run(t.Context(), executor.Task{Lease: 1, Job: "7", Attempt: 1, Pool: "p", Spec: spec}, &out)
+			if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+				t.Errorf("%s: %v, %v\n%s", place, o, err, &out)
+				return
+			}
+			compareResults(t, place, parseResults(out.String()), want)
+		})
 	}
+	running.Wait()
 }
 
 func compareResults(t *testing.T, place string, got, docker map[string]string) {
@@ -85,7 +92,7 @@ func compareResults(t *testing.T, place string, got, docker map[string]string) {
 			if _, ok := docker[probe]; !ok {
 				t.Errorf("the list of differences names %s, which is no probe", probe)
 			}
-			if slices.Contains(d.places, place) {
+			if slices.Contains(d.places, place) || slices.Contains(d.places, strings.TrimPrefix(place, isolated)) {
 				intended[probe] = d
 			}
 		}
@@ -123,13 +130,20 @@ func (b *fixture) openExecutors() map[string]executor.Executor {
 	t.Cleanup(runner.Close)
 	source, err := git.New(t.Context(), git.Config{Dir: filepath.Join(b.dir, "git"), Runner: runner, JobUser: user})
 	check(t, err)
-	images, err := sandbox.New(sandbox.Config{WorkDir: filepath.Join(work, "sandbox"), Engine: b.engine, Source: source, JobUser: user})
+	protected, err := linux.Open(t.Context(), linux.Config{Dir: filepath.Join(b.dir, "isolated"), FastSync: true,
+		Protections: runc.Protections{UserNamespace: true, Seccomp: true}})
 	check(t, err)
-	specs, err := job.New(job.Config{WorkDir: filepath.Join(work, "obuilder"), Builder: b.engine, Source: source, JobUser: user})
+	t.Cleanup(func() { check(t, protected.Close()) })
+	executors := map[string]executor.Executor{}
+	for prefix, engine := range map[string]*linux.Engine{"": b.engine, isolated: protected} {
+		executors[prefix+imageJob], err = sandbox.New(sandbox.Config{WorkDir: filepath.Join(work, prefix+"sandbox"), Engine: engine, Source: source, JobUser: user})
+		check(t, err)
+		executors[prefix+obuilderStep], err = job.New(job.Config{WorkDir: filepath.Join(work, prefix+"obuilder"), Builder: engine, Source: source, JobUser: user})
+		check(t, err)
+	}
+	executors[hostJob], err = command.New(command.Config{WorkDir: filepath.Join(work, "host"), Runner: runner, Source: source, JobUser: user})
 	check(t, err)
-	host, err := command.New(command.Config{WorkDir: filepath.Join(work, "host"), Runner: runner, Source: source, JobUser: user})
-	check(t, err)
-	return map[string]executor.Executor{imageJob: images, obuilderStep: specs, hostJob: host}
+	return executors
 }
 
 // publishProbeImage pushes busybox with this machine's git and setcap, a second user, and a
@@ -150,23 +164,9 @@ func publishProbeImage(t *testing.T, image string) {
 		fetchtest.File("etc/passwd", "root:x:0:0::/root:/bin/sh\nada:x:1000:1000::/tmp:/bin/sh\n", 0o644),
 		fetchtest.File("etc/group", "root:x:0:\nada:x:1000:\n", 0o644),
 	}
-	var libraries []string
-	for program, pkg := range map[string]string{"git": "git", "setcap": "libcap2-bin"} {
-		file := testenv.Need(t, program, pkg)
-		files = append(files, fetchtest.File("bin/"+program, read(file), 0o755))
-		libraries = append(libraries, regexp.MustCompile(`/\S+`).FindAllString(output(t, "ldd", file), -1)...)
-	}
-	slices.Sort(libraries)
-	for _, file := range slices.Compact(libraries) {
-		files = append(files, fetchtest.File(file[1:], read(file), 0o755))
-	}
-	layers, err := fetchtest.Image(t, nil, files).Layers()
-	check(t, err)
-	img, err := mutate.AppendLayers(enginetest.Busybox(t), layers...)
-	check(t, err)
-	ref, err := name.ParseReference(image, name.Insecure)
-	check(t, err)
-	check(t, remote.Write(ref, img))
+	git, setcap := testenv.Need(t, "git", "git"), testenv.Need(t, "setcap", "libcap2-bin")
+	files = append(files, fetchtest.Link(tar.TypeSymlink, "bin/git", git), fetchtest.Link(tar.TypeSymlink, "bin/setcap", setcap))
+	enginetest.PushBusyboxWith(t, image, append(files, enginetest.HostPrograms(t, git, setcap)...))
 }
 
 func output(t *testing.T, program string, args ...string) string {

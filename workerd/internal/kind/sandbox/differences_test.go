@@ -14,6 +14,11 @@ const (
 	imageJob     = "`--image`"
 	obuilderStep = "OBuilder"
 	hostJob      = "host"
+
+	// With --isolate, a place has its own differences and those that it has without.
+	isolated         = "isolated "
+	isolatedImageJob = isolated + imageJob
+	isolatedStep     = isolated + obuilderStep
 )
 
 // difference is an intended difference from `docker run --init --network none`.
@@ -37,6 +42,8 @@ var differences = []difference{
 		reason: "`/etc/hostname` and `/etc/mtab` are the image's, because a step's files become its result."},
 	{probes: "hostname-variable", places: []string{obuilderStep, hostJob},
 		reason: "`HOSTNAME` is only set for `--image` jobs."},
+	{probes: "make-device high-owner", places: []string{isolatedImageJob, isolatedStep, hostJob},
+		reason: "Only the machine's root can make device files, or give files to ids above 65535."},
 	{probes: "user capabilities change-owner change-user install add-host serve-port-80 user-binds-port-81 set-file-capability", places: []string{hostJob},
 		reason: "A host job runs as `--job-user`, never as root."},
 	{probes: "gain-privileges", places: []string{hostJob},

@@ -64,6 +64,8 @@ probe git-describe 'cd $checkout; git describe --tags --dirty'
 # Users and rights
 probe user 'id -u'
 probe change-owner 'touch a; chown 1000:1000 a; stat -c %u a'
+probe high-owner 'touch a; chown 100000 a'
+probe make-device 'mknod null c 1 3'
 probe install 'f=$(mktemp /usr/bin/probe.XXXXXX); rm $f'
 probe rename-image-directory 'mv /opt/weir-probe/old /opt/weir-probe/new'
 probe change-user '[ $(id -u) = 0 ]; su ada -c "id -u"'
