@@ -256,6 +256,9 @@ func TestLostQuorum(t *testing.T) {
 			n.Crash()
 		}
 	}
+	c.Wait("the last node to step down, if it was elected between the crashes", func() bool {
+		return last.Server.Store().Node().Status().State != "leader"
+	})
 	conn := c.Client(cap, last).RetryFor(client.DefaultRetryFor)
 	admin := c.Client(c.Admin, last).RetryFor(client.DefaultRetryFor)
 	for name, call := range map[string]func(context.Context) error{

@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 // All nodes move to new addresses. A worker, a Go client and later commands keep working with capabilities
@@ -100,6 +101,9 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 		t.Errorf("the log is %q", log)
 	}
 
+	w.waitUntil("the node to store the others' new addresses", func() bool {
+		return slices.Contains(raftnode.StoredAddresses(nodes[0].DataDir()), nodes[1].Address)
+	})
 	w.must(nodes[0].Process.Stop())
 	var a answer
 	w.waitUntil("reset to find the leader", func() bool {
