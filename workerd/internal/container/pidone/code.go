@@ -1,15 +1,8 @@
-//go:build amd64 || arm64
+//go:build amd64 || arm64 || ppc64le || riscv64 || s390x
 
 package pidone
-
-import (
-	"debug/elf"
-	"runtime"
-)
 
 // findCode returns the instructions of run, in this program's own text.
 func findCode() *[codeSize]byte
 
-func init() {
-	machine, code = map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64}[runtime.GOARCH], findCode()
-}
+func init() { code = findCode() }

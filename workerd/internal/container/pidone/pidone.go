@@ -10,30 +10,24 @@
 package pidone
 
 import (
-	"bytes"
-	"debug/elf"
-	"encoding/binary"
 	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/tinyelf"
 )
 
-// Addresses in the program. The headers come first, then the code, then a list of pointers that
-// ends with 0, and then the paths that they point to.
+// Addresses in the program. The code comes first, then a list of pointers that ends with 0, and
+// then the paths that they point to.
 const (
-	baseAddress  = 0x400000
-	codeAddress  = baseAddress + 128
 	codeSize     = 896 // at most
-	pathsAddress = codeAddress + codeSize
+	pathsAddress = tinyelf.CodeAddress + codeSize
 )
 
 // Linger is the signal after which the program only reaps, and no longer exits with the command.
 // Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.
 const Linger = 16
 
-// machine and code are set if there is code for this architecture.
-var (
-	machine elf.Machine
-	code    *[codeSize]byte
-)
+// code is set if there is code for this architecture.
+var code *[codeSize]byte
 
 // Available reports whether Program works on this architecture.
 func Available() bool { return code != nil }
@@ -46,15 +40,7 @@ func Program(paths []string) []byte {
 		pointers[i] = uint64(pathsAddress + 8*len(pointers) + len(names))
 		names = append(append(names, path...), 0)
 	}
-	size := uint64(pathsAddress - baseAddress + 8*len(pointers) + len(names))
-	header := elf.Header64{Type: uint16(elf.ET_EXEC), Machine: uint16(machine), Version: 1, Entry: codeAddress, Phoff: 64, Ehsize: 64, Phentsize: 56, Phnum: 1}
-	copy(header.Ident[:], elf.ELFMAG+"\x02\x01\x01") // 64 bits, little-endian, version 1
-	segment := elf.Prog64{Type: uint32(elf.PT_LOAD), Flags: uint32(elf.PF_R | elf.PF_X), Vaddr: baseAddress, Filesz: size, Memsz: size, Align: 0x10000}
-	var b bytes.Buffer
-	for _, part := range []any{header, segment, uint64(0), code[:], pointers, names} {
-		_ = binary.Write(&b, binary.LittleEndian, part) // writes to a buffer never fail
-	}
-	return b.Bytes()
+	return tinyelf.Executable(code[:], pointers, names)
 }
 
 // ReadFailure interprets what the program wrote to its file descriptor 3: one byte with the error

@@ -28,7 +28,7 @@ TEXT ·findCode(SB), NOSPLIT, $0-8
 	MOVQ AX, ret+0(FP)
 	RET
 
-// run is the whole program. It must not refer to other symbols. run_arm64.s does the same.
+// run is the whole program. It must not refer to other symbols. The other files do the same.
 TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVQ SP, BX            // points to argc, whose place then serves as the only variable
 	MOVQ (BX), AX
