@@ -74,6 +74,8 @@ func ProfileByName(name string) (Profile, error) {
 const (
 	Bolt = storage.Bolt
 	WAL  = storage.WAL
+
+	DefaultLogStore = storage.DefaultLogStore // Bolt, but WAL on riscv64
 )
 
 // MaxCommand is the largest command that can be proposed, in bytes.
@@ -89,7 +91,7 @@ type Config struct {
 	Join            []string // host:port of nodes to ask for a cluster; may contain this node's own
 
 	Profile  Profile
-	LogStore string // Bolt (default) or WAL
+	LogStore string // Bolt or WAL; empty: DefaultLogStore
 
 	Raft    net.Listener                      // connections of the raft/1 protocol: Mux.Raft
 	DialTLS func(protocol string) *tls.Config // presents this node's certificate and demands a node's
@@ -175,7 +177,7 @@ func (c *Config) setDefaults() {
 	if c.Profile.Heartbeat == 0 {
 		c.Profile = Default
 	}
-	c.LogStore = cmp.Or(c.LogStore, Bolt)
+	c.LogStore = cmp.Or(c.LogStore, DefaultLogStore)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, SnapshotEntries)
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, 128<<20)
 	c.SnapshotRate = cmp.Or(c.SnapshotRate, 32<<20)

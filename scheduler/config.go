@@ -79,7 +79,7 @@ func Default() Config {
 		HTTPListen: "127.0.0.1:7001",
 		Gossip:     true,
 		Profile:    raftnode.Default.Name,
-		LogStore:   raftnode.Bolt,
+		LogStore:   raftnode.DefaultLogStore,
 		LogBudget:  20 << 30,
 		LogLevel:   "info",
 

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
 // floorKey is the key of minLastIndex in the stable store.
@@ -27,7 +25,7 @@ type minLastIndex struct {
 
 func readFloor(stable stableStore, path string) (uint64, error) {
 	index, err := stable.GetUint64(floorKey)
-	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if err != nil && !errors.Is(err, errKeyNotFound) {
 		return 0, ExplainStore("read", path, err)
 	}
 	return index, nil
@@ -46,7 +44,7 @@ func checkFloor(path string, last, snapshot, floor uint64) error {
 // in one term.
 func checkTerm(stable stableStore, path string) error {
 	term, err := stable.GetUint64(termKey)
-	if err == nil && term == 0 || errors.Is(err, raftboltdb.ErrKeyNotFound) {
+	if err == nil && term == 0 || errors.Is(err, errKeyNotFound) {
 		err = errors.New("it has no term, but the log has entries")
 	}
 	if err != nil {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
 	"github.com/hashicorp/raft-wal/metadb"
 	"go.etcd.io/bbolt"
@@ -32,11 +31,6 @@ const retainedSnapshots = 2
 // walSegment is the size of a segment of the wal log store.
 const walSegment = 64 << 20
 
-// boltLog is a bolt file as a log store.
-type boltLog struct{ *raftboltdb.BoltStore }
-
-func (boltLog) IsMonotonic() bool { return false }
-
 func (c *Config) openLog() (logStore, error) {
 	var store logStore
 	switch c.LogStore {
@@ -47,11 +41,11 @@ func (c *Config) openLog() (logStore, error) {
 		}
 		store = w
 	default:
-		b, err := openBolt(filepath.Join(c.DataDir, boltLogFile))
+		b, err := openBoltLog(filepath.Join(c.DataDir, boltLogFile))
 		if err != nil {
 			return nil, err
 		}
-		store = boltLog{b}
+		store = b
 	}
 	return &faultyLog{checkedLog{store}, c.Faults}, nil
 }
@@ -95,38 +89,40 @@ func (c *Config) openWAL(dir string) (w *wal.WAL, err error) {
 }
 
 func (c *Config) openStable() (stableStore, error) {
-	b, err := openBolt(filepath.Join(c.DataDir, stableFile))
+	b, err := openBoltStable(filepath.Join(c.DataDir, stableFile))
 	if err != nil {
 		return nil, err
 	}
 	return &faultyStable{b, c.Faults}, nil
 }
 
-// openBolt opens a bolt file. The list of free pages is found by a scan instead of being
-// written with every commit.
-func openBolt(path string) (store *raftboltdb.BoltStore, err error) {
+// boltOptions make bolt find the list of free pages by a scan, instead of writing it with every commit.
+func boltOptions() *bbolt.Options {
+	return &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType}
+}
+
+// openBolt checks a bolt file, and then opens it with the given function.
+func openBolt[S any](path string, open func(string) (S, error)) (store S, err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(path, &err)
 	if err := checkBolt(path); err != nil {
-		return nil, err
+		return store, err
 	}
-	store, err = raftboltdb.New(raftboltdb.Options{
-		Path:                    path,
-		BoltOptions:             &bbolt.Options{Timeout: time.Second, NoFreelistSync: true, FreelistType: bbolt.FreelistMapType},
-		MsgpackUseNewTimeFormat: true,
-	})
-	if err != nil {
-		return nil, ExplainStore("open store", path, err)
+	if store, err = open(path); err != nil {
+		return store, ExplainStore("open store", path, err)
 	}
 	return store, nil
 }
 
 // checkBolt finds truncated files and damaged pages before the file is used. Reading beyond the
 // end of a truncated file would kill the process, and bolt scans damaged pages in a goroutine
-// whose panic nobody can recover.
+// whose panic nobody can recover. A file from a processor with the other byte order is converted first.
 func checkBolt(path string) (err error) {
 	defer faultsAsPanics()()
 	defer recoverCorruption(path, &err)
+	if err := convertByteOrder(path); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return ExplainStore("open store", path, err)
+	}
 	info, err := os.Stat(path)
 	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
 		return nil
