@@ -14,10 +14,10 @@ TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null 
 LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench selftest vm-test test-processors test-windows-deps test-windows api-check clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## bin/weir, the whole product
 	@$(GO) build -ldflags '$(LDFLAGS)' -o bin/weir ./cli/weir
@@ -108,6 +108,16 @@ selftest: ## let weir build weir, on Debian, and install it from a git URL; some
 
 vm-test: ## containers and limits on Debian's kernel, with cgroups of version 2; some ten minutes
 	@.ci/vm/run
+
+PROCESSORS ?= arm64 ppc64le riscv64 s390x
+test-processors: ## as root: a node, a worker and builds on other PROCESSORS, under QEMU
+	@.ci/processors $(PROCESSORS)
+
+test-windows-deps: ## INSTALLS Wine and a cross compiler, and builds a git for Windows
+	@.ci/windows/deps
+
+test-windows: ## as root: the worker's tests and a real build on Windows, under Wine
+	@.ci/windows/run
 
 clean: ## remove what was built
 	rm -rf bin

@@ -51,7 +51,7 @@ func run(m *testing.M) int {
 	if err == nil {
 		binary = filepath.Join(dir, "weir")
 		build := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "github.com/weirbuild/weir/cli/weir")
-		build.Stderr = os.Stderr
+		build.Env, build.Stderr = append(os.Environ(), "GOARCH="+*emulatedArch), os.Stderr
 		err = build.Run()
 	}
 	if err == nil {

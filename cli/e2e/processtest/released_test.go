@@ -35,6 +35,9 @@ func TestReleasedData(t *testing.T) {
 		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
 		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)
 		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
+			if store == "bolt" && *emulatedArch == "riscv64" {
+				continue // it has no such log store
+			}
 			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), store, address, filepath.Join(dir, store)) })
 		}
 	}
