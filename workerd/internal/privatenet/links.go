@@ -81,7 +81,8 @@ func linkNamespaces(job, router *os.File) error {
 		if err != nil {
 			return err
 		}
-		return addDefaultRoute(link, routerAddress.Addr())
+		// The router's refusal takes TCP a second to notice, and cloud libraries ask such an address at every start.
+		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: toIPNet(linkLocal), Type: unix.RTN_PROHIBIT}), addDefaultRoute(link, routerAddress.Addr()))
 	})
 }
 

@@ -12,6 +12,7 @@ import (
 type Policy struct {
 	Denied       []netip.Prefix // further ranges that jobs cannot reach
 	ReplacesHost bool           // jobs that ask for the host's network get a private one
+	Unavailable  error          // the result of Probe
 }
 
 // IsPrivate reports whether a job that asks for the named network gets a private one.

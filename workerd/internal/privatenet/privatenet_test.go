@@ -87,7 +87,6 @@ func waitUntil(t *testing.T, what string, holds func() bool) {
 }
 
 func TestNetworkReachesOnlyTheOutside(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, w *world.World) {
 		w.Serve("unix", "@weir-test", func(net.Conn) {})
 		n := openNetwork(t, privatenet.Policy{})
@@ -113,7 +112,6 @@ func TestNetworkReachesOnlyTheOutside(t *testing.T) {
 }
 
 func TestNetworksHaveTheirOwnPorts(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, w *world.World) {
 		a, b := openNetwork(t, privatenet.Policy{}), openNetwork(t, privatenet.Policy{})
 		serve := func() error {
@@ -130,7 +128,6 @@ func TestNetworksHaveTheirOwnPorts(t *testing.T) {
 }
 
 func TestRefusedRangesFollowTheWorker(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, w *world.World) {
 		n := openNetwork(t, privatenet.Policy{Denied: []netip.Prefix{netip.MustParsePrefix("10.0.2.96/28")}})
 		if reaches(n, world.Outside2) || !reaches(n, world.Outside) {
@@ -154,7 +151,6 @@ func TestRefusedRangesFollowTheWorker(t *testing.T) {
 
 // The refusals are not in the job's namespace, so they hold for a job that ignores its own routes.
 func TestRawPacketsObeyTheRouter(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, w *world.World) {
 		n := openNetwork(t, privatenet.Policy{})
 		worker, err := net.ListenPacket("udp4", ":7000")
@@ -221,7 +217,6 @@ func sendFrames(addresses ...string) error {
 }
 
 func TestNamesAreResolvedAsOnTheWorker(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		n := openNetwork(t, privatenet.Policy{})
 		if want := "nameserver 169.254.77.1\nnameserver 169.254.77.2\nsearch example.test\n"; n.Resolver() != want {
@@ -242,7 +237,6 @@ func TestNamesAreResolvedAsOnTheWorker(t *testing.T) {
 
 // The outside's MTU is much smaller than the job's.
 func TestLargeTransfer(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, w *world.World) {
 		const size = 16 << 20
 		w.InOutside(func() { w.Serve("tcp4", ":7001", func(c net.Conn) { _, _ = io.CopyN(c, c, size) }) })
@@ -274,7 +268,6 @@ func findHelper(parent int) int {
 }
 
 func TestHelperEndsQuietlyOnlyWithItsNetwork(t *testing.T) {
-	t.Parallel()
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		shared := t.TempDir() // slirp4netns would unmount what is below it
 		below := filepath.Join(shared, "below")
@@ -308,7 +301,6 @@ func TestHelperEndsWithKilledWorker(t *testing.T) {
 		_, _ = io.ReadAll(os.Stdin)
 		return
 	}
-	t.Parallel()
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		worker := exec.Command("/proc/self/exe", "-test.run=^"+t.Name()+"$")
 		worker.Env = append(os.Environ(), "WEIR_TEST_VICTIM=1")

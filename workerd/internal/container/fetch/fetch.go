@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -66,6 +68,26 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if err != nil {
 		return obuilder.Image{}, err
 	}
+	described, err := describeImage(img, ref)
+	if err != nil {
+		return obuilder.Image{}, err
+	}
+	if err := unpackImage(ctx, img, dir); err != nil {
+		return obuilder.Image{}, explainFetchError(ctx, ref, l, err)
+	}
+	return described, nil
+}
+
+// Describe implements obuilder.Fetcher.
+func (f *Fetcher) Describe(ctx context.Context, ref string, l *logins.Set, out io.Writer) (obuilder.Image, error) {
+	img, err := f.openImage(ctx, ref, l, out)
+	if err != nil {
+		return obuilder.Image{}, err
+	}
+	return describeImage(img, ref)
+}
+
+func describeImage(img v1.Image, ref string) (obuilder.Image, error) {
 	digest, err := img.Digest()
 	if err != nil {
 		return obuilder.Image{}, fmt.Errorf("fetch image %s: %w", ref, err)
@@ -77,10 +99,11 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if config.OS != "" && config.OS != "linux" {
 		return obuilder.Image{}, obuilder.Failed("image %s is for %s, and this worker runs linux/%s", ref, config.Platform(), runtime.GOARCH)
 	}
-	if err := unpackImage(ctx, img, dir); err != nil {
-		return obuilder.Image{}, explainFetchError(ctx, ref, l, err)
-	}
-	return obuilder.Image{Digest: digest.String(), Env: config.Config.Env, Architecture: config.Architecture}, nil
+	c := config.Config
+	return obuilder.Image{Digest: digest.String(), Env: c.Env, Architecture: config.Architecture, Entry: &obuilder.Entry{
+		Entrypoint: c.Entrypoint, Cmd: c.Cmd, User: c.User, Dir: c.WorkingDir,
+		Ports: slices.Sorted(maps.Keys(c.ExposedPorts)), Volumes: slices.Sorted(maps.Keys(c.Volumes)),
+	}}, nil
 }
 
 // Resolve implements obuilder.Fetcher.

@@ -119,7 +119,7 @@ func TestStepOptionsAndFailure(t *testing.T) {
 	for network, hinted := range map[string]bool{"": true, "(network host)": false} {
 		var log strings.Builder
 		_, err := b.Build(t.Context(), b.request(`(run `+network+` (shell false))`), &log)
-		if err == nil || strings.Contains(log.String(), "add (network host)") != hinted {
+		if err == nil || strings.Contains(log.String(), "add (network private)") != hinted {
 			t.Errorf("%v; log:\n%s", err, &log)
 		}
 	}

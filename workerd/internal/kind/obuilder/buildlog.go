@@ -47,7 +47,7 @@ func (l *buildLog) reportKilledProcess(exit Exit) error {
 
 // suggestNetwork explains how to give a network to a command that has failed without one.
 func (l *buildLog) suggestNetwork(c Command, exit Exit, how string) error {
-	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" {
+	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" || c.Join != nil {
 		return nil
 	}
 	return l.writeNote("[the command ran without a network; if it needs one, %s]", how)

@@ -26,6 +26,10 @@ type CommandRequest struct {
 	OnBaseImage func(image string) // see Request
 	// AddBinds returns more binds, given the container's root directory on the host and its variables. It may be nil.
 	AddBinds func(root string, env []string) ([]Bind, error)
+	// UseEntry may change the command, given the container's root directory and what the image says. It may be nil.
+	UseEntry func(root string, entry *Entry, c *Command) error
+	// Output gets the command's output, which then is not in the log. It may be nil.
+	Output io.Writer
 }
 
 // Run runs a command in a private copy of a base image and throws the copy away.
@@ -54,6 +58,18 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 	if err := addDockerFiles(draft.Dir()); err != nil {
 		return Exit{}, fmt.Errorf("prepare /etc of the container: %w", err)
 	}
+	if r.UseEntry != nil {
+		entry, err := b.findEntry(ctx, c, r.Image)
+		if err != nil {
+			return Exit{}, err
+		}
+		if err := r.UseEntry(draft.Dir(), entry, &r.Command); err != nil {
+			return Exit{}, err
+		}
+	}
+	if r.Output != nil {
+		b.out = &buildLog{to: r.Output, atStart: true}
+	}
 	if r.AddBinds != nil {
 		binds, err := r.AddBinds(draft.Dir(), r.Command.Env)
 		if err != nil {
@@ -70,7 +86,7 @@ func (e *Engine) Run(ctx context.Context, r CommandRequest, out io.Writer) (exit
 	if exit.Code != 0 {
 		exit.DiskFull = diskspace.Full(draft.Dir())
 	}
-	return exit, errors.Join(b.out.reportKilledProcess(exit), b.out.suggestNetwork(r.Command, exit, "submit the job with --network host"))
+	return exit, errors.Join(b.out.reportKilledProcess(exit), b.out.suggestNetwork(r.Command, exit, "submit the job with --network private"))
 }
 
 // addDockerFiles adds the files that images lack because Docker adds them to each container.

@@ -19,6 +19,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
 
 // Config holds the parts of an engine.
@@ -65,6 +66,8 @@ type Request struct {
 	Limits Limits
 	// ShmBytes is the size of /dev/shm; 0: the sandbox's default.
 	ShmBytes int64
+	// Networks makes the private networks of steps.
+	Networks privatenet.Policy
 	// Pull resolves the tags of base images again.
 	Pull bool
 	// OnBaseImage is called with each base image, as NAME@DIGEST. It may be nil.

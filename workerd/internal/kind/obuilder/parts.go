@@ -127,6 +127,8 @@ type Fetcher interface {
 	// to out. A *Failure means that the reference is wrong, or that access is denied with both
 	// the logins and the machine's own credentials.
 	Fetch(ctx context.Context, ref string, l *logins.Set, dir string, out io.Writer) (Image, error)
+	// Describe returns what Fetch would, without the image's files.
+	Describe(ctx context.Context, ref string, l *logins.Set, out io.Writer) (Image, error)
 	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
 	// REF@DIGEST.
 	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
@@ -142,4 +144,5 @@ type Image struct {
 	Env    []string // variables NAME=VALUE from its configuration
 	// Architecture is the image's architecture, by its Go name; "": unknown.
 	Architecture string `json:",omitempty"`
+	Entry        *Entry `json:",omitempty"` // nil: an earlier release has stored the image
 }

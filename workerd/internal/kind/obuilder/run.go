@@ -94,10 +94,10 @@ func (b *build) runInDraft(ctx context.Context, dir string, c Command, owner *sp
 	}
 	masked := mask.New(log, valuesOf(c.Secrets)...)
 	out := &buildLog{to: masked, atStart: true}
-	exit, err := b.sandbox.Run(ctx, dir, c, out)
+	exit, err := b.runInNetwork(ctx, dir, c, out)
 	if err == nil {
 		err = out.reportKilledProcess(exit)
-		_ = out.suggestNetwork(c, exit, "add (network host) to it") // the step's log keeps its own errors
+		_ = out.suggestNetwork(c, exit, "add (network private) to it") // the step's log keeps its own errors
 	}
 	if f, ok := errors.AsType[*Failure](err); ok && f.NotStarted && f.ExitCode == 127 {
 		f.Text += ": check (shell ...)"

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -25,6 +26,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/internal/trash"
@@ -53,6 +55,9 @@ type Config struct {
 	Grace   time.Duration   // between SIGTERM and SIGKILL
 	Trash   *trash.Bin      // nil: results wait for the deletion of checkouts
 	Log     hclog.Logger
+
+	Networks       privatenet.Policy
+	ServiceTimeout time.Duration // 0: DefaultServiceTimeout
 }
 
 // Executor runs sandbox jobs.
@@ -83,6 +88,13 @@ func New(c Config) (*Executor, error) {
 // HasCache implements executor.Cacher: jobs leave their repository in the clone cache.
 func (e *Executor) HasCache(clone string) bool {
 	return e.cfg.Source != nil && e.cfg.Source.HasClone(clone)
+}
+
+// MissingFeatures implements executor.Lacking.
+func (e *Executor) MissingFeatures() executor.Missing {
+	missing := executor.Missing{}
+	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.cfg.Networks.Unavailable)
+	return missing
 }
 
 // Healthcheck implements executor.Checked.
@@ -129,7 +141,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 	if err != nil {
 		return nil, err
 	}
-	network, err := parseNetwork(job.GetNetwork())
+	network, err := parseNetwork(t.Spec)
 	if err != nil {
 		return nil, err
 	}
@@ -137,11 +149,20 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 	if err != nil {
 		return nil, err
 	}
+	around, err := e.openSurroundings(ctx, t, network, own, out)
+	defer around.close()
+	if err != nil {
+		return nil, err
+	}
+	out = around.log
 	var bases []string
 	var caches *jobfiles.Caches
 	hasStarted := false
 	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{
 		AddBinds: func(root string, env []string) (binds []obuilder.Bind, err error) {
+			if err := around.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
+				return nil, err
+			}
 			caches, err = t.Files.OpenCaches(ctx, jobfiles.Place{Tree: tree, Home: findHome(env), Image: root, Workspace: Mount}, out)
 			hasStarted = err == nil
 			return bindCaches(caches), err
@@ -156,6 +177,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 			Env:      buildEnvironment(t),
 			Dir:      dir,
 			Network:  network,
+			Join:     around.join,
 			Binds:    []obuilder.Bind{{Source: a.Dir(), Target: Mount, Setuid: true}},
 			Secrets:  secretMounts(t),
 			Limits:   executor.Limits(t.Spec),
@@ -170,6 +192,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 		outcome.ExitCode = int32(failure.ExitCode)
 	} else if err == nil {
 		outcome = executor.OnDisk(outcomeOf(exit, bases), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir())))
+		if exit.Code != 0 {
+			outcome.Message += around.describeLostService(ctx)
+		}
 	}
 	if hasStarted {
 		t.CollectArtifacts(tree) // first, since they may be in a cache
@@ -231,23 +256,32 @@ func resolveWorkingDir(checkout, dir string) (string, error) {
 	return path.Join(Mount, dir), nil
 }
 
-// parseNetwork returns the engine's name for a network.
-func parseNetwork(name string) (string, error) {
-	switch name {
-	case "", "none":
+// parseNetwork returns the engine's name for a job's network.
+func parseNetwork(s *pb.JobSpec) (string, error) {
+	switch name := s.GetSandbox().GetNetwork(); {
+	case name == spec.PrivateNetwork, name == "" && len(s.GetServices()) > 0:
+		return spec.PrivateNetwork, nil
+	case len(s.GetServices()) > 0:
+		return "", obuilder.Failed("services need a private network, not %q", name)
+	case name == "", name == "none":
 		return "", nil
-	case spec.HostNetwork:
+	case name == spec.HostNetwork:
 		return name, nil
+	default:
+		return "", obuilder.Failed("this worker does not know the network %q: use none, private or host", name)
 	}
-	return "", obuilder.Failed("this worker does not know the network %q: use none or host", name)
+}
+
+func formatVariables(list []*pb.EnvVar) (env []string) {
+	for _, v := range list {
+		env = append(env, v.GetName()+"="+v.GetValue())
+	}
+	return env
 }
 
 // buildEnvironment returns the job's variables and those that describe the attempt.
 func buildEnvironment(t executor.Task) []string {
-	var env []string
-	for _, v := range t.Spec.GetSandbox().GetCommand().GetEnv() {
-		env = append(env, v.GetName()+"="+v.GetValue())
-	}
+	env := formatVariables(t.Spec.GetSandbox().GetCommand().GetEnv())
 	env = append(env, "WEIR_JOB_ID="+t.Job, "WEIR_ATTEMPT="+strconv.Itoa(t.Attempt), "WEIR_POOL="+t.Pool, "WEIR_CHECKOUT="+Mount)
 	if len(secretMounts(t)) > 0 {
 		env = append(env, "WEIR_SECRETS="+SecretMount)

@@ -152,7 +152,7 @@ func TestNetworkHint(t *testing.T) {
 	for network, hinted := range map[string]bool{"": true, "none": true, "host": false} {
 		j := shell("false")
 		j.Network = network
-		if _, said := b.run(j); strings.Contains(said, "--network host") != hinted {
+		if _, said := b.run(j); strings.Contains(said, "--network private") != hinted {
 			t.Errorf("network %q: %s", network, said)
 		}
 	}

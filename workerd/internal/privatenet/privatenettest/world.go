@@ -42,7 +42,7 @@ type World struct {
 const envInside = "WEIR_TEST_NETWORK"
 
 // Run reruns the current test in another process with its own network and mounts, so the test must
-// do nothing else.
+// do nothing else. Such tests run in parallel.
 func Run(t *testing.T, test func(t *testing.T, w *World)) {
 	t.Helper()
 	testenv.Slow(t, "makes namespaces")
@@ -53,6 +53,7 @@ func Run(t *testing.T, test func(t *testing.T, w *World)) {
 		test(t, newWorld(t))
 		return
 	}
+	t.Parallel()
 	again := exec.Command("/proc/self/exe", "-test.v", "-test.count=1", "-test.timeout=5m", "-test.run=^"+regexp.QuoteMeta(t.Name())+"$")
 	again.Env = append(os.Environ(), envInside+"="+t.Name())
 	again.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}

@@ -10,12 +10,14 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
 	"github.com/weirbuild/weir/workerd/internal/trash"
@@ -31,20 +33,22 @@ type Builder interface {
 
 // Config configures an Executor.
 type Config struct {
-	WorkDir string // for checkouts; belongs to this worker alone, and is emptied at the start
-	Builder Builder
-	Source  *git.Source     // nil: jobs with a repository fail
-	JobUser *supervise.User // user that checks out; nil: the worker's own
-	Trash   *trash.Bin      // deletes checkouts after the result; nil: before it
-	PassEnv []string        // names of the worker's variables that builds see
-	Log     hclog.Logger
+	WorkDir  string // for checkouts; belongs to this worker alone, and is emptied at the start
+	Builder  Builder
+	Source   *git.Source     // nil: jobs with a repository fail
+	JobUser  *supervise.User // user that checks out; nil: the worker's own
+	Trash    *trash.Bin      // deletes checkouts after the result; nil: before it
+	PassEnv  []string        // names of the worker's variables that builds see
+	Networks privatenet.Policy
+	Log      hclog.Logger
 }
 
 // Executor runs OBuilder jobs.
 type Executor struct {
-	area    *source.Area
-	builder Builder
-	passed  []string
+	area     *source.Area
+	builder  Builder
+	passed   []string
+	networks privatenet.Policy
 }
 
 var _ executor.Checked = (*Executor)(nil)
@@ -55,7 +59,7 @@ func New(c Config) (*Executor, error) {
 	if err != nil {
 		return nil, err
 	}
-	e := &Executor{area: area, builder: c.Builder}
+	e := &Executor{area: area, builder: c.Builder, networks: c.Networks}
 	for _, name := range c.PassEnv {
 		if value, ok := os.LookupEnv(name); ok {
 			e.passed = append(e.passed, name+"="+value)
@@ -67,6 +71,13 @@ func New(c Config) (*Executor, error) {
 // HasCache implements executor.Cacher: jobs leave the results of their steps. The last result is pruned
 // first, so if it exists, all do.
 func (e *Executor) HasCache(id string) bool { return e.builder.Has(id) }
+
+// MissingFeatures implements executor.Lacking.
+func (e *Executor) MissingFeatures() executor.Missing {
+	missing := executor.Missing{}
+	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.networks.Unavailable)
+	return missing
+}
 
 // Healthcheck implements executor.Checked.
 func (e *Executor) Healthcheck(ctx context.Context) error { return e.builder.Healthcheck(ctx) }
@@ -92,7 +103,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 	defer a.Close()
 	outcome, err := e.checkoutAndBuild(ctx, a, t, obuilder.Request{
 		Spec: s, Passed: e.passed, Secrets: t.Secrets, Logins: own, Scope: t.CacheScope, Limits: executor.Limits(t.Spec),
-		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(), Files: t.Files,
+		ShmBytes: t.Spec.GetShmBytes(), Pull: t.Spec.GetPull(), Files: t.Files, Networks: e.networks,
 	}, out)
 	if err != nil && ctx.Err() != nil {
 		return executor.Ended(ctx)

@@ -1,0 +1,94 @@
+//go:build linux
+
+package sandbox
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+)
+
+// applyEntry makes a command start as its image says, as Docker does. The command's own arguments
+// replace the image's command. tree is the container's root directory.
+func applyEntry(tree string, entry *obuilder.Entry, c *obuilder.Command) error {
+	if len(c.Argv) == 0 {
+		c.Argv = entry.Cmd
+	}
+	if c.Argv = slices.Concat(entry.Entrypoint, c.Argv); len(c.Argv) == 0 || c.Argv[0] == "" {
+		return obuilder.Failed("its image has no entry point or command: give one with --service-arg")
+	}
+	c.Dir = path.Join("/", entry.Dir)
+	root, err := inroot.Open(tree)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, dir := range entry.Volumes {
+		if err := root.MkdirAll(dir, inroot.Attributes{Mode: 0o755}); err != nil {
+			return obuilder.Failed("the volume %q of its image cannot be made: %v", dir, err)
+		}
+	}
+	var home string
+	if c.User, home, err = resolveUser(root, entry.User); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(c.Env, func(v string) bool { return strings.HasPrefix(v, "HOME=") }) {
+		c.Env = append(c.Env, "HOME="+home)
+	}
+	return nil
+}
+
+// resolveUser finds an image's USER[:GROUP] in its own files. Numbers need no entry there.
+func resolveUser(root *inroot.Root, text string) (_ spec.User, home string, err error) {
+	user, group, _ := strings.Cut(text, ":")
+	uid, gid := cmp.Or(user, "0"), "0"
+	if fields := findAccount(root, "/etc/passwd", uid); len(fields) > 5 {
+		uid, gid, home = fields[2], fields[3], fields[5]
+	}
+	if group != "" {
+		gid = group
+		if fields := findAccount(root, "/etc/group", group); fields != nil {
+			gid = fields[2]
+		}
+	}
+	u, badUser := strconv.ParseUint(uid, 10, 31)
+	g, badGroup := strconv.ParseUint(gid, 10, 31)
+	if badUser != nil || badGroup != nil {
+		return spec.User{}, "", obuilder.Failed("its image runs as %q, which is not in the image's /etc/passwd and /etc/group", text)
+	}
+	return spec.User{UID: uint32(u), GID: uint32(g)}, cmp.Or(home, "/"), nil
+}
+
+// findAccount returns the fields of the line with a name or number in /etc/passwd or /etc/group, or nil.
+func findAccount(root *inroot.Root, file, key string) []string {
+	text, _ := root.ReadHead(file, 1<<20) // an image need not have the file
+	for line := range strings.Lines(string(text)) {
+		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) > 2 && (fields[0] == key || fields[2] == key) {
+			return fields
+		}
+	}
+	return nil
+}
+
+// maxExposed limits the ports of an image that a job waits for.
+const maxExposed = 64
+
+// listExposedPorts returns the TCP ports that an image exposes.
+func listExposedPorts(entry *obuilder.Entry) (ports []uint32, err error) {
+	for _, text := range entry.Ports {
+		if port, err := strconv.ParseUint(strings.TrimSuffix(text, "/tcp"), 10, 16); err == nil && port > 0 {
+			ports = append(ports, uint32(port))
+		}
+	}
+	if len(ports) > maxExposed {
+		return nil, obuilder.Failed("its image exposes %d ports: name those to wait for with --service-port", len(ports))
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports), nil
+}

@@ -1,0 +1,239 @@
+//go:build linux
+
+package sandbox
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/sidelog"
+)
+
+// DefaultServiceTimeout is how long a job waits for the ports of its services.
+const DefaultServiceTimeout = 2 * time.Minute
+
+const (
+	portPollInterval = 50 * time.Millisecond
+	lostServiceWait  = 3 * time.Second
+	shownLines       = 50 // of the output of a service that fails
+)
+
+// surroundings are an attempt's private network and the services in it. Other attempts have only a log.
+type surroundings struct {
+	log      *sidelog.Log
+	network  *privatenet.Network
+	join     *obuilder.JoinedNetwork
+	services []*service
+
+	// life outlasts the attempt's context, since a job that is stopped may need its services to clean up.
+	life    context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+}
+
+// service is a running service.
+type service struct {
+	name    string
+	output  *sidelog.Tail
+	started chan struct{} // closed when its image is there
+	ports   []uint32      // once started
+	ended   chan struct{}
+	err     error // once ended: why
+}
+
+// openSurroundings makes the network that an attempt gets, and starts its services. The caller must
+// close them, even after an error.
+func (e *Executor) openSurroundings(ctx context.Context, t executor.Task, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
+	s = &surroundings{log: sidelog.New(out)}
+	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
+	if !e.cfg.Networks.IsPrivate(network) {
+		return s, nil
+	}
+	if network == spec.HostNetwork {
+		s.log.Note(privatenet.ReplacedNote)
+	}
+	if s.network, err = e.cfg.Networks.Open(ctx, s.log.Note); err != nil {
+		return s, err
+	}
+	var names []string
+	for _, wanted := range t.Spec.GetServices() {
+		names = append(names, wanted.GetName())
+	}
+	s.join = obuilder.JoinPrivate(s.network, names...)
+	for _, wanted := range t.Spec.GetServices() { // one after another, so that the messages about their images do not mix
+		if err := s.startService(ctx, e.cfg.Engine, wanted, t.Spec, own); err != nil {
+			return s, err
+		}
+	}
+	return s, nil
+}
+
+// close kills the services, whose files nobody keeps, and removes the network.
+func (s *surroundings) close() {
+	s.stop()
+	s.running.Wait()
+	if s.network != nil {
+		s.network.Close()
+	}
+	s.log.Flush()
+}
+
+// startService returns when the service's container is about to start.
+func (s *surroundings) startService(ctx context.Context, engine Engine, wanted *pb.Service, job *pb.JobSpec, own *logins.Set) error {
+	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), started: make(chan struct{}), ended: make(chan struct{})}
+	r := obuilder.CommandRequest{
+		Image: wanted.GetImage(), Logins: own, Pull: job.GetPull(), Passed: []string{"HOSTNAME=" + obuilder.Hostname}, Output: v.output,
+		Command: obuilder.Command{Argv: wanted.GetArgs(), Env: formatVariables(wanted.GetEnv()), Join: s.join,
+			Limits: executor.Limits(job), ShmBytes: job.GetShmBytes()},
+		UseEntry: func(root string, entry *obuilder.Entry, c *obuilder.Command) (err error) {
+			if v.ports = wanted.GetPorts(); len(v.ports) == 0 {
+				v.ports, err = listExposedPorts(entry)
+			}
+			if err = cmp.Or(err, s.checkPortsAreFree(v), applyEntry(root, entry, c)); err == nil {
+				close(v.started)
+			}
+			return err
+		},
+	}
+	s.log.Note(fmt.Sprintf("[starting service %s]", v.name))
+	s.running.Go(func() {
+		defer close(v.ended)
+		exit, err := engine.Run(s.life, r, s.log)
+		if v.err = v.explainEnd(exit, err); s.life.Err() == nil && err == nil {
+			s.log.Note(v.describe(v.err))
+		} else if s.life.Err() == nil {
+			s.log.Note(fmt.Sprintf("[%v]", v.err))
+		}
+	})
+	select {
+	case <-v.started:
+		s.services = append(s.services, v)
+		return nil
+	case <-v.ended:
+		return v.err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *surroundings) checkPortsAreFree(v *service) error {
+	for _, other := range s.services {
+		for _, port := range v.ports {
+			if slices.Contains(other.ports, port) {
+				return obuilder.Failed("service %s has port %d too, and they share one network: "+
+					"move one to another port with --service-env or --service-arg, and name it with --service-port", other.name, port)
+			}
+		}
+	}
+	return nil
+}
+
+// explainEnd says why a service has ended by itself. That is the job's fault unless the worker has failed.
+func (v *service) explainEnd(exit obuilder.Exit, err error) error {
+	if _, isFailure := errors.AsType[*obuilder.Failure](err); isFailure {
+		return obuilder.Failed("service %s cannot start: %s", v.name, err)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("run service %s: %w", v.name, err)
+	case exit.OutOfMemory > 0:
+		return obuilder.Failed("service %s exceeded its memory limit of %v and was killed", v.name, bytesize.Size(exit.OutOfMemory))
+	case exit.DiskFull != "":
+		return obuilder.Failed("service %s exited with code %d; %s", v.name, exit.Code, exit.DiskFull)
+	}
+	return obuilder.Failed("service %s exited with code %d", v.name, exit.Code)
+}
+
+// describe returns lines for the job's log: what has happened to the service, and its last output.
+func (v *service) describe(what any) string {
+	output := v.output.String()
+	if output == "" {
+		return fmt.Sprintf("[%v; it has printed nothing]", what)
+	}
+	return fmt.Sprintf("[%v; its last output follows]%s", what, strings.ReplaceAll("\n"+output, "\n", "\n"+v.name+" | "))
+}
+
+// findEnded returns why a service has ended, or nil if all run.
+func (s *surroundings) findEnded() error {
+	for _, v := range s.services {
+		select {
+		case <-v.ended:
+			return v.err
+		default:
+		}
+	}
+	return nil
+}
+
+// describeLostService returns an addition to the message of a job that has failed, if it has lost a service.
+// A job often notices that before the service's container has ended.
+func (s *surroundings) describeLostService(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, lostServiceWait)
+	defer cancel()
+	for _, v := range s.services {
+		if len(v.ports) > 0 && !s.network.IsListening(ctx, uint16(v.ports[0])) {
+			select {
+			case <-v.ended:
+			case <-ctx.Done():
+			}
+		}
+	}
+	if ended := s.findEnded(); ended != nil {
+		return "; before that, " + ended.Error()
+	}
+	return ""
+}
+
+// awaitServices waits until the ports of all services answer.
+func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
+	waiting, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for _, v := range s.services {
+		for _, port := range v.ports {
+			err := s.awaitPort(waiting, uint16(port))
+			if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+				late := fmt.Sprintf("service %s did not answer on port %d within %v", v.name, port, timeout)
+				s.log.Note(v.describe(late))
+				return obuilder.Failed("%s: if it uses other ports, name them with --service-port %s:PORT", late, v.name)
+			} else if err != nil {
+				return err
+			}
+		}
+		if len(v.ports) == 0 {
+			s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job does not wait for it: name one with --service-port]", v.name))
+		} else {
+			s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
+		}
+	}
+	return s.findEnded()
+}
+
+func (s *surroundings) awaitPort(ctx context.Context, port uint16) error {
+	tick := time.NewTicker(portPollInterval)
+	defer tick.Stop()
+	for !s.network.IsListening(ctx, port) {
+		if err := s.findEnded(); err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-tick.C:
+		}
+	}
+	return nil
+}
