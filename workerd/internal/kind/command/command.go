@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/internal/source"
 	"github.com/weirbuild/weir/workerd/internal/source/git"
@@ -42,6 +43,8 @@ type Config struct {
 	Paths Paths // "": HostPaths
 	// Isolation needs a runner with namespaces, and for its ids a JobUser.
 	Isolation Isolation
+	// Networks needs a runner with namespaces, unless it is unavailable.
+	Networks privatenet.Policy
 	// Secrets is where jobs find their secrets. Without it, jobs with secrets fail.
 	Secrets      *secretdir.Area
 	WhyNoSecrets error // why Secrets is nil
@@ -67,6 +70,7 @@ type Executor struct {
 	trash   *trash.Bin
 	log     hclog.Logger
 
+	networks  privatenet.Policy
 	isolation Isolation
 	uids      *uidPool // nil: all jobs run as user
 
@@ -95,7 +99,7 @@ func New(c Config) (*Executor, error) {
 		return nil, err
 	}
 	e := &Executor{work: work, runner: c.Runner, source: c.Source, user: c.JobUser, passed: passed, trash: c.Trash,
-		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, isolation: c.Isolation, uids: newUIDPool(c.Isolation.UIDs)}
+		grace: c.Grace, hide: append([]string{work}, c.Hide...), log: c.Log, networks: c.Networks, isolation: c.Isolation, uids: newUIDPool(c.Isolation.UIDs)}
 	uid := os.Geteuid()
 	if c.JobUser != nil {
 		uid = int(c.JobUser.UID)
@@ -220,7 +224,7 @@ func (a *attempt) run(ctx context.Context, out io.Writer) (*pb.Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
-	outcome, err := a.runInDir(ctx, dir, out)
+	outcome, err := a.runInNetwork(ctx, dir, out)
 	if err == nil || ctx.Err() != nil {
 		a.task.CollectArtifacts(tree) // first, since they may be in a cache
 	}

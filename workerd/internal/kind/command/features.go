@@ -3,7 +3,6 @@ package command
 import (
 	"cmp"
 	"errors"
-	"runtime"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -20,9 +19,7 @@ func (e *Executor) MissingFeatures() executor.Missing {
 	if e.canLinkForeignFiles {
 		missing.Add(jobkind.Artifacts|jobkind.Caches, errors.New("jobs could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1"))
 	}
-	if runtime.GOOS != "linux" {
-		missing.Add(jobkind.PrivateNetwork|jobkind.Services, errors.New("that needs the network namespaces of Linux"))
-	}
+	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.networks.Unavailable)
 	return missing
 }
 
