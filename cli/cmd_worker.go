@@ -69,6 +69,7 @@ func newWorker(e *env) *cobra.Command {
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
 		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials",
 		"Keeping jobs apart", isolation.FlagNames,
+		"Networks of jobs", engines.NetworkFlagNames,
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit",
 	}, ofEngines, []string{

@@ -69,6 +69,9 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 	for _, p := range r.Parts {
 		if p.OK {
 			fmt.Fprintf(w, "%-10s ok       %s\n", p.Name, ui.Clean(p.Says))
+			if p.Warning != "" {
+				fmt.Fprintf(w, "%-10s warning: %s\n", "", p.Warning)
+			}
 			continue
 		}
 		fmt.Fprintf(w, "%-10s missing  %s\n%-10s to fix:  %s\n", p.Name, ui.Clean(p.Says), "", p.Fix)

@@ -66,6 +66,9 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	log.Info("Dockerfile builds are enabled", "engine", what)
+	if docker.SharesHostNetwork(context.Background(), engine) {
+		log.Warn(docker.HostNetworkWarning)
+	}
 	work := filepath.Join(env.WorkDir, "docker")
 	e, err := docker.New(docker.Config{Secrets: x.openSecrets(work, log), WorkDir: work, Engine: engine, Source: x.source, JobUser: x.jobUser,
 		PassEnv: x.cfg.PassEnv, AllowPush: x.docker.allowPush, Grace: x.cfg.Grace, Trash: env.Trash, Log: log, Metrics: docker.NewMetrics(env.Registerer), CacheKey: x.cfg.CacheKey()})

@@ -34,6 +34,7 @@ type Engines struct {
 	limits cgroup.Limits // of a command or step
 	custom []string      // KIND=PATH
 
+	networks    networks
 	isolation   isolation.Config
 	protections isolation.Set // those that are on; set before any kind is opened
 
@@ -55,6 +56,7 @@ func New(f *pflag.FlagSet) *Engines {
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
 	x.isolation.AddFlags(f)
+	x.networks.addFlags(f)
 	for _, k := range Kinds {
 		own := pflag.NewFlagSet("", pflag.ContinueOnError)
 		own.SortFlags = false
@@ -122,7 +124,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 	if most := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > most {
 		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), most))
 	}
-	errs = append(errs, x.isolation.Check(cfg.Slots, cfg.Labels))
+	errs = append(errs, x.isolation.Check(cfg.Slots, cfg.Labels), x.networks.checkFlags())
 	if cfg.JobUser != "" {
 		_, err := supervise.LookupUser(cfg.JobUser)
 		errs = append(errs, err)
@@ -157,6 +159,9 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		env.Logger.Warn("jobs run without a PID namespace", "mode", x.runner.Mode, "why", x.runner.FallbackReason)
 	}
 	x.chooseProtections(ctx, env)
+	if err := x.probeNetworks(ctx); err != nil {
+		return nil, err
+	}
 	clones := filepath.Join(env.StateDir, "git")
 	x.source, err = git.New(ctx, git.Config{
 		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),

@@ -77,7 +77,8 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	}
 	secrets, whyNoSecrets := x.tryOpenSecrets(env.WorkDir)
 	x.commands, err = command.New(command.Config{
-		Paths: paths, Isolation: isolated,
+		Networks: x.networks.policy,
+		Paths:    paths, Isolation: isolated,
 		Secrets: secrets, WhyNoSecrets: whyNoSecrets,
 		WorkDir: env.WorkDir, Runner: x.runner, Source: x.source, JobUser: x.jobUser, PassEnv: x.cfg.PassEnv,
 		Grace: x.cfg.Grace, Limits: x.limits, Trash: env.Trash, Hide: []string{env.StateDir}, Log: env.Logger.Named("command"),

@@ -125,7 +125,7 @@ func (x *Engines) openOBuilder(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	e, err := job.New(job.Config{WorkDir: filepath.Join(env.WorkDir, "obuilder"), Builder: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
-		PassEnv: x.cfg.PassEnv, Trash: env.Trash, Log: x.obuilder.log})
+		PassEnv: x.cfg.PassEnv, Trash: env.Trash, Log: x.obuilder.log, Networks: x.networks.policy})
 	return Executors{"obuilder": e}, err
 }
 
@@ -135,7 +135,8 @@ func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
 		return nil, err
 	}
 	e, err := sandbox.New(sandbox.Config{WorkDir: filepath.Join(env.WorkDir, "sandbox"), Engine: x.obuilder.engine, Source: x.source, JobUser: x.jobUser,
-		PassEnv: x.cfg.PassEnv, Grace: x.cfg.Grace, Trash: env.Trash, Log: env.Logger.Named("sandbox")})
+		PassEnv: x.cfg.PassEnv, Grace: x.cfg.Grace, Trash: env.Trash, Log: env.Logger.Named("sandbox"),
+		Networks: x.networks.policy, ServiceTimeout: x.networks.serviceTimeout})
 	return Executors{"sandbox": e}, err
 }
 

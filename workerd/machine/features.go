@@ -1,18 +1,20 @@
 package machine
 
 import (
+	"context"
 	"errors"
 	"runtime"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
 // findMissingFeatures returns the features of jobs that a worker on this machine would not announce.
-func (k *checker) findMissingFeatures(parts []Part) executor.Missing {
+func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executor.Missing {
 	missing := executor.Missing{}
 	missing.Add(jobkind.ConcurrencyKey, watchdog.Check())
 	if k.runner != nil {
@@ -23,8 +25,9 @@ func (k *checker) findMissingFeatures(parts []Part) executor.Missing {
 		area.Close()
 	}
 	if runtime.GOOS != "linux" {
-		missing.Add(jobkind.Limits|jobkind.PrivateNetwork|jobkind.Services, errors.New("that needs Linux"))
+		missing.Add(jobkind.Limits, errors.New("that needs Linux"))
 	}
+	missing.Add(jobkind.PrivateNetwork|jobkind.Services, privatenet.Probe(ctx))
 	var forLimits []string
 	for _, p := range parts {
 		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {

@@ -29,10 +29,11 @@ type Config struct {
 
 // Part is a prerequisite of some job kinds.
 type Part struct {
-	Name string
-	OK   bool
-	Says string // what was found, or what is wrong
-	Fix  string // how to fix it; empty if it is fine
+	Name    string
+	OK      bool
+	Says    string // what was found, or what is wrong
+	Fix     string // how to fix it; empty if it is fine
+	Warning string // a risk of a part that works, and what to do about it
 }
 
 // Kind is a kind of job.
@@ -78,7 +79,7 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	for _, look := range k.listChecks() {
 		r.Parts = append(r.Parts, look(ctx))
 	}
-	r.Kinds, r.Missing = kindsOf(r.Parts), k.findMissingFeatures(r.Parts)
+	r.Kinds, r.Missing = kindsOf(r.Parts), k.findMissingFeatures(ctx, r.Parts)
 	for _, p := range isolation.Protections {
 		part := okPart(p.Name, "%s", p.Gives)
 		if err := p.Probe(ctx, k.scratch); err != nil {

@@ -48,10 +48,15 @@ func (k *checker) checkBuildKit(ctx context.Context) Part {
 	if k.runner == nil {
 		return Part{Name: "buildkit", Says: "not checked, as job processes do not work", Fix: "see processes"}
 	}
-	if _, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner}); err != nil {
+	b, err := docker.OpenBuildKit(ctx, docker.EngineConfig{BuildkitAddr: k.BuildkitAddr, Dir: filepath.Join(k.scratch, "steps"), Runner: k.runner})
+	if err != nil {
 		return Part{Name: "buildkit", Says: err.Error(), Fix: "install buildctl and buildkitd, 0.13 or later, and start buildkitd, or give its address with --buildkit-addr"}
 	}
-	return okPart("buildkit", "answers at %s", k.BuildkitAddr)
+	part := okPart("buildkit", "answers at %s", k.BuildkitAddr)
+	if docker.SharesHostNetwork(ctx, b) {
+		part.Warning = docker.HostNetworkWarning
+	}
+	return part
 }
 
 func (k *checker) checkDocker(ctx context.Context) Part {

@@ -57,6 +57,9 @@ func TestCheckWithAllParts(t *testing.T) {
 			t.Errorf("%s: %v are missing\n%+v", kind, missing, parts)
 		}
 	}
+	if p := parts["buildkit"]; !strings.Contains(p.Warning, "--oci-worker-net=bridge") {
+		t.Errorf("no warning about the network of steps: %+v", p)
+	}
 	if p := parts["git"]; !strings.HasPrefix(p.Says, "git version 2.") {
 		t.Errorf("%+v", p)
 	}

@@ -43,9 +43,9 @@ func TestSandboxJobs(t *testing.T) {
 	onHost := w.startWeir(ci, "submit", "--pool", "images", "--memory", "32MiB", "--", "sh", "-c", memoryHog)
 	w.checkRefused(onHost.wait(), 1, "exceeded its memory limit")
 	w.checkRefused(run("true", "--memory", "1KiB").wait(), 4, "is 1KiB of memory")
-	w.checkRefused(run("true", "--network", "bridge").wait(), 4, "use none or host")
+	w.checkRefused(run("true", "--network", "bridge").wait(), 4, "use none, private or host")
 	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--image", "busybox").wait(), 2, "needs a command")
-	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--network", "host", "--", "true").wait(), 2, "--network has no effect with a command")
+	w.checkRefused(w.startWeir(ci, "submit", "--pool", "images", "--network", "none", "--", "true").wait(), 2, "cannot run without a network")
 
 	// A line of a gigabyte does no harm: the log is truncated, and the job continues.
 	a = run("dd if=/dev/zero bs=1048576 count=1024; exit 4", "--log-limit", "1MiB").wait()

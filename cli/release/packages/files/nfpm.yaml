@@ -10,7 +10,7 @@ description: |-
   weir runs builds on a cluster of workers. This package contains the client, the
   scheduler node and the worker. It does not start them: edit the configuration in
   /etc/weir, then start weir-server or weir-worker with systemctl.
-recommends: [git]
+recommends: [git, slirp4netns]
 overrides:
   deb:
     depends: [passwd]

@@ -1,0 +1,29 @@
+//go:build linux
+
+package docker
+
+import (
+	"context"
+	"regexp"
+)
+
+// hostNetworkLabel matches the label of a BuildKit worker whose steps have no network of their own.
+var hostNetworkLabel = regexp.MustCompile(`(?m)^\s*org\.mobyproject\.buildkit\.worker\.network:\s+host\s*$`)
+
+// HostNetworkWarning says what is wrong if SharesHostNetwork, and what to do.
+const HostNetworkWarning = "Dockerfile steps get the network of buildkitd's host, where they reach its loopback and each other: " +
+	"start buildkitd with --oci-worker-net=bridge"
+
+// SharesHostNetwork reports whether an engine says that it runs steps in the network of its own machine.
+// Docker gives them a bridge.
+func SharesHostNetwork(ctx context.Context, e Engine) bool {
+	if limited, ok := e.(limitedEngine); ok {
+		e = limited.Engine
+	}
+	b, ok := e.(*BuildKit)
+	if !ok {
+		return false
+	}
+	workers, err := b.runBuildctl(ctx, "debug", "workers", "--verbose")
+	return err == nil && hostNetworkLabel.MatchString(workers)
+}
