@@ -26,7 +26,7 @@ func newRun(e *env) *cobra.Command {
 			"network, env, cache, artifact, download and timeout (see docs/files.md). An empty --image, --cache or " +
 			"--artifact switches off the file's value. Everything else is as in `weir submit`.",
 		Example: "  weir run -- make test\n" +
-			"  weir run --image golang:1.26 --network host --cache /go/pkg/mod \\\n" +
+			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := o.useWorkingTree(e, c.Flags()); err != nil {

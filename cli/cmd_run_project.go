@@ -30,7 +30,10 @@ type project struct {
 	env, caches, artifacts []string
 	download               string // relative to the top of the tree
 	timeout                time.Duration
+	services               [len(serviceFlags)][]string
 }
+
+var serviceFlags = [...]string{"service", "service-env", "service-port", "service-arg"}
 
 // newFlags returns the file's keys.
 func (p *project) newFlags() *pflag.FlagSet {
@@ -41,6 +44,9 @@ func (p *project) newFlags() *pflag.FlagSet {
 	f.StringArrayVar(&p.env, "env", nil, "")
 	f.StringArrayVar(&p.caches, "cache", nil, "")
 	f.StringArrayVar(&p.artifacts, "artifact", nil, "")
+	for i, name := range serviceFlags {
+		f.StringArrayVar(&p.services[i], name, nil, "")
+	}
 	f.StringVar(&p.download, "download", "", "")
 	f.DurationVar(&p.timeout, "timeout", 0, "")
 	return f
@@ -171,10 +177,18 @@ func (p *project) applyToCommand(f *pflag.FlagSet) error {
 		}
 	}
 	setDefault("image", p.image)
-	if image := f.Lookup("image"); image.Value.String() == "" {
-		image.Changed = false // the command runs on the host
-	} else {
+	image := f.Lookup("image")
+	isOnHost, hasOwnServices := image.Value.String() == "", f.Changed("service")
+	if isOnHost {
+		image.Changed = false
+	}
+	if p.network == "private" || !isOnHost && !hasOwnServices {
 		setDefault("network", p.network)
+	}
+	if !hasOwnServices && (!isOnHost || p.image == "") { // --image= leaves out the file's containers
+		for i, name := range serviceFlags {
+			setDefault(name, p.services[i]...)
+		}
 	}
 	setDefault("cache", p.caches...)
 	setDefault("artifact", p.artifacts...)

@@ -80,6 +80,9 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 	for text, says := range map[string]string{
 		"": isValid,
 		"\ufeffpool: p\r\nimage: i\r\nnetwork: host\r\ntimeout: 1d\r\ncache: [/go]\r\nenv: {A: 1}\r\ndownload: new/out/\r\n": isValid,
+		"image: i\nservice: [db=x]\nservice-env: ['db:A=1']":                                                                 isValid,
+		"image: i\nservice: [db=x]\nservice-port: ['pg:1']":                                                                  `no service "pg"`,
+		"service: [db=x]":       "--service has no effect with a command",
 		"connect: other.cap":    `unknown key "connect"`,
 		"http-proxy: http://x":  `unknown key "http-proxy"`,
 		"secret: id:/etc/hosts": `unknown key "secret"`,
