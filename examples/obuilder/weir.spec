@@ -5,7 +5,7 @@
          (workdir /src)
          (copy (src .) (dst ./))
          (run (cache (go-mod (target /root/go/pkg/mod)) (go-build (target /root/.cache/go-build)))
-              (network host)
+              (network private)
               (shell "HOME=/root go build -trimpath -buildvcs=false -o /weir ./cli/weir"))))
  (from golang:1.26)
  (copy (from (build dev)) (src /weir) (dst /usr/local/bin/weir))

@@ -54,12 +54,20 @@ func TestBuildsItself(t *testing.T) {
 		c.worker(name, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+images,
 			"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--allow-push", images, "--pass-env", "GOPROXY,GOSUMDB")
 	}
+	text, err := os.ReadFile(filepath.Join(source, "examples/obuilder/weir.spec"))
+	specFile := filepath.Join(c.dir, "weir.spec")
+	if err == nil { // this test's modules are on the worker's loopback interface
+		err = os.WriteFile(specFile, []byte(strings.ReplaceAll(string(text), "(network private)", "(network host)")), 0o644)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
 	const path = "\tpath\tgithub.com/weirbuild/weir/cli/weir\n"
 	for _, job := range []struct {
 		name, built, cached, replayed string
 		args                          []string
 	}{
-		{"obuilder", "\nweir dev (commit unknown, date unknown)\n---> saved as ", "\nweir dev (commit unknown, date unknown)\n---> using ", "", []string{"--obuilder", filepath.Join(source, "examples/obuilder/weir.spec")}},
+		{"obuilder", "\nweir dev (commit unknown, date unknown)\n---> saved as ", "\nweir dev (commit unknown, date unknown)\n---> using ", "", []string{"--obuilder", specFile}},
 		{"dockerfile", "\n" + path, "---> cached; its log:\n", path, []string{"--dockerfile", "examples/dockerfile/Dockerfile",
 			"--push", images + "/weir:test"}},
 	} {
