@@ -23,6 +23,9 @@ func showSpec(t *ui.Table, s *pb.JobSpec) {
 		if s.Git.NoHistory {
 			t.Row("history", "not needed")
 		}
+		if s.Git.CredentialsSecret != "" {
+			t.Row("credentials", "the job's own")
+		}
 	}
 	showFiles(t, s)
 	if hint := jobkind.CacheHint(s); hint != "" {

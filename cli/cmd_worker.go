@@ -67,7 +67,7 @@ func newWorker(e *env) *cobra.Command {
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
-		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials",
+		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for",
 		"Keeping jobs apart", isolation.FlagNames,
 		"Networks of jobs", engines.NetworkFlagNames,
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",

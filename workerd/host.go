@@ -101,7 +101,7 @@ func (h host) acceptGrant(g *pb.Grant) {
 func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) {
 	g := a.grant
 	task := executor.Task{
-		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool,
+		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool, Client: g.Client,
 		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
@@ -125,7 +125,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	if refused != nil {
 		exec = executor.Standard(executor.Refuse(refused), h.cfg.Name)
 	}
-	task.Secrets = secrets
+	task.SetSecrets(secrets)
 	return task, exec, err
 }
 

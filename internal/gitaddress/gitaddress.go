@@ -38,7 +38,7 @@ type Address struct {
 var (
 	errForm        = errors.New("the repository's address is not of the form SCHEME://HOST/PATH or USER@HOST:PATH; local paths and remote helpers are not allowed")
 	errOption      = errors.New("the repository's address has a user, host or path that begins with '-'")
-	errCredentials = errors.New("the repository's address carries credentials (a password, or a user that may be a token), which everyone who sees the job could read: leave them out, and give the worker access instead")
+	errCredentials = errors.New("the repository's address carries credentials (a password, or a user that may be a token), which everyone who sees the job could read: leave them out, and give the job or the worker git credentials instead")
 )
 
 // Parse reads a URL, or an address in ssh's short form [USER@]HOST:PATH.

@@ -165,7 +165,7 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	clones := filepath.Join(env.StateDir, "git")
 	x.source, err = git.New(ctx, git.Config{
 		Dir: clones, Runner: x.runner, JobUser: x.jobUser, Env: os.Environ(),
-		Credentials: x.cfg.GitCredentials, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
+		Credentials: x.cfg.GitCredentials, Clients: x.cfg.GitClients, Limit: x.cfg.GitCacheLimit, Log: env.Logger.Named("git"), Metrics: env.Registerer,
 	})
 	if err != nil {
 		return nil, err

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -50,7 +48,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	if err := jobfiles.CheckPatterns(t.Spec); err != nil {
 		return blameJob(nil, err)
 	}
-	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: slices.Collect(maps.Values(t.Secrets))}
+	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues()}
 	t.collect = func(from jobfiles.Tree) {
 		if ctx.Err() == nil {
 			c.artifacts, c.err = t.Files.PackArtifacts(ctx, from)

@@ -15,6 +15,7 @@ type Task struct {
 	Job     string // the job's printed id
 	Attempt int    // from 1
 	Pool    string
+	Client  string // the job's owner; empty: the cluster did not say
 	Spec    *pb.JobSpec
 
 	TimeLimit time.Duration // of this attempt, the pool's default filled in; 0: none
@@ -28,6 +29,8 @@ type Task struct {
 	Files *jobfiles.Attempt
 
 	Secrets map[string][]byte // by id; in no log, file on a disk, argument or variable
+	// GitCredentials are the job's own, for the checkout alone; nil: it has none. See SetSecrets.
+	GitCredentials []byte
 
 	// Kill, once closed, ends every grace period: what is still alive is killed
 	// at once. It matters only after the context is done; nil never does.

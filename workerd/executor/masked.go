@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -22,10 +20,10 @@ func Masked(next Executor) Executor { return masked{next} }
 type masked struct{ next Executor }
 
 func (e masked) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
-	if len(t.Secrets) == 0 {
+	values := t.listMaskedValues()
+	if len(values) == 0 {
 		return e.next.Run(ctx, t, out)
 	}
-	values := slices.Collect(maps.Values(t.Secrets))
 	log := mask.New(out, values...)
 	outcome, err := e.next.Run(ctx, t, log)
 	if logErr := log.Flush(); logErr != nil {

@@ -55,6 +55,9 @@ func checkGit(s *pb.JobSpec) error {
 	if s.Sealed != nil && !slices.Equal(commits, s.Git.Commits) {
 		return invalidError("a job with secrets needs its commit hashes in lower case: the secrets are sealed to the job's spec, so the node cannot change it")
 	}
+	if id := s.Git.CredentialsSecret; id != "" && !slices.Contains(s.Sealed.GetIds(), id) {
+		return invalidError("the job's git credentials are to be in the secret %.70q, which it does not have", id)
+	}
 	s.Git.Commits = commits
 	return nil
 }

@@ -130,7 +130,7 @@ func (s *session) supportsJob(j *fsm.Job) bool {
 func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *pb.GrantFiles) *pb.Grant {
 	timeLimit, logLimit := specLimits(j.Spec)
 	return &pb.Grant{
-		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool,
+		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool, Client: j.Client,
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
 		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
 	}

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/owndir"
-	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
@@ -101,12 +100,11 @@ func (a *Attempt) Close() {
 // Prepare makes the job's source: its repository as Fill does, its uploaded directory, or an empty
 // directory. Unless the build sees .git, a checkout has none.
 func (a *Attempt) Prepare(ctx context.Context, t executor.Task, seesGit bool, out io.Writer) error {
-	repo := t.Spec.GetGit()
-	if repo == nil {
+	if t.Spec.GetGit() == nil {
 		return MakeWithoutGit(ctx, t, a.Dir(), out)
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	if err := a.Fill(ctx, repo, seesGit, out); err != nil || seesGit {
+	if err := a.Fill(ctx, t, seesGit, out); err != nil || seesGit {
 		return err
 	}
 	return a.DropGit()
@@ -129,15 +127,22 @@ func (a *Attempt) AddInputs(ctx context.Context, t executor.Task, dir string, ou
 	return tree, t.Files.UnpackInputs(ctx, tree, nil, out)
 }
 
+// GitRequest returns the request for a job's repository.
+func GitRequest(t executor.Task, seesGit bool) git.Request {
+	repo := t.Spec.GetGit()
+	return git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit,
+		Client: git.Client{Name: t.Client, Scope: t.CacheScope, Credentials: t.GitCredentials}}
+}
+
 // Fill makes the checkout with the job user's rights, and then makes the worker its owner again. If
 // the build does not see .git or needs no history, Fill fetches only the commit, if the server
 // allows that. A *git.Failure means that the source is at fault.
-func (a *Attempt) Fill(ctx context.Context, repo *pb.GitContext, seesGit bool, out io.Writer) error {
+func (a *Attempt) Fill(ctx context.Context, t executor.Task, seesGit bool, out io.Writer) error {
 	if a.cfg.Source == nil {
 		return errors.New("this worker cannot check out repositories")
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	r := git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: !seesGit || repo.GetNoHistory(), Tags: seesGit}
+	r := GitRequest(t, seesGit)
 	if err := a.cfg.Source.Prepare(ctx, r, a.Dir(), out); err != nil {
 		return err
 	}

@@ -284,7 +284,7 @@ func (a *attempt) prepareCheckout(ctx context.Context, out io.Writer) error {
 		return errors.New("this worker cannot check out repositories")
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	r := git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits(), Bare: repo.GetNoHistory(), Tags: true}
+	r := source.GitRequest(a.task, true)
 	if err := a.source.Prepare(ctx, r, a.checkout, out); err != nil {
 		return err
 	}

@@ -230,7 +230,7 @@ func (e *Executor) prepareCheckout(ctx context.Context, a *source.Attempt, t exe
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
 	if e.cfg.Source != nil { // else Fill fails
-		t.LeaveCache(e.cfg.Source.Clone(git.Request{URL: repo.GetUrl(), Commits: repo.GetCommits()}))
+		t.LeaveCache(e.cfg.Source.Clone(source.GitRequest(t, true)))
 	}
 	if err := a.Prepare(ctx, t, true, out); err != nil {
 		return err

@@ -22,6 +22,8 @@ type access struct {
 	ssh      string   // a shell command
 	openSSH  bool     // the command is OpenSSH, whose options are known
 	indirect bool     // git uses a proxy or a client certificate, so only git can probe servers
+
+	certificate bool // git has a client certificate
 }
 
 // Variables that are passed to git unchanged. The worker's own probes also use the first group.
@@ -40,6 +42,9 @@ var (
 		`credential\.([^=]+\.)?usehttppath|ssh\.variant|protocol\.version)$`)
 	gitOnlyKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(proxy|proxyauthmethod|proxyssl(cainfo|cert|key)|ssl(cert|key|version|cipherlist))|core\.gitproxy)$`)
 )
+
+// isCertificateSetting reports whether a variable or setting gives git a client certificate for servers.
+var isCertificateSetting = regexp.MustCompile(`^(GIT_SSL_(CERT|KEY)|http\.([^=]+\.)?ssl(cert|key))=`).MatchString
 
 // sshOptions disable prompts, and make ssh detect a dead server within about a minute.
 const sshOptions = " -o BatchMode=yes -o ConnectTimeout=60 -o ServerAliveInterval=15 -o ServerAliveCountMax=4"
@@ -79,6 +84,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 			a.indirect = a.indirect || gitOnlyKeys.MatchString(key)
 		}
 	}
+	a.certificate = slices.ContainsFunc(slices.Concat(a.env, a.settings), isCertificateSetting)
 	a.chooseSSH(cmp.Or(lookUpVariable(environ, "GIT_SSH_COMMAND"), configuredSSH), lookUpVariable(environ, "GIT_SSH"), home)
 	bundle, err := s.bundleAuthorities(authorities)
 	if bundle != "" {

@@ -27,6 +27,9 @@ type clone struct {
 	bare   string    // its directory
 	out    io.Writer // log of the current job
 
+	rights    rights
+	ownAccess *access // see prepareAccess; nil: the worker's
+
 	shallow       bool // its commits have no history
 	fetched       bool // a fetch ran, so the clone may have grown
 	stalls        int  // requests to which the server sent nothing for too long
@@ -37,12 +40,13 @@ type clone struct {
 	serverRefs []ref           // the server's branches and tags, as far as the job needs them
 	head       string          // the server's default branch, as refs/heads/NAME; may be empty
 	lfsFiles   map[string]bool // hashes of the commits' files in Git LFS
+	lfsRefused bool            // the server did not give all of them
 }
 
 var unsafeNameChars = regexp.MustCompile(`[^A-Za-z0-9_.]+`)
 
 // cloneOf returns the clone for a request. Its name combines the repository's name, for readability,
-// with a hash of the whole address, for uniqueness.
+// with a hash of the whole address and of whose credentials fetch it, for uniqueness.
 func (s *Source) cloneOf(r Request, log io.Writer) *clone {
 	format := "sha1"
 	if len(r.Commits[0]) == 64 {
@@ -52,8 +56,9 @@ func (s *Source) cloneOf(r Request, log io.Writer) *clone {
 	if u, err := url.Parse(r.URL); err == nil {
 		name = strings.Trim(unsafeNameChars.ReplaceAllString(strings.TrimSuffix(filepath.Base(u.Path), ".git"), "-"), "-.")
 	}
-	sum := sha256.Sum256([]byte(format + " " + r.URL))
-	return &clone{Source: s, url: r.URL, format: format, out: log,
+	rights, owner := s.chooseRights(r)
+	sum := sha256.Sum256([]byte(format + owner + " " + r.URL))
+	return &clone{Source: s, url: r.URL, format: format, out: log, rights: rights,
 		bare: filepath.Join(s.dir, fmt.Sprintf("%.40s-%x.git", name, sum[:12]))}
 }
 
@@ -163,6 +168,9 @@ func (c *clone) ensureCreated(ctx context.Context) error {
 		args: []string{"init", "--quiet", "--bare", "--template=", "--initial-branch=none", "--object-format=" + c.format, "--", made}})
 	if err == nil && !ok {
 		err = errors.New(errorLine(said))
+	}
+	if err == nil && c.rights == workerRights {
+		err = os.WriteFile(filepath.Join(made, publicMark), nil, 0o600)
 	}
 	if err == nil {
 		err = os.Rename(made, c.bare)

@@ -65,5 +65,6 @@ func checkCredentials(file string, log hclog.Logger) error {
 // credentialHelper returns the setting that makes git read credentials with git credential-store, so
 // no argument or variable contains a secret. The helper cannot store or erase credentials.
 func credentialHelper(file string) string {
-	return `credential.helper=!f() { test "$1" = get && git credential-store --file=` + quoteForShell(file) + ` get; }; f`
+	return `credential.helper=!f() { test "$1" = get && rm -f ${` + publicMarkVariable + `:+"$` + publicMarkVariable + `"} && ` +
+		`git credential-store --file=` + quoteForShell(file) + ` get; }; f`
 }

@@ -51,15 +51,7 @@ func (d *checkoutBuilder) buildRepository(ctx context.Context, r Request, gitDir
 
 // fetchAndExport fetches what is missing, copies it to gitDir, and returns the commits' submodules.
 func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir string, rebuild bool) ([]submodule, error) {
-	c := d.cloneOf(r, d.log)
-	if !r.needsHistory() && !c.existsOnDisk() {
-		c = c.withoutHistory()
-	}
-	unlock, err := c.lockWithRetry(ctx, r, rebuild)
-	if errors.Is(err, errNoShallowFetch) {
-		c = d.cloneOf(r, d.log)
-		unlock, err = c.lockWithRetry(ctx, r, rebuild)
-	}
+	c, unlock, err := d.lockClone(ctx, r, rebuild, d.log)
 	if err != nil {
 		return nil, err
 	}
@@ -73,6 +65,20 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 		return nil, err
 	}
 	return modules, c.addBaseLinks(ctx, modules)
+}
+
+// lockClone returns the clone that suits a request, locked, with all that the request needs.
+func (s *Source) lockClone(ctx context.Context, r Request, rebuild bool, log io.Writer) (c *clone, unlock func(), err error) {
+	c = s.cloneOf(r, log)
+	if !r.needsHistory() && !c.existsOnDisk() {
+		c = c.withoutHistory()
+	}
+	unlock, err = c.lockWithRetry(ctx, r, rebuild)
+	if errors.Is(err, errNoShallowFetch) {
+		c = s.cloneOf(r, log)
+		unlock, err = c.lockWithRetry(ctx, r, rebuild)
+	}
+	return c, unlock, err
 }
 
 // buildSubmodule makes a submodule's repository below dir, where git expects it.
@@ -112,5 +118,6 @@ func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 		return err
 	}
 	bare := parent.Bare || m.shallow && len(m.commits) == 1 // a merge with history compares the commits in theirs
-	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow}, gitDir, depth)
+	return d.buildRepository(ctx, Request{URL: url, Commits: m.commits, Bare: bare, Tags: parent.Tags && !parent.Bare && !m.shallow,
+		Client: parent.Client, login: parent.login}, gitDir, depth)
 }

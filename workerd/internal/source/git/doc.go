@@ -9,8 +9,8 @@
 // in clones that no job can access and without hooks, filters or configuration from a
 // repository. Everything else runs with the job's rights.
 //
-// The package refuses sources that package gitaddress refuses. It stores no credentials: git
-// reads them where the operator has put them.
+// The package refuses sources that package gitaddress refuses. It writes no credentials to a
+// disk, and gives what was fetched with credentials only to jobs that the server still admits.
 //
 // The design is described in docs/design/git.md.
 package git

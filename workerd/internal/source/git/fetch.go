@@ -126,7 +126,9 @@ const authorityHint = " (if the server has a private certificate authority, name
 func (c *clone) refusedError(said string) error {
 	why := errorLine(said)
 	if strings.Contains(said, "could not read Username") {
-		why = "the server requires a login, and the worker has no credentials for it (weir worker --git-credentials)"
+		why = "the server requires a login, and " + c.explainLogin()
+	} else if c.rights == jobRights {
+		why += " (with the job's git credentials)"
 	}
 	if strings.Contains(why, "certificate") {
 		why += authorityHint

@@ -25,7 +25,8 @@ type Selection struct {
 // Fingerprint returns a hash for each selection, without making a checkout. Selections with equal
 // hashes have the same names, contents, modes and links once they are checked out; their times and
 // .git may differ. It fetches missing commits, and its errors are like those of Prepare. If it cannot
-// read the clone, it returns nil: Prepare repairs that.
+// read the clone, or the job cannot fetch a submodule or a file in Git LFS, it returns nil: Prepare then
+// repairs the clone, or reports what is missing.
 func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Selection, log io.Writer) ([]string, error) {
 	_, err := gitaddress.Parse(r.URL)
 	if err == nil {
@@ -44,12 +45,22 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 		}
 		list.hashes = append(list.hashes, h)
 	}
-	if len(r.Commits) == 1 {
-		if err := s.listTree(ctx, r, list, log); errors.Is(err, errDamaged) {
-			return nil, nil
-		} else if err != nil {
-			return nil, err
+	closeLogin, err := s.openLogin(&r)
+	if err != nil {
+		return nil, err
+	}
+	defer closeLogin()
+	reader := &treeReader{Source: s, log: log}
+	err = reader.readSource(ctx, r, list, 0)
+	if reader.fetched {
+		if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
+			s.log.Warn("could not prune git clones", "error", e)
 		}
+	}
+	if errors.Is(err, errDamaged) || errors.Is(err, errIncomplete) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
 	}
 	sums := make([]string, len(selections))
 	for i, h := range list.hashes {
@@ -58,39 +69,73 @@ func (s *Source) Fingerprint(ctx context.Context, r Request, selections []Select
 	return sums, nil
 }
 
-// listTree fetches a request's commit if necessary, and writes its entries to list.
-func (s *Source) listTree(ctx context.Context, r Request, list *treeList, log io.Writer) error {
-	c := s.cloneOf(r, log)
-	if !c.existsOnDisk() {
-		c = c.withoutHistory()
-	}
-	unlock, err := c.lockWithRetry(ctx, r, false)
-	if errors.Is(err, errNoShallowFetch) {
-		c = s.cloneOf(r, log)
-		unlock, err = c.lockWithRetry(ctx, r, false)
-	}
+// errIncomplete means that a job cannot fetch a part of its source. Only a checkout shows whether it needs it.
+var errIncomplete = errors.New("a part of the source cannot be fetched")
+
+// treeReader reads a source without making a checkout.
+type treeReader struct {
+	*Source
+	log     io.Writer
+	modules int  // submodules so far
+	fetched bool // the cache may have grown
+}
+
+// readSource writes the entries of a single commit to list, which is nil for a submodule. A fingerprint finds what
+// other jobs have made of the files. So readSource also fetches all that a checkout would, with this job's rights.
+func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, depth int) error {
+	modules, err := t.readRepository(ctx, r, list)
 	if err != nil {
 		return err
+	}
+	for _, m := range modules {
+		url, err := m.resolveURL(r.URL)
+		if t.modules++; err != nil || t.modules > maxModules || depth >= maxDepth {
+			return errIncomplete
+		}
+		err = t.readSource(ctx, Request{URL: url, Commits: m.commits, Bare: true, Client: r.Client, login: r.login}, nil, depth+1)
+		if _, refused := errors.AsType[*Failure](err); refused {
+			return errIncomplete
+		} else if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// readRepository is readSource for one repository. It returns the submodules that are still to be read.
+func (t *treeReader) readRepository(ctx context.Context, r Request, list *treeList) ([]submodule, error) {
+	c, unlock, err := t.lockClone(ctx, r, false, t.log)
+	if err != nil {
+		return nil, err
+	}
+	defer unlock()
+	t.fetched = t.fetched || c.fetched
+	switch {
+	case list != nil && len(list.hashes) == 0:
+		return nil, nil // no file is needed
+	case c.lfsRefused:
+		return nil, errIncomplete
+	case list == nil || len(r.Commits) > 1:
+		return c.listSubmodules(ctx, c.commits)
 	}
 	// Both outputs share a pipe, and a warning must not end up inside an entry.
 	said, ok, err := c.runGit(ctx, command{program: "sh", dir: c.dir, env: []string{"GIT_DIR=" + c.bare}, log: list,
 		args: []string{"-c", `exec git ls-tree -r -z "$0" 2>/dev/null`, c.commits[0]}})
-	unlock()
 	if err == nil && (!ok || len(list.rest) > 0) {
 		err = fmt.Errorf("%w: %q", errDamaged, errorLine(said))
 	}
-	if c.fetched {
-		if e := s.pruneToLimit(ctx); e != nil && ctx.Err() == nil {
-			s.log.Warn("could not prune git clones", "error", e)
-		}
+	if err != nil || !list.hasSubmodules {
+		return nil, err
 	}
-	return err
+	return c.listSubmodules(ctx, c.commits)
 }
 
 // treeList reads the output of git ls-tree -r -z: entries of the form MODE TYPE HASH, a tab and PATH.
 type treeList struct {
 	hashes []*selectionHash
 	rest   []byte // an incomplete entry
+
+	hasSubmodules bool
 }
 
 // maxEntryBytes is far beyond the longest path that can be checked out.
@@ -101,6 +146,7 @@ func (l *treeList) Write(p []byte) (int, error) {
 	end := bytes.LastIndexByte(l.rest, 0) + 1
 	for entry := range strings.SplitSeq(string(l.rest[:end]), "\x00") {
 		if _, name, ok := strings.Cut(entry, "\t"); ok {
+			l.hasSubmodules = l.hasSubmodules || name == ".gitmodules"
 			always := affectsOtherFiles(entry, name)
 			for _, h := range l.hashes {
 				if h.visitPath(name) || always {

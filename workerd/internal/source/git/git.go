@@ -24,6 +24,7 @@ type command struct {
 	args     []string
 	user     *supervise.User // nil: the worker
 	local    bool            // contacts no server, and gets no credentials
+	access   *access         // nil: the worker's, with its credentials
 	ssh      bool            // it starts ssh
 	home     string          // "": none
 	settings []string        // additions to the settings of every run
@@ -98,9 +99,10 @@ func (s *Source) gitEnvironment(c command) []string {
 	settings, path, home := slices.Concat(settings, c.settings), s.path, cmp.Or(c.home, "/nonexistent")
 	allowed, servers := "none", []string(nil)
 	if !c.local {
-		allowed, settings = gitaddress.Transports, append(settings, s.access.settings...)
-		servers = append(slices.Clone(s.access.env), "GIT_SSH_COMMAND="+s.access.ssh)
-		if s.credentials != "" {
+		access := cmp.Or(c.access, &s.access)
+		allowed, settings = gitaddress.Transports, append(settings, access.settings...)
+		servers = append(slices.Clone(access.env), "GIT_SSH_COMMAND="+access.ssh)
+		if s.credentials != "" && c.access == nil {
 			settings = append(settings, credentialHelper(s.credentials))
 		}
 	}

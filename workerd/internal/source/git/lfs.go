@@ -67,6 +67,7 @@ func (c *clone) fetchLFS(ctx context.Context) error {
 	for _, commit := range c.commits { // each has its own .lfsconfig
 		err := c.fetchLFSOf(ctx, commit)
 		if refused, ok := errors.AsType[*Failure](err); ok {
+			c.lfsRefused = true
 			_, err = fmt.Fprintf(c.out, "Could not fetch all Git LFS files of %s: %s\n", c.url, refused)
 		}
 		if err != nil {
@@ -92,6 +93,9 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
 		if server, err = checkNamedAddress(server); err != nil {
 			return newFailure("the server in .lfsconfig: %s", err)
+		}
+		if usesSSH(server) && c.rights != workerRights && !isSameServer(c.url, server) {
+			return newFailure("the server in .lfsconfig needs an ssh key, and this job has none for it")
 		}
 		cmd.ssh, cmd.settings = cmd.ssh || usesSSH(server), append(cmd.settings, "lfs.url="+server)
 	}
@@ -159,7 +163,7 @@ func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	case lfsUnavailableMessage.MatchString(said), lfsUnavailableTrace.MatchReader(bufio.NewReader(io.NewSectionReader(trace, 0, math.MaxInt64))):
 		return &outage.Error{Service: c.lfsServerName(), Err: errors.New(why)}
 	case strings.Contains(said, "credentials"):
-		why += " (see weir worker --git-credentials)"
+		why += ": " + c.explainLogin()
 	}
 	return newFailure("%s", why)
 }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/gitaddress"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -28,10 +30,12 @@ type Config struct {
 	// Credentials is a file with credentials for the worker's fetches, or "". See
 	// checkCredentials.
 	Credentials string
-	Limit       int64         // total size of all unused clones, in bytes; 0: no limit
-	Outage      outage.Waiter // waits for unavailable git servers
-	Log         hclog.Logger  // nil: nothing is logged
-	Metrics     prometheus.Registerer
+	// Clients names the clients that may use the worker's credentials, of any kind; nil: all.
+	Clients []string
+	Limit   int64         // total size of all unused clones, in bytes; 0: no limit
+	Outage  outage.Waiter // waits for unavailable git servers
+	Log     hclog.Logger  // nil: nothing is logged
+	Metrics prometheus.Registerer
 }
 
 // Request is the source of one job.
@@ -44,6 +48,9 @@ type Request struct {
 	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
 	// or, with Bare, only the tags of its commits.
 	Tags bool
+
+	Client Client
+	login  *jobLogin // see openLogin
 }
 
 // needsHistory reports whether the clone needs the history, for the job or for its merge.
@@ -62,6 +69,8 @@ type Source struct {
 	limit   int64
 
 	credentials  string
+	clients      []string
+	logins       atomic.Uint64 // of jobs, so far
 	outage       outage.Waiter
 	stallTimeout time.Duration
 	lfs          bool // git-lfs is installed
@@ -79,7 +88,7 @@ type Source struct {
 // New creates the directory of the clones, checks that git is installed, and prunes clones
 // above the limit.
 func New(ctx context.Context, c Config) (*Source, error) {
-	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics), memos: map[string]memo{}}
+	s := &Source{dir: c.Dir, runner: c.Runner, jobUser: c.JobUser, stallTimeout: defaultStallTimeout, limit: c.Limit, credentials: c.Credentials, clients: c.Clients, outage: c.Outage, log: c.Log, metrics: newMetrics(c.Metrics), memos: map[string]memo{}}
 	if s.log == nil {
 		s.log = hclog.NewNullLogger()
 	}
@@ -90,7 +99,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	}
 	git, err := exec.LookPath("git")
 	if err != nil {
-		return nil, fmt.Errorf("find git: %w; install git %s or later", err, minGitVersion)
+		return nil, misconfig.Errorf("find git: %w; install git %s or later", err, minGitVersion)
 	}
 	s.path = filepath.Dir(git)
 	if program, err := exec.LookPath("git-lfs"); err == nil {
@@ -128,7 +137,7 @@ func (s *Source) checkVersion(ctx context.Context) error {
 		return fmt.Errorf("ask git for its version: it says %q", strings.TrimSpace(said))
 	}
 	if major < 2 || major == 2 && minor < 32 {
-		return fmt.Errorf("git %d.%d is too old; install %s or later", major, minor, minGitVersion)
+		return misconfig.Errorf("git %d.%d is too old; install %s or later", major, minor, minGitVersion)
 	}
 	return nil
 }
@@ -147,6 +156,11 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 	if err != nil {
 		return newFailure("%s", err)
 	}
+	closeLogin, err := s.openLogin(&r)
+	if err != nil {
+		return err
+	}
+	defer closeLogin()
 	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1}
 	err = d.buildRepository(ctx, r, filepath.Join(dir, ".git"), 0)
 	if !d.fetched {

@@ -37,6 +37,9 @@ func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok
 // runWatched runs a command that has a trace and downloads to a directory of the clone, until the server
 // has been silent for too long.
 func (c *clone) runWatched(ctx context.Context, cmd command, server, downloads string) (said string, ok bool, err error) {
+	if err := c.guardPublicMark(&cmd); err != nil {
+		return "", false, err
+	}
 	watched, stop := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { stop(c.watchServer(watched, cmd.trace, server, downloads)) })

@@ -20,6 +20,9 @@ import (
 // between tries, so other jobs can use what it has.
 func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unlock func(), err error) {
 	defer phase.Begin(ctx, phase.Fetching)()
+	if err := c.prepareAccess(ctx, r); err != nil {
+		return nil, err
+	}
 	away := false
 	err = c.outageWaiter().Do(ctx, c.out, func(ctx context.Context) (err error) {
 		if away { // the fetch would hold the lock for minutes if the server does not answer
@@ -29,7 +32,10 @@ func (c *clone) lockWithRetry(ctx context.Context, r Request, rebuild bool) (unl
 		}
 		if unlock, err = c.lockUpToDate(ctx, r, rebuild); err == nil {
 			rebuild = false
-			if err = c.fetchLFS(ctx); err != nil {
+			if err = c.confirmAccess(ctx, r); err == nil {
+				err = c.fetchLFS(ctx)
+			}
+			if err != nil {
 				unlock()
 			}
 		}
@@ -89,20 +95,9 @@ func (c *clone) probeSSH(ctx context.Context) error {
 	if !c.access.openSSH {
 		return nil
 	}
-	a := c.parsedAddress()
-	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
-	if a.Port != "" {
-		args = append([]string{"-p", a.Port}, args...)
-	}
-	args = append([]string{"-c", c.access.ssh + ` "$@"`, "ssh"}, args...)
-	said, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
-	if err != nil || !ok {
+	settings, err := c.readSSHSettings(ctx, c.access.ssh)
+	if err != nil || len(settings) == 0 {
 		return err
-	}
-	settings := map[string]string{}
-	for line := range strings.Lines(said) {
-		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
-		settings[key] = value
 	}
 	for _, way := range []string{"proxyjump", "proxycommand"} {
 		if value := settings[way]; value != "" && value != "none" {
@@ -110,6 +105,26 @@ func (c *clone) probeSSH(ctx context.Context) error {
 		}
 	}
 	return outage.ProbeTCP(ctx, c.serverName(), net.JoinHostPort(settings["hostname"], settings["port"]), "SSH-")
+}
+
+// readSSHSettings returns the settings that an ssh command has for the clone's server; none if it refuses.
+func (c *clone) readSSHSettings(ctx context.Context, ssh string) (map[string]string, error) {
+	a := c.parsedAddress()
+	args := []string{"-G", "--", strings.TrimPrefix(a.User+"@"+a.Host, "@")}
+	if a.Port != "" {
+		args = append([]string{"-p", a.Port}, args...)
+	}
+	args = append([]string{"-c", ssh + ` "$@"`, "ssh"}, args...)
+	said, ok, err := c.runGitWithin(ctx, "ssh -G", outage.AnswerTimeout, command{program: "sh", dir: c.dir, args: args, ssh: true})
+	settings := map[string]string{}
+	if err != nil || !ok {
+		return settings, err
+	}
+	for line := range strings.Lines(said) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		settings[key] = value
+	}
+	return settings, nil
 }
 
 // parsedAddress returns the parts of the clone's address.

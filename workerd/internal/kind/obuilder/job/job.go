@@ -167,7 +167,7 @@ func (r repository) Fingerprint(ctx context.Context, selections []git.Selection,
 		return nil, nil // no cached copy can show that the commits merge, and a conflict must fail the job
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	return r.attempt.Fingerprint(ctx, r.task.Spec.GetGit(), selections, out)
+	return r.attempt.Fingerprint(ctx, r.task, selections, out)
 }
 
 // Checkout implements obuilder.LazyContext.

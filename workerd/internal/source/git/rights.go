@@ -1,0 +1,132 @@
+package git
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/gitaddress"
+)
+
+// Client is who asks for a source.
+type Client struct {
+	Name        string // empty: unknown
+	Scope       string // clients of one scope trust each other; see executor.Task.CacheScope
+	Credentials []byte // the job's own, as package gitlogin reads them; nil: none
+}
+
+// rights says whose credentials a clone is fetched with. Each has clones of its own, so what one has
+// fetched never reaches another.
+type rights int
+
+const (
+	workerRights rights = iota // the worker's credentials, if it has any
+	noRights                   // none, for clients that may not use the worker's
+	jobRights                  // the job's own
+)
+
+// chooseRights returns the rights for a request, and what sets the name of their clone apart.
+func (s *Source) chooseRights(r Request) (_ rights, owner string) {
+	switch {
+	case r.Client.Credentials != nil && (r.login == nil || isSameServer(r.login.url, r.URL)):
+		return jobRights, fmt.Sprintf("\njob %q", r.Client.Scope)
+	case s.clients == nil || r.Client.Name != "" && slices.Contains(s.clients, r.Client.Name):
+		return workerRights, ""
+	}
+	return noRights, "\nanonymous"
+}
+
+var defaultPorts = map[string]string{"https": "443", "http": "80", "ssh": "22"}
+
+// isSameServer reports whether two addresses have the same transport, host and port.
+func isSameServer(first, second string) bool {
+	a, errA := gitaddress.Parse(first)
+	b, errB := gitaddress.Parse(second)
+	return errA == nil && errB == nil && a.Transport == b.Transport && strings.EqualFold(a.Host, b.Host) &&
+		cmp.Or(a.Port, defaultPorts[a.Transport]) == cmp.Or(b.Port, defaultPorts[b.Transport])
+}
+
+// prepareAccess decides how the clone's git commands reach servers.
+func (c *clone) prepareAccess(ctx context.Context, r Request) (err error) {
+	switch {
+	case c.rights == jobRights:
+		c.ownAccess, err = c.makeJobAccess(ctx, r.login)
+	case c.rights == noRights && usesSSH(c.url):
+		err = newFailure("this worker cannot read %s: ssh needs a key, and %s", c.url, c.explainLogin())
+	case c.rights == noRights:
+		c.ownAccess = c.access.withoutCredentials()
+	}
+	return err
+}
+
+// runGit runs git with the clone's rights.
+func (c *clone) runGit(ctx context.Context, cmd command) (said string, ok bool, err error) {
+	cmd.access = c.ownAccess
+	return c.Source.runGit(ctx, cmd)
+}
+
+// explainLogin says why the server got no credentials that it accepts.
+func (c *clone) explainLogin() string {
+	switch c.rights {
+	case jobRights:
+		return "the job's git credentials do not open it"
+	case noRights:
+		return "this client may not use the worker's credentials (weir worker --git-credentials-for): give the job its own (weir submit --git-credentials)"
+	}
+	return "the worker has no credentials for it (weir worker --git-credentials): give the job its own (weir submit --git-credentials)"
+}
+
+// publicMark is a file in a clone with workerRights, until credentials are used for it. Clones of earlier
+// releases do not have it.
+const publicMark = "weir-public"
+
+// publicMarkVariable names that file for the credential helper, which git only calls if a server asks for
+// a login. The helper removes the file before it answers.
+const publicMarkVariable = "WEIR_PUBLIC_MARK"
+
+// guardPublicMark makes sure that the clone loses its mark before a command sends credentials.
+func (c *clone) guardPublicMark(cmd *command) error {
+	mark := filepath.Join(c.bare, publicMark)
+	cmd.env = append(cmd.env, publicMarkVariable+"="+mark)
+	if !cmd.ssh && !c.access.certificate { // these log in without being asked
+		return nil
+	}
+	if err := os.Remove(mark); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("mark the clone as private: %w", err)
+	}
+	return nil
+}
+
+// isPublic reports whether everything in the clone was fetched without credentials.
+func (c *clone) isPublic() bool {
+	_, err := os.Stat(filepath.Join(c.bare, publicMark))
+	return c.rights == noRights || c.rights == workerRights && err == nil
+}
+
+// confirmAccess asks the server whether the job may read a clone that is not public: credentials are
+// revoked, and a job may bring wrong ones. The clone is locked.
+func (c *clone) confirmAccess(ctx context.Context, r Request) error {
+	if c.isPublic() {
+		return nil
+	}
+	if !r.Tags { // or else listServerRefs has asked
+		said, ok, err := c.contactServer(ctx, c.listCommand(io.Discard, []string{"--heads"}))
+		if err == nil && !ok {
+			err = c.diagnoseServer(ctx, said)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if c.rights == workerRights && c.credentials == "" && !c.access.certificate && !usesSSH(c.url) {
+		_ = os.WriteFile(filepath.Join(c.bare, publicMark), nil, 0o600) // without it, the next job asks again
+	}
+	return nil
+}

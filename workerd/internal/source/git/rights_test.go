@@ -1,0 +1,254 @@
+//go:build linux
+
+package git
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"os/user"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"golang.org/x/crypto/ssh"
+	"golang.org/x/crypto/ssh/knownhosts"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+const sesame = "open sesame: 100%"
+
+var (
+	ann = Client{Name: "ann", Scope: "client/ann/1", Credentials: []byte("robot:" + sesame + "\n")}
+	bob = Client{Name: "bob", Scope: "client/bob/1"}
+)
+
+func (c Client) with(credentials []byte) Client {
+	c.Credentials = credentials
+	return c
+}
+
+// requireLogin makes the server refuse paths that contain a word, unless the request has sesame. It
+// returns a count of the requests that had it.
+func (s *server) requireLogin(word string) *atomic.Int64 {
+	next, logins := s.before.Load(), new(atomic.Int64)
+	if next == nil {
+		next = new(http.HandlerFunc(s.answer))
+	}
+	s.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if _, password, _ := r.BasicAuth(); password == sesame {
+			logins.Add(1)
+		} else if strings.Contains(r.URL.Path, word) {
+			w.Header().Set("WWW-Authenticate", "Basic")
+			http.Error(w, "who are you?", http.StatusUnauthorized)
+			return
+		}
+		(*next)(w, r)
+	})))
+	return logins
+}
+
+// newLoginFixture returns a fixture whose jobs see no .git, so that only their rights make them ask a server.
+func newLoginFixture(t *testing.T, c Config) *fixture {
+	t.Helper()
+	b := newConfiguredFixture(t, c)
+	b.bare = true
+	return b
+}
+
+// wantRefused checks that a client gets neither a checkout nor a fingerprint, which would find cached steps.
+func (b *fixture) wantRefused(t *testing.T, c Client, words, url string, commits ...string) {
+	t.Helper()
+	b.client = c
+	_, _, err := b.checkout(t.Context(), url, commits...)
+	wantFailure(t, err, words)
+	if sums, _ := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); sums != nil {
+		t.Errorf("%s gets a fingerprint of %s", c.Name, url)
+	}
+}
+
+func (b *fixture) wantAdmitted(t *testing.T, c Client, url string, commits ...string) (dir string) {
+	t.Helper()
+	b.client = c
+	dir, log := b.mustCheckout(t, url, commits...)
+	if strings.Contains(log, sesame) {
+		t.Errorf("the log shows the password: %s", log)
+	}
+	if sums, err := b.Fingerprint(t.Context(), Request{URL: url, Commits: commits, Bare: true, Client: c}, []Selection{{Path: "."}}, io.Discard); len(sums) != 1 {
+		t.Errorf("%s gets no fingerprint of %s: %v", c.Name, url, err)
+	}
+	return dir
+}
+
+// commitSubmodule publishes a commit that has only a submodule, lib.
+func (r *repo) commitSubmodule(url, commit string) string {
+	r.t.Helper()
+	write(r.t, r.work+"/.gitmodules", "[submodule \"lib\"]\n\tpath = lib\n\turl = "+url+"\n")
+	r.git("add", ".gitmodules")
+	r.git("update-index", "--add", "--cacheinfo", "160000,"+commit+",lib")
+	r.git("commit", "--quiet", "--message", "with a submodule")
+	r.push("refs/heads/main")
+	return r.head()
+}
+
+func writeCredentials(t *testing.T, s *server) (file string) {
+	t.Helper()
+	file = filepath.Join(t.TempDir(), "credentials")
+	if err := os.WriteFile(file, []byte("http://robot:open%20sesame%3A%20100%25@"+s.Listener.Addr().String()+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
+
+func TestJobCredentialsOpenNothingForOtherJobs(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	b, s := newLoginFixture(t, Config{}), newServer(t)
+	s.requireLogin("private")
+	private, public := s.repo(t, "private"), s.repo(t, "public")
+	first, commit := private.commitAndPush("a", "1"), private.commitAndPush("README", "private\n")
+	outer := public.commitSubmodule("../private.git", commit)
+
+	wantFile(t, b.wantAdmitted(t, ann, public.url, outer), "lib/README", "private\n")
+	fetches := s.fetches.Load()
+	if b.wantAdmitted(t, ann, private.url, commit); s.fetches.Load() != fetches {
+		t.Error("the client's clone was not used again")
+	}
+	b.wantAdmitted(t, ann, private.url, commit, first)
+	for _, c := range []Client{bob, ann.with(nil), ann.with([]byte("wrong"))} {
+		b.wantRefused(t, c, "cannot read", private.url, commit)
+		b.wantRefused(t, c, "cannot read", private.url, commit, first)
+		b.wantRefused(t, c, "submodule lib", public.url, outer)
+	}
+	wantNowhere(t, sesame, b.dir, b.work)
+}
+
+func TestJobCredentialsGoOnlyToTheirServer(t *testing.T) {
+	b, own, other := newLoginFixture(t, Config{}), newServer(t), newServer(t)
+	leaked := other.requireLogin("")
+	lib, app := other.repo(t, "lib"), own.repo(t, "app")
+	commit := lib.commitAndPush("a", "1")
+	b.wantRefused(t, ann, "submodule lib", app.url, app.commitSubmodule(lib.url, commit))
+
+	own.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		http.Redirect(w, r, other.URL+r.URL.RequestURI(), http.StatusFound)
+	})))
+	own.requireLogin("")
+	b.wantRefused(t, ann, "cannot read", own.URL+"/lib.git", commit)
+	if leaked.Load() > 0 {
+		t.Error("another server got the job's credentials")
+	}
+}
+
+func TestJobCredentialsOpenLFS(t *testing.T) {
+	needLFS(t)
+	b, s, other := newLoginFixture(t, Config{}), newServer(t), newServer(t)
+	l, r := s.startLFS(), s.repo(t, "public")
+	s.requireLogin("/lfs/")
+	commit := r.commitAndPush(".gitattributes", tracked, "a.bin", l.pointer("large", true))
+	wantFile(t, b.wantAdmitted(t, ann, r.url, commit), "a.bin", "large")
+	b.wantRefused(t, bob, "Git LFS", r.url, commit)
+
+	leaked := other.requireLogin("")
+	commit = r.commitAndPush(".lfsconfig", "[lfs]\n\turl = "+other.URL+"/lfs\n", "a.bin", l.pointer("larger", true))
+	if b.wantRefused(t, ann, "Git LFS", r.url, commit); leaked.Load() > 0 {
+		t.Error("the server in .lfsconfig got the job's credentials")
+	}
+	wantNowhere(t, sesame, b.dir, b.work)
+}
+
+func TestWorkerCredentialsAreOnlyForNamedClients(t *testing.T) {
+	s := newServer(t)
+	s.requireLogin("private")
+	b := newLoginFixture(t, Config{Credentials: writeCredentials(t, s), Clients: []string{"ann"}})
+	private, public := s.repo(t, "private"), s.repo(t, "public")
+	commit, open := private.commitAndPush("a", "1"), public.commitAndPush("a", "2")
+	b.wantAdmitted(t, ann.with(nil), private.url, commit)
+	b.wantRefused(t, bob, "may not use the worker's credentials", private.url, commit)
+	b.wantRefused(t, Client{}, "may not use the worker's credentials", private.url, commit)
+	b.wantRefused(t, bob.with([]byte("wrong")), "the job's git credentials", private.url, commit)
+	b.wantAdmitted(t, bob, public.url, open)
+}
+
+func TestPrivateClonesNeedWorkingCredentials(t *testing.T) {
+	s := newServer(t)
+	s.requireLogin("private")
+	b := newLoginFixture(t, Config{Credentials: writeCredentials(t, s)})
+	private, public := s.repo(t, "private"), s.repo(t, "public")
+	commit, open := private.commitAndPush("a", "1"), public.commitAndPush("a", "2")
+	b.wantAdmitted(t, bob, private.url, commit)
+	b.wantAdmitted(t, bob, public.url, open)
+	marks, _ := filepath.Glob(filepath.Join(b.dir, "*", publicMark))
+	if len(marks) != 1 || !strings.Contains(marks[0], "/public-") {
+		t.Fatalf("the clones that count as public: %q", marks)
+	}
+	if err := os.Remove(marks[0]); err != nil { // now both are as an earlier release left them
+		t.Fatal(err)
+	}
+	b.credentials = ""
+	b.wantRefused(t, bob, "requires a login", private.url, commit)
+	b.wantAdmitted(t, bob, public.url, open)
+	s.Close()
+	b.wantAdmitted(t, bob, public.url, open)
+}
+
+// startSSHD serves the current user's files with OpenSSH, to whoever has a key from the file authorized.
+func startSSHD(t *testing.T, dir, authorized string) (address string) {
+	t.Helper()
+	private, host := newKey(t)
+	if err := os.WriteFile(dir+"/host", private, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	address = listen(t, func(conn *net.TCPConn) {
+		defer conn.Close()
+		socket, err := conn.File()
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer socket.Close()
+		sshd := exec.Command("unshare", "--mount", "sh", "-c", `mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd && exec "$@"`, "sh",
+			"/usr/sbin/sshd", "-i", "-e", "-f", "/dev/null", "-h", dir+"/host", "-o", "AuthorizedKeysFile="+authorized, "-o", "StrictModes=no")
+		sshd.Stdin, sshd.Stdout = socket, socket
+		_ = sshd.Run() // it fails when it refuses a key
+	})
+	write(t, dir+"/known_hosts", knownhosts.Line([]string{address}, host.PublicKey())+"\n")
+	return address
+}
+
+func TestJobKeyReplacesTheWorkersKeys(t *testing.T) {
+	testenv.Slow(t, "starts sshd")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "/usr/sbin/sshd", "openssh-server")
+	me, err := user.Current()
+	if err != nil {
+		t.Fatal(err)
+	}
+	dir := t.TempDir()
+	workerKey, worker := newKey(t)
+	jobKey, job := newKey(t)
+	otherKey, _ := newKey(t)
+	write(t, dir+"/authorized", string(ssh.MarshalAuthorizedKey(worker.PublicKey()))+string(ssh.MarshalAuthorizedKey(job.PublicKey())))
+	if err := os.WriteFile(dir+"/key", workerKey, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	_, port, _ := net.SplitHostPort(startSSHD(t, dir, dir+"/authorized"))
+	write(t, dir+"/config", fmt.Sprintf("Host behind\nProxyJump forge\nHost *\nHostName 127.0.0.1\nPort %s\nUser %s\nIdentityFile %s/key\nUserKnownHostsFile %[3]s/known_hosts\n", port, me.Username, dir))
+	b := newLoginFixture(t, Config{Env: []string{"GIT_SSH_COMMAND=ssh -F " + dir + "/config"}, Clients: []string{"ann"}})
+	r := newServer(t).repo(t, "private")
+	commit, url := r.commitAndPush("a", "1"), "forge:"+r.bare
+
+	b.client = ann.with(nil)
+	b.mustCheckout(t, url, commit)
+	b.wantRefused(t, bob, "may not use the worker's credentials", url, commit)
+	b.client = bob.with(bytes.TrimSpace(jobKey))
+	b.mustCheckout(t, url, commit)
+	b.mustCheckout(t, "behind:"+r.bare, commit)
+	b.wantRefused(t, bob.with(otherKey), "Permission denied", url, commit)
+	wantNowhere(t, strings.Split(string(jobKey), "\n")[3], b.dir, b.work)
+}
