@@ -23,6 +23,8 @@ const (
 const (
 	ParamPool = "pool"
 	ParamKind = "kind"
+	// ParamClient is the client of a submit capability. Older capabilities lack it.
+	ParamClient = "client"
 	// ParamSeal, POOL:KEYID, is the fingerprint of the key to which a pool's secrets are
 	// encrypted. There may be several, even for one pool.
 	ParamSeal = "seal"
@@ -42,7 +44,7 @@ const (
 
 // shown lists the parameters that may appear in logs. Any other parameter may be a secret of a
 // later version.
-var shown = []string{paramCA, ParamKind, ParamPending, ParamPool, ParamSeal, ParamVia}
+var shown = []string{paramCA, ParamClient, ParamKind, ParamPending, ParamPool, ParamSeal, ParamVia}
 
 // Capability contains the addresses of a cluster, the pins of its authorities, and a secret that
 // gives access. It is immutable.

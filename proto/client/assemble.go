@@ -37,6 +37,11 @@ func Assemble(made *pb.NewCapability, t capability.Token) (capability.Capability
 	if c, err = c.With(capability.ParamKind, kind); err != nil {
 		return c, err
 	}
+	if name := made.Capability.Client; name != "" {
+		if c, err = c.With(capability.ParamClient, name); err != nil {
+			return c, err
+		}
+	}
 	if pools := made.Capability.Pools; len(pools) == 1 {
 		return c.With(capability.ParamPool, pools[0])
 	}
