@@ -1,0 +1,80 @@
+package signins
+
+import (
+	"bytes"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	"github.com/weirbuild/weir/internal/smallfile"
+)
+
+const minKeyBytes = 32
+
+// ErrShortKey is returned for a key file that is too short to be a random key.
+var ErrShortKey = fmt.Errorf("it has fewer than %d bytes: delete it to get a new key", minKeyBytes)
+
+// FromFile returns a keeper whose key is in a file, which it creates if necessary. Sign-outs are recorded
+// beside it or, if that place is read-only, in spareDir. If neither can be written, FromFile fails, because
+// a restart would undo sign-outs.
+func FromFile(keyFile, spareDir, site string, warn func(error)) (*Keeper, error) {
+	secret, err := readOrCreateKey(keyFile)
+	if err != nil {
+		return nil, fmt.Errorf("session key %s: %w", keyFile, err)
+	}
+	if info, err := os.Stat(keyFile); err == nil && info.Mode()&0o004 != 0 && runtime.GOOS != "windows" {
+		warn(fmt.Errorf("every user may read the session key %s: run chmod o-r on it", keyFile))
+	}
+	k := newKeeper(secret, site)
+	list := &k.signOuts
+	list.files = []string{keyFile + signOutSuffix}
+	if spare := filepath.Join(spareDir, filepath.Base(list.files[0])); spareDir != "" && spare != list.files[0] {
+		list.files = append(list.files, spare)
+	}
+	if err := list.merge(); err != nil {
+		warn(fmt.Errorf("everybody must sign in again: %w", err))
+		list.BeforeMs = time.Now().UnixMilli()
+	}
+	if err := list.save(); err != nil {
+		return nil, err
+	}
+	return k, nil
+}
+
+func readOrCreateKey(file string) ([]byte, error) {
+	secret, err := smallfile.Read(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		secret = []byte(rand.Text() + rand.Text() + "\n")
+		if err = writePrivateFile(file, secret, os.Link); errors.Is(err, fs.ErrExist) { // another process was faster
+			secret, err = smallfile.Read(file)
+		} else if _, noLinks := errors.AsType[*os.LinkError](err); noLinks {
+			err = writePrivateFile(file, secret, os.Rename)
+		}
+	}
+	if secret = bytes.TrimSpace(secret); err == nil && len(secret) < minKeyBytes {
+		err = ErrShortKey
+	}
+	return secret, err
+}
+
+// writePrivateFile writes and syncs a temporary file, to which publish gives the final name.
+func writePrivateFile(file string, data []byte, publish func(from, to string) error) error {
+	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(file), "."+filepath.Base(file)+"-")
+	if err != nil {
+		return err
+	}
+	defer os.Remove(f.Name())
+	_, err = f.Write(data)
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return publish(f.Name(), file)
+}

@@ -1,0 +1,71 @@
+// Package signins keeps sign-ins in the browsers' cookies, so that they outlast the process.
+//
+// A cookie is encrypted and authenticated with a key. The disk holds only that key and the ids of recent
+// sign-outs, never a capability. Another key makes all cookies invalid.
+package signins
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"time"
+)
+
+// IdleTimeout is how long a sign-in lasts after its cookie was last sealed.
+const IdleTimeout = 7 * 24 * time.Hour
+
+// SignIn is the content of a cookie.
+type SignIn struct {
+	ID       string `json:"id"`
+	Secret   string `json:"secret"` // what the visitor signed in with
+	Kind     string `json:"kind,omitempty"`
+	Name     string `json:"name,omitempty"`
+	SealedMs int64  `json:"sealed_ms"`
+}
+
+// Keeper seals and opens the cookies of one site. It is safe for concurrent use.
+type Keeper struct {
+	aead     cipher.AEAD
+	site     []byte
+	signOuts signOutList
+}
+
+// InMemory returns a keeper whose sign-ins end with the process.
+func InMemory(site string) *Keeper { return newKeeper([]byte(rand.Text()), site) }
+
+func newKeeper(secret []byte, site string) *Keeper {
+	key := sha256.Sum256(append([]byte("weir web sign-ins 1\x00"), secret...))
+	block, _ := aes.NewCipher(key[:])              // the key has a valid size
+	aead, _ := cipher.NewGCMWithRandomNonce(block) // it accepts any AES cipher
+	return &Keeper{aead: aead, site: []byte(site), signOuts: signOutList{signOutRecord: signOutRecord{Format: signOutFormat, At: map[string]int64{}}}}
+}
+
+// Seal returns the value of a cookie that is valid for IdleTimeout from now.
+func (k *Keeper) Seal(s SignIn, now time.Time) string {
+	s.SealedMs = now.UnixMilli()
+	plain, _ := json.Marshal(s) // strings and numbers
+	return base64.RawStdEncoding.EncodeToString(k.aead.Seal(nil, nil, plain, k.site))
+}
+
+// Open returns the sign-in of a cookie, and false if the cookie is not this site's, is too old, or has been
+// signed out.
+func (k *Keeper) Open(cookie string, now time.Time) (s SignIn, ok bool) {
+	sealed, err := base64.RawStdEncoding.DecodeString(cookie)
+	if err != nil {
+		return s, false
+	}
+	plain, err := k.aead.Open(nil, nil, sealed, k.site)
+	if err != nil || json.Unmarshal(plain, &s) != nil || now.Sub(time.UnixMilli(s.SealedMs)) > IdleTimeout || k.signOuts.covers(s) {
+		return SignIn{}, false
+	}
+	return s, true
+}
+
+// SignOut makes all cookies of a sign-in invalid. After an error, this holds only until the process ends.
+func (k *Keeper) SignOut(id string, now time.Time) error { return k.signOuts.add(id, now) }
+
+// Reload learns of the sign-outs at other processes that use the same key file.
+func (k *Keeper) Reload() error { return k.signOuts.reload() }
