@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,14 +11,19 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/rerun"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// maxBulk is how many jobs one form may change.
-const maxBulk = 200
+const (
+	maxBulk        = 200  // jobs that one form may change
+	maxReasonBytes = 1024 // the cluster cuts longer reasons
+)
+
+var errNoJobChosen = fmt.Errorf("%w: no job is selected", errBadRequest)
 
 var errStaleForm = errors.New("the page belongs to another session, or you have read-only access: reload the page, or sign in with a capability that allows this")
 
@@ -27,12 +33,21 @@ type actionFunc func(ctx context.Context, v *viewer, r *http.Request) (to, notic
 // actionHandler handles a form submission. It rejects forms that lack the viewer's CSRF token.
 func (s *Server) actionHandler(do actionFunc) http.Handler {
 	return s.viewerHandler(func(w http.ResponseWriter, r *http.Request, v *viewer) error {
+		if err := parseForm(r); err != nil {
+			return err
+		}
 		if !v.hasValidCSRFToken(r) {
 			return errStaleForm
+		}
+		if n := len(r.PostFormValue("reason")); n > maxReasonBytes {
+			return fmt.Errorf("%w: the reason has %d bytes: go back and shorten it to %d", errBadRequest, n, maxReasonBytes)
 		}
 		ctx, cancel := context.WithTimeout(r.Context(), callTimeout)
 		defer cancel()
 		to, notice, err := do(ctx, v, r)
+		if errors.Is(err, errNoJobChosen) {
+			return s.showJobsAgain(w, r, v)
+		}
 		if err != nil {
 			return err
 		}
@@ -52,19 +67,67 @@ func pathTo(parts ...string) string {
 	return path.String()
 }
 
-// changeJobs cancels or reruns the selected jobs.
-func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
-	chosen := r.PostForm["job"]
-	if len(chosen) == 0 || len(chosen) > maxBulk {
-		return "", "", fmt.Errorf("%w: choose between 1 and %d jobs", errBadRequest, maxBulk)
+// showJobsAgain answers a form in which no job was selected.
+func (s *Server) showJobsAgain(w http.ResponseWriter, r *http.Request, v *viewer) error {
+	p, err := s.jobsPage(r, v)
+	if err != nil {
+		return errNoJobChosen
 	}
-	var ids []uint64
+	p.Notice = "Nothing was changed: select the jobs first."
+	return s.renderPage(w, r, v, http.StatusBadRequest, p)
+}
+
+func parseJobIDs(chosen []string) (ids []uint64, err error) {
+	if len(chosen) == 0 {
+		return nil, errNoJobChosen
+	}
+	if len(chosen) > maxBulk {
+		return nil, fmt.Errorf("%w: select at most %d jobs", errBadRequest, maxBulk)
+	}
 	for _, text := range chosen {
 		id, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			return "", "", fmt.Errorf("%w: %q is not a job id", errBadRequest, text)
+			return nil, fmt.Errorf("%w: %q is not a job id", errBadRequest, text)
 		}
 		ids = append(ids, id)
+	}
+	return ids, nil
+}
+
+// cancelPage asks whether to cancel jobs, and why. Its other parameters are the filter of the list to return
+// to.
+func (s *Server) cancelPage(r *http.Request, v *viewer) (*page, error) {
+	filter := r.URL.Query()
+	ids, err := parseJobIDs(filter["job"])
+	if err != nil {
+		return nil, err
+	}
+	if !v.CanSubmit() {
+		return nil, errStaleForm
+	}
+	command := append([]string{"weir", "job", "cancel"}, filter["job"]...)
+	filter.Del("job")
+	found := joblookup.ByID(r.Context(), v.client.Jobs(), ids)
+	var jobs []*pb.Job
+	for _, id := range ids {
+		jobs = append(jobs, cmp.Or(found[id], &pb.Job{Id: id}))
+	}
+	return &page{view: "cancel", Title: "Cancel " + ui.Count(len(ids), "job", "jobs"), Command: ui.CommandLine(command), Data: struct {
+		Jobs []*pb.Job
+		List string
+	}{jobs, strings.TrimSuffix(s.root+"/jobs?"+filter.Encode(), "?")}}, nil
+}
+
+// changeJobs cancels or reruns the selected jobs, or leads to the page that asks first.
+func changeJobs(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
+	ids, err := parseJobIDs(r.PostForm["job"])
+	if err != nil {
+		return "", "", err
+	}
+	if r.PostFormValue("do") == "ask-to-cancel" {
+		query := r.URL.Query()
+		query["job"] = r.PostForm["job"]
+		return "/cancel?" + query.Encode(), "", nil
 	}
 	do := map[string]func(context.Context, *viewer, *http.Request, uint64) (uint64, error){"cancel": cancelJob, "rerun": rerunJob}[r.PostFormValue("do")]
 	if do == nil {

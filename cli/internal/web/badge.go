@@ -72,7 +72,7 @@ func (s *Server) serveHint(w http.ResponseWriter, r *http.Request, v *viewer) er
 func (s *Server) serveHintSummary(w http.ResponseWriter, r *http.Request, v *viewer) error {
 	hint, ok := strings.CutSuffix(r.PathValue("hint"), ".json")
 	if !ok {
-		http.Redirect(w, r, s.root+"/jobs?"+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.urlValues().Encode(), http.StatusSeeOther)
+		http.Redirect(w, r, s.root+jobsQuery{Hint: hint, Pool: r.FormValue("pool")}.path(), http.StatusSeeOther)
 		return nil
 	}
 	j, err := lastFinishedJob(r, v, hint)
@@ -131,11 +131,11 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 	return drawBadge(w, hint, jobLabel(j))
 }
 
-// lastFinishedJob returns the newest finished job with the cache hint, or nil.
+// lastFinishedJob returns the newest finished job with the cache hint that was not cancelled, or nil.
 func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	pool := r.FormValue("pool")
 	list, err := queryOrStale(r.Context(), v.connection, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, States: stateFilters["settled"], Limit: 1, Stale: stale})
+		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale})
 	})
 	if len(list.GetJobs()) == 0 {
 		return nil, err

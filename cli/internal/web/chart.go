@@ -27,7 +27,7 @@ func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML 
 		}
 	}
 	if jobs == 0 {
-		return `<span class="note">no job started</span>`
+		return `–`
 	}
 	var path strings.Builder
 	for _, w := range waits {
@@ -43,8 +43,8 @@ func drawWaitChart(waits []feed.Wait, since int64, now time.Time) template.HTML 
 		known = "in the last " + shortDuration(now.UnixMilli()-since)
 	}
 	text := fmt.Sprintf("on average %s, at most %s %s", shortDuration(sum/jobs), shortDuration(longest), known)
-	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average</span></span>`, // numbers only
-		chartWidth, chartHeight, text, text, path.String(), shortDuration(sum/jobs)))
+	return template.HTML(fmt.Sprintf(`<svg class="chart" viewBox="0 0 %d %d" role="img" aria-label="%s"><title>%s</title><path d="%s"/></svg> <span class="nums">%s<span class="wide note"> on average, highest bar %s</span></span>`, // numbers only
+		chartWidth, chartHeight, text, text, path.String(), shortDuration(sum/jobs), shortDuration(longest)))
 }
 
 func shortDuration(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) }

@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // maxLeaderSilence is how long a node may go without hearing from its leader and still count as having one.
@@ -54,7 +55,15 @@ func (s *Server) clusterPage(r *http.Request, v *viewer) (*page, error) {
 }
 
 func surveyNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
-	return nodeRows(cl.Survey(ctx)), nil
+	reports := cl.Survey(ctx)
+	if !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err == nil }) {
+		for _, r := range reports {
+			if client.Reason(r.Err) == reason.Unauthenticated {
+				return nil, r.Err
+			}
+		}
+	}
+	return nodeRows(reports), nil
 }
 
 // hasLeader reports whether any node is the leader or has just heard from one.
@@ -164,6 +173,9 @@ func (s *Server) eventsPage(r *http.Request, v *viewer) (*page, error) {
 	d.Events, err = v.eventFeed().Events(eventsShown, func(e *pb.Event) bool {
 		return (d.Pool == "" || e.Pool == d.Pool) && strings.HasPrefix(e.Kind, d.Kind)
 	})
+	if client.Reason(err) == reason.Unauthenticated {
+		return nil, err
+	}
 	if err != nil {
 		d.Err = client.Message(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/weirbuild/weir/cli/internal/web/feed"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
 )
@@ -25,10 +26,10 @@ const (
 // contents are fetched from the cluster at most once a second.
 type connection struct {
 	client     *client.Client
-	kind       string
-	name       string
-	refs       int       // guarded by sessionStore.mu, like releasedAt
-	releasedAt time.Time // when a reference was last released
+	token      capability.Token
+	known      atomic.Pointer[holder] // nil until the capability's kind is known
+	refs       int                    // guarded by sessionStore.mu, like releasedAt
+	releasedAt time.Time              // when a reference was last released
 
 	ctx        context.Context // cancelled when the connection is closed
 	cancel     context.CancelFunc
@@ -48,9 +49,9 @@ type cacheEntry struct {
 	at    time.Time
 }
 
-func newConnection(cl *client.Client, kind string) *connection {
+func newConnection(cl *client.Client, token capability.Token) *connection {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &connection{client: cl, kind: kind, ctx: ctx, cancel: cancel, cache: map[string]cacheEntry{}}
+	return &connection{client: cl, token: token, ctx: ctx, cancel: cancel, cache: map[string]cacheEntry{}}
 }
 
 func (a *connection) close() {

@@ -1,6 +1,8 @@
 package web
 
 import (
+	"errors"
+	"fmt"
 	"net"
 	"net/http"
 	"net/url"
@@ -49,6 +51,20 @@ func (s *Server) guardRequests(next http.Handler) http.Handler {
 			next.ServeHTTP(w, r)
 		}
 	})
+}
+
+var errLargeForm = fmt.Errorf("a form may have at most %d KiB", maxFormBytes>>10)
+
+// parseForm reads a submitted form, so that a form that is cut off is not taken for an empty one.
+func parseForm(r *http.Request) error {
+	err := r.ParseForm()
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		return errLargeForm
+	}
+	if err != nil {
+		return fmt.Errorf("%w: the form cannot be read: send it again", errBadRequest)
+	}
+	return nil
 }
 
 // isValidHost reports whether the Host header names this site. This prevents DNS rebinding, where another

@@ -1,12 +1,15 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
@@ -20,86 +23,152 @@ const jobsPerPage = 50
 
 // jobsData is a page of jobs and the filter that selected them.
 type jobsData struct {
-	Jobs   []*pb.Job
-	Pools  []string
-	Query  jobsQuery
-	Next   string // query string of the next page; empty on the last page
-	Filter bool   // whether any filter is set
+	Jobs    []*pb.Job
+	History *history
+	Pools   []string
+	Query   jobsQuery
+	Next    string // path of the next page; empty on the last page
+	Filter  bool   // whether any filter is set
+	Err     string // what is wrong with the filter
 }
 
 // jobsQuery is the filter form. Its parameters are named after the flags of `weir jobs`.
 type jobsQuery struct {
-	Pool, Client, State, Hint, Repo, Commit, Since string
-	Before                                         uint64
+	Search, Pool, Client, State, Name, Ref, Hint, Repo, Commit, Worker, Since string
+	Unrunnable                                                                bool
+	Before                                                                    uint64
 }
 
 var stateFilters = map[string][]pb.JobState{
-	"": nil, "failed": nil,
+	"": nil, "succeeded": nil, "failed": nil, "cancelled": nil,
 	"queued":  {pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF},
 	"running": {pb.JobState_JOB_STATE_RUNNING},
 	"settled": {pb.JobState_JOB_STATE_SETTLED},
+}
+
+var outcomeFilters = map[string][]pb.OutcomeKind{
+	"succeeded": {pb.OutcomeKind_OUTCOME_SUCCEEDED}, "failed": failedOutcomes, "cancelled": {pb.OutcomeKind_OUTCOME_CANCELLED},
 }
 
 var failedOutcomes = []pb.OutcomeKind{
 	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
 }
 
+// resultOutcomes are the ends of a job that say something about the build: all but a cancellation.
+var resultOutcomes = append([]pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, failedOutcomes...)
+
 func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	in := r.URL.Query()
-	get := func(name string) string { return strings.TrimSpace(in.Get(name)) }
-	if id, err := strconv.ParseUint(strings.TrimPrefix(get("id"), "#"), 10, 64); err == nil && id > 0 {
-		return nil, &redirectError{fmt.Sprintf("/job/%d", id)}
+	if id := jobToOpen(r.Context(), v, in); id != 0 {
+		return nil, &redirectError{fmt.Sprint("/job/", id)}
 	}
-	q := jobsQuery{Pool: get("pool"), Client: get("client"), State: get("state"), Hint: get("cache-hint"), Repo: get("repo"), Commit: get("commit"), Since: get("since")}
-	q.Before, _ = strconv.ParseUint(get("before"), 10, 64) // 0: the newest
-	req, err := q.listRequest()
+	q := parseJobsQuery(in)
+	data := &jobsData{Query: q, Filter: q != jobsQuery{}}
+	p := &page{view: "jobs", Title: "Jobs", Command: q.commandLine(), Data: data}
+	pools, err := listPools(r.Context(), v.connection)
 	if err != nil {
 		return nil, err
 	}
-	data := &jobsData{Query: q, Filter: q != jobsQuery{}}
-	list, err := queryOrStale(r.Context(), v.connection, "jobs "+q.urlValues().Encode(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		req := proto.CloneOf(req)
-		req.Stale = stale
-		return findJobs(ctx, cl, req)
-	})
+	for _, p := range pools {
+		data.Pools = append(data.Pools, p.Name)
+	}
+	var list *pb.ListJobsReply
+	req, err := q.listRequest()
+	if err == nil {
+		list, err = queryOrStale(r.Context(), v.connection, q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+			return q.findJobs(ctx, cl, req, stale)
+		})
+	}
+	if code, _ := classifyError(err); code == http.StatusBadRequest && wantsPage(r) { // keep the form, so that it can be corrected
+		data.Err, p.status = v.describeError(err), code
+		return p, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	data.Jobs = list.Jobs
-	if list.NextBefore != 0 {
-		next := q
-		next.Before = list.NextBefore
-		data.Next = next.urlValues().Encode()
+	if q.Before == 0 {
+		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q, 0)
 	}
-	pools, err := queryOrStale(r.Context(), v.connection, "pools", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListPoolsReply, error) {
-		return cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{Stale: stale})
-	})
-	if err != nil {
-		return nil, err
+	if q.Before = list.NextBefore; q.Before != 0 {
+		data.Next = q.path()
 	}
-	for _, p := range pools.Pools {
-		data.Pools = append(data.Pools, p.Name)
+	return p, nil
+}
+
+// jobToOpen returns the job whose id was typed into the search box, or 0. Seven digits or more may be a commit,
+// and are searched for.
+func jobToOpen(ctx context.Context, v *viewer, in url.Values) uint64 {
+	text, marked := strings.CutPrefix(strings.TrimSpace(cmp.Or(in.Get("id"), in.Get("q"))), "#")
+	id, err := strconv.ParseUint(text, 10, 64)
+	switch {
+	case err != nil:
+		return 0
+	case in.Get("id") != "" || marked:
+		return id
+	case len(text) < 7 && text[0] != '0':
+		if _, err := readJob(ctx, v.connection, id); err == nil {
+			return id
+		}
 	}
-	live := 3000
-	if q.Before != 0 {
-		live = 0
+	return 0
+}
+
+func parseJobsQuery(in url.Values) jobsQuery {
+	get := func(name string) string { return strings.TrimSpace(in.Get(name)) }
+	q := jobsQuery{
+		Search: cmp.Or(get("search"), get("q"), get("id")), Pool: get("pool"), Client: get("client"), State: get("state"), Name: get("name"), Ref: get("ref"),
+		Hint: get("cache-hint"), Repo: get("repo"), Commit: get("commit"), Worker: get("worker"), Since: get("since"), Unrunnable: get("unrunnable") != "",
 	}
-	return &page{view: "jobs", Title: "Jobs", Command: q.commandLine(), RefreshMs: live, Data: data}, nil
+	q.Before, _ = strconv.ParseUint(get("before"), 10, 64) // 0: the newest
+	return q
+}
+
+// HasDetails reports whether a field under "More filters" is set.
+func (q jobsQuery) HasDetails() bool {
+	return q != jobsQuery{Search: q.Search, Pool: q.Pool, State: q.State, Before: q.Before}
+}
+
+// hasPartialRepo reports whether Repo is a part of a repository's address, such as acme/api.
+func (q jobsQuery) hasPartialRepo() bool {
+	return q.Repo != "" && !strings.Contains(q.Repo, ":") && !strings.HasPrefix(q.Repo, "/")
+}
+
+// findJobs sends a request that listRequest made.
+func (q jobsQuery) findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, stale bool) (*pb.ListJobsReply, error) {
+	req = proto.CloneOf(req)
+	if req.Stale = stale; !q.hasPartialRepo() {
+		return findJobs(ctx, cl, req)
+	}
+	req.Search, req.Repository = req.Search+" "+q.Repo, ""
+	list, err := findJobs(ctx, cl, req)
+	if err == nil { // a search also looks at names and commands
+		list.Jobs = slices.DeleteFunc(list.Jobs, func(j *pb.Job) bool {
+			return !strings.Contains(strings.ToLower(j.GetSummary().GetRepository()), strings.ToLower(q.Repo))
+		})
+	}
+	return list, err
 }
 
 func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
-	req := &pb.ListJobsRequest{Pool: q.Pool, Client: q.Client, CacheHint: q.Hint, Repository: q.Repo, Commit: q.Commit, Before: q.Before, Limit: jobsPerPage}
+	req := &pb.ListJobsRequest{
+		Search: q.Search, Pool: q.Pool, Client: q.Client, Name: q.Name, Ref: q.Ref, CacheHint: q.Hint, Repository: q.Repo, Commit: q.Commit,
+		Worker: q.Worker, Unrunnable: q.Unrunnable, Before: q.Before, Limit: jobsPerPage,
+	}
+	for _, f := range q.flagPairs() {
+		if !utf8.ValidString(f[1]) {
+			return nil, fmt.Errorf("%w: %s is not UTF-8 text", errBadRequest, f[0])
+		}
+	}
 	states, ok := stateFilters[q.State]
 	if !ok {
-		return nil, fmt.Errorf("%w: state %q; use queued, running, settled or failed", errBadRequest, q.State)
+		return nil, fmt.Errorf("%w: state %q; use queued, running, settled, succeeded, failed or cancelled", errBadRequest, q.State)
 	}
-	if req.States = states; q.State == "failed" {
-		req.Outcomes = failedOutcomes
-	}
+	req.States, req.Outcomes = states, outcomeFilters[q.State]
 	if q.Since != "" {
 		d, err := duration.Parse(q.Since)
 		if err != nil || d <= 0 {
-			return nil, fmt.Errorf("%w: time %q; use one like 2h or 30m", errBadRequest, q.Since)
+			return nil, fmt.Errorf("%w: time %q; use one like 30m, 2h or 7d", errBadRequest, q.Since)
 		}
 		req.MaxAgeMs = d.Milliseconds()
 	}
@@ -108,30 +177,38 @@ func (q jobsQuery) listRequest() (*pb.ListJobsRequest, error) {
 
 // flagPairs returns the query as pairs of flag name and value.
 func (q jobsQuery) flagPairs() [][2]string {
-	before := ""
+	before, unrunnable := "", ""
+	if q.Unrunnable {
+		unrunnable = "true"
+	}
 	if q.Before != 0 {
 		before = strconv.FormatUint(q.Before, 10)
 	}
 	return [][2]string{
 		{"pool", q.Pool}, {"client", q.Client}, {"state", q.State}, {"cache-hint", q.Hint}, {"repo", q.Repo}, {"commit", q.Commit},
-		{"since", q.Since}, {"before", before},
+		{"name", q.Name}, {"ref", q.Ref}, {"worker", q.Worker}, {"since", q.Since}, {"unrunnable", unrunnable}, {"before", before}, {"search", q.Search},
 	}
 }
 
-func (q jobsQuery) urlValues() url.Values {
+// path returns the path of the list with this filter.
+func (q jobsQuery) path() string {
 	all := url.Values{}
 	for _, f := range q.flagPairs() {
 		if f[1] != "" {
 			all.Set(f[0], f[1])
 		}
 	}
-	return all
+	return "/jobs?" + all.Encode()
 }
 
 func (q jobsQuery) commandLine() string {
 	argv := []string{"weir", "jobs"}
 	for _, f := range q.flagPairs() {
-		if f[1] != "" {
+		switch {
+		case f[1] == "":
+		case f[0] == "unrunnable":
+			argv = append(argv, "--"+f[0])
+		default:
 			argv = append(argv, "--"+f[0], f[1])
 		}
 	}

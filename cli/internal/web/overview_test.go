@@ -18,11 +18,11 @@ func TestOverviewListsWarningsOnce(t *testing.T) {
 		{Status: &pb.NodeStatus{Name: "n3", Warning: "the certificate expires", Disk: "no space left"}},
 		{Status: &pb.NodeStatus{Name: "n4"}},
 	}))
-	want := []string{
-		"node n1: the last backup is old",
-		"nodes n2, n3: the certificate expires",
-		"node n3: disk error: no space left",
-		"worker w1 of pool linux takes no jobs: the disk is nearly full",
+	want := []finding{
+		{"node n1: the last backup is old", "/cluster"},
+		{"nodes n2, n3: the certificate expires", "/cluster"},
+		{"node n3: disk error: no space left", "/cluster"},
+		{"worker w1 of pool linux takes no jobs: the disk is nearly full", "/worker/linux/w1"},
 	}
 	if !slices.Equal(d.Problems, want) {
 		t.Errorf("the problems are %q; want %q", d.Problems, want)

@@ -73,6 +73,8 @@ func TestVisitors(t *testing.T) {
 	testRewritingProxies(w, ci, read, job)
 	testBulkActions(w, ci)
 	testHint(w, ci)
+	testForms(w, ci)
+	testRestart(w, read)
 }
 
 // testShared: each visitor can see and change what their own capability allows.
@@ -247,6 +249,13 @@ func testHint(w *world, ci capability.Capability) {
 	}
 	if code, _, text := v.request("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
 		w.t.Errorf("the summary of a hint: %d %s", code, text)
+	}
+	spec.CacheHint = "cancelled"
+	w.waitForCompleteLog(w.submit(ci, spec))
+	_, err := w.admin.Jobs().Cancel(w.Context(), &pb.CancelRequest{Id: w.submit(ci, unrunnableJob(spec.CacheHint))})
+	w.must(err)
+	if _, _, text := v.request("/hint/cancelled/badge.svg", nil); !strings.Contains(text, "cancelled: failed") {
+		w.t.Errorf("the badge has forgotten the last result: %s", text)
 	}
 }
 

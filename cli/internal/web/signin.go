@@ -1,14 +1,11 @@
 package web
 
 import (
-	"context"
 	"crypto/subtle"
+	"errors"
 	"net/http"
 	"net/url"
 	"strings"
-
-	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 // StartURL returns the one-time link with which the local user signs in.
@@ -20,7 +17,7 @@ func (s *Server) serveStartLink(w http.ResponseWriter, r *http.Request) {
 	p := s.sessions
 	p.mu.Lock()
 	ok := p.startToken != "" && subtle.ConstantTimeCompare([]byte(p.startToken), []byte(r.URL.Query().Get("once"))) == 1
-	if ok {
+	if ok && !s.options.ReusableLink {
 		p.startToken = ""
 	}
 	p.mu.Unlock()
@@ -42,11 +39,19 @@ func (s *Server) askToSignIn(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "weir: sign in first, or send a capability in the header \"Authorization: Bearer weir://...\"", http.StatusUnauthorized)
 		return
 	}
-	next := ""
-	if r.Method == http.MethodGet && r.URL.Path != "/" && r.URL.Path != "/start" {
-		next = "?next=" + url.QueryEscape(r.URL.RequestURI())
+	next := returnPath(r)
+	if next != "" {
+		next = "?next=" + url.QueryEscape(next)
 	}
 	http.Redirect(w, r, s.root+"/sign-in"+next, http.StatusSeeOther)
+}
+
+// returnPath returns the page to show after a sign-in, or "" for the overview.
+func returnPath(r *http.Request) string {
+	if r.Method != http.MethodGet || r.URL.Path == "/" || r.URL.Path == "/start" {
+		return ""
+	}
+	return r.URL.RequestURI()
 }
 
 // signInData is the data of the sign-in form.
@@ -68,16 +73,20 @@ func (s *Server) showSignIn(w http.ResponseWriter, r *http.Request, code int, d 
 
 // signIn starts a session if the cluster accepts the submitted capability.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
+	var a *connection
+	err := parseForm(r)
 	d := signInData{Next: r.PostFormValue("next")}
-	a, err := s.sessions.acquireConn(r.PostFormValue("capability"))
+	if err == nil {
+		a, err = s.sessions.acquireVerifiedConn(r.Context(), r.PostFormValue("capability"))
+	}
 	if err == nil {
 		defer s.sessions.releaseConn(a)
-		_, err = queryOrStale(r.Context(), a, "members", func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListMembersReply, error) {
-			return cl.Members().ListMembers(ctx, &pb.ListMembersRequest{Stale: stale}) // the leader knows every capability
-		})
+		_, err = listPools(r.Context(), a) // it may have been revoked since it was verified
 	}
 	if err != nil {
-		d.Error = strings.TrimPrefix(client.Message(err), errBadRequest.Error()+"\n")
+		if d.Error = (*viewer)(nil).describeError(err); errors.Is(err, errLargeForm) {
+			d.Error = "That is too long for a capability. Paste only the line that begins with weir://."
+		}
 		code, _ := classifyError(err)
 		s.showSignIn(w, r, code, d)
 		return
@@ -100,11 +109,7 @@ func (s *Server) signOut(w http.ResponseWriter, r *http.Request) {
 	if v := s.sessions.sessionViewer(r); v != nil {
 		defer v.release()
 		if v.hasValidCSRFToken(r) {
-			c, _ := r.Cookie(cookieName) // sessionViewer found it
-			s.sessions.mu.Lock()
-			s.sessions.endSession(s.sessions.byID[c.Value])
-			s.sessions.mu.Unlock()
-			http.SetCookie(w, s.sessions.sessionCookie("", -1))
+			s.sessions.endSession(w, v)
 		}
 	}
 	http.Redirect(w, r, s.root+"/sign-in", http.StatusSeeOther)

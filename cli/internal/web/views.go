@@ -23,6 +23,7 @@ var errBadRequest = errors.New("invalid request")
 // page is the data passed to a template.
 type page struct {
 	view       string // the template's name
+	status     int    // of the response; 0 means 200
 	Title      string
 	Command    string // the equivalent weir command
 	RefreshMs  int    // refresh interval; 0 disables refreshing
@@ -38,6 +39,15 @@ type page struct {
 
 // Nonce returns a token for a form that must not take effect twice. live.js keeps its first value.
 func (p *page) Nonce() string { return rand.Text() }
+
+// PoolURL returns the address of what the viewer may see of a pool.
+func (p *page) PoolURL(pool string) string { return p.Root + poolPath(p.Viewer, pool) }
+
+// WorkerURL returns the address of what the viewer may see of a worker.
+func (p *page) WorkerURL(pool, name string) string { return p.Root + workerPath(p.Viewer, pool, name) }
+
+// ListsJobs reports whether the page has its own search box.
+func (p *page) ListsJobs() bool { return p.view == "jobs" }
 
 // InSection reports whether the page belongs to a section of the navigation bar.
 func (p *page) InSection(section string) bool {
@@ -57,10 +67,10 @@ func parseViews() (views, error) {
 	}
 	for _, f := range names {
 		name := strings.TrimSuffix(f.Name(), ".html")
-		if name == "layout" {
+		if name == "layout" || name == "parts" {
 			continue
 		}
-		t, err := template.New("layout.html").Funcs(templateFuncs).ParseFS(files, "pages/layout.html", path.Join("pages", f.Name()))
+		t, err := template.New("layout.html").Funcs(templateFuncs).ParseFS(files, "pages/layout.html", "pages/parts.html", path.Join("pages", f.Name()))
 		if err != nil {
 			return nil, fmt.Errorf("page %s: %w", name, err)
 		}
@@ -81,6 +91,7 @@ func (v views) execute(w io.Writer, p *page) error {
 var templateFuncs = template.FuncMap{
 	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
 	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "join": strings.Join,
+	"clip": ui.Clip, "line": newJobLine,
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},

@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"embed"
@@ -11,6 +12,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"google.golang.org/grpc/codes"
@@ -18,6 +20,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/rerun"
 	"github.com/weirbuild/weir/cli/internal/web/logview"
+	"github.com/weirbuild/weir/cli/internal/web/signins"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/reason"
@@ -43,11 +46,20 @@ type Options struct {
 	BaseURL string
 	// Public gives read access to everyone who can reach the site. Otherwise visitors must sign in.
 	Public bool
+	// PublicJobs lets everyone read jobs, their logs and their artifacts, and nothing else.
+	PublicJobs bool
 	// UserHeader names the header in which an authenticating proxy passes the user's name. It is trusted only
 	// in requests from Proxies.
 	UserHeader string
 	// Proxies are the trusted proxies. They also pass visitors' addresses in X-Forwarded-For.
 	Proxies []netip.Prefix
+
+	// SignIns seals the cookies. If it is nil, sign-ins end with the process.
+	SignIns *signins.Keeper
+	// ReusableLink makes the link from StartURL work more than once.
+	ReusableLink bool
+	// Warn reports trouble that no page shows. It may be nil.
+	Warn func(error)
 }
 
 // Server serves the web pages.
@@ -118,7 +130,7 @@ func (s *Server) Handler() http.Handler {
 	for pattern, show := range map[string]pageFunc{
 		"GET /{$}": s.overviewPage, "GET /jobs": s.jobsPage, "GET /pool/{pool}": s.poolPage, "GET /workers": s.workersPage,
 		"GET /worker/{pool}/{name}": s.workerPage, "GET /cluster": s.clusterPage, "GET /events": s.eventsPage, "GET /audit": s.auditPage,
-		"GET /job/{id}/artifacts": s.artifactsPage,
+		"GET /job/{id}/artifacts": s.artifactsPage, "GET /cancel": s.cancelPage,
 	} {
 		mux.Handle(pattern, s.pageHandler(show))
 	}
@@ -167,20 +179,29 @@ func (s *Server) pageHandler(show pageFunc) http.Handler {
 		if err != nil {
 			return err
 		}
-		return s.renderPage(w, r, v, http.StatusOK, p)
+		return s.renderPage(w, r, v, cmp.Or(p.status, http.StatusOK), p)
 	})
+}
+
+// isJobRoute reports whether Options.PublicJobs publishes a route. For its viewers, the overview and the
+// pages of pools and workers are lists of jobs.
+func isJobRoute(pattern string) bool {
+	return strings.HasPrefix(pattern, "GET /job/{id}") ||
+		slices.Contains([]string{"/", "GET /{$}", "GET /jobs", "GET /hint/{hint...}", "GET /pool/{pool}", "GET /worker/{pool}/{name}"}, pattern)
 }
 
 // viewerHandler identifies the viewer, calls serve, and renders any error that it returns.
 func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.sessions.identifyViewer(r)
-		if err == nil && v == nil {
+		if err == nil && (v == nil || v.JobsOnly && !isJobRoute(r.Pattern)) {
 			s.askToSignIn(w, r)
 			return
 		}
 		if err == nil {
 			defer v.release()
+			v.learnHolder(r.Context())
+			s.sessions.renewCookie(w, r, v)
 			err = serve(w, r, v)
 		}
 		if err != nil && r.Context().Err() == nil {
@@ -192,11 +213,21 @@ func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 // renderError shows an error and what to do about it.
 func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
 	code, title := classifyError(err)
+	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base { // it was revoked
+		s.sessions.endSession(w, v)
+		if wantsPage(r) {
+			s.showSignIn(w, r, code, signInData{Next: returnPath(r), Error: "You were signed out, because the cluster no longer accepts your capability."})
+			return
+		}
+	}
 	if !wantsPage(r) {
-		http.Error(w, "weir: "+client.Message(err), code)
+		http.Error(w, "weir: "+v.describeError(err), code)
 		return
 	}
-	p := &page{view: "error", Title: title, Command: "weir status", Data: struct{ Title, Text string }{title, client.Message(err)}}
+	p := &page{view: "error", Title: title, Command: "weir status", Data: struct {
+		Title, Text string
+		Denied      bool // another capability may help
+	}{title, strings.TrimPrefix(v.describeError(err), title+"."), code == http.StatusUnauthorized || code == http.StatusForbidden}}
 	if code == http.StatusServiceUnavailable && r.Method == http.MethodGet {
 		p.Retry, p.RefreshMs = true, 2000
 	}
@@ -217,6 +248,10 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusNotFound, "Page not found"
 	case errors.Is(err, errBadRequest):
 		return http.StatusBadRequest, "Invalid request"
+	case errors.Is(err, errLargeForm):
+		return http.StatusRequestEntityTooLarge, "The form is too large"
+	case errors.Is(err, errCannotRead):
+		return http.StatusForbidden, "Your capability does not allow this"
 	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
 	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets):
@@ -248,7 +283,7 @@ func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, c
 	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
 	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // these two pages query the nodes directly
 	if p.Path = s.root + r.URL.RequestURI(); r.Header.Get(liveHeader) == "" {
-		p.Notice = s.sessions.popFlash(v)
+		p.Notice = cmp.Or(p.Notice, s.sessions.popFlash(v))
 	}
 	var out bytes.Buffer
 	if err := s.views.execute(&out, p); err != nil {

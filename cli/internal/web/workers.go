@@ -11,9 +11,14 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
-const workerJobsShown = 1000 // shown on a worker's page
+// How many jobs a worker's page lists.
+const (
+	workerJobsShown = 1000
+	pastJobsShown   = 20
+)
 
 // workerLabel returns a worker's state with its icon.
 func workerLabel(w *pb.Worker) stateLabel {
@@ -26,8 +31,10 @@ func workerLabel(w *pb.Worker) stateLabel {
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
+	case w.State == "ready" && w.Running > 0 && w.Running >= w.Slots:
+		return stateLabel{"run", "full"}
 	case w.State == "ready" && w.Running > 0:
-		return stateLabel{"run", word}
+		return stateLabel{"run", "busy"}
 	case w.State == "ready":
 		return stateLabel{"good", word}
 	case w.Connected:
@@ -56,46 +63,59 @@ func (s *Server) workersPage(r *http.Request, v *viewer) (*page, error) {
 	return &page{view: "workers", Title: "Workers", Command: "weir worker list", RefreshMs: 3000, Data: workers}, nil
 }
 
+// workerData is a worker and its jobs.
+type workerData struct {
+	*pb.WorkerView
+	Used             uint32 // slots
+	Jobs, Waiting    []jobRow
+	Past             []*pb.Job
+	PastErr, AllJobs string // AllJobs is the path of their list
+}
+
+// workerPath returns the path of what a viewer may see of a worker: its page, or else its jobs.
+func workerPath(v *viewer, pool, name string) string {
+	if v.JobsOnly || v.OwnJobsOnly() {
+		return jobsQuery{Pool: pool, Worker: name}.path()
+	}
+	return pathTo("worker", pool, name)
+}
+
 func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 	pool, name := r.PathValue("pool"), r.PathValue("name")
-	view, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*pb.WorkerView, error) {
-		return cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: pool, Name: name, Limit: workerJobsShown})
+	if v.JobsOnly || v.OwnJobsOnly() {
+		return nil, &redirectError{workerPath(v, pool, name)}
+	}
+	d, err := cachedQuery(r.Context(), v.connection, "worker "+pool+"/"+name, func(ctx context.Context, cl *client.Client) (*workerData, error) {
+		return readWorker(ctx, cl, pool, name)
 	})
+	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), RefreshMs: 2000, Data: d}, err
+}
+
+// readWorker reads a worker. Of one that has left the cluster, only the past jobs remain.
+func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*workerData, error) {
+	d := &workerData{AllJobs: jobsQuery{Pool: pool, Worker: name}.path()}
+	past, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, Worker: name, States: stateFilters["settled"], Limit: pastJobsShown})
+	if d.Past = past.GetJobs(); client.Refused(err) { // as a node of an older release does
+		d.PastErr = client.Message(err)
+	} else if err != nil {
+		return nil, err
+	}
+	d.WorkerView, err = cl.Admin().ShowWorker(ctx, &pb.ShowWorkerRequest{Pool: pool, Name: name, Limit: workerJobsShown})
+	if client.Reason(err) == reason.NotFound && len(d.Past) > 0 {
+		return d, nil
+	}
 	if err != nil {
 		return nil, err
 	}
-	var used uint32
-	for _, j := range view.Running {
-		used += j.Slots
+	for _, j := range d.Running {
+		d.Used += j.Slots
 	}
-	return &page{view: "worker", Title: "Worker " + name, Command: ui.CommandLine([]string{"weir", "worker", "show", pool, name}), RefreshMs: 2000, Data: struct {
-		*pb.WorkerView
-		Used uint32 // slots
-	}{view, used}}, nil
+	d.Jobs, d.Waiting = rowsOfViews(pool, d.Running), rowsOfViews(pool, d.Reserved)
+	describeRows(ctx, cl, d.Jobs, d.Waiting)
+	return d, nil
 }
 
-func (s *Server) poolPage(r *http.Request, v *viewer) (*page, error) {
-	name := r.PathValue("pool")
-	view, err := cachedQuery(r.Context(), v.connection, "pool "+name, func(ctx context.Context, cl *client.Client) (*pb.PoolView, error) {
-		return cl.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: name, Limit: 100})
-	})
-	if err != nil {
-		return nil, err
-	}
-	return &page{view: "pool", Title: "Pool " + name, Command: ui.CommandLine([]string{"weir", "pool", "show", name}), RefreshMs: 2000, Data: view}, nil
-}
-
-// changePool and changeWorker do what `weir pool` and `weir worker` do.
-func changePool(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
-	name, resume := r.PathValue("pool"), r.PostFormValue("do") == "unpause"
-	_, err = v.client.Admin().PausePool(ctx, &pb.PausePoolRequest{Name: name, Resume: resume, Reason: r.PostFormValue("reason")})
-	notice = "Pool " + name + " is paused: it accepts jobs, but starts none."
-	if resume {
-		notice = "Pool " + name + " is starting jobs again."
-	}
-	return pathTo("pool", name), notice, err
-}
-
+// changeWorker does what `weir worker` does.
 func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice string, err error) {
 	pool, name, why := r.PathValue("pool"), r.PathValue("name"), r.PostFormValue("reason")
 	to = pathTo("worker", pool, name)

@@ -15,7 +15,11 @@
     r.timeout = 20000;
     r.setRequestHeader("X-Weir-Live", "1");
     r.setRequestHeader("Accept", "text/html");
-    r.onload = () => r.status === 200 && r.responseXML ? done(r.responseXML) : failed(new Error(r.responseXML?.querySelector("h1")?.textContent || "HTTP " + r.status));
+    r.onload = () => {
+      if (r.responseXML?.getElementById("capability")) location.reload(); // signed out: the header changes too
+      else if (r.status === 200 && r.responseXML) done(r.responseXML);
+      else failed(new Error(r.responseXML?.querySelector("h1")?.textContent || "HTTP " + r.status));
+    };
     r.onerror = r.ontimeout = () => failed(new Error("weir web does not answer"));
     r.send();
   });

@@ -1,0 +1,138 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	historyLength  = 30
+	historyTimeout = time.Second // how long a page waits for its chart
+)
+
+// history is a chart of the last builds' results and durations. The template "history" draws it.
+type history struct {
+	Subject   string // whose builds these are
+	List      string // URL of their list; empty on that page
+	Bars      []historyBar
+	Top, Half string // the scale
+	Succeeded int
+	Median    string // of the successful builds; empty if there are none
+}
+
+type historyBar struct {
+	URL, Text string
+	State     stateLabel
+	Y, Height int // in percent of the scale
+	Current   bool
+}
+
+// readJobHistory returns the history of builds like j: those with its name, or else its cache hint, or else
+// its repository. It returns nil if there is none.
+func (s *Server) readJobHistory(ctx context.Context, v *viewer, j *pb.Job) *history {
+	q := jobsQuery{Name: j.GetAbout().GetName(), Repo: j.GetSummary().GetRepository()}
+	if q.Name == "" && j.CacheHint != "" {
+		q = jobsQuery{Hint: j.CacheHint}
+	}
+	h := s.readHistory(ctx, v, q, j.Id)
+	if h != nil {
+		h.List = s.root + q.path()
+	}
+	return h
+}
+
+// readHistory returns the history of the jobs that a filter selects, whatever their state. It returns nil if
+// the filter names no name, repository or hint, or the history cannot be read: the page is useful without it.
+func (s *Server) readHistory(ctx context.Context, v *viewer, q jobsQuery, current uint64) *history {
+	if q.Name == "" && q.Repo == "" && q.Hint == "" {
+		return nil
+	}
+	q.State, q.Before, q.Unrunnable = "", 0, false
+	req, err := q.listRequest()
+	if err != nil {
+		return nil
+	}
+	req.Outcomes, req.Limit = resultOutcomes, historyLength
+	ctx, cancel := context.WithTimeout(ctx, historyTimeout)
+	defer cancel()
+	list, err := queryOrStale(ctx, v.connection, "history "+q.path(), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+		return q.findJobs(ctx, cl, req, stale)
+	})
+	if err != nil || len(list.Jobs) == 0 {
+		return nil
+	}
+	h := newHistory(s.root, list.Jobs, current)
+	parts := []string{q.Name, q.Repo, q.Ref, q.Hint}
+	if q.Repo != "" && !q.hasPartialRepo() {
+		parts[1] = ui.ShortRepository(q.Repo)
+	}
+	h.Subject = ui.Clip(strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), " · "), 80)
+	return h
+}
+
+// newHistory makes the chart of finished jobs, which are given newest first.
+func newHistory(root string, jobs []*pb.Job, current uint64) *history {
+	h := &history{}
+	var longest time.Duration
+	var successes []time.Duration
+	for _, j := range jobs {
+		longest = max(longest, runTime(j))
+		if j.GetOutcome().GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			successes = append(successes, runTime(j))
+		}
+	}
+	top := roundUpScale(longest)
+	h.Top, h.Half, h.Succeeded = formatTick(top), formatTick(top/2), len(successes)
+	if slices.Sort(successes); len(successes) > 0 {
+		h.Median = ui.Short(successes[len(successes)/2])
+	}
+	for _, j := range slices.Backward(jobs) {
+		height := max(int(100*float64(runTime(j))/float64(top)), 3)
+		text := fmt.Sprintf("Job %d %s after %s", j.Id, ui.State(j), ui.Short(runTime(j)))
+		if source := strings.TrimSpace(ui.Clip(j.GetAbout().GetRef(), 40) + " " + ui.ShortCommit(j)); source != "" {
+			text += ", " + source
+		}
+		h.Bars = append(h.Bars, historyBar{
+			URL: fmt.Sprint(root, "/job/", j.Id), Text: text, State: jobLabel(j), Y: 100 - height, Height: height, Current: j.Id == current,
+		})
+	}
+	return h
+}
+
+// runTime returns how long a finished job's last attempt took.
+func runTime(j *pb.Job) time.Duration {
+	last := lastAttempt(j)
+	return time.Duration(max(last.GetEndedMs()-last.GetStartedMs(), 0)) * time.Millisecond
+}
+
+// roundUpScale returns a duration of at least d that is round, and whose half is too.
+func roundUpScale(d time.Duration) time.Duration {
+	for _, unit := range []time.Duration{time.Second, time.Minute} {
+		for _, n := range []time.Duration{1, 2, 4, 6, 10, 20, 30, 40} {
+			if d <= n*unit {
+				return n * unit
+			}
+		}
+	}
+	if d <= time.Hour {
+		return time.Hour
+	}
+	return (d + 2*time.Hour - 1).Truncate(2 * time.Hour)
+}
+
+func formatTick(d time.Duration) string {
+	switch {
+	case d >= time.Hour:
+		return fmt.Sprintf("%gh", d.Hours())
+	case d >= time.Minute:
+		return fmt.Sprintf("%gm", d.Minutes())
+	}
+	return fmt.Sprintf("%gs", d.Seconds())
+}

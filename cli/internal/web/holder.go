@@ -1,0 +1,72 @@
+package web
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// holderTimeout is how long a page waits to learn who holds a capability.
+const holderTimeout = time.Second
+
+var errCannotRead = errors.New("this capability cannot read jobs: use a submit, read, operator or admin capability")
+
+// holder says whose capability a connection uses. It decides what the pages offer, never what is allowed.
+type holder struct {
+	kind string // "" if unknown; it then reads everything
+	name string // for the header; "" for a client whose name is not known yet
+}
+
+// claimedHolder returns what a capability says about itself.
+func claimedHolder(c capability.Capability) holder {
+	h := holder{kind: c.Param(capability.ParamKind), name: c.Param(capability.ParamClient)}
+	if h.kind != "submit" && h.name == "" {
+		h.name = h.kind
+		if pool := c.Param(capability.ParamPool); pool != "" {
+			h.name += ", pool " + pool
+		}
+	}
+	return h
+}
+
+func (a *connection) holder() holder { return *cmp.Or(a.known.Load(), &holder{}) }
+
+// verifyHolder asks the cluster whether it accepts the capability, and how much it may read.
+func (a *connection) verifyHolder(ctx context.Context, claimed holder) error {
+	_, err := a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Stale: true})
+	if client.Reason(err) == reason.Unauthenticated { // only the leader knows every capability
+		_, err = a.client.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
+	}
+	if client.Reason(err) == reason.Denied {
+		if _, err = listPools(ctx, a); client.Reason(err) == reason.Denied {
+			return errCannotRead
+		}
+		claimed.kind = "submit"
+	}
+	if err == nil {
+		a.known.Store(&claimed)
+	}
+	return err
+}
+
+// holderName returns the name for the header. Older submit capabilities do not name their client, but its
+// jobs do.
+func (a *connection) holderName(ctx context.Context) string {
+	h := a.holder()
+	if h.kind == "submit" && h.name == "" {
+		list, _ := cachedQuery(ctx, a, "own job", func(ctx context.Context, cl *client.Client) (*pb.ListJobsReply, error) {
+			return findJobs(ctx, cl, &pb.ListJobsRequest{Limit: 1, Stale: true})
+		})
+		if jobs := list.GetJobs(); len(jobs) > 0 {
+			h.name = jobs[0].Client
+			a.known.Store(&h)
+		}
+	}
+	return cmp.Or(h.name, h.kind)
+}

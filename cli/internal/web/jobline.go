@@ -1,0 +1,99 @@
+package web
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/joblookup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// jobLine is what every list says about a job. The templates "job-title" and "job-source" show it.
+type jobLine struct {
+	Root                   string
+	ID                     uint64
+	Title                  string
+	Named                  bool   // Title is a name, not a command
+	Repo, ShortRepo        string // empty without a repository
+	Ref, ShortCommit, Hint string
+	RerunOf                uint64
+}
+
+func newJobLine(p *page, j *pb.Job) jobLine {
+	l := jobLine{
+		Root: p.Root, ID: j.Id, Title: ui.JobTitle(j), Named: j.GetAbout().GetName() != "", Repo: j.GetSummary().GetRepository(),
+		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(),
+	}
+	if l.Title == "" {
+		l.Title = fmt.Sprint("job ", j.Id)
+	}
+	if l.Repo != "" {
+		l.ShortRepo = ui.ShortRepository(l.Repo)
+	}
+	return l
+}
+
+// jobRow is a waiting or running job: its place in the pool, and what it is.
+type jobRow struct {
+	*pb.JobView
+	Pool    string
+	Details *pb.Job
+}
+
+// newJobRow makes a row without the facts that only the queues have.
+func newJobRow(j *pb.Job) jobRow {
+	view := &pb.JobView{Job: j.Id, Client: j.Client, Urgent: j.Urgent, Slots: j.Slots, SubmittedMs: j.SubmittedMs}
+	if last := lastAttempt(j); j.State == pb.JobState_JOB_STATE_RUNNING {
+		view.Worker, view.StartedMs = last.GetWorker(), last.GetStartedMs()
+	}
+	return jobRow{view, j.Pool, j}
+}
+
+func rowsOfViews(pool string, views []*pb.JobView) (rows []jobRow) {
+	for _, j := range views {
+		rows = append(rows, jobRow{j, pool, &pb.Job{Id: j.Job, CacheHint: j.CacheHint}})
+	}
+	return rows
+}
+
+// describeRows adds names and sources to rows from the queues.
+func describeRows(ctx context.Context, cl *client.Client, lists ...[]jobRow) {
+	const most = 100 // each costs a call
+	var ids []uint64
+	for _, row := range slices.Concat(lists...) {
+		ids = append(ids, row.Job)
+	}
+	found := joblookup.ByID(ctx, cl.Jobs(), ids[:min(len(ids), most)])
+	for _, rows := range lists {
+		for i, row := range rows {
+			if j := found[row.Job]; j != nil {
+				rows[i].Details = j
+			}
+		}
+	}
+}
+
+// listRows lists the newest jobs in a state, and reports whether there are more. Unless the answer may be
+// stale, it says why the longest-waiting of them wait.
+func listRows(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (rows []jobRow, more bool, err error) {
+	const maxExplained = 5
+	want := int(req.Limit)
+	req.Limit++
+	list, err := findJobs(ctx, cl, req)
+	if err != nil {
+		return nil, false, err
+	}
+	for _, j := range list.Jobs[:min(len(list.Jobs), want)] {
+		rows = append(rows, newJobRow(j))
+	}
+	for _, row := range rows[max(len(rows)-maxExplained, 0):] {
+		if row.StartedMs == 0 && !req.Stale {
+			r, _ := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: row.Job}) // the row is useful without it
+			row.Why = r.GetWhy()
+		}
+	}
+	return rows, len(list.Jobs) > want, nil
+}
