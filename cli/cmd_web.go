@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"os/exec"
 	"os/signal"
 	"runtime"
@@ -22,24 +23,29 @@ type webOptions struct {
 	noBrowser bool
 	cert, key string
 	proxies   []string
+	keyFile   string
 }
 
 func newWeb(e *env) *cobra.Command {
 	var o webOptions
 	c := &cobra.Command{
 		Use: "web", Short: "Show the cluster and its logs in a browser",
-		Long: "Show pools, jobs and live build logs in a browser. weir web stores nothing, and can run on any machine that " +
-			"reaches a node.\n\n" +
+		Long: "Show pools, jobs and live build logs in a browser. weir web can run on any machine that reaches a node.\n\n" +
 			"Without --base-url, it serves only you: it prints a link that works once, opens it in your browser, and what you " +
 			"do there is done with your capability.\n\n" +
 			"With --base-url, it serves others at that address, usually behind a proxy with TLS. Visitors sign in with their own " +
-			"capability, which decides what they see and may change. Visitors admitted by --public or --user-header use the " +
-			"capability of --connect, and cannot change anything: give it a read capability.\n\n" +
+			"capability, which decides what they see and may change. They stay signed in when weir web restarts, until the " +
+			"file of --session-key-file is deleted or replaced. Visitors admitted by --public-jobs, --public or --user-header " +
+			"use the capability of --connect, and cannot change anything: give it a read capability.\n\n" +
+			"Each flag is also a key of the --config file and an environment variable: --base-url is base-url in the file and " +
+			"WEIR_BASE_URL in the environment. WEIR_LISTEN and WEIR_CONNECT count only together with --config, and WEIR_CONFIG " +
+			"never, because they may be meant for a node or a worker.\n\n" +
 			"For scripts: /job/ID/log is a log as text, and /job/ID/log?follow=1 follows it. /job/ID.json and /job/ID/badge.svg " +
-			"show the state of a job, /hint/HINT.json and /hint/HINT/badge.svg that of the last finished job with a cache hint. " +
+			"show the state of a job, /hint/HINT.json and /hint/HINT/badge.svg that of the last job with a cache hint that finished and was not cancelled. " +
 			"Scripts sign in with the header \"Authorization: Bearer CAPABILITY\".",
 		Example: "  weir web\n" +
-			"  weir web --connect read.cap --base-url https://ci.example.org --public",
+			"  weir web --connect read.cap --base-url https://ci.example.org\n" +
+			"  weir web --config /etc/weir/web.yaml",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return o.run(c, e) },
 	}
@@ -48,19 +54,26 @@ func newWeb(e *env) *cobra.Command {
 	f.StringVar(&o.listen, "listen", "127.0.0.1:7080", "`host:port` to listen on")
 	f.BoolVar(&o.noBrowser, "no-browser", false, "print the link, but do not open it")
 	f.StringVar(&o.BaseURL, "base-url", "", "`URL` at which others find the pages, e.g. https://ci.example.org")
-	f.BoolVar(&o.Public, "public", false, "let everyone who can open the pages read them")
+	f.StringVar(&o.keyFile, "session-key-file", "", "`file` with the key that protects sign-ins; created if it is missing "+
+		"(default: "+sessionKeyName+" in $STATE_DIRECTORY or ~/.local/state/weir)")
+	f.BoolVar(&o.PublicJobs, "public-jobs", false, "let everyone read jobs, their logs and their artifacts, and nothing else")
+	f.BoolVar(&o.Public, "public", false, "let everyone read all pages, including the audit and the nodes' addresses")
 	f.StringVar(&o.UserHeader, "user-header", "", "trust this `header` of a proxy for the user's name, and give read access, e.g. X-Forwarded-User")
 	f.StringSliceVar(&o.proxies, "proxy", []string{"127.0.0.0/8", "::1/128"}, "`networks` of the proxies that may send --user-header and X-Forwarded-For")
 	f.StringVar(&o.cert, "tls-cert", "", "certificate `file`, to serve TLS; required unless --listen is on this machine only")
 	f.StringVar(&o.key, "tls-key", "", "key `file` of --tls-cert")
+	addConfigFlag(f)
 	setFlagSections(c,
 		"For yourself", "connect http-proxy listen no-browser",
-		"For others", "base-url public user-header proxy tls-cert tls-key",
+		"For others", "base-url session-key-file public-jobs public user-header proxy tls-cert tls-key",
 	)
 	return c
 }
 
 func (o *webOptions) run(c *cobra.Command, e *env) error {
+	if err := loadSettings(c.Flags(), webEnvironment(os.Environ(), c.Flags().Changed(configFlag))); err != nil {
+		return usageError("%w", err)
+	}
 	host, _, err := net.SplitHostPort(o.listen)
 	ip, _ := netip.ParseAddr(host)
 	local := host == "localhost" || ip.IsLoopback()
@@ -69,7 +82,9 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		return usageError("--listen %q: want host:port", o.listen)
 	case (o.cert == "") != (o.key == ""):
 		return usageError("--tls-cert and --tls-key must be given together")
-	case o.BaseURL == "" && (!local || o.Public || o.UserHeader != "" || o.cert != ""):
+	case o.Public && o.PublicJobs:
+		return usageError("--public publishes everything, and --public-jobs only jobs: give one of them")
+	case o.BaseURL == "" && (!local || o.Public || o.PublicJobs || o.UserHeader != "" || o.cert != ""):
 		return usageError("to serve others, also give --base-url: the address at which they find the pages")
 	case !local && o.cert == "":
 		return usageError("--listen %s can be reached from other machines: give --tls-cert and --tls-key, or listen on 127.0.0.1 behind a proxy", o.listen)
@@ -88,6 +103,11 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		return err
 	}
 	o.Agent = "weir/" + Version
+	warnings, err := o.openSignIns()
+	if err != nil {
+		return err
+	}
+	o.Warn = func(err error) { e.printStatus("warning: %v", err) }
 	s, err := web.New(o.Options)
 	if err != nil {
 		return usageError("%w", err)
@@ -107,6 +127,9 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 		if !o.noBrowser {
 			openBrowser(link)
 		}
+	}
+	for _, w := range append(warnings, o.listPublicWarnings()...) {
+		o.Warn(w)
 	}
 	return s.Serve(ctx, l, o.cert, o.key)
 }

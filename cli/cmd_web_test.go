@@ -26,10 +26,14 @@ func TestWebServesTLS(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv(capabilityEnv, nowhere.Reveal())
+	t.Setenv("STATE_DIRECTORY", t.TempDir())
 	for _, c := range []struct{ args, says string }{
 		{"--tls-cert x", "must be given together"},
 		{"--tls-cert x --tls-key y", "also give --base-url"},
 		{"--public", "also give --base-url"},
+		{"--public-jobs", "also give --base-url"},
+		{"--base-url https://ci.example.org --public --public-jobs", "give one of them"},
+		{"--base-url https://ci.example.org --session-key-file /dev/null", "fewer than 32 bytes"},
 		{"--listen 0.0.0.0:0 --base-url https://ci.example.org", "give --tls-cert and --tls-key"},
 		{"--base-url https://ci.example.org --proxy 10.0.0.1", "want a network"},
 		{"--base-url ci.example.org", "want one like https://"},
@@ -76,5 +80,32 @@ func TestWebServesTLS(t *testing.T) {
 	stop()
 	if code := <-ended; code != exitOK {
 		t.Errorf("exit code %d", code)
+	}
+}
+
+// weir web reads a configuration file, starts without a place for its key, and says what --public shows.
+func TestWebReadsConfigurationAndWarns(t *testing.T) {
+	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := filepath.Join(t.TempDir(), "web.yaml")
+	if err := os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\npublic: yes\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("STATE_DIRECTORY", filepath.Join(config, "no directory"))
+	t.Setenv("WEIR_BASE_URL", "https://ci.example.org")
+	t.Setenv("WEIR_CONFIG", "node.yaml")
+	ctx, stop := context.WithCancel(t.Context())
+	stop() // it ends as soon as it has started
+	var said strings.Builder
+	code := Main(ctx, []string{"web", "--config", config}, strings.NewReader(""), io.Discard, &said)
+	for _, want := range []string{"serving https://ci.example.org", "warning: a restart will sign everybody out", "warning: --public shows", "the audit"} {
+		if code != exitOK || !strings.Contains(said.String(), want) {
+			t.Errorf("exit code %d, said %q; want %q", code, said.String(), want)
+		}
+	}
+	if kept := webEnvironment([]string{"WEIR_LISTEN=:7000", "WEIR_CONNECT=worker.cap"}, false); len(kept) > 0 {
+		t.Errorf("weir web takes %q from a node or a worker", kept)
 	}
 }
