@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"os/exec"
 	"os/user"
@@ -14,9 +15,11 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/web"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Options tune the demo.
@@ -125,6 +128,19 @@ func (d *demo) setUp(ctx context.Context) error {
 // serve runs until the context ends, so that users can try other commands. It writes the file
 // "env" once everything is ready.
 func (d *demo) serve(ctx context.Context) error {
+	pages, err := web.New(web.Options{Capability: d.cluster.Admin, ReusableLink: true})
+	if err != nil {
+		return err
+	}
+	defer pages.Close()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return fmt.Errorf("serve the web pages: %w", err)
+	}
+	defer l.Close()
+	if err := d.announcePages(ctx, "http://"+l.Addr().String()); err != nil {
+		return err
+	}
 	submit := filepath.Join(d.Dir, "submit.cap")
 	if err := d.submitCap.Save(submit); err != nil {
 		return err
@@ -139,8 +155,21 @@ func (d *demo) serve(ctx context.Context) error {
 	fmt.Fprintf(d.Err, "\n  . %s\n  weir submit --repo $WEIR_REPO --commit $WEIR_COMMIT -- ls\n"+
 		"  weir submit --artifact now.txt --download out -- sh -c 'date >now.txt'\n"+
 		"  weir run -- ls    # in a git repository: its working tree is uploaded\n"+
-		"  weir status --connect $WEIR_ADMIN\n\nCtrl-C stops everything.\n", file)
-	<-ctx.Done()
+		"  weir status --connect $WEIR_ADMIN\n\nThe web pages show the jobs and their logs:\n\n  %s\n\nCtrl-C stops everything.\n",
+		file, pages.StartURL(l.Addr().String()))
+	return pages.Serve(ctx, l, "", "")
+}
+
+// announcePages makes weir submit print a link to each job's page.
+func (d *demo) announcePages(ctx context.Context, url string) error {
+	cl, err := d.cluster.Client(d.cluster.Admin, client.Options{RetryFor: 20 * time.Second})
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if _, err := cl.Admin().ChangeSettings(ctx, &pb.ChangeSettingsRequest{WebUrl: &url}); err != nil {
+		return fmt.Errorf("set the address of the web pages: %w", err)
+	}
 	return nil
 }
 
