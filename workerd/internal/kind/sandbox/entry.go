@@ -20,7 +20,10 @@ func applyEntry(tree string, entry *obuilder.Entry, c *obuilder.Command) error {
 	if len(c.Argv) == 0 {
 		c.Argv = entry.Cmd
 	}
-	if c.Argv = slices.Concat(entry.Entrypoint, c.Argv); len(c.Argv) == 0 || c.Argv[0] == "" {
+	if !slices.Equal(entry.Entrypoint, []string{""}) { // which is how an image drops that of its base
+		c.Argv = slices.Concat(entry.Entrypoint, c.Argv)
+	}
+	if len(c.Argv) == 0 || c.Argv[0] == "" {
 		return obuilder.Failed("its image has no entry point or command: give one with --service-arg")
 	}
 	c.Dir = path.Join("/", entry.Dir)
