@@ -74,9 +74,13 @@ func newFlags() *pflag.FlagSet {
 // Sections groups the flags of all kinds for the help: those without a heading of their own,
 // and pairs of a heading and the flags below it.
 func (o *Options) Sections() (common string, titlesAndFlags []string) {
-	common = "dir env network"
+	common, titlesAndFlags = "dir env", []string{"Network and services", "network"}
 	for _, k := range All {
-		switch names := strings.Join(namesIn(o.own[k]), " "); {
+		own := namesIn(o.own[k])
+		if i := slices.Index(own, "service"); i >= 0 { // its flags come last
+			own, titlesAndFlags[1] = own[:i], titlesAndFlags[1]+" "+strings.Join(own[i:], " ")
+		}
+		switch names := strings.Join(own, " "); {
 		case k.Section != "":
 			titlesAndFlags = append(titlesAndFlags, k.Section, names)
 		case names != "":
