@@ -1,0 +1,152 @@
+//go:build unix
+
+package setup
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+func wantError(t *testing.T, err error, says string) {
+	t.Helper()
+	if says == "" && err != nil || says != "" && (err == nil || !strings.Contains(err.Error(), says)) {
+		t.Errorf("got %v, want %q", err, says)
+	}
+}
+
+func TestNewPlan(t *testing.T) {
+	for hosts, want := range map[string]string{
+		"A.example.org. b.example.org:8000 c":     "[{a a.example.org 7000} {b b.example.org 8000} {c c 7000}]",
+		"ci.paris.org ci.rome.org x=ci.oslo.org":  "[{n1 ci.paris.org 7000} {n2 ci.rome.org 7000} {x ci.oslo.org 7000}]",
+		"10.0.0.1 2001:db8::1 [2001:db8::2]:8000": "[{n1 10.0.0.1 7000} {n2 2001:db8::1 7000} {n3 2001:db8::2 8000}]",
+		"":           "1, 3 or 5 nodes",
+		"a b c w1":   "without workers",
+		"a b a":      "named twice",
+		"x=a x=b c":  "two nodes are called x",
+		"../x=a":     "must begin and end",
+		"a,b,c":      "not a host name",
+		"root@a":     "not a host name",
+		"https://a":  "not a host name",
+		"10.0.0.256": "not a host name",
+		"0.0.0.0":    "not a host name",
+		"a:443":      "from 1024",
+	} {
+		p, err := NewPlan(strings.Fields(hosts), "linux", "wan")
+		if strings.HasPrefix(want, "[") {
+			if got := fmt.Sprint(p.Nodes); got != want || err != nil {
+				t.Errorf("%s: got %s, %v", hosts, got, err)
+			}
+		} else {
+			wantError(t, err, want)
+		}
+	}
+}
+
+func newAuthority() *mtls.Authority { return must(mtls.NewAuthority("weir", time.Hour)) }
+
+func newNodeFile(ca *mtls.Authority, name string) NodeFile {
+	pair := must(ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"203.0.113.201"}, Valid: time.Hour}))
+	return NodeFile{must(NewPlan([]string{"203.0.113.201", "203.0.113.202", "203.0.113.203"}, "linux", "wan")), name, map[string]string{
+		caFile: string(ca.CertPEM()), certFile: string(pair.CertPEM), "node-key.pem": string(pair.KeyPEM), "gossip.key": "key",
+	}}
+}
+
+// newMachine has the files of a new package, and then these, as names and contents in turn.
+func newMachine(t *testing.T, files ...string) Machine {
+	m := Machine{Root: t.TempDir(), UID: os.Getuid(), GID: os.Getgid(), Notify: t.Logf}
+	for _, name := range []string{NodeConfig, WorkerConfig} {
+		files = append([]string{configDir + "/" + name, "# example", examplesDir + "/" + name, "# example"}, files...)
+	}
+	for i := 0; i < len(files); i += 2 {
+		wantError(t, os.MkdirAll(filepath.Dir(m.path(files[i])), 0o755), "")
+		wantError(t, os.WriteFile(m.path(files[i]), []byte(files[i+1]), 0o600), "")
+	}
+	return m
+}
+
+func TestParseNodeFile(t *testing.T) {
+	text := Encode(newNodeFile(newAuthority(), "n2"))
+	f := must(ParseNodeFile(text))
+	if f.Node().Host != "203.0.113.202" {
+		t.Errorf("it is for %v", f.Node())
+	}
+	for damaged, says := range map[string]string{
+		string(text[:len(text)/2]): "a part is missing",
+		string(Encode(f.Plan)):     "the whole cluster",
+		`{"weir_setup": 2}`:        "newer release",
+	} {
+		_, err := ParseNodeFile([]byte(damaged))
+		wantError(t, err, says)
+	}
+}
+
+func TestNodeChecks(t *testing.T) {
+	f := newNodeFile(newAuthority(), "n1")
+	wantError(t, f.CheckClock(time.Now()), "")
+	wantError(t, f.CheckClock(time.Now().Add(-time.Hour)), "correct the clock")
+	wantError(t, f.CheckClock(time.Now().Add(2*time.Hour)), "certificate ended")
+	wantError(t, f.CheckHosts(t.Context(), false), "--behind-nat")
+	wantError(t, f.CheckHosts(t.Context(), true), "")
+	l := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer l.Close()
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	wantError(t, Node{"n1", "127.0.0.1", port}.CheckPort(), "stop the program that has it")
+}
+
+func TestInstallNodeReplacesNothing(t *testing.T) {
+	ca := newAuthority()
+	f := newNodeFile(ca, "n1")
+	wantError(t, newMachine(t, nodeDataDir+"/log.db", "x").InstallNode(f), "data of an earlier node")
+	wantError(t, newMachine(t, tlsDir+"/node-key.pem", "x").InstallNode(f), "another cluster")
+	wantError(t, newMachine(t, configDir+"/node.yaml", "name: mine").InstallNode(f), "settings of its own")
+
+	m := newMachine(t, tlsDir+"/"+caFile, f.TLS[caFile], nodeDataDir+"/lost+found/x", "") // interrupted
+	wantError(t, m.InstallNode(f), "")
+	wantError(t, m.InstallNode(newNodeFile(ca, "n1")), "")
+	wantError(t, m.InstallNode(newNodeFile(ca, "n2")), "already node n1")
+	wantError(t, m.InstallNode(newNodeFile(newAuthority(), "n1")), "another cluster")
+	for name, want := range f.TLS {
+		if got := must(mtls.ReadSecret(m.path(tlsDir + "/" + name))); string(got) != want {
+			t.Errorf("%s has changed", name)
+		}
+	}
+}
+
+func TestInstallWorkerReplacesNothing(t *testing.T) {
+	newWorker := func(ca byte) Worker {
+		return Worker{Capability: must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{{ca}}))}
+	}
+	w := newWorker(1)
+	wantError(t, newMachine(t, workerState+"/instance-key", "x").InstallWorker(w), "data of an earlier worker")
+
+	m := newMachine(t)
+	wantError(t, m.InstallWorker(w), "")
+	wantError(t, m.InstallWorker(w), "")
+	wantError(t, m.InstallWorker(newWorker(1)), "already a worker")
+	wantError(t, m.InstallWorker(newWorker(2)), "another cluster")
+	if isolate, _ := m.Setting(WorkerConfig, "isolate"); isolate != "true" || must(capability.Load(m.path(workerCap))).Reveal() != w.Capability.Reveal() {
+		t.Errorf("isolate is %q, or the capability has changed", isolate)
+	}
+
+	m = newMachine(t, configDir+"/worker.yaml", "connect: "+workerCap+"\nslots: 2")
+	wantError(t, m.InstallWorker(Worker{Capability: w.Capability, Slots: 3}), "without `slots: 3`")
+	wantError(t, m.InstallWorker(w), "")
+	if slots, _ := m.Setting(WorkerConfig, "slots"); slots != "2" {
+		t.Errorf("slots is %q", slots)
+	}
+}
