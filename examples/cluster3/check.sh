@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs the commands of docs/operate/install.md with the files in this directory. Flags replace the
+# Runs the commands of docs/operate/by-hand.md with the files in this directory. Flags replace the
 # names, ports and directories that must be different on this machine.
 set -euo pipefail
 cd "$(dirname "$0")"

@@ -12,6 +12,9 @@ slots: 8
 allow-command: true
 job-user: weir-build
 
+# Keep builds apart from each other and from this machine, as far as it allows.
+isolate: true
+
 # Labels that builds can ask for with --label. The worker sets os, arch and others itself.
 # label:
 #   - gpu=yes

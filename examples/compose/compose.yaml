@@ -40,7 +40,7 @@ services:
     hostname: w1
     command: >-
       worker --connect /var/lib/weir/worker.cap --state-dir /var/lib/weir/state --work-dir /var/lib/weir/work
-      --slots 4 --allow-command --job-user nobody
+      --slots 4 --allow-command --job-user nobody --isolate
     depends_on:
       capabilities:
         condition: service_completed_successfully

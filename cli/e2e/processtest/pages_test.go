@@ -11,8 +11,9 @@ import (
 	"strings"
 )
 
-// overviews are the pages that describe commands, with no steps to follow.
-var overviews = []string{"daily.md"}
+// overviews are the pages that describe commands with no steps to follow, and those on installing,
+// whose steps cli/release/packages and examples/cluster3 take.
+var overviews = []string{"daily.md", "autoscaling.md", "install.md", "by-hand.md"}
 
 // runbook runs the commands of the manual as an operator types them.
 type runbook struct {

@@ -8,8 +8,8 @@ homepage: https://github.com/weirbuild/weir
 description: |-
   highly available build cluster
   weir runs builds on a cluster of workers. This package contains the client, the
-  scheduler node and the worker. It does not start them: edit the configuration in
-  /etc/weir, then start weir-server or weir-worker with systemctl.
+  scheduler node and the worker. It does not start them: see
+  weir setup --help.
 recommends: [git, slirp4netns]
 overrides:
   deb:
