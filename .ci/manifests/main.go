@@ -1,9 +1,9 @@
 // Command manifests builds a directory's kustomization and checks what comes out, as far as
 // that goes without a cluster: fields and types as the API's own, strictly, and the names
-// that parts of a StatefulSet have for each other. Then it prints the arguments of a
-// container, one a line:
+// that parts of a StatefulSet or Deployment have for each other. Then it prints the arguments
+// of a container, one a line:
 //
-//	manifests DIRECTORY STATEFULSET
+//	manifests DIRECTORY WORKLOAD
 package main
 
 import (
@@ -14,6 +14,7 @@ import (
 	"slices"
 
 	apps "k8s.io/api/apps/v1"
+	autoscaling "k8s.io/api/autoscaling/v2"
 	core "k8s.io/api/core/v1"
 	policy "k8s.io/api/policy/v1"
 	"sigs.k8s.io/kustomize/api/krusty"
@@ -23,12 +24,12 @@ import (
 
 func main() {
 	if len(os.Args) != 3 {
-		fmt.Fprintln(os.Stderr, "usage: manifests DIRECTORY STATEFULSET")
+		fmt.Fprintln(os.Stderr, "usage: manifests DIRECTORY WORKLOAD")
 		os.Exit(2)
 	}
 	sets, err := read(os.Args[1])
 	if err == nil && sets[os.Args[2]] == nil {
-		err = fmt.Errorf("there is no StatefulSet %s", os.Args[2])
+		err = fmt.Errorf("there is no StatefulSet or Deployment %s", os.Args[2])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "manifests:", err)
@@ -39,13 +40,16 @@ func main() {
 	}
 }
 
-// read builds the kustomization of a directory, and gives its StatefulSets by name.
+// read builds the kustomization of a directory, and gives its StatefulSets by name. It gives
+// a Deployment as the StatefulSet with the same pods.
 func read(dir string) (map[string]*apps.StatefulSet, error) {
 	built, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
 	if err != nil {
 		return nil, err
 	}
 	sets := map[string]*apps.StatefulSet{}
+	deployments := map[string]*apps.Deployment{}
+	var scalers []*autoscaling.HorizontalPodAutoscaler
 	var errs []error
 	for _, r := range built.Resources() {
 		var into any
@@ -53,6 +57,12 @@ func read(dir string) (map[string]*apps.StatefulSet, error) {
 		case "apps/v1 StatefulSet":
 			set := &apps.StatefulSet{}
 			sets[r.GetName()], into = set, set
+		case "apps/v1 Deployment":
+			d := &apps.Deployment{}
+			deployments[r.GetName()], into = d, d
+		case "autoscaling/v2 HorizontalPodAutoscaler":
+			scaler := &autoscaling.HorizontalPodAutoscaler{}
+			scalers, into = append(scalers, scaler), scaler
 		case "v1 Namespace":
 			into = &core.Namespace{}
 		case "v1 Secret":
@@ -73,9 +83,17 @@ func read(dir string) (map[string]*apps.StatefulSet, error) {
 			errs = append(errs, fmt.Errorf("%s %s: %w", r.GetKind(), r.GetName(), err))
 		}
 	}
+	for name, d := range deployments {
+		sets[name] = &apps.StatefulSet{Spec: apps.StatefulSetSpec{Selector: d.Spec.Selector, Template: d.Spec.Template}}
+	}
+	for _, s := range scalers {
+		if target := s.Spec.ScaleTargetRef; target.Kind != "Deployment" || deployments[target.Name] == nil {
+			errs = append(errs, fmt.Errorf("HorizontalPodAutoscaler %s: there is no Deployment %s", s.Name, target.Name))
+		}
+	}
 	for name, set := range sets {
 		if err := fits(set); err != nil {
-			errs = append(errs, fmt.Errorf("StatefulSet %s: %w", name, err))
+			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 		}
 	}
 	return sets, errors.Join(errs...)

@@ -16,6 +16,9 @@ for i in 0 1 2; do
 	mapfile -t args < <(sed "s,\$(POD),weir-$i,; s,=/etc/weir/tls/,=$dir/tls/,; s,=/var/lib/weir/,=$dir/," "$dir/node")
 	"$WEIR" "${args[@]}" --check 2>/dev/null || { "$WEIR" "${args[@]}" --check; exit 1; }
 done
-mapfile -t args <"$dir/worker"
-"$WEIR" "${args[@]}" --help >/dev/null
+"$dir/manifests" autoscaled autoscaled-worker >"$dir/autoscaled"
+for worker in worker autoscaled; do
+	mapfile -t args <"$dir/$worker"
+	"$WEIR" "${args[@]}" --help >/dev/null
+done
 echo "kubernetes: the manifests fit the API's types, and their arguments are right"

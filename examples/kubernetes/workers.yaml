@@ -30,6 +30,7 @@ spec:
             - --slots=4
             - --allow-command
             - --job-user=nobody
+            - --isolate # as far as the pod allows
             - --git-cache-limit=20GiB
             - --log-json
           # Kill only a worker that hangs. One that cannot build takes no jobs and recovers by itself.

@@ -1,0 +1,78 @@
+# Workers of the pool linux that keep nothing. Each is named after its pod. The autoscaler sets replicas.
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: autoscaled-worker
+  labels: &labels
+    app.kubernetes.io/name: weir
+    app.kubernetes.io/component: autoscaled-worker
+spec:
+  selector:
+    matchLabels: *labels
+  template:
+    metadata:
+      labels: *labels
+    spec:
+      automountServiceAccountToken: false
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: 7200 # running builds end first
+      containers:
+        - name: worker
+          image: weir-worker # weir and your build tools: see ../../compose/Dockerfile
+          args:
+            - worker
+            - --connect=/etc/weir/worker.cap
+            - --state-dir=/var/lib/weir/state
+            - --work-dir=/var/lib/weir/work
+            - --slots=4
+            - --allow-command
+            - --job-user=nobody
+            - --isolate # as far as the pod allows
+            - --git-cache-limit=20GiB
+            - --log-json
+            - --forget-on-exit
+            # On spot machines, which do not wait for the grace period:
+            # - --hand-back
+          # Kill only a worker that hangs. One that cannot build takes no jobs and recovers by itself.
+          startupProbe:
+            exec: &live
+              command: [weir, health, --live]
+            periodSeconds: 5
+            timeoutSeconds: 15
+            failureThreshold: 60
+          livenessProbe:
+            exec: *live
+            periodSeconds: 60
+            timeoutSeconds: 30
+            failureThreshold: 10
+          readinessProbe:
+            exec:
+              command: [weir, health]
+            periodSeconds: 30
+            timeoutSeconds: 15
+          resources:
+            requests:
+              cpu: "4"
+              memory: 8Gi
+          # The worker is root, but runs builds as nobody, who cannot read the worker's secrets.
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities:
+              drop: [ALL]
+              add: [CHOWN, DAC_OVERRIDE, FOWNER, KILL, SETGID, SETUID]
+            seccompProfile:
+              type: RuntimeDefault
+          volumeMounts:
+            - name: state
+              mountPath: /var/lib/weir
+            - name: capability
+              mountPath: /etc/weir
+              readOnly: true
+      volumes:
+        - name: capability
+          secret:
+            secretName: worker
+            defaultMode: 0400
+        - name: state
+          emptyDir:
+            sizeLimit: 50Gi
