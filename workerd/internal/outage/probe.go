@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"time"
 )
@@ -65,6 +66,9 @@ func ProbeTCP(ctx context.Context, service, address, greeting string) error {
 		if strings.HasPrefix(lines.Text(), greeting) {
 			return nil
 		}
+	}
+	if err := lines.Err(); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		return &Error{Service: service, Err: fmt.Errorf("read the greeting of %s: %w", address, err)}
 	}
 	return &Error{Service: service, Err: fmt.Errorf("it accepts connections to %s, but sends nothing", address)}
 }
