@@ -5,8 +5,9 @@ VERSION ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 LDFLAGS := -X github.com/weirbuild/weir/cli.Version=$(VERSION) \
   $(shell TZ=UTC git log -1 --date=format-local:%Y-%m-%dT%H:%M:%SZ --format='-X github.com/weirbuild/weir/cli.Commit=%H -X github.com/weirbuild/weir/cli.Date=%cd' 2>/dev/null)
 PREFIX  ?= /usr/local
-# Programs need no C library. Tests are built the same way, so that both share what is compiled.
+# Programs need no C library. Tests are built as releases are, so that all share what is compiled.
 export CGO_ENABLED := 0
+export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # Tests wait more than they compute: two packages at once for each processor, and one more.
 # They are vetted by make check.
 TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
@@ -32,9 +33,12 @@ tag: ## commit and tag VERSION=1.2.0, before make release
 release: ## make everything that VERSION=1.2.0 is published as, in bin/release
 	@$(GO) run ./cli/release -version '$(VERSION)' -out bin/release
 
-platforms: ## compile the commands for Windows, and vet everything for macOS; make release builds all systems
-	@GOOS=windows $(GO) build ./cli
-	@GOOS=darwin GOARCH=arm64 $(GO) vet ./...
+platforms: ## vet everything for the other systems; make release compiles for them
+	@$(GO) build -modfile=proto/tools.mod -o bin/vet .ci/vet/main.go
+	@for system in windows/amd64 darwin/arm64 freebsd/amd64 openbsd/amd64; do \
+	  echo "vet $$system"; GOOS=$${system%/*} GOARCH=$${system#*/} bin/vet ./... || exit 1; done
+	@for arch in ppc64le riscv64 s390x; do \
+	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
 
 demo: build ## three nodes, two workers, a build, and the leader's death
 	@bin/weir dev

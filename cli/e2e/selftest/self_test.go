@@ -205,7 +205,10 @@ func serveGolang(t *testing.T) (host string) {
 	}
 	dir := filepath.Join(cache, "weir", "base-bookworm-"+runtime.Version())
 	img, err := mutate.ConfigFile(empty.Image, &v1.ConfigFile{OS: "linux", Architecture: runtime.GOARCH,
-		Config: v1.Config{Env: []string{"PATH=/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}}})
+		Config: v1.Config{Env: []string{
+			"PATH=/usr/local/go/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+			"GOGC=400", "GOFLAGS='-gcflags=all=-N -l -dwarf=false' -ldflags=-s", // nearly halves the time to compile
+		}}})
 	if err != nil {
 		t.Fatal(err)
 	}
