@@ -40,8 +40,10 @@ func (b *bench) measureIsolation(ctx context.Context) (err error) {
 		return err
 	}
 	target, sources := "net/http", "src"
-	if b.Quick || b.Smoke {
+	if b.Smoke {
 		target, sources = "unicode/utf8", "src/unicode"
+	} else if b.Quick {
+		target = "fmt"
 	}
 	handler, err := serveGoImage(ctx, sources)
 	if err != nil {
