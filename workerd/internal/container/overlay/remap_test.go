@@ -1,0 +1,53 @@
+//go:build linux
+
+package overlay_test
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container/overlay"
+	"github.com/weirbuild/weir/workerd/internal/container/userns"
+)
+
+func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {
+	enginetest.NeedUserNamespaces(t)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ownerOf := func(dir string) uint32 {
+		t.Helper()
+		var stat syscall.Stat_t
+		check(syscall.Stat(filepath.Join(dir, "file"), &stat))
+		return stat.Uid
+	}
+	for kernel, open := range map[string]func(string) (*overlay.Store, error){"new": overlay.Open, "older": overlay.OpenLegacy} {
+		s, err := open(t.TempDir())
+		check(err)
+		base, err := s.Create("base", "")
+		check(err)
+		check(errors.Join(os.WriteFile(filepath.Join(base.Dir(), "file"), nil, 0o600), base.Commit()))
+		draft, err := s.Create("next", "base")
+		check(err)
+		ids, err := userns.Claim()
+		check(err)
+		mapped, restore, err := s.Remap(draft.Dir(), ids)
+		check(err)
+		if got := ownerOf(mapped); got != ids.First {
+			t.Errorf("%s kernel: root's file belongs to %d, want %d", kernel, got, ids.First)
+		}
+		check(errors.Join(os.Chown(filepath.Join(mapped, "file"), int(ids.First+7), -1), ids.Release(), restore()))
+		if got := ownerOf(draft.Dir()); got != 7 {
+			t.Errorf("%s kernel: afterwards it belongs to %d, want 7", kernel, got)
+		}
+		check(errors.Join(draft.Commit(), s.Close()))
+	}
+	noMounts(t)
+}
