@@ -146,7 +146,20 @@ func checkService(s *pb.Service) error {
 	case slices.ContainsFunc(s.Ports, func(p uint32) bool { return p == 0 || p > math.MaxUint16 }):
 		return errors.New("a port is a number from 1 to 65535")
 	}
-	return cmp.Or(checkReference("image for it", s.Image), checkArguments(s.Args), checkEnv(s.Env))
+	return cmp.Or(checkReference("image for it", s.Image), checkArguments(s.Args), checkServiceEnv(s.Env))
+}
+
+// serviceEnvName allows more than a shell does, since images such as Elasticsearch's take settings like
+// discovery.type from variables.
+var serviceEnvName = regexp.MustCompile(`^[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}$`)
+
+func checkServiceEnv(env []*pb.EnvVar) error {
+	for _, e := range env {
+		if !serviceEnvName.MatchString(e.GetName()) {
+			return fmt.Errorf("environment variable %s: a name is 1 to 128 letters, digits, '_', '.' and '-', and does not begin with '.' or '-'", Quote(e.GetName()))
+		}
+	}
+	return checkVariables("environment variable", env)
 }
 
 // showNetwork describes a job's network and services.
