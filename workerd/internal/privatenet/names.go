@@ -31,9 +31,6 @@ func (n *Network) Resolver() string { return n.resolver }
 // lead to the network's loopback interface.
 func (n *Network) Hosts(local ...string) string {
 	var text strings.Builder
-	for _, name := range local {
-		fmt.Fprintf(&text, "127.0.0.1 %s\n", name)
-	}
 	for line := range strings.Lines(n.hosts) {
 		line, _, _ = strings.Cut(line, "#")
 		fields := slices.DeleteFunc(strings.Fields(line), func(name string) bool {
@@ -42,6 +39,9 @@ func (n *Network) Hosts(local ...string) string {
 		if len(fields) > 1 {
 			fmt.Fprintln(&text, strings.Join(fields, " "))
 		}
+	}
+	for _, name := range local { // last, so that 127.0.0.1 is still called localhost
+		fmt.Fprintf(&text, "127.0.0.1 %s\n", name)
 	}
 	return text.String()
 }

@@ -222,7 +222,7 @@ func TestNamesAreResolvedAsOnTheWorker(t *testing.T) {
 		if want := "nameserver 169.254.77.1\nnameserver 169.254.77.2\nsearch example.test\n"; n.Resolver() != want {
 			t.Errorf("resolv.conf is\n%s", n.Resolver())
 		}
-		if got := n.Hosts(world.HostsName); got != "127.0.0.1 listed\n127.0.0.1 localhost\n" {
+		if got := n.Hosts(world.HostsName); got != "127.0.0.1 localhost\n127.0.0.1 listed\n" {
 			t.Errorf("hosts is\n%s", got)
 		}
 		relays := map[string]string{"127.0.0.54:53": "169.254.77.1:53", "127.0.0.53:53": "169.254.77.2:53"}
