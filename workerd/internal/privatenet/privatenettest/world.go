@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
@@ -54,6 +55,8 @@ func Run(t *testing.T, test func(t *testing.T, w *World)) {
 		return
 	}
 	t.Parallel()
+	runtime.LockOSThread() // Pdeathsig fires when the thread ends, which another test could cause
+	defer runtime.UnlockOSThread()
 	again := exec.Command("/proc/self/exe", "-test.v", "-test.count=1", "-test.timeout=5m", "-test.run=^"+regexp.QuoteMeta(t.Name())+"$")
 	again.Env = append(os.Environ(), envInside+"="+t.Name())
 	again.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET, Pdeathsig: syscall.SIGKILL}
