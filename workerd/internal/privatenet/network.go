@@ -89,10 +89,19 @@ func (n *Network) File() *os.File { return n.job }
 // Path returns a name of File for other processes of root.
 func (n *Network) Path() string { return fmt.Sprintf("/proc/%d/fd/%d", os.Getpid(), n.job.Fd()) }
 
-// IsListening reports whether a TCP port of the network's loopback interface accepts a connection.
+// IsListening reports whether a TCP port of the network's 127.0.0.1 accepts a connection.
 func (n *Network) IsListening(ctx context.Context, port uint16) bool {
+	return n.acceptsConnection(ctx, "127.0.0.1", port)
+}
+
+// IsListeningOnAll is like IsListening, but ignores a server that listens only at 127.0.0.1.
+func (n *Network) IsListeningOnAll(ctx context.Context, port uint16) bool {
+	return n.acceptsConnection(ctx, "127.0.0.2", port)
+}
+
+func (n *Network) acceptsConnection(ctx context.Context, address string, port uint16) bool {
 	return nil == RunIn(n.job, func() error {
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp4", fmt.Sprintf("127.0.0.1:%d", port))
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp4", fmt.Sprintf("%s:%d", address, port))
 		if err != nil {
 			return err
 		}

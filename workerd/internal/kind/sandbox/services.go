@@ -32,6 +32,10 @@ const (
 	shownLines       = 50 // of the output of a service that fails
 )
 
+// setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one. Images
+// such as MongoDB's run one on their usual port while they create users, since Docker hides it from clients.
+var setupServerWait = 15 * time.Second
+
 // surroundings are an attempt's private network and the services in it. Other attempts have only a log.
 type surroundings struct {
 	log      *sidelog.Log
@@ -113,8 +117,8 @@ func (s *surroundings) startService(ctx context.Context, engine Engine, wanted *
 	s.running.Go(func() {
 		defer close(v.ended)
 		exit, err := engine.Run(s.life, r, s.log)
-		if v.err = v.explainEnd(exit, err); s.life.Err() == nil && err == nil {
-			s.log.Note(v.describe(v.err))
+		if v.err = v.explainEnd(exit, err); err == nil { // it has ended by itself, even if the job has ended since
+			s.log.Note(v.describeWithOutput(v.err))
 		} else if s.life.Err() == nil {
 			s.log.Note(fmt.Sprintf("[%v]", v.err))
 		}
@@ -158,8 +162,8 @@ func (v *service) explainEnd(exit obuilder.Exit, err error) error {
 	return obuilder.Failed("service %s exited with code %d", v.name, exit.Code)
 }
 
-// describe returns lines for the job's log: what has happened to the service, and its last output.
-func (v *service) describe(what any) string {
+// describeWithOutput returns lines for the job's log: what has happened to the service, and its last output.
+func (v *service) describeWithOutput(what any) string {
 	output := v.output.String()
 	if output == "" {
 		return fmt.Sprintf("[%v; it has printed nothing]", what)
@@ -204,10 +208,13 @@ func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration)
 	defer cancel()
 	for _, v := range s.services {
 		for _, port := range v.ports {
-			err := s.awaitPort(waiting, uint16(port))
+			err := s.awaitPort(waiting, v, uint16(port))
 			if err != nil && waiting.Err() != nil && ctx.Err() == nil {
+				if s.network.IsListening(ctx, uint16(port)) {
+					continue // the timeout is shorter than setupServerWait
+				}
 				late := fmt.Sprintf("service %s did not answer on port %d within %v", v.name, port, timeout)
-				s.log.Note(v.describe(late))
+				s.log.Note(v.describeWithOutput(late))
 				return obuilder.Failed("%s: if it uses other ports, name them with --service-port %s:PORT", late, v.name)
 			} else if err != nil {
 				return err
@@ -222,10 +229,21 @@ func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration)
 	return s.findEnded()
 }
 
-func (s *surroundings) awaitPort(ctx context.Context, port uint16) error {
+// awaitPort waits until a port answers at all addresses, or has answered at 127.0.0.1 for setupServerWait.
+func (s *surroundings) awaitPort(ctx context.Context, v *service, port uint16) error {
 	tick := time.NewTicker(portPollInterval)
 	defer tick.Stop()
-	for !s.network.IsListening(ctx, port) {
+	var firstAnswer time.Time
+	for !s.network.IsListeningOnAll(ctx, port) {
+		if firstAnswer.IsZero() {
+			if s.network.IsListening(ctx, port) {
+				firstAnswer = time.Now()
+			}
+		} else if time.Since(firstAnswer) >= setupServerWait && s.network.IsListening(ctx, port) {
+			s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited %v for its set-up: let it listen at all addresses]",
+				v.name, port, setupServerWait))
+			return nil
+		}
 		if err := s.findEnded(); err != nil {
 			return err
 		}

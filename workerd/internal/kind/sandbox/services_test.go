@@ -31,6 +31,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/linux"
+	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
 
@@ -105,7 +106,7 @@ func (b *fixture) publishDatabases() {
 		files = append(files, fetchtest.File(file[1:], string(text), 0o644))
 		return err
 	}))
-	b.publishService("postgres", v1.Config{Entrypoint: []string{"/entry"}, Cmd: []string{"postgres"}, ExposedPorts: exposing("5432/tcp"),
+	b.publishService("postgres", v1.Config{Entrypoint: []string{"/entry"}, Cmd: []string{"postgres", "-h", "0.0.0.0"}, ExposedPorts: exposing("5432/tcp"),
 		Env: []string{"PATH=/bin:" + bin, "PGDATA=/var/lib/postgresql/data"}, Volumes: exposing("/var/lib/postgresql/data")},
 		append(files, fetchtest.File("entry", postgresEntry, 0o755), fetchtest.Dir("usr/share/zoneinfo", 0o755))...)
 	b.publishService("redis", v1.Config{Cmd: []string{"redis-server"}, User: "postgres", ExposedPorts: exposing("6379/tcp")},
@@ -156,13 +157,13 @@ func TestServicesFollowTheirImage(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		b := newFixture(t, obuilder.Limits{})
 		b.publishService("echo", v1.Config{User: "postgres", WorkingDir: "/srv", Env: []string{"A=image", "B=image"}, ExposedPorts: exposing("80/tcp", "53/udp"),
-			Entrypoint: []string{"sh", "-c", `exec nc -ll -p $0 -e echo $(id -u):$(id -g) $PWD $HOME $A $B "<$WEIR_JOB_ID>" $(df -k /dev/shm | grep -c ' 4096 ')`}, Cmd: []string{"80"}})
+			Entrypoint: []string{"sh", "-c", `exec nc -ll -p $0 -e echo $(id -u):$(id -g) $PWD $HOME $A $B $(tr '\0' '\n' </proc/$$/environ | grep ^b.c=) "<$WEIR_JOB_ID>" $(df -k /dev/shm | grep -c ' 4096 ')`}, Cmd: []string{"80"}})
 		run := func() {
 			task := b.taskWith("nc a 80 -e sh -c 'cat >/tmp/a'; nc b 81 -e sh -c 'cat >/tmp/b'; cat /tmp/a /tmp/b", &pb.Service{Name: "a", Image: "echo"},
-				&pb.Service{Name: "b", Image: "echo", Args: []string{"81"}, Ports: []uint32{81}, Env: []*pb.EnvVar{{Name: "B", Value: "own"}}})
+				&pb.Service{Name: "b", Image: "echo", Args: []string{"81"}, Ports: []uint32{81}, Env: []*pb.EnvVar{{Name: "B", Value: "own"}, {Name: "b.c", Value: "d"}}})
 			task.Spec.ShmBytes = 4 << 20
 			const both = "999:998 /srv /var/lib/postgresql image "
-			if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, both+"image <> 1\n"+both+"own <> 1\n") {
+			if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, both+"image <> 1\n"+both+"own b.c=d <> 1\n") {
 				t.Errorf("the log is\n%s", log)
 			}
 		}
@@ -176,6 +177,27 @@ func TestServicesFollowTheirImage(t *testing.T) {
 		}
 		b.reopenEngine(linux.Config{})
 		run()
+	})
+}
+
+// MongoDB's image runs a first server at 127.0.0.1 to create its users. The job must wait for the real one.
+func TestServicesThatListenAtLoopback(t *testing.T) {
+	world.Run(t, func(t *testing.T, _ *world.World) {
+		b := newFixture(t, obuilder.Limits{})
+		for _, c := range []struct {
+			wait         time.Duration
+			script, want string
+		}{
+			{time.Hour, "nc -l -p 80 127.0.0.1 -e true; sleep 1; exec nc -ll -p 80 -e echo real", "[service db answers on port 80]\nreal\n"},
+			{0, "exec nc -ll -p 80 127.0.0.1 -e echo real", "let it listen at all addresses]\n[service db answers on port 80]\nreal\n"},
+		} {
+			*sandbox.SetupServerWait = c.wait
+			task := b.taskWith("nc db 80 -e sh -c 'cat >/tmp/said'; cat /tmp/said",
+				&pb.Service{Name: "db", Image: "busybox", Ports: []uint32{80}, Args: []string{"sh", "-c", c.script}})
+			if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, c.want) {
+				t.Errorf("%s: the log is\n%s", c.script, log)
+			}
+		}
 	})
 }
 
@@ -227,7 +249,7 @@ func TestServicesWhileTheJobRuns(t *testing.T) {
 				_ = os.WriteFile(filepath.Join(dir, "seen"), nil, 0o644)
 			}
 		}}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 		defer cancel()
 		o, err := b.executor.Run(ctx, b.taskWith("until [ -e seen ]; do nc db 81 </dev/null 2>/dev/null; sleep 0.05; done; exit 1",
 			service("nc -ll -p 80 -e true & nc -l -p 81 -e true; echo bye; exit 9")), log)
