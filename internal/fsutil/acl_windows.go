@@ -1,6 +1,7 @@
 package fsutil
 
 import (
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -37,15 +38,32 @@ func ReserveFor(path string, account *windows.SID) error {
 	if err != nil {
 		return err
 	}
-	list, _, err := descriptor.DACL()
-	if err == nil {
-		err = windows.SetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT,
-			windows.DACL_SECURITY_INFORMATION|windows.PROTECTED_DACL_SECURITY_INFORMATION, nil, nil, list, nil)
-	}
-	if err != nil {
+	if err := setAccessList(path, descriptor); err != nil {
 		return &fs.PathError{Op: "set the access control list of", Path: path, Err: err}
 	}
 	return nil
+}
+
+func setAccessList(path string, descriptor *windows.SECURITY_DESCRIPTOR) error {
+	const what = windows.DACL_SECURITY_INFORMATION | windows.PROTECTED_DACL_SECURITY_INFORMATION
+	list, _, err := descriptor.DACL()
+	if err != nil {
+		return err
+	}
+	// This also changes what the files in a directory inherit.
+	if err := windows.SetNamedSecurityInfo(extendPath(path), windows.SE_FILE_OBJECT, what, nil, nil, list, nil); err != nil {
+		return err
+	}
+	// Wine has added the parent's entries all the same. On Windows, the rest changes nothing.
+	name, err := windows.UTF16PtrFromString(extendPath(path))
+	if err != nil {
+		return err
+	}
+	handle, err := windows.CreateFile(name, windows.READ_CONTROL|windows.WRITE_DAC, shareAll, nil, windows.OPEN_EXISTING, windows.FILE_FLAG_BACKUP_SEMANTICS, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(windows.SetKernelObjectSecurity(handle, what, descriptor), windows.CloseHandle(handle))
 }
 
 // FindStranger names an account that owns a file or has any right to it, and is not this process's, the

@@ -4,8 +4,11 @@ package fsutil
 
 import (
 	"errors"
+	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"runtime"
+	"strconv"
 )
 
 // SyncDir makes the names in a directory survive a crash. It does nothing on Windows, which cannot
@@ -30,4 +33,16 @@ func ReplaceFile(path string, data []byte) error {
 		return err
 	}
 	return os.Rename(temporary, path)
+}
+
+// CreateNameless makes a private file in dir that goes away when it is closed.
+func CreateNameless(dir, prefix string) (*os.File, error) {
+	f, err := OpenFile(filepath.Join(dir, prefix+strconv.FormatUint(rand.Uint64(), 10)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }

@@ -1,0 +1,41 @@
+package fsutil
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestOpenFileCanBeRenamedAndRemoved(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), strings.Repeat("a", 150), strings.Repeat("b", 150)) // too long for Windows' usual paths
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	before, after := filepath.Join(dir, "before"), filepath.Join(dir, "after")
+	if err := os.WriteFile(before, []byte("one "), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	f, err := OpenFile(before, os.O_RDWR|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = f.WriteString("two")
+	if err := errors.Join(err, os.Rename(before, after), SyncFile(after), f.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if got, err := os.ReadFile(after); string(got) != "one two" {
+		t.Errorf("got %q, %v", got, err)
+	}
+	if f, err = CreateNameless(dir, "x"); err != nil {
+		t.Fatal(err)
+	}
+	f.Close()
+	if entries, err := os.ReadDir(dir); len(entries) != 1 {
+		t.Errorf("got %v, %v", entries, err)
+	}
+	if disk, err := StatDisk(dir); err != nil || disk.Size <= 0 || disk.Free > disk.Size {
+		t.Errorf("got %+v, %v", disk, err)
+	}
+}
