@@ -6,10 +6,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // access is the part of the worker's environment and git configuration that is needed to reach
@@ -38,7 +40,7 @@ var (
 // Keys that git gets from the configuration, in lower case as git lists them. Those of http and
 // credential may be limited to a URL.
 var (
-	sharedKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(sslcainfo|sslcapath|pinnedpubkey|version|postbuffer|followredirects)|` +
+	sharedKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(sslcainfo|sslcapath|sslbackend|pinnedpubkey|version|postbuffer|followredirects)|` +
 		`credential\.([^=]+\.)?usehttppath|ssh\.variant|protocol\.version)$`)
 	gitOnlyKeys = regexp.MustCompile(`^(http\.([^=]+\.)?(proxy|proxyauthmethod|proxyssl(cainfo|cert|key)|ssl(cert|key|version|cipherlist))|core\.gitproxy)$`)
 )
@@ -55,7 +57,7 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 	home := lookUpVariable(environ, "HOME")
 	for _, dir := range filepath.SplitList(lookUpVariable(environ, "PATH")) {
 		if filepath.IsAbs(dir) {
-			a.path += dir + ":"
+			a.path += dir + string(filepath.ListSeparator)
 		}
 	}
 	for _, name := range slices.Concat(sharedVariables, gitOnlyVariables) {
@@ -114,7 +116,7 @@ func (a *access) chooseSSH(command, program, home string) {
 func (s *Source) listConfiguration(ctx context.Context, environ []string) string {
 	var list, complaint strings.Builder
 	cmd := exec.Command("git", "config", "--null", "--list")
-	cmd.Dir, cmd.Env, cmd.Stderr = "/", append(slices.Clone(environ), "LC_ALL=C"), &complaint
+	cmd.Dir, cmd.Env, cmd.Stderr = supervise.RootDir(), append(slices.Clone(environ), "LC_ALL=C"), &complaint
 	cmd.Stdout = &list
 	if err := outage.RunWithin(ctx, outage.AnswerTimeout, cmd); err != nil {
 		s.log.Warn("could not read git's configuration: fetches will not use its proxies and certificates", "error", err, "git", errorLine(complaint.String()))
@@ -124,7 +126,7 @@ func (s *Source) listConfiguration(ctx context.Context, environ []string) string
 
 func lookUpVariable(environ []string, name string) string {
 	for _, variable := range slices.Backward(environ) {
-		if value, ok := strings.CutPrefix(variable, name+"="); ok {
+		if key, value, _ := strings.Cut(variable, "="); key == name || runtime.GOOS == "windows" && strings.EqualFold(key, name) {
 			return value
 		}
 	}

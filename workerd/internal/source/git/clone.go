@@ -259,7 +259,7 @@ func (c *clone) missingCommits(ctx context.Context, hashes []string) (missing []
 
 // tempInputFile returns a file from which git can read text.
 func (c *clone) tempInputFile(text string) (*os.File, error) {
-	f, err := os.CreateTemp(c.dir, "input-")
+	f, err := fsutil.CreateNameless(c.dir, "input-")
 	if err != nil {
 		return nil, fmt.Errorf("make input for git: %w", err)
 	}
@@ -267,7 +267,7 @@ func (c *clone) tempInputFile(text string) (*os.File, error) {
 	if err == nil {
 		_, err = f.Seek(0, io.SeekStart)
 	}
-	if err = errors.Join(err, os.Remove(f.Name())); err != nil {
+	if err != nil {
 		f.Close()
 		return nil, fmt.Errorf("make input for git: %w", err)
 	}

@@ -30,7 +30,7 @@ type command struct {
 	settings []string        // additions to the settings of every run
 	env      []string        // additions to the environment of every run
 	stdin    *os.File
-	trace    *os.File  // file descriptor 3, for git's traces
+	trace    *os.File  // from newTraceFile
 	log      io.Writer // gets git's output as it comes; may be nil
 	hide     []string  // see supervise.Command
 	keep     string
@@ -68,7 +68,7 @@ func (s *Source) runGit(ctx context.Context, c command) (said string, ok bool, e
 		Dir:    c.dir,
 		User:   c.user,
 		Stdin:  c.stdin,
-		Result: c.trace,
+		Result: passTraceFile(c.trace),
 		Hide:   c.hide,
 		Keep:   []string{c.keep},
 		Grace:  func(error) time.Duration { return 0 }, // the next run repairs what was interrupted
@@ -96,7 +96,7 @@ func (s *Source) runGitWithin(ctx context.Context, name string, limit time.Durat
 }
 
 func (s *Source) gitEnvironment(c command) []string {
-	settings, path, home := slices.Concat(settings, c.settings), s.path, cmp.Or(c.home, "/nonexistent")
+	settings, path, home := slices.Concat(settings, s.systemSettings(), c.settings), s.path, cmp.Or(c.home, s.missingDir())
 	allowed, servers := "none", []string(nil)
 	if !c.local {
 		access := cmp.Or(c.access, &s.access)
@@ -128,7 +128,7 @@ func (s *Source) gitEnvironment(c command) []string {
 		key, value, _ := strings.Cut(kv, "=")
 		env = append(env, fmt.Sprintf("GIT_CONFIG_KEY_%d=%s", i, key), fmt.Sprintf("GIT_CONFIG_VALUE_%d=%s", i, value))
 	}
-	return append(env, servers...)
+	return slices.Concat(supervise.MachineVariables(), env, servers)
 }
 
 // tail keeps the last 16 KiB written.

@@ -87,7 +87,7 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	if err != nil || lacking == 0 {
 		return err
 	}
-	cmd := command{dir: c.bare, ssh: usesSSH(c.url), env: []string{"GIT_TRACE=3"},
+	cmd := command{dir: c.bare, ssh: usesSSH(c.url),
 		args:     slices.Concat([]string{"lfs", "fetch"}, selection, []string{"origin", commit}),
 		settings: []string{"remote.origin.url=" + c.url, "lfs.transfer.maxretries=2"}} // the worker tries again, too
 	if server := cmp.Or(config["lfs.url"], config["remote.origin.lfsurl"]); server != "" {
@@ -105,10 +105,11 @@ func (c *clone) fetchLFSOf(ctx context.Context, commit string) error {
 	if err := c.forgetLFSLogins(ctx); err != nil {
 		return err
 	}
-	if cmd.trace, err = c.tempInputFile(""); err != nil {
+	if cmd.trace, err = c.newTraceFile(); err != nil {
 		return err
 	}
-	defer cmd.trace.Close()
+	defer closeTraceFile(cmd.trace)
+	cmd.env = append(cmd.env, "GIT_TRACE="+nameTraceFile(cmd.trace))
 	c.fetched = true
 	said, ok, err := c.runWatched(ctx, cmd, c.lfsServerName(), "lfs")
 	if err != nil || ok {

@@ -55,11 +55,11 @@ func (c *clone) traceDefaultBranch(ctx context.Context) (string, error) {
 	if m := c.recall(); !m.manyOtherRefs || m.headUntraced {
 		return "", nil
 	}
-	trace, err := c.tempInputFile("")
+	trace, err := c.newTraceFile()
 	if err != nil {
 		return "", err
 	}
-	defer trace.Close()
+	defer closeTraceFile(trace)
 	_, ok, err := c.contactServer(ctx, command{dir: c.dir, trace: trace, env: []string{"GIT_DIR=" + c.bare}, args: []string{"fetch", "--quiet", "--dry-run",
 		"--no-tags", "--no-write-fetch-head", "--no-recurse-submodules", "--refmap=", "--end-of-options", c.url, "HEAD*/none:refs/none/*"}})
 	if err != nil || !ok {

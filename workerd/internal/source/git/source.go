@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -101,11 +102,11 @@ func New(ctx context.Context, c Config) (*Source, error) {
 	if err != nil {
 		return nil, misconfig.Errorf("find git: %w; install git %s or later", err, minGitVersion)
 	}
-	s.path = filepath.Dir(git)
+	dirs := []string{filepath.Dir(git)}
 	if program, err := exec.LookPath("git-lfs"); err == nil {
-		s.lfs, s.path = true, s.path+":"+filepath.Dir(program)
+		s.lfs, dirs = true, append(dirs, filepath.Dir(program))
 	}
-	s.path += ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	s.path = strings.Join(slices.Concat(dirs, listShellDirs(git), []string{supervise.DefaultPath()}), string(filepath.ListSeparator))
 	if err := s.checkVersion(ctx); err != nil {
 		return nil, err
 	}
@@ -128,7 +129,7 @@ func New(ctx context.Context, c Config) (*Source, error) {
 const minGitVersion = "2.32"
 
 func (s *Source) checkVersion(ctx context.Context) error {
-	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: "/", args: []string{"version"}})
+	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: supervise.RootDir(), args: []string{"version"}})
 	if err != nil {
 		return fmt.Errorf("ask git for its version: %w", err)
 	}

@@ -25,12 +25,12 @@ const (
 // *outage.Error if the server has died.
 func (c *clone) contactServer(ctx context.Context, cmd command) (said string, ok bool, err error) {
 	if cmd.trace == nil {
-		if cmd.trace, err = c.tempInputFile(""); err != nil {
+		if cmd.trace, err = c.newTraceFile(); err != nil {
 			return "", false, err
 		}
-		defer cmd.trace.Close()
+		defer closeTraceFile(cmd.trace)
 	}
-	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET=3")
+	cmd.ssh, cmd.env = usesSSH(c.url), append(cmd.env, "GIT_TRACE_PACKET="+nameTraceFile(cmd.trace))
 	return c.runWatched(ctx, cmd, c.serverName(), "objects")
 }
 
