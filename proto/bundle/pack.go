@@ -24,6 +24,8 @@ type PackOptions struct {
 	NoTimes bool
 	// Progress, if set, is called often with the number of the files' bytes packed so far.
 	Progress func(bytes int64)
+	// CheckFile, if set, can refuse each regular file once it is open.
+	CheckFile func(fs.FileInfo) error
 }
 
 // Packed is a bundle in a scratch file. It is valid while that file is open.
@@ -54,7 +56,7 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 		return nil, err
 	}
 	defer pieces.close()
-	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress)}
+	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), checkFile: options.CheckFile}
 	defer p.cursor.close()
 	offsets := make([]int64, len(selection.Entries))
 	for i, e := range selection.Entries {
@@ -122,9 +124,10 @@ func (o PackOptions) adjustEntry(e Entry) Entry {
 }
 
 type packer struct {
-	cursor *cursor
-	tar    *tar.Writer
-	copier *copier
+	cursor    *cursor
+	tar       *tar.Writer
+	copier    *copier
+	checkFile func(fs.FileInfo) error
 }
 
 func (p *packer) writeEntry(ctx context.Context, e Entry) error {
@@ -168,6 +171,9 @@ func (p *packer) writeContent(ctx context.Context, e *Entry) error {
 	after, err := f.Stat()
 	if err == nil && (!os.SameFile(before, after) || !after.Mode().IsRegular() || after.Size() != e.Size) {
 		return ErrChanged
+	}
+	if err == nil && p.checkFile != nil {
+		return p.checkFile(after)
 	}
 	return err
 }

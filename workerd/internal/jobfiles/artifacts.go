@@ -9,10 +9,12 @@ import (
 	"maps"
 	"os"
 	"path"
+	"runtime"
 	"slices"
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -106,6 +108,9 @@ func (x *Artifacts) noteUnmatched(root *os.Root, group *patternGroup, patterns [
 
 // explainLink names the link that a pattern leads through, if there is one.
 func explainLink(root *os.Root, pattern string) string {
+	if runtime.GOOS == "windows" && strings.Contains(pattern, `\`) {
+		return ": separate directories with /, also on Windows"
+	}
 	names := strings.Split(path.Clean(pattern), "/")
 	for i := 1; root != nil && i < len(names); i++ {
 		dir := path.Join(names[:i]...)
@@ -178,7 +183,7 @@ func (m *Manager) packToScratch(ctx context.Context, s selected) (*os.File, *bun
 	if err != nil {
 		return nil, nil, err
 	}
-	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{})
+	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{CheckFile: newFileCheck(s.root)})
 	if err != nil {
 		return nil, nil, errors.Join(err, file.Close())
 	}
@@ -230,4 +235,29 @@ func (a *Attempt) uploadBundle(ctx context.Context, req *pb.BeginUploadRequest, 
 		}
 		return err
 	})
+}
+
+// newFileCheck keeps a worker that is root from packing a file that the job could not read. On macOS and
+// the BSDs, a job can make a hard link to any file. Linux forbids that, and its containers have files of
+// several users.
+func newFileCheck(root *os.Root) func(fs.FileInfo) error {
+	if runtime.GOOS == "linux" || os.Geteuid() != 0 {
+		return nil
+	}
+	return refuseOtherOwners(root)
+}
+
+// refuseOtherOwners refuses files of root, and of any other user than the directory's.
+func refuseOtherOwners(root *os.Root) func(fs.FileInfo) error {
+	dir, err := root.Stat(".")
+	return func(file fs.FileInfo) error {
+		if err != nil {
+			return err
+		}
+		want, _, _ := fsutil.OwnerOf(dir)
+		if got, _, _ := fsutil.OwnerOf(file); got != want || got == 0 {
+			return errors.New("it belongs to another user than the job's: copy it, instead of linking it")
+		}
+		return nil
+	}
 }

@@ -50,6 +50,8 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 	switch {
 	case text == "" || strings.ContainsFunc(text, unicode.IsControl):
 		return refuse("is not a path")
+	case runtime.GOOS == "windows" && strings.ContainsAny(text, `\:`):
+		return refuse("has a backslash or a drive: use ~/PATH or a path in the working directory, with / between directories")
 	case isInHome && isWithin(inHome, ".."):
 		return refuse("leads out of the job's home: name a directory in it")
 	case isInHome && p.Image == "":

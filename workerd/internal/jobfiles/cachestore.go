@@ -156,7 +156,7 @@ func (s *cacheStore) makeScratchFile() (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	file, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	file, err := fsutil.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err == nil {
 		_ = os.Remove(name) // or else the next start does
 	}
