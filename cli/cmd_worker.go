@@ -33,6 +33,7 @@ func newWorker(e *env) *cobra.Command {
 			"           (with --hand-back, the first does, at no cost to them)\n" +
 			"  SIGUSR2  the same, but never kill a job, and stay in the cluster's list\n" +
 			"  SIGHUP   read the capability's file again, for a new key of the pool\n\n" +
+			"On Windows, Ctrl-C takes the place of SIGTERM.\n\n" +
 			"Exit codes:\n" +
 			"  0  the worker was stopped, or is done (--exit-when-idle, --one-job)\n" +
 			"  2  the configuration is invalid\n" +
@@ -79,7 +80,7 @@ func newWorker(e *env) *cobra.Command {
 	})...)
 	c.AddCommand(withUsualUmask(newWorkerCheck(e)))
 	c.AddCommand(workerCommands(e)...)
-	addServiceCommands(c, e)
+	c.AddCommand(newWorkerService(e))
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 )
 
 // program holds everything needed to restart this process.
@@ -17,6 +18,9 @@ type program struct {
 // update replaces the program's file.
 func thisProgram() (program, error) {
 	path, err := exec.LookPath(os.Args[0]) // keeps links: the update may change their targets
+	if runtime.GOOS == "windows" {         // where the name need not be a path, nor be in PATH
+		path, err = os.Executable()
+	}
 	if err == nil {
 		path, err = filepath.Abs(path)
 	}

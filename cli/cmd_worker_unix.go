@@ -5,6 +5,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"runtime"
@@ -12,7 +13,6 @@ import (
 	"syscall"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/workerd"
 )
@@ -59,5 +59,8 @@ func usualStateDir() string {
 	return "/var/db/weir-worker"
 }
 
-// addServiceCommands adds nothing: services are files here.
-func addServiceCommands(*cobra.Command, *env) {}
+func (workerService) install(io.Writer) error                 { return errNoServices }
+func (workerService) remove(context.Context, io.Writer) error { return errNoServices }
+func (workerService) run() error                              { return errNoServices }
+
+var errNoServices = usageError("weir worker service is for Windows; for systemd, launchd and rc, see examples/ in weir's source")

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/workerd"
 )
@@ -107,5 +106,3 @@ func (p program) runChild(orders <-chan byte, log io.Writer) (int, error) {
 func usualStateDir() string {
 	return filepath.Join(cmp.Or(os.Getenv("ProgramData"), `C:\ProgramData`), "weir-worker")
 }
-
-func addServiceCommands(*cobra.Command, *env) {}

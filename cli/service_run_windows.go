@@ -1,0 +1,104 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/windows/svc"
+
+	"github.com/weirbuild/weir/internal/retry"
+)
+
+// run is the service's process. The worker is its child, so that an update can replace it.
+func (s workerService) run() error {
+	if err := svc.Run(s.name, s); err != nil {
+		return fmt.Errorf("run as a service: %w; use weir worker service install", err)
+	}
+	return nil
+}
+
+// Execute implements svc.Handler.
+func (s workerService) Execute(_ []string, requests <-chan svc.ChangeRequest, statuses chan<- svc.Status) (isOwnCode bool, code uint32) {
+	worker, err := thisProgram()
+	if err != nil {
+		return true, exitInternal
+	}
+	worker.args = []string{worker.path, "worker", "--config", s.config}
+	stopping, stop := context.WithCancel(context.Background())
+	defer stop()
+	orders, ended := make(chan byte, 2), make(chan int)
+	go func() { ended <- worker.keepRunning(stopping, orders, &serviceLog{path: s.log}) }()
+	status := svc.Status{State: svc.Running, Accepts: svc.AcceptStop | svc.AcceptShutdown}
+	statuses <- status
+	const progressInterval = 5 * time.Second
+	for {
+		select {
+		case code := <-ended:
+			return code != 0, uint32(code)
+		case <-time.After(progressInterval):
+		case r := <-requests:
+			if order, ok := map[svc.Cmd]byte{svc.Stop: orderDrain, svc.Shutdown: orderStop}[r.Cmd]; ok {
+				stop()
+				status.State, status.Accepts, status.WaitHint = svc.StopPending, svc.AcceptShutdown, uint32(4*progressInterval.Milliseconds())
+				select {
+				case orders <- order:
+				default: // it has been told twice
+				}
+			}
+		}
+		if status.State == svc.StopPending { // Windows waits as long as it sees progress
+			status.CheckPoint++
+		}
+		statuses <- status
+	}
+}
+
+// keepRunning starts the worker again after updates and crashes, until ctx ends or that would not help.
+// It returns the last exit code.
+func (p program) keepRunning(ctx context.Context, orders <-chan byte, log io.Writer) int {
+	backoff := retry.Backoff{Min: time.Second, Max: time.Minute}
+	for {
+		began := time.Now()
+		code, err := p.runChild(orders, log)
+		hasRun := time.Since(began) > time.Minute
+		switch {
+		case err != nil:
+			code = exitInternal
+			fmt.Fprintf(log, "could not start %s: %v\n", p.path, err)
+		case code == exitRestart && ctx.Err() != nil:
+			return exitOK
+		case code == exitRestart:
+			continue
+		case code == exitOK, code == exitRefused, code == exitUsage && !hasRun: // a panic exits with 2 as well
+			return code
+		default:
+			fmt.Fprintf(log, "the worker exited with code %d\n", code)
+		}
+		if hasRun {
+			backoff = retry.Backoff{Min: backoff.Min, Max: backoff.Max}
+		}
+		if retry.Sleep(ctx, backoff.Next()) != nil {
+			return code
+		}
+	}
+}
+
+// serviceLog appends to a file, and keeps one older file beside it. It drops what it cannot write, so that
+// a full disk does not stop the worker.
+type serviceLog struct{ path string }
+
+const maxServiceLog = 32 << 20 // bytes
+
+func (l *serviceLog) Write(p []byte) (int, error) {
+	if info, err := os.Stat(l.path); err == nil && info.Size() > maxServiceLog {
+		_ = os.Rename(l.path, l.path+".1") // this fails while somebody reads it
+	}
+	if f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600); err == nil {
+		_, _ = f.Write(p)
+		_ = f.Close()
+	}
+	return len(p), nil
+}
