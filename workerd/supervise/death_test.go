@@ -21,7 +21,7 @@ import (
 func TestLeftoverProcessesAreKilled(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
 		mark := newMark(t)
-		exit, out := run(t, r, shellCommand(mark, `setsid sleep 1000 & (setsid sh -c 'sleep 1000 & sleep 1000' &) ; echo bye; exit 3`))
+		exit, out := run(t, r, shellCommand(mark, escapeIn(r.Mode, `setsid sleep 1000 & (setsid sh -c 'sleep 1000 & sleep 1000' &) ; echo bye; exit 3`)))
 		if exit != (Exit{Code: 3}) || out != "bye\n" {
 			t.Errorf("got %v, %q", exit, out)
 		}
@@ -73,17 +73,6 @@ func TestStopSendsTermThenKill(t *testing.T) {
 			})
 		}
 	})
-}
-
-// onFirstWrite does something once the command has said that it is ready.
-type onFirstWrite struct{ do func() }
-
-func (w *onFirstWrite) Write(p []byte) (int, error) {
-	if w.do != nil {
-		w.do()
-		w.do = nil
-	}
-	return len(p), nil
 }
 
 // A command outlives its killed caller by at most a second (median of three runs).
@@ -180,4 +169,21 @@ func copyOf(t *testing.T, program string) string {
 		t.Fatal(err)
 	}
 	return file
+}
+
+// The manual and weir worker check say so.
+func TestSessionEscapesProcessGroup(t *testing.T) {
+	t.Setenv(ModeVariable, "portable")
+	r, err := New(t.Context())
+	if err != nil || r.Mode != ProcessGroup || r.Mode.CheckComplete() == nil {
+		t.Fatalf("got %v, %v", r, err)
+	}
+	defer r.Close()
+	mark := newMark(t)
+	run(t, r, shellCommand(mark, `(setsid sh -c 'echo ready; exec sleep 1000' 2>&1 &) | read line`))
+	var left []int
+	eventually(t, time.Minute, "the daemon is found", func() bool { left = markedProcesses(mark); return len(left) == 1 })
+	if err := syscall.Kill(left[0], syscall.SIGKILL); err != nil {
+		t.Error(err)
+	}
 }

@@ -46,6 +46,9 @@ func TestGraceCoversAllProcesses(t *testing.T) {
 		} {
 			t.Run(name, func(t *testing.T) {
 				mark := newMark(t)
+				if r.Mode == ProcessGroup && strings.Contains(script, "setsid") {
+					return // see TestSessionEscapesProcessGroup
+				}
 				c := shellCommand(mark, script)
 				c.Grace = func(error) time.Duration { return time.Hour }
 				ctx, cancel := context.WithCancel(t.Context())

@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -18,34 +19,26 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// The test binary also plays the parts that need a process of their own.
-const roleVar, markVar = "SUPERVISE_TEST_ROLE", "SUPERVISE_TEST_MARK"
+const markVar = "SUPERVISE_TEST_MARK"
 
 const nobody = 65534
 
-var roles = map[string]func(){
-	"worker":   roleWorker,
-	"storm":    roleStorm,
-	"hop":      roleHop,
-	"give-out": roleGiveOut,
-	"no-cores": roleNoCores,
-}
-
-func TestMain(m *testing.M) {
-	Main()
-	if role, ok := roles[os.Getenv(roleVar)]; ok {
-		role()
-		os.Exit(0)
-	}
-	os.Exit(m.Run())
+func init() {
+	maps.Copy(roles, map[string]func(){
+		"worker":   roleWorker,
+		"storm":    roleStorm,
+		"hop":      roleHop,
+		"give-out": roleGiveOut,
+		"no-cores": roleNoCores,
+	})
 }
 
 // usableModes are those that can work for this user.
 func usableModes() []Mode {
 	if os.Geteuid() == 0 {
-		return []Mode{Namespace, Subreaper}
+		return []Mode{Namespace, Subreaper, ProcessGroup}
 	}
-	return []Mode{UserNamespace, Subreaper}
+	return []Mode{UserNamespace, Subreaper, ProcessGroup}
 }
 
 func eachMode(t *testing.T, test func(t *testing.T, r *Runner)) {
@@ -70,6 +63,15 @@ func shellCommand(mark, script string) Command {
 	return Command{Argv: []string{"/bin/sh", "-c", script}, Dir: "/", Env: []string{"PATH=/usr/bin:/bin", markVar + "=" + mark}}
 }
 
+// escapeIn adapts a script to a mode. A new session escapes ProcessGroup, but the new process group that
+// timeout makes does not.
+func escapeIn(m Mode, script string) string {
+	if m != ProcessGroup {
+		return script
+	}
+	return strings.NewReplacer("setsid -w", "timeout 2000", "setsid", "timeout 2000").Replace(script)
+}
+
 func newMark(t *testing.T) string {
 	return fmt.Sprintf("%s-%d-%d", strings.ReplaceAll(t.Name(), " ", "_"), os.Getpid(), time.Now().UnixNano())
 }
@@ -91,32 +93,6 @@ func markedProcesses(mark string) (pids []int) {
 func isRunning(pid int) bool {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
 	return err == nil && len(line) > 0
-}
-
-// eventually polls until cond holds and returns how long that took.
-func eventually(t *testing.T, limit time.Duration, what string, cond func() bool) time.Duration {
-	t.Helper()
-	began := time.Now()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for !cond() {
-		if time.Since(began) > limit {
-			t.Fatalf("not within %s: %s", limit, what)
-		}
-		<-tick.C
-	}
-	return time.Since(began)
-}
-
-// run runs c to its end and returns what it wrote.
-func run(t *testing.T, r *Runner, c Command) (Exit, string) {
-	t.Helper()
-	var out bytes.Buffer
-	exit, err := r.Run(t.Context(), c, &out)
-	if err != nil {
-		t.Fatalf("run %q: %v; output %q", c.Argv, err, out.String())
-	}
-	return exit, out.String()
 }
 
 // roleCommand starts this test binary again in one of its roles.
@@ -159,7 +135,7 @@ func tempDirFor(t *testing.T, uid int) string {
 // roleWorker runs evasiveScript until it is killed.
 func roleWorker() {
 	mode, _ := strconv.Atoi(os.Getenv("MODE"))
-	c := shellCommand(os.Getenv("MARK"), evasiveScript)
+	c := shellCommand(os.Getenv("MARK"), escapeIn(Mode(mode), evasiveScript))
 	_, err := (&Runner{Mode: Mode(mode)}).Run(context.Background(), c, os.Stdout)
 	fmt.Println("run ended:", err)
 }

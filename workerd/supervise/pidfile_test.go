@@ -15,6 +15,9 @@ const detachScript = `begin() { (sh -c "while ! [ -e $F.go ]; do sleep 0.01; don
 // The process in the PID file supplies the exit status, even if it exits before its starter.
 func TestPIDFileProcessGivesExitStatus(t *testing.T) {
 	eachMode(t, func(t *testing.T, r *Runner) {
+		if r.Mode == ProcessGroup {
+			return // it adopts no orphans
+		}
 		for script, want := range map[string]Exit{
 			"begin 'sleep 0.1; exit 7'":                                         {Code: 7},
 			"begin 'exit 7'; while [ -e /proc/$(cat $F) ]; do sleep 0.01; done": {Code: 7},

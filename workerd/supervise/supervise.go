@@ -49,7 +49,7 @@ type Command struct {
 
 	// PIDFile is a file for commands that only start the real process and exit with 0, such
 	// as runc. It contains that process's pid, and the exit status is that process's.
-	// Empty: Argv is the real process.
+	// Empty: Argv is the real process. It does not work with ProcessGroup and JobObject.
 	PIDFile string
 
 	probe bool // only test whether the mode works

@@ -58,12 +58,16 @@ func TestCommandInheritsNothing(t *testing.T) {
 	}
 	defer setAction(firstReserved, &kernelAction{}, nil)
 	eachMode(t, func(t *testing.T, r *Runner) {
+		leader := "$$"
+		if r.Mode == ProcessGroup {
+			leader = "$PPID"
+		}
 		_, out := run(t, r, shellCommand("m", `env | sort
 			echo fds $(ls /proc/self/fd)
 			echo stdin $(readlink /proc/self/fd/0)
 			echo umask $(umask) $(grep core /proc/self/limits | tr -s " ")
 			grep -E 'NoNewPrivs|SigIgn|SigBlk|CapAmb' /proc/self/status
-			[ $(cut -d' ' -f6 /proc/$$/stat) = $$ ] && echo own session
+			[ $(cut -d' ' -f6 /proc/$$/stat) = `+leader+` ] && echo own session
 			cut -d' ' -f7 /proc/$$/stat | sed 's/^/tty /'`))
 		for _, want := range []string{
 			"PATH=/usr/bin:/bin\nPWD=/\nSUPERVISE_TEST_MARK=m\nfds 0 1 2 3\n", // 3 is ls's own

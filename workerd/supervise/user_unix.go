@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/user"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"syscall"
@@ -101,5 +102,9 @@ func (u *User) processCredential() *syscall.Credential {
 	if u == nil || os.Geteuid() != 0 {
 		return nil
 	}
-	return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
+	groups := u.Groups
+	if runtime.GOOS == "darwin" { // which takes no more, although its users are often in more
+		groups = groups[:min(len(groups), 16)]
+	}
+	return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: groups}
 }

@@ -195,6 +195,9 @@ func TestStopCauses(t *testing.T) {
 						close(kill)
 					}
 				}}
+				if r.Mode == supervise.ProcessGroup { // which a new session escapes
+					c.script = strings.ReplaceAll(c.script, "setsid", "timeout 2000")
+				}
 				job := task(script(c.script))
 				job.Kill = kill
 				o, err := executor.Standard(e, "w1").Run(ctx, job, log)

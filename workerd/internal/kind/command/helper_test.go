@@ -57,9 +57,9 @@ func openDir(t testing.TB) string {
 
 func modes() []supervise.Mode {
 	if os.Geteuid() == 0 {
-		return []supervise.Mode{supervise.Namespace, supervise.Subreaper}
+		return []supervise.Mode{supervise.Namespace, supervise.Subreaper, supervise.ProcessGroup}
 	}
-	return []supervise.Mode{supervise.UserNamespace, supervise.Subreaper}
+	return []supervise.Mode{supervise.UserNamespace, supervise.Subreaper, supervise.ProcessGroup}
 }
 
 func eachMode(t *testing.T, test func(t *testing.T, r *supervise.Runner)) {
@@ -161,8 +161,10 @@ const (
 // the job's output.
 func roleWorker() {
 	base, mode := os.Getenv("BASE"), supervise.Namespace
-	if os.Getenv(roleVar) == supervise.Subreaper.String() {
-		mode = supervise.Subreaper
+	for _, m := range modes() {
+		if os.Getenv(roleVar) == m.String() {
+			mode = m
+		}
 	}
 	r := &supervise.Runner{Mode: mode}
 	defer r.Close()

@@ -27,7 +27,7 @@ func TestLimits(t *testing.T) {
 	testenv.NeedRoot(t)
 	eachMode(t, func(t *testing.T, r *supervise.Runner) {
 		e := newExecutor(t, r, func(c *Config) { c.Limits = cgroup.Limits{CPUs: 2, Memory: 256 << 20, PIDs: 60} })
-		if got := e.Features(); got != jobkind.AllFeatures {
+		if got := e.Features(); !got.Has(jobkind.Limits) {
 			t.Errorf("it announces only %v: %v", got.Names(), e.limiter.partial)
 		}
 		within := func(text string, l *pb.Limits) *pb.JobSpec {
@@ -63,7 +63,7 @@ func TestLimitsUnavailable(t *testing.T) {
 	t.Cleanup(r.Close)
 	e := newExecutor(t, r)
 	e.limiter = &limiter{unavailable: os.ErrPermission}
-	if got := e.Features(); got != jobkind.AllFeatures&^jobkind.Limits {
+	if got := e.Features(); got.Has(jobkind.Limits) {
 		t.Errorf("it announces %v", got.Names())
 	}
 	if o, log := run(t, e, script("echo fine")); log != "fine\n" {

@@ -24,7 +24,7 @@ func (a *attempt) setSystemVariables(env *variables) {
 		env.set(name, value)
 	}
 	env.set("PATH", supervise.DefaultPath())
-	env.set("USERNAME", accountName(a.user)[strings.LastIndex(a.account, `\`)+1:])
+	env.set("USERNAME", os.Getenv("USERNAME"))
 	env.set("USERPROFILE", a.home)
 	env.set("TEMP", a.tmp)
 	env.set("TMP", a.tmp)
