@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
@@ -34,7 +36,8 @@ func TestMachineReport(t *testing.T) {
 }
 
 func TestMachineReportWithoutCgroups(t *testing.T) {
-	r := &machine.Report{Parts: []machine.Part{{Name: "root", OK: true}, {Name: "cgroups"}}, Kinds: []machine.Kind{{Name: "command"}}}
+	r := &machine.Report{Parts: []machine.Part{{Name: "root", OK: true}, {Name: "cgroups"}}, Kinds: []machine.Kind{{Name: "command"}},
+		Missing: executor.Missing{jobkind.Limits: "missing: cgroups"}}
 	var out bytes.Buffer
 	if err := printMachineReport(&out, r, nil); err != nil || !strings.Contains(out.String(), "no jobs with --cpu, --memory or --pids; missing: cgroups\n") {
 		t.Errorf("%v, and it says\n%s", err, out.String())

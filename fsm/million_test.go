@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"runtime"
-	"syscall"
 	"testing"
 	"time"
 
@@ -80,16 +79,6 @@ func TestMemoryPerJob(t *testing.T) {
 	if restored.Hash() != s.Hash() {
 		t.Error("the restored state differs")
 	}
-}
-
-// cpuTime returns the processor time that this process has used. Unlike elapsed time, it does not
-// depend on other work on the machine.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 // TestTrimsStayCheap: a trim's cost must not grow with those before it. Their events

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/dockertest"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -154,5 +155,13 @@ func TestCheckWithUnwritableStateDir(t *testing.T) {
 		if p.Name == "disk" && (p.OK || !strings.Contains(p.Fix, "--state-dir")) || p.Name == "processes" && !p.OK {
 			t.Errorf("%+v", p)
 		}
+	}
+}
+
+func TestLimitsAreMissingWithoutCgroups(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	k := &checker{scratch: t.TempDir()}
+	if got := k.findMissingFeatures(t.Context(), []Part{{Name: "root", OK: true}, {Name: "cgroups"}}); got[jobkind.Limits] != "missing: cgroups" {
+		t.Errorf("got %v", got)
 	}
 }

@@ -1,5 +1,3 @@
-//go:build linux
-
 package spool
 
 import (
@@ -11,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -199,6 +198,9 @@ func TestReopen(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	if runtime.GOOS == "windows" {
+		return // it may list a removed file as long as the first spool has it open
+	}
 	if left, _ := filepath.Glob(filepath.Join(dir, "*-*")); len(left) != 1 { // boot-id
 		t.Fatalf("left in the directory: %v", left)
 	}
@@ -342,6 +344,9 @@ func TestSyncSurvivesDrop(t *testing.T) {
 }
 
 func TestModes(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("files inherit the rights of the state directory")
+	}
 	dir := filepath.Join(t.TempDir(), "spool")
 	l := create(t, open(t, dir, largeBudget), 1)
 	for path, want := range map[string]os.FileMode{dir: 0o700, filepath.Join(dir, openName(l.ID())): 0o600} {

@@ -34,6 +34,19 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	c.connect(workerHello("new", 4)).expectNothingSent()
 }
 
+func TestMissingFeaturesAreExplainedInTheWorkersWords(t *testing.T) {
+	c := newCluster(t, noExpiry)
+	h := workerHello("mac", 4)
+	h.Features = jobkind.Caches.Names()
+	h.Missing = []*pb.MissingFeature{{Name: "from-a-later-release", Why: "unknown"}, {Name: "limits", Why: "no\ncgroups"}}
+	c.connect(h)
+	waits := c.submit(&pb.JobSpec{Limits: &pb.Limits{Pids: 9}})
+	const want = `no connected worker of the pool supports --cpu, --memory or --pids: worker "mac" says: no cgroups`
+	if _, why, _, err := c.explain(waits); err != nil || why != want {
+		t.Errorf("explained as %q, %v", why, err)
+	}
+}
+
 func TestMaxJobsLimitsAWorkerBelowItsSlots(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	h := workerHello("w", 4)

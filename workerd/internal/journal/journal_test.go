@@ -1,5 +1,3 @@
-//go:build linux
-
 package journal
 
 import (
@@ -9,11 +7,11 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
-	"golang.org/x/sys/unix"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -162,12 +160,12 @@ func TestFlushRecoversFromDiskFailure(t *testing.T) {
 	dir := t.TempDir()
 	j := open(t, dir)
 	begin(t, j, 1)
-	j.sync = func(*os.File) error { return unix.ENOSPC }
+	j.sync = func(*os.File) error { return syscall.ENOSPC }
 	ticket, _ := j.Begin(numberedLease(2))
-	if err := ticket.Wait(); !errors.Is(err, unix.ENOSPC) {
+	if err := ticket.Wait(); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("begin on a full disk: %v", err)
 	}
-	if err := j.Finish(1, failedOutcome("one")); !errors.Is(err, unix.ENOSPC) {
+	if err := j.Finish(1, failedOutcome("one")); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("finish on a full disk: %v", err)
 	}
 	if j.Err() == nil || j.Result(1) == nil {

@@ -7,9 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
 
@@ -247,7 +246,7 @@ func (w *writer) finishFlush(f *flush, targets []flushTarget, ix *index) {
 
 // diskError adds the failed operation to err, and wraps ErrFull if the disk is full.
 func diskError(what string, err error) error {
-	if errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) {
+	if syserr.IsDiskFull(err) {
 		return fmt.Errorf("%s: %w: %w", what, store.ErrFull, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)

@@ -1,0 +1,18 @@
+//go:build unix
+
+package fsm_test
+
+import (
+	"syscall"
+	"time"
+)
+
+// cpuTime returns the processor time that this process has used. Unlike elapsed time, it does not
+// depend on other work on the machine.
+func cpuTime() time.Duration {
+	var u syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
+		panic(err)
+	}
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
+}
