@@ -100,15 +100,15 @@ func testWrongCapability(w *world) {
 
 	submit := []string{"submit", "--pool", "wrong", "--", "true"}
 	w.checkRefused(w.weir(unknown, submit...), 4, "does not know the capability's token", "weir cap create")
-	w.checkRefused(w.weir(reader, submit...), 4, "Submit is not allowed with a read-only capability", "weir cap create")
-	w.checkRefused(w.weir(reader, "pool", "create", "x"), 4, "CreatePool is not allowed with a read-only capability")
+	w.checkRefused(w.weir(reader, submit...), 4, "submitting jobs is not allowed with a read capability", "weir cap create")
+	w.checkRefused(w.weir(reader, "pool", "create", "x"), 4, "creating pools is not allowed with a read capability")
 	w.checkRefused(w.weir(otherCA, "submit", "--pool", "wrong", "--retry-for", "3s", "--", "true"), 3, "is not the pinned one", "weir cap create")
 	w.checkRefused(w.weir(cutOff, submit...), 2, cutOff)
 	w.checkRefused(w.weir(public, submit...), 2, "chmod 600")
 	w.checkRefused(w.weir("", submit...), 2, "no capability", "--connect", "WEIR_CAPABILITY")
 
 	// A worker exits on a permanent refusal, with the same message.
-	for file, says := range map[string]string{unknown: "does not know the capability's token", reader: "read-only capability"} {
+	for file, says := range map[string]string{unknown: "does not know the capability's token", reader: "read capability"} {
 		p := w.startWorker(nil, "wrong", filepath.Base(file)+"-worker", file, 1)
 		if code := w.waitForExit(p); code != 4 {
 			w.t.Errorf("a worker with %s ended with exit code %d", filepath.Base(file), code)

@@ -30,10 +30,10 @@ func (id Identity) MaySee(job *fsm.Job) error {
 		return nil
 	}
 	if id.Kind == Submit && job.Client == id.Client && !id.ownsJob(job.ID, job.Client) {
-		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read-only capability to see it", job.ID, id.Client)
+		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read capability to see it", job.ID, id.Client)
 	}
 	if id.Kind == Submit && job.Client != id.Client {
-		return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or a read-only one to see it", job.ID, id.Client)
+		return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or a read capability to see it", job.ID, id.Client)
 	}
 	return newRefusal(reason.Denied, "job %v is in pool %s, but the capability is for %s: ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
 }

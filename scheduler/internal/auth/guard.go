@@ -213,7 +213,7 @@ func revokedError(capability string) error {
 func authorizeMethod(id Identity, method string) error {
 	may, ok := Allowed(method)
 	if !ok {
-		return newRefusal(reason.Denied, "this node does not serve %s: use a client of the same release", method)
+		return newRefusal(reason.Denied, "this node does not serve that request: use a client of the same release")
 	}
 	if id.Kind == Unverified {
 		if may&^Node != 0 {
@@ -222,15 +222,17 @@ func authorizeMethod(id Identity, method string) error {
 	} else if may&id.Kind != 0 {
 		return nil
 	}
-	_, name, _ := strings.Cut(strings.TrimPrefix(method, "/"), "/")
-	return newRefusal(reason.Denied, "%s is not allowed with a %s: it needs %s", name, describeCredential(id.Kind), describeRequired(may))
+	return newRefusal(reason.Denied, "%s is not allowed with %s: it needs %s", describeAction(method), describeCredential(id.Kind), describeRequired(may))
 }
 
 func describeCredential(k Kind) string {
-	if k == Node {
-		return "node certificate"
+	switch k {
+	case Node:
+		return "a node certificate"
+	case Admin, Operator, Unverified:
+		return "an " + k.String() + " capability"
 	}
-	return k.String() + " capability"
+	return "a " + k.String() + " capability"
 }
 
 // describeRequired says what the caller would need, and how to make it.

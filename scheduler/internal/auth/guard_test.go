@@ -170,7 +170,7 @@ func TestTokenOverridesCertificate(t *testing.T) {
 	f := newFixture(t)
 	token, _ := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
 	_, err := pb.NewNodeServiceClient(f.conn(t, f.node)).LogStatus(contextWithToken(t, token), &pb.LogStatusRequest{})
-	if err == nil || !strings.Contains(err.Error(), "LogStatus is not allowed with a read-only capability: it needs a node certificate") {
+	if err == nil || !strings.Contains(err.Error(), "acting as a node is not allowed with a read capability: it needs a node certificate") {
 		t.Errorf("have %v, want a refusal", err)
 	}
 }

@@ -31,7 +31,7 @@ var kindNames = []struct {
 	name string
 }{
 	{Admin, "admin"}, {Operator, "operator"}, {Worker, "worker"}, {Submit, "submit"},
-	{Read, "read-only"}, {Backup, "backup"}, {Node, "node certificate"}, {Unverified, "unverified"},
+	{Read, "read"}, {Backup, "backup"}, {Node, "node certificate"}, {Unverified, "unverified"},
 }
 
 // Kinds returns every kind that a rule may name, in the order of the table.
