@@ -49,6 +49,7 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 	ticker := time.NewTicker(eventProgressInterval)
 	defer ticker.Stop()
 	late := true // tell the reader at once where the stream begins
+	caughtUp := false
 	for {
 		found, next, wait, err := s.Store.Events(r.at, eventsBatch)
 		if err != nil {
@@ -60,6 +61,9 @@ func (s *Server) WatchEvents(req *pb.WatchEventsRequest, stream grpc.ServerStrea
 			if r.wantsEvent(&found[i]) {
 				batch.Events = append(batch.Events, eventPB(&found[i]))
 			}
+		}
+		if wait != nil && !caughtUp { // a reader of earlier events waits to hear that it has them all
+			caughtUp, late = true, true
 		}
 		if len(batch.Events) > 0 || late {
 			late = false
