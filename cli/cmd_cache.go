@@ -62,10 +62,13 @@ func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesReques
 }
 
 func showCaches(t *ui.Table, caches []*pb.SavedCache) {
-	t.Row("POOL", "OWNER", "SIZE", "JOB", "SAVED", "NAME")
+	var rows [][]string
 	for _, k := range caches {
-		t.Row(t.Clip(k.Pool, 12), t.Clip(k.Scope, 24), ui.Size(k.Bytes), k.Job, t.Ago(k.SavedMs)+" ago", displayName(k.Name))
+		rows = append(rows, []string{k.Pool, k.Scope, ui.Size(k.Bytes), formatJobID(k.Job), t.Ago(k.SavedMs) + " ago", displayName(k.Name)})
 	}
+	t.Columns([]ui.Column{
+		{Title: "POOL", Room: 12}, {Title: "OWNER", Room: 16}, {Title: "SIZE"}, {Title: "JOB"}, {Title: "SAVED"}, {Title: "NAME", Room: 30, KeepEnd: true},
+	}, rows)
 }
 
 func newCacheClear(e *env) *cobra.Command {

@@ -4,13 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // eventsOptions holds the flags of weir events.
@@ -20,6 +24,7 @@ type eventsOptions struct {
 	pool   string
 	kinds  []string
 	follow bool
+	limit  uint32
 }
 
 // eventKinds are for help and completion; nodes may know more.
@@ -33,13 +38,13 @@ func newEvents(e *env) *cobra.Command {
 	var o eventsOptions
 	c := &cobra.Command{
 		Use: "events", Short: "Show events of jobs, workers, pools and leaders",
-		Long: "Show events in the order of the cluster's log. With -f, weir keeps running and shows new events; no event is " +
+		Long: "Show the latest events, in the order of the cluster's log. With -f, weir keeps running and shows new events; no event is " +
 			"missed or repeated when a node fails or the leader changes.\n\n" +
 			"Each line starts with the event's place in the log, INDEX/POSITION, which is the same on every node. To continue " +
 			"after an event, use --from INDEX --skip POSITION+1. Each node keeps the last 65,536 events. If weir reads more " +
 			"slowly than events happen, it ends with exit code 4 and says where to continue.\n\n" +
 			"With -o json=v2, each event is a JSON object on one line.\n\nKinds: " + strings.Join(eventKinds, ", ") + ".",
-		Example: "  weir events -f --pool linux\n  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json=v2",
+		Example: "  weir events\n  weir events -f --pool linux\n  weir events -f --kind leader-changed,worker-disconnected\n  weir events --from 4711 -o json=v2",
 		Args:    cobra.NoArgs,
 		RunE:    func(c *cobra.Command, _ []string) error { return o.run(c.Context(), e) },
 	}
@@ -50,6 +55,7 @@ func newEvents(e *env) *cobra.Command {
 	c.Flags().StringVar(&o.pool, "pool", "", "only events of this `pool`")
 	c.Flags().StringSliceVar(&o.kinds, "kind", nil, "only events of these `kinds`; separate them with commas or repeat the flag")
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "keep running and show new events")
+	c.Flags().Uint32VarP(&o.limit, "limit", "n", 50, "`number` of events to show without -f and --from")
 	e.addNodeFlag(c)
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	_ = c.RegisterFlagCompletionFunc("kind", cobra.FixedCompletions(eventKinds, cobra.ShellCompDirectiveNoFileComp))
@@ -61,43 +67,92 @@ var errEndOfEvents = errors.New("that was all")
 
 func (o *eventsOptions) run(ctx context.Context, e *env) error {
 	switch {
-	case !o.follow && o.from == 0:
-		return usageError("give -f to see new events, or --from INDEX to see earlier ones")
+	case o.limit == 0:
+		return usageError("--limit 0: want at least 1")
 	case o.skip > 0 && o.from == 0:
 		return usageError("--skip needs --from")
 	}
-	print, err := linePrinter(e, eventLine)
+	var jobs map[uint64]*pb.Job // a stream has no time to look them up
+	print, err := linePrinter(e, func(ev *pb.Event) string {
+		if what := ui.DescribeJob(jobs[ev.Job], 40); what != "" {
+			return eventLine(ev) + ": " + what
+		}
+		return eventLine(ev)
+	})
 	if err != nil {
 		return err
 	}
 	e.stale = len(e.nodeAddresses) > 0 // any node can answer; the user chose this one and should know if it lags
 	return e.withNotifyingClient(func(cl *client.Client) error {
-		end := uint64(0)
-		if !o.follow {
-			if end, err = endOfLog(ctx, cl); err != nil {
-				return err
-			}
+		if o.follow {
+			return o.readEvents(ctx, cl, o.from, math.MaxUint64, print)
 		}
-		req := &pb.WatchEventsRequest{From: o.from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
-		err := cl.RetryFor(outageTimeout).Events(ctx, req, func(batch *pb.Events) error {
-			for _, event := range batch.Events {
-				if !o.follow && event.Index >= end {
-					return errEndOfEvents
-				}
-				if err := print(event); err != nil {
-					return err
-				}
-			}
-			if !o.follow && batch.From >= end {
-				return errEndOfEvents
-			}
-			return nil
-		})
-		if errors.Is(err, errEndOfEvents) {
-			return nil
+		end, err := endOfLog(ctx, cl)
+		if err != nil {
+			return err
+		}
+		if o.from > 0 {
+			return o.readEvents(ctx, cl, o.from, end, print)
+		}
+		latest, err := o.findLatest(ctx, cl, end)
+		if err == nil && e.output == "text" {
+			jobs = joblookup.ByID(ctx, cl.Jobs(), jobsOfEvents(latest))
+		}
+		for i := 0; i < len(latest) && err == nil; i++ {
+			err = print(latest[i])
 		}
 		return err
 	})
+}
+
+// readEvents calls each with the events from one index of the log up to another.
+func (o *eventsOptions) readEvents(ctx context.Context, cl *client.Client, from, end uint64, each func(*pb.Event) error) error {
+	req := &pb.WatchEventsRequest{From: from, Skip: o.skip, Pool: o.pool, Kinds: o.kinds}
+	err := cl.RetryFor(outageTimeout).Events(ctx, req, func(batch *pb.Events) error {
+		for _, event := range batch.Events {
+			if event.Index >= end {
+				return errEndOfEvents
+			}
+			if err := each(event); err != nil {
+				return err
+			}
+		}
+		if batch.From >= end {
+			return errEndOfEvents
+		}
+		return nil
+	})
+	if errors.Is(err, errEndOfEvents) {
+		return nil
+	}
+	return err
+}
+
+// findLatest returns the last events before an index. Nodes do not tell how far back they keep
+// events, so it moves forward until one has them.
+func (o *eventsOptions) findLatest(ctx context.Context, cl *client.Client, end uint64) (latest []*pb.Event, err error) {
+	const maxEntries = 65_536
+	for from := end - min(end-1, maxEntries); from < end; from += max((end-from)/8, 1) {
+		latest = nil
+		err = o.readEvents(ctx, cl, from, end, func(event *pb.Event) error {
+			latest = append(latest[max(len(latest)+1-int(o.limit), 0):], event)
+			return nil
+		})
+		if client.Reason(err) != reason.Expired {
+			return latest, err
+		}
+	}
+	return nil, nil
+}
+
+func jobsOfEvents(events []*pb.Event) (ids []uint64) {
+	for _, event := range events {
+		if event.Job != 0 {
+			ids = append(ids, event.Job)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
 }
 
 // endOfLog is the index after the newest event. A node reports it to a client that asks for

@@ -68,12 +68,11 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 		if err != nil {
 			return err
 		}
-		progress := e.newProgressLine()
-		defer progress.erase()
+		defer e.endProgress()
 		root, err := to.open()
 		if err == nil {
 			defer root.Close()
-			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Skip: to.skip, Progress: progress.reporter("downloading")})
+			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Skip: to.skip, Progress: e.transferReporter("downloading")})
 		}
 		if err != nil {
 			return fmt.Errorf("download the artifacts of job %d to %s: %w", job, to, err)

@@ -24,13 +24,15 @@ type rerunOptions struct {
 	since          time.Duration
 	name           string // of this run
 	filter         jobsOptions
+	about          aboutOptions
+	changes        *pb.JobAbout // from about
 }
 
 func newJobRerun(e *env) *cobra.Command {
 	o := rerunOptions{filter: jobsOptions{state: "failed", limit: 1000}}
 	c := &cobra.Command{
 		Use: "rerun {ID... | --failed --since TIME}", Short: "Submit finished jobs again",
-		Long: "Submit finished jobs again, with the same spec, pool and client: the named jobs, or with --failed those " +
+		Long: "Submit finished jobs again, with the same spec, pool, client and name: the named jobs, or with --failed those " +
 			"that failed, timed out or were lost. The output pairs each job with its new job. Jobs with secrets are skipped, " +
 			"because the cluster does not keep the secrets. A job with --upload or --input can run again while the cluster has those files.\n\n" +
 			"You can repeat an interrupted --failed: it skips jobs that it has submitted again within the last hour. To submit " +
@@ -49,6 +51,8 @@ func newJobRerun(e *env) *cobra.Command {
 	f.StringVar(&o.filter.pool, "pool", "", "with --failed: only jobs of this `pool`")
 	f.StringVar(&o.filter.client, "client", "", "with --failed: only jobs of this `client`")
 	f.StringVar(&o.name, "run", "", "`name` of this run: repeating it within an hour submits no job twice")
+	o.about.addFlags(f, "that of the old job")
+	setFlagSections(c, "Which jobs", "failed since infrastructure exit-code pool client", "The new jobs", "run name ref link")
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
 	return c
 }
@@ -62,6 +66,9 @@ func (o *rerunOptions) run(ctx context.Context, e *env, args []string) error {
 	}
 	ids, err := parseJobIDs(args)
 	if err != nil {
+		return err
+	}
+	if o.changes, err = o.about.explicitAbout(); err != nil {
 		return err
 	}
 	return e.withClient(func(cl *client.Client) error {
@@ -153,7 +160,7 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client,
 
 // resubmitJob submits a job again, unless it had secrets.
 func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
-	r, err = rerun.Submit(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) })
+	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
 	if errors.Is(err, rerun.ErrSecrets) {
 		return nil, true, nil
 	}

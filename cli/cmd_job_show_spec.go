@@ -11,6 +11,18 @@ import (
 	"github.com/weirbuild/weir/scheduler/kinds"
 )
 
+// showAbout prints what a job says about itself. A link stays whole, so that it can be opened.
+func showAbout(t *ui.Table, a *pb.JobAbout) {
+	showWrapped(t, "name", a.GetName())
+	showWrapped(t, "ref", a.GetRef())
+	if a.GetLink() != "" {
+		t.Row("link", ui.Clean(a.Link))
+	}
+	if a.GetRerunOf() != 0 {
+		t.Row("repeats", fmt.Sprintf("job %d", a.RerunOf))
+	}
+}
+
 // showSpec prints a job's spec.
 func showSpec(t *ui.Table, s *pb.JobSpec) {
 	if s == nil {

@@ -23,7 +23,7 @@ func TestJobShowPrintsWholeSpec(t *testing.T) {
 	showsSpec(t, spec,
 		"command make all", "variables A B", "directory sub", "repository https://example.org/app.git", "commits abc history not needed", "cache hint hint", "urgent yes",
 		"slots 8 of one worker", "labels arch=arm64 os=linux", "priority 3", "at most 2 at once with key deploy", "retried after exit codes 75 137",
-		"time limit 1m00s", "wait limit 1m30s", "log limit 1.0 MiB", "limits 1.5 processors, 2.0 GiB of memory, 99 processes", "secrets token",
+		"time limit 1m00s", "wait limit 1m30s", "log limit 1 MiB", "limits 1.5 processors, 2 GiB of memory, 99 processes", "secrets token",
 	)
 	showsSpec(t, &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Image: "debian", Network: "host", Command: &pb.CommandJob{Argv: []string{"ls"}}}}},
 		"image debian network host command ls")

@@ -43,9 +43,14 @@ func (e *env) waitForJobs(ctx context.Context, cl *client.Client, out ui.Printer
 	for _, id := range ids {
 		var job *pb.Job
 		result := cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
-			job = event.Job
+			if job = event.Job; isWaiting(job) {
+				e.showProgress("%s", describeWaiting(event))
+			} else {
+				e.showProgress("job %d is %s on %s", id, ui.State(job), lastAttempt(job).GetWorker())
+			}
 			return nil
 		})
+		e.endProgress()
 		switch {
 		case client.Refused(result):
 			printError(e.stderr, result)

@@ -2,11 +2,13 @@ package cli
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -31,7 +33,10 @@ func newPoolShow(e *env) *cobra.Command {
 				if !e.stale {
 					view, err := cl.Admin().ShowPool(c.Context(), &pb.ShowPoolRequest{Name: args[0], Limit: limit})
 					if client.Reason(err) != reason.Denied {
-						return printReply(out, view, err, func(t *ui.Table) { showPoolView(t, view, formatJobID) })
+						return printReply(out, view, err, func(t *ui.Table) {
+							ids := joblookup.IDs(view.Queue, runningJobs(view, int(limit)))
+							showPoolWithJobs(t, view, formatJobID, joblookup.ByID(c.Context(), cl.Jobs(), ids))
+						})
 					}
 				}
 				p, err := cl.Admin().GetPool(c.Context(), &pb.GetPoolRequest{Name: args[0], Stale: e.stale})
@@ -49,6 +54,9 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	t.Row("pool", p.Name)
 	showPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
+	if p.Unrunnable > 0 {
+		t.Row("problem", "no worker can run "+ui.Count(int(p.Unrunnable), "queued job", "queued jobs"))
+	}
 	t.Row("workers", formatWorkerCount(p))
 	t.Row("slots", fmt.Sprintf("%d on connected workers, %d free", p.Slots, p.FreeSlots))
 	secrets := "not possible yet: make a key with weir pool rotate-key"
@@ -63,15 +71,21 @@ func showPool(t *ui.Table, p *pb.Pool) {
 
 // showPoolView shows a whole pool within 80 columns. name returns a job's name.
 func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
+	showPoolWithJobs(t, v, name, nil)
+}
+
+// showPoolWithJobs is showPoolView that also says what the jobs are, as far as it is given them.
+func showPoolWithJobs(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[uint64]*pb.Job) {
 	showPool(t, v.Pool)
 	if len(v.Queue) > 0 {
 		t.Line("")
-		showQueue(t, v, name)
+		showQueue(t, v, name, jobs)
 	}
 	if len(v.Workers) > 0 {
 		t.Line("")
 		showPoolWorkers(t, v.Workers, name)
 	}
+	showRunningJobs(t, v, jobs)
 	if len(v.Shares) == 0 {
 		return
 	}
@@ -82,14 +96,43 @@ func showPoolView(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	}
 }
 
-func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
-	t.Row("QUEUED", "CLIENT", "AGE", "SLOTS", "WHY IT WAITS; WHAT ITS SHARE SAYS")
+// runningJobs returns at most limit of the jobs that a pool's workers run.
+func runningJobs(v *pb.PoolView, limit int) (running []*pb.JobView) {
+	for _, w := range v.Workers {
+		running = append(running, w.Running...)
+	}
+	return running[:min(len(running), limit)]
+}
+
+func showRunningJobs(t *ui.Table, v *pb.PoolView, jobs map[uint64]*pb.Job) {
+	var rows [][]string
+	for _, w := range v.Workers {
+		for _, r := range w.Running {
+			if j := jobs[r.Job]; j != nil {
+				rows = append(rows, append([]string{formatJobID(r.Job), r.Client, w.Worker.Name, t.Ago(r.StartedMs)}, ui.JobCells(j)...))
+			}
+		}
+	}
+	if len(rows) > 0 {
+		t.Line("")
+		t.Columns(slices.Concat([]ui.Column{{Title: "RUNNING"}, {Title: "CLIENT", Room: 12, DropOrder: 1}, {Title: "WORKER", Room: 12}, {Title: "FOR"}}, ui.JobColumns), rows)
+	}
+}
+
+func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[uint64]*pb.Job) {
+	t.Row("QUEUED", "CLIENT", "AGE", "SLOTS", "JOB, AND WHY IT WAITS")
 	for _, q := range v.Queue {
-		text := q.Why
+		text := orDash(q.Why)
 		if q.Urgent {
 			text = "urgent; " + text
 		}
-		for i, why := range append(ui.Wrap(text, 38), ui.Wrap(describeQueueTurn(t, q), 38)...) {
+		var lines []string
+		for _, part := range []string{ui.DescribeJob(jobs[q.Job], 38), text, describeQueueTurn(t, q)} {
+			if part != "" {
+				lines = append(lines, ui.Wrap(part, 38)...)
+			}
+		}
+		for i, why := range lines {
 			if i > 0 {
 				t.Row("", "", "", "", why)
 				continue
@@ -102,17 +145,17 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string) {
 	}
 }
 
-// describeQueueTurn says when a waiting job's turn comes by its client's share, how much of the share
-// it costs, and its cache hint.
+// describeQueueTurn says when a waiting job's turn comes by its client's fair share, if that is in the
+// future, and gives its cache hint.
 func describeQueueTurn(t *ui.Table, q *pb.JobView) string {
-	text := "costs " + ui.Short(time.Duration(q.CostMs)*time.Millisecond)
-	if q.NotBeforeMs == 0 { // otherwise the back-off decides, and the reason shows its time
-		text = "due " + t.Due(q.FairStartMs) + ", " + text
+	var parts []string
+	if due := t.Due(q.FairStartMs); q.NotBeforeMs == 0 && strings.HasPrefix(due, "in ") { // in back-off, the reason has the time
+		parts = append(parts, "its client's turn comes "+due)
 	}
 	if q.CacheHint != "" {
-		text += "; hint " + t.Clip(q.CacheHint, 64)
+		parts = append(parts, "hint "+t.Clip(q.CacheHint, 64))
 	}
-	return text
+	return strings.Join(parts, "; ")
 }
 
 func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) string) {

@@ -53,7 +53,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	v := crowdedPool()
 	v.Pool.Effective.Recipient = "age1x"
 	text := print(func(t *ui.Table) { showPoolView(t, v, formatJobID) })
-	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "costs 10m00s; hint", "due in 1h00m, costs"} {
+	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "hint", "turn comes in 1h00m"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
 		}
@@ -61,7 +61,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	v.Workers[0].Worker.Labels = []*pb.Label{{Name: strings.Repeat("l", 63), Value: strings.Repeat("v", 64)}}
 	v.Workers[0].Running[0].CacheHint = strings.Repeat("h", 256)
 	v.Workers[0].Reserved = v.Queue
-	if text := print(func(t *ui.Table) { showWorker(t, v.Workers[0]) }); !strings.Contains(text, "and 9980 jobs more") {
+	if text := print(func(t *ui.Table) { showWorker(t, v.Workers[0], nil) }); !strings.Contains(text, "and 9980 jobs more") {
 		t.Errorf("the worker is shown as\n%s", text)
 	}
 }
@@ -87,7 +87,7 @@ func TestPoolShowPrintsBackoff(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := strings.Join(strings.Fields(out.String()), " ")
-	if !strings.Contains(got, v.Queue[0].Why+" costs 10m00s") || strings.Contains(got, "due") {
+	if !strings.Contains(got, v.Queue[0].Why) || strings.Contains(got, "turn") {
 		t.Errorf("shown as %s", got)
 	}
 }

@@ -36,6 +36,7 @@ func newRun(e *env) *cobra.Command {
 		},
 	}
 	o.addToCommand(c, e)
+	c.Flag("ref").Usage = "`branch` or tag that lists show (default: from --ci, or the current branch)"
 	return c
 }
 

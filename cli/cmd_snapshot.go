@@ -43,13 +43,15 @@ func newSnapshotSave(e *env) *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			return e.withNotifyingClient(func(cl *client.Client) error {
+				progress := &progressCounter{env: e, phase: "saving the snapshot"}
+				defer e.endProgress()
 				if args[0] == "-" {
-					_, err := saveSnapshot(c.Context(), cl, e.stale, e.stdout)
+					_, err := saveSnapshot(c.Context(), cl, e.stale, io.MultiWriter(e.stdout, progress))
 					return err
 				}
 				var header *pb.SnapshotFile
 				size, err := writeFileAtomically(args[0], func(w *os.File) (err error) {
-					if header, err = saveSnapshot(c.Context(), cl, e.stale, w); err != nil {
+					if header, err = saveSnapshot(c.Context(), cl, e.stale, io.MultiWriter(w, progress)); err != nil {
 						return err
 					}
 					return e.protectFile(args[0], header, io.NewSectionReader(w, 0, math.MaxInt64), force)

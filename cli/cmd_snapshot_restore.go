@@ -84,7 +84,8 @@ func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
 	}
 	defer cl.Close()
 	if !o.yes {
-		header, now, err := loadClusterState(ctx, cl, io.Discard)
+		header, now, err := loadClusterState(ctx, cl, &progressCounter{env: e, phase: "reading the present state"})
+		e.endProgress()
 		if err != nil {
 			return err
 		}
@@ -98,12 +99,14 @@ func (o *restoreOptions) run(ctx context.Context, e *env, source string) error {
 
 // replaceState saves the cluster's state, and then restores a snapshot file whose state is next.
 func (o *restoreOptions) replaceState(ctx context.Context, e *env, cl *client.Client, file io.Reader, next *fsm.State) error {
+	e.showProgress("saving the present state")
+	defer e.endProgress()
 	undoFile, now, err := o.saveUndoFile(ctx, e, cl) // after the question, which may have been open for long
 	if err != nil {
 		return err
 	}
 	e.printStatus("saved the present state to %s", undoFile)
-	reply, err := restoreSnapshot(ctx, cl, file, o.otherCluster)
+	reply, err := restoreSnapshot(ctx, cl, io.TeeReader(file, &progressCounter{env: e, phase: "restoring the snapshot"}), o.otherCluster)
 	if err != nil {
 		if why := client.Reason(err); why != reason.Refused && why != reason.Invalid {
 			e.printStatus("if the state was replaced in spite of the error below, this undoes it:\n  %s", o.undoCommand(e, undoFile))

@@ -15,7 +15,7 @@ import (
 func newStatus(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
-		Long: "Show the state of every node, which of them may be stopped now, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
+		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -37,6 +37,9 @@ func newStatus(e *env) *cobra.Command {
 				all.Workers = visibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
 					listNodes(t, all, width)
+					if ready && all.Quorum {
+						printRemarks(t, describeUnrunnable(c.Context(), cl), width)
+					}
 					listVersions(t, all)
 				})
 				if err == nil && !ready {

@@ -42,7 +42,7 @@ func TestStatusReportsProblems(t *testing.T) {
 		{Address: "c:1", Name: "n3", Error: "no route"},
 	}
 	want := `NODE  ROLE       READY  VERSION  LEVEL  TERM  INDEX  LAG  HEARD     ZONE  DISK FREE  SNAPSHOT    BACKUP      CERT ENDS   CLOCK  ADDRESS
-n1    leader     yes    0.3.0    8      4     99     1    -         fra   3.0 GiB    10m00s ago  20m00s ago  2027-01-15  -0.1s  a:1
+n1    leader     yes    0.3.0    8      4     99     1    -         fra   3 GiB      10m00s ago  20m00s ago  2027-01-15  -0.1s  a:1
 n3    no answer  no     -        -      -     -      -    -         -     -          -           -           -           -      c:1
 n4    no vote    no     0.1.0    6      0     70     30   0.3s ago  -     -          -           -           -           -      b:1
 

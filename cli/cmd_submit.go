@@ -48,6 +48,7 @@ type submitOptions struct {
 	ciStep      string
 	onBehalf    string
 	ci          string
+	about       aboutOptions
 	secrets     secretOptions
 	files       fileOptions
 	kindOptions *kinds.Options
@@ -93,6 +94,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
 		"Files", "artifact download input cache",
+		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
 		"Secrets", "secret pool-key",
@@ -109,6 +111,7 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.pool, "pool", "", "`pool` whose workers may run the build (default: $"+poolEnv+")")
 	o.files.addFlags(f)
+	o.about.addFlags(f, "from --ci")
 	o.kindOptions = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
@@ -126,7 +129,7 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	f.DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "longest `time` to wait for a cluster that does not answer")
 	f.StringVar(&o.requestKey, "request-key", "", "`key` of this build: submitting the same key again follows the same job, for an hour and while the job is unfinished")
 	f.StringVar(&o.ciStep, "ci-step", "", "`id` that all tries of a CI step share: a retry follows the step's build, but builds again if that has failed or was cancelled")
-	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`: auto, github, gitlab, buildkite or none (see examples/ci)")
+	f.StringVar(&o.ci, "ci", "none", "format the log for a CI `system`, and take --name, --ref and --link from it: auto, github, gitlab, buildkite or none (see examples/ci)")
 	f.StringVar(&o.onBehalf, "client", "", "submit as this `client` (needs an admin or operator capability)")
 }
 
@@ -170,9 +173,6 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	case o.repo == "" && o.noHistory:
 		return nil, usageError("--no-history needs --repo")
 	case o.repo != "":
-		for i, hash := range o.commits {
-			o.commits[i] = strings.ToLower(hash) // older clusters accept only these
-		}
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
 		if spec.Git.Url != o.repo { // the user may be a token
 			e.printStatus("warning: the user in --repo is left out: the worker fetches with its own credentials")
@@ -181,7 +181,16 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	if err := o.files.addToSpec(e, spec); err != nil {
 		return nil, err
 	}
-	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, Key: client.NewRequestKey(e.now()), Client: o.onBehalf}
+	about, err := o.about.explicitAbout()
+	if err != nil {
+		return nil, err
+	}
+	if spec.Git != nil {
+		if spec.Git.Commits, err = gitaddress.ParseCommits(o.commits); err != nil {
+			return nil, usageError("%w", err)
+		}
+	}
+	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.now()), Client: o.onBehalf}
 	req.Key.Id = cmp.Or(o.requestKey, req.Key.Id)
 	return req, checkText(req)
 }
@@ -189,6 +198,9 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) (err error) {
+	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
+		return err
+	}
 	warnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.uploadSource(ctx, e, cl, req); err != nil {
 		return err
@@ -270,6 +282,7 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	if err != nil {
 		return err
 	}
+	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.tree)
 	if err := o.files.chooseDestination(o.detach); err != nil {
 		return err
 	}

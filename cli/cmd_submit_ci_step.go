@@ -50,6 +50,8 @@ func (e *env) needsReplacing(ctx context.Context, cl *client.Client, id uint64) 
 	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if err == nil && j.CancelRequested && j.State != pb.JobState_JOB_STATE_SETTLED {
 		e.printStatus("waiting until this step's earlier build has stopped")
+		e.showProgress("job %d is being cancelled", id)
+		defer e.endProgress()
 		err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
 			j = event.Job
 			return nil

@@ -133,16 +133,15 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 	if o.upload == "" {
 		return nil
 	}
-	progress := e.newProgressLine()
-	defer progress.erase()
+	defer e.endProgress()
 	return runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
 		return cl.UploadDir(ctx, req, o.upload, client.UploadOptions{
 			Selected: func(s *bundle.Selection) error {
-				progress.erase()
+				e.endProgress()
 				return o.announceUpload(e, s)
 			},
-			Packing: progress.reporter("packing"),
-			Sending: progress.reporter("sending"),
+			Packing: e.transferReporter("packing"),
+			Sending: e.transferReporter("sending"),
 		})
 	})
 }

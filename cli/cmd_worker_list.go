@@ -105,7 +105,7 @@ func newWorkerForget(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			pool, names := args[0], args[1:]
 			if all == (len(names) > 0) {
-				return usageError("name the workers, or give --all")
+				return workerChoiceError("forget", args)
 			}
 			return e.withClient(func(cl *client.Client) (err error) {
 				if all {

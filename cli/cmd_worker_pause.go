@@ -30,7 +30,7 @@ func newWorkerPause(e *env) *cobra.Command {
 			"workers go to others. Workers stay paused when they restart, even if another machine takes their name.",
 		Example: "  weir worker pause linux w1 w2 --reason \"new disks\" --wait",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, false) },
+		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, false) },
 	}
 	o.addFlags(e, c)
 	c.Flags().BoolVar(&o.wait, "wait", false, "wait until the workers run no more jobs, as weir worker drain does")
@@ -45,7 +45,7 @@ func newWorkerDrain(e *env) *cobra.Command {
 			"afterwards, even if you interrupt the command or --timeout expires (exit code 7).",
 		Example: "  weir worker drain linux w1 --reason \"new disks\" && ssh w1 poweroff",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, false) },
+		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, false) },
 	}
 	o.addFlags(e, c)
 	return c
@@ -56,7 +56,7 @@ func newWorkerUnpause(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
-		RunE: func(c *cobra.Command, args []string) error { return o.run(c.Context(), e, args, true) },
+		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, true) },
 	}
 	e.addClientFlags(c)
 	c.Flags().BoolVar(&o.all, "all", false, "all workers of the pool")
@@ -76,10 +76,10 @@ func (o *pauseOptions) addFlags(e *env, c *cobra.Command) {
 	c.Flags().DurationVar(&o.timeout, "timeout", 0, "longest `time` to wait (default: no limit)")
 }
 
-func (o *pauseOptions) run(ctx context.Context, e *env, args []string, resume bool) error {
-	pool, names := args[0], args[1:]
+func (o *pauseOptions) run(c *cobra.Command, e *env, args []string, resume bool) error {
+	ctx, pool, names := c.Context(), args[0], args[1:]
 	if o.all == (len(names) > 0) {
-		return usageError("name the workers, or give --all")
+		return workerChoiceError(c.Name(), args)
 	}
 	return e.withNotifyingClient(func(cl *client.Client) error {
 		r, err := cl.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: names, All: o.all, Resume: resume, Reason: o.reason, Create: o.create})
@@ -112,6 +112,7 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 		wanted[name] = true
 	}
 	told := ""
+	defer e.endProgress()
 	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
 		list, err := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
 		if err != nil {
@@ -136,6 +137,7 @@ func (e *env) awaitIdle(ctx context.Context, cl *client.Client, pool string, nam
 			e.printStatus("%s", line)
 			told = line
 		}
+		e.showProgress("waiting for %s", ui.Count(jobs, "job", "jobs"))
 		return len(busy) == 0, nil
 	})
 }

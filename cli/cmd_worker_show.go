@@ -2,12 +2,15 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -16,7 +19,7 @@ import (
 
 func newWorkerShow(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "show POOL NAME", Short: "Show a worker, its running jobs and the jobs reserved for it",
+		Use: "show POOL NAME", Short: "Show a worker, with its running, reserved and past jobs",
 		Args: cobra.ExactArgs(2), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.outputPrinter()
@@ -25,7 +28,11 @@ func newWorkerShow(e *env) *cobra.Command {
 			}
 			return e.withClient(func(cl *client.Client) error {
 				v, err := cl.Admin().ShowWorker(c.Context(), &pb.ShowWorkerRequest{Pool: args[0], Name: args[1]})
-				return printReply(out, v, err, func(t *ui.Table) { showWorker(t, v) })
+				return printReply(out, v, err, func(t *ui.Table) {
+					ids := joblookup.IDs(v.Running, v.Reserved)
+					showWorker(t, v, joblookup.ByID(c.Context(), cl.Jobs(), ids))
+					showPastJobs(c.Context(), t, cl, v.Worker)
+				})
 			})
 		},
 	}
@@ -34,7 +41,7 @@ func newWorkerShow(e *env) *cobra.Command {
 	return c
 }
 
-func showWorker(t *ui.Table, v *pb.WorkerView) {
+func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	w := v.Worker
 	t.Row("worker", w.Name)
 	t.Row("pool", w.Pool)
@@ -62,21 +69,55 @@ func showWorker(t *ui.Table, v *pb.WorkerView) {
 	showWrapped(t, "labels", strings.Join(labels, " "))
 	t.Row("version", t.Clip(formatVersion(w.Version, w.Revision), 64))
 	t.Row("first seen", formatDateTime(w.FirstSeenMs))
-	showWorkerJobs(t, "RUNNING", "FOR", v.Running, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
-	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
+	showWorkerJobs(t, "RUNNING", "FOR", v.Running, jobs, func(j *pb.JobView) string { return t.Ago(j.StartedMs) })
+	showWorkerJobs(t, "RESERVED", "AGE", v.Reserved, jobs, func(j *pb.JobView) string { return t.Ago(j.SubmittedMs) })
 	if more := int(v.ReservedJobs) - len(v.Reserved); more > 0 {
 		t.Row("and " + ui.Count(more, "job", "jobs") + " more")
 	}
 }
 
-func showWorkerJobs(t *ui.Table, title, since string, jobs []*pb.JobView, time func(*pb.JobView) string) {
-	if len(jobs) == 0 {
+func showWorkerJobs(t *ui.Table, title, since string, views []*pb.JobView, jobs map[uint64]*pb.Job, time func(*pb.JobView) string) {
+	if len(views) == 0 {
+		return
+	}
+	var rows [][]string
+	for _, v := range views {
+		rows = append(rows, append([]string{formatJobID(v.Job), v.Client, fmt.Sprint(v.Slots), time(v), v.CacheHint}, ui.JobCells(jobs[v.Job])...))
+	}
+	t.Line("")
+	t.Columns(slices.Concat([]ui.Column{
+		{Title: title}, {Title: "CLIENT", Room: 12, DropOrder: 2}, {Title: "SLOTS"}, {Title: since}, {Title: "CACHE HINT", Room: 20, DropOrder: 1},
+	}, ui.JobColumns), rows)
+}
+
+// shownPastJobs is how many finished jobs weir worker show lists.
+const shownPastJobs = 10
+
+// showPastJobs lists a worker's newest finished jobs, each with the result of its attempt on that worker.
+func showPastJobs(ctx context.Context, t *ui.Table, cl *client.Client, w *pb.Worker) {
+	list, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: w.Pool, Worker: w.Name, States: []pb.JobState{pb.JobState_JOB_STATE_SETTLED}, Limit: shownPastJobs})
+	if err != nil {
+		printRemarks(t, []string{"Its past jobs cannot be listed: " + errorMessage(err)}, 80)
+		return
+	}
+	var rows [][]string
+	for _, j := range list.Jobs {
+		for _, a := range slices.Backward(j.Attempts) {
+			if a.Worker == w.Name {
+				rows = append(rows, append([]string{
+					formatJobID(j.Id), j.Client, ui.OutcomeKind(a.Outcome.GetKind()), t.Ago(a.StartedMs), t.Between(a.StartedMs, a.EndedMs),
+				}, ui.JobCells(j)...))
+				break
+			}
+		}
+	}
+	if len(rows) == 0 {
 		return
 	}
 	t.Line("")
-	t.Row(title, "CLIENT", "SLOTS", since, "CACHE HINT")
-	for _, j := range jobs {
-		t.Row(j.Job, t.Clip(j.Client, 20), j.Slots, time(j), orDash(t.Clip(j.CacheHint, 30)))
+	t.Columns(slices.Concat([]ui.Column{{Title: "PAST"}, {Title: "CLIENT", Room: 12, DropOrder: 1}, {Title: "RESULT"}, {Title: "AGE"}, {Title: "TOOK"}}, ui.JobColumns), rows)
+	if list.NextBefore != 0 {
+		t.Line("For more, run weir jobs with --pool and --worker")
 	}
 }
 

@@ -52,7 +52,7 @@ func newWorkerUpdate(e *env) *cobra.Command {
 func (o *updateOptions) run(ctx context.Context, e *env, pool string, names []string) error {
 	switch {
 	case o.all && len(names) > 0:
-		return usageError("name the workers, or give --all")
+		return usageError("name the workers, or give --all, but not both")
 	case o.parallel < 1:
 		return usageError("--parallel %d: at least 1", o.parallel)
 	case o.timeout <= 0:
@@ -179,6 +179,8 @@ func (u *rollout) updateWorker(ctx context.Context, w *pb.Worker) error {
 	defer cancel()
 	var told time.Time
 	line := ""
+	u.env.showProgress("updating the workers of pool %s", u.pool)
+	defer u.env.endProgress()
 	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
 		now, err := u.findWorker(ctx, w.Name)
 		if err != nil {

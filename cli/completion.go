@@ -29,7 +29,7 @@ func (e *env) completeJobs(c *cobra.Command, args []string, _ string) ([]string,
 		list, err := cl.Jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Limit: 30, Stale: true})
 		var ids []string
 		for _, j := range list.GetJobs() {
-			ids = append(ids, fmt.Sprintf("%d\t%s, %s, %s", j.Id, j.Pool, j.Client, ui.State(j)))
+			ids = append(ids, fmt.Sprintf("%d\t%s: %s", j.Id, ui.State(j), ui.DescribeJob(j, 40)))
 		}
 		return ids, err
 	})

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -97,11 +98,19 @@ func refusedOrDown(err error) int {
 // errorMessage is an error's text without the gRPC prefix.
 func errorMessage(err error) string {
 	var coded *codedError
+	text := client.Message(err)
 	if errors.As(err, &coded) {
-		return err.Error()
+		text = err.Error()
 	}
-	return client.Message(err)
+	text = unknownMethod.ReplaceAllString(text, "the node's release is too old for this: upgrade the nodes (weir status shows their versions)")
+	return deniedMethod.ReplaceAllString(text, "this is not allowed with a")
 }
+
+// These match what nodes of older releases say about gRPC methods.
+var (
+	unknownMethod = regexp.MustCompile(`unknown (method \w+ for )?service weir\.[\w.]+`)
+	deniedMethod  = regexp.MustCompile(`\b[A-Z][A-Za-z]+ is not allowed with a`)
+)
 
 func refusedError(format string, args ...any) error {
 	return &codedError{exitRefused, fmt.Errorf(format, args...)}

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -82,12 +83,33 @@ func (e *env) helpWidth() int {
 	return 80
 }
 
+// Description splits a command's help text where the exit codes begin. They belong after the examples
+// and flags.
+func Description(c *cobra.Command) (text, exitCodes string) {
+	text = cmp.Or(c.Long, c.Short+".")
+	if at := strings.Index(text, "\n\nExit codes:"); at >= 0 {
+		return text[:at], strings.TrimSpace(text[at:])
+	}
+	return text, ""
+}
+
+const positionKey = "help position"
+
+// setHelpPosition places a command in its group. Commands without a position follow, sorted by name.
+func setHelpPosition(c *cobra.Command, position int) {
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[positionKey] = fmt.Sprintf("%02d", position)
+}
+
+func compareHelpPositions(a, b *cobra.Command) int {
+	return cmp.Compare(cmp.Or(a.Annotations[positionKey], "last"), cmp.Or(b.Annotations[positionKey], "last"))
+}
+
 // printHelp prints a command's help.
 func printHelp(w io.Writer, c *cobra.Command, width int) {
-	text := c.Long
-	if text == "" {
-		text = c.Short + "."
-	}
+	text, exitCodes := Description(c)
 	fmt.Fprintf(w, "%s\n\nUsage:\n", wrapParagraphs(text, width))
 	group := c.HasAvailableSubCommands()
 	if !group || strings.Contains(c.Use, " ") {
@@ -108,13 +130,16 @@ func printHelp(w io.Writer, c *cobra.Command, width int) {
 	for _, s := range FlagSections(c) {
 		fmt.Fprintf(w, "\n%s:\n%s", s.Title, s.Flags.FlagUsagesWrapped(width))
 	}
+	if exitCodes != "" {
+		fmt.Fprintf(w, "\n%s\n", wrapParagraphs(exitCodes, width))
+	}
 	if group {
 		fmt.Fprintf(w, "\n`%s COMMAND --help` says more about a command.\n", c.CommandPath())
 	}
 }
 
 func printCommands(w io.Writer, c *cobra.Command, title, group string, width int) {
-	for _, sub := range c.Commands() {
+	for _, sub := range slices.SortedStableFunc(slices.Values(c.Commands()), compareHelpPositions) {
 		if sub.GroupID != group || !sub.IsAvailableCommand() && sub.Name() != "help" {
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -38,6 +39,18 @@ func lastAttempt(j *pb.Job) *pb.Attempt {
 		return nil
 	}
 	return j.Attempts[len(j.Attempts)-1]
+}
+
+func isWaiting(j *pb.Job) bool {
+	return j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
+}
+
+// describeWaiting says where a waiting job is in its queue.
+func describeWaiting(ev *pb.JobEvent) string {
+	if ev.Ahead > 0 {
+		return fmt.Sprintf("job %d is waiting behind %s", ev.Job.Id, ui.Count(int(ev.Ahead), "job", "jobs"))
+	}
+	return fmt.Sprintf("job %d is waiting", ev.Job.Id)
 }
 
 func attemptDuration(a *pb.Attempt) time.Duration {

@@ -64,8 +64,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("the table of limits lacks\n%s", row)
 		}
 	}
-	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+6 { // without the heads
-		t.Errorf("there are %d rows; %d limits and 6 kinds of names are known here", n, len(rows))
+	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+9 { // without the heads
+		t.Errorf("there are %d rows; %d limits and 9 kinds of names are known here", n, len(rows))
 	}
 	if table := settingsTable(); !strings.Contains(settings, "\n\n"+table) {
 		t.Errorf("the table of a pool's settings is not\n%s", table)
@@ -73,6 +73,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 	for _, grammar := range []string{
 		fmt.Sprintf("1 to %d of `A-Z a-z 0-9 . _ -`", fsm.MaxNameLen), fmt.Sprintf("0 to %d of `A-Z a-z 0-9 . _ - + : / @ =`", fsm.MaxValueLen),
 		fmt.Sprintf("1 to %d printable ASCII characters, no space", fsm.MaxKeyLen), fmt.Sprintf("1 to %d bytes of UTF-8, no control character", fsm.MaxHintLen),
+		fmt.Sprintf("up to %d and %d bytes", fsm.MaxJobNameLen, fsm.MaxRefLen), "URL of up to " + number(fsm.MaxLinkLen), "| up to " + number(fsm.MaxReasonLen),
 	} {
 		if !strings.Contains(section, grammar) {
 			t.Errorf("the grammar of names lacks %q", grammar)

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"strings"
+	"unicode/utf8"
 
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
@@ -16,8 +18,13 @@ import (
 func linePrinter[M proto.Message](e *env, line func(M) string) (func(M) error, error) {
 	switch e.output {
 	case "", "text":
+		width := terminalWidth(e.stdout)
 		return func(m M) error {
-			_, err := fmt.Fprintln(e.stdout, line(m))
+			text := line(m)
+			if width > 0 && utf8.RuneCountInString(text) > width {
+				text = strings.Join(ui.Wrap(text, max(width-4, 20)), "\n    ")
+			}
+			_, err := fmt.Fprintln(e.stdout, text)
 			return err
 		}, nil
 	case "json":

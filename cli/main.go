@@ -31,6 +31,7 @@ type env struct {
 	jsonOutputs      []jsonOutput
 	cachedCapability capability.Capability
 	capabilitySource string
+	progress         progressLine
 	ci               *ciLog // nil: the output is not formatted for a CI system
 }
 
@@ -39,11 +40,17 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	e := &env{stdin: stdin, stdout: stdout, stderr: stderr, now: time.Now}
 	root := newRoot(e)
 	checkAllValues(root, stderr)
-	root.SetArgs(args)
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
+	args, err := resolveSynonyms(root, args)
+	if err != nil {
+		printError(stderr, err)
+		return exitCode(err)
+	}
+	root.SetArgs(args)
 	c, err := root.ExecuteContextC(ctx)
+	e.endProgress()
 	if err != nil && !e.started {
 		err = wrongCommandLine(c, err)
 	}
@@ -67,6 +74,9 @@ func (e *env) trackCommandStart(c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
+			if err := checkReason(c); err != nil {
+				return err
+			}
 			e.started = true
 			return run(c, args)
 		}
@@ -89,7 +99,9 @@ func newRoot(e *env) *cobra.Command {
 		Use:   "weir",
 		Short: "A highly available build cluster",
 		Long: "weir runs builds on a cluster that keeps working when any one of its machines fails.\n\n" +
-			startHere + "\n\n" + exitHelp,
+			exitHelp + "\n\n" + startHere,
+		Example: "  weir run --pool linux -- make test\n" +
+			"  weir submit --pool linux --repo $REPO --commit $SHA -- make test",
 		Version:       Version,
 		SilenceUsage:  true,
 		SilenceErrors: true,
@@ -97,13 +109,11 @@ func newRoot(e *env) *cobra.Command {
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
 	root.SetVersionTemplate("weir " + formatVersion(Version, buildRevision()) + "\n")
-	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
-		return usageError("%w; see `%s --help`", err, c.CommandPath())
-	})
+	root.SetFlagErrorFunc(flagError)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, e.helpWidth()) })
 	root.AddGroup(
-		&cobra.Group{ID: "try", Title: "Try weir on this machine:"},
 		&cobra.Group{ID: "build", Title: "Run builds:"},
+		&cobra.Group{ID: "try", Title: "Try weir on this machine:"},
 		&cobra.Group{ID: "watch", Title: "Watch a cluster:"},
 		&cobra.Group{ID: "manage", Title: "Manage a cluster:"},
 		&cobra.Group{ID: "set up", Title: "Set up a cluster:"},
@@ -118,12 +128,14 @@ func newRoot(e *env) *cobra.Command {
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")
 	e.trackCommandStart(root)
+	visitCommands(root, nameWrongArguments)
 	return root
 }
 
 func addToGroup(root *cobra.Command, group string, commands ...*cobra.Command) {
-	for _, c := range commands {
+	for i, c := range commands {
 		c.GroupID = group
+		setHelpPosition(c, i+1)
 		root.AddCommand(c)
 	}
 }

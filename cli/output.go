@@ -28,8 +28,8 @@ type jsonOutput struct {
 
 // textPrinter returns the printer for human-readable output. Columns are shortened only on a terminal.
 func (e *env) textPrinter() ui.Text {
-	out, ok := e.stdout.(*os.File)
-	return ui.Text{W: e.stdout, Now: e.now(), Whole: !ok || !term.IsTerminal(out.Fd())}
+	width := terminalWidth(e.stdout)
+	return ui.Text{W: e.stdout, Now: e.now(), Whole: width == 0, Width: width}
 }
 
 // outputPrinter renders answers in the format of -o.
@@ -59,7 +59,7 @@ func printReply(out ui.Printer, m proto.Message, err error, text func(*ui.Table)
 
 // printStatus prints a message on standard error.
 func (e *env) printStatus(format string, args ...any) {
-	fmt.Fprintf(e.stderr, "weir: "+format+"\n", args...)
+	e.progress.writeAbove(e.stderr, fmt.Sprintf("weir: "+format+"\n", args...))
 }
 
 func (e *env) printNotice(line string) { e.printStatus("%s", line) }

@@ -16,27 +16,36 @@ import (
 const minWidth = 80
 
 // Frame renders a sample in at most height lines; 0 means no limit. The lists of pools, workers
-// and queued jobs share the lines below the heading.
+// and jobs share the lines below the heading. An item of a list may have several lines.
 func Frame(s Sample, width, height int) []string {
 	width = max(width, minWidth)
 	lines := headingLines(s)
-	pools, workers, queue := poolLines(s), workerLines(s, width), queueLines(s)
-	if height > 0 {
-		left := height - len(lines) - 2 // two empty lines between
-		share := divideLines(left, len(pools), len(workers), len(queue))
-		pools, workers, queue = truncateList(pools, share[0]), truncateList(workers, share[1]), truncateList(queue, share[2])
+	lists := [][]string{poolLines(s), workerLines(s, width), runningLines(s, width), queueLines(s, width)}
+	if s.OwnJobsOnly {
+		lists = slices.Delete(lists, 1, 2)
 	}
-	for i, list := range [][]string{pools, workers, queue} {
+	share := make([]int, len(lists))
+	for i, list := range lists {
+		share[i] = countLines(list)
+	}
+	if height > 0 {
+		share = divideLines(height-len(lines)-(len(lists)-1), share...) // with empty lines between
+	}
+	for i, list := range lists {
 		if i > 0 {
 			lines = append(lines, "")
 		}
-		lines = append(lines, list...)
+		for _, item := range truncateList(list, share[i]) {
+			lines = append(lines, strings.Split(item, "\n")...)
+		}
 	}
 	for i, line := range lines {
 		lines[i] = clipLine(strings.TrimRight(ui.Clean(line), " "), width)
 	}
 	return lines
 }
+
+func countLines(list []string) int { return strings.Count(strings.Join(list, "\n"), "\n") + 1 }
 
 // divideLines divides lines among lists: none gets more than it needs.
 func divideLines(left int, needs ...int) []int {
@@ -59,14 +68,25 @@ func divideLines(left int, needs ...int) []int {
 
 // truncateList cuts a list to n lines. The last line then says how many are missing.
 func truncateList(list []string, n int) []string {
-	if len(list) <= n {
+	if countLines(list) <= n {
 		return list
 	}
 	if n <= 1 {
 		return list[:max(n, 0)]
 	}
-	return append(slices.Clone(list[:n-1]), fmt.Sprintf("  and %d more", len(list)-n+1))
+	kept := 1
+	for countLines(list[:kept+1]) < n {
+		kept++
+	}
+	missing, unlisted := len(list)-kept, 0
+	if _, err := fmt.Sscanf(list[len(list)-1], moreFormat, &unlisted); err == nil {
+		missing += unlisted - 1
+	}
+	return append(slices.Clone(list[:kept]), fmt.Sprintf(moreFormat, missing))
 }
+
+// moreFormat is the last line of a list that is not complete.
+const moreFormat = "  and %d more"
 
 func headingLines(s Sample) []string {
 	leader, well := "none", 0
@@ -78,23 +98,19 @@ func headingLines(s Sample) []string {
 			well++
 		}
 	}
-	connected, slots, used := 0, 0, 0
-	for _, w := range s.Workers {
-		if w.Connected {
-			connected++
-			slots += int(w.Slots)
-		}
-		used += int(w.Running)
-	}
-	var waiting, running int64
+	var waiting, running, slots int64
+	var connected, known int32
 	for _, p := range s.Pools {
-		waiting += p.Queued
-		running += p.Running
+		waiting, running, slots = waiting+p.Queued, running+p.Running, slots+p.Slots
+		connected, known = connected+p.WorkersConnected, known+p.WorkersKnown
 	}
 	lines := []string{
 		fmt.Sprintf("weir top  %s   leader %s, %d of %s healthy", s.At.Format("15:04:05"), leader, well, ui.Count(len(s.Members), "node", "nodes")),
-		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"), running, connected, ui.Count(len(s.Workers), "worker", "workers"),
-			ui.Count(slots, "slot", "slots")),
+		fmt.Sprintf("%s waiting, %d running on %d of %s, %s", ui.Count(int(waiting), "job", "jobs"), running, connected, ui.Count(int(known), "worker", "workers"),
+			ui.Count(int(slots), "slot", "slots")),
+	}
+	if s.OwnJobsOnly {
+		lines = append(lines, "the lists and rates are of your client's jobs only")
 	}
 	if s.Err != nil {
 		lines = append(lines, fmt.Sprintf("OUTDATED, from %s ago: %s", ui.Short(time.Since(s.At)), client.Message(s.Err)))
@@ -105,24 +121,33 @@ func headingLines(s Sample) []string {
 func poolLines(s Sample) []string {
 	lines := []string{fmt.Sprintf("%-16s %8s %8s %-21s %7s %7s %6s", "POOL", "WAITING", "RUNNING", "SLOTS", "START/m", "END/m", "FAIL/m")}
 	for _, p := range s.Pools {
-		free, all := int(p.FreeSlots), 0
-		for _, w := range s.Workers {
-			if w.Pool == p.Name && w.Connected {
-				all += int(w.Slots)
-			}
-		}
 		r, known := s.Rates[p.Name], s.Rates != nil
 		name := p.Name
 		if p.Pause != nil {
 			name += " (paused)"
 		}
 		lines = append(lines, fmt.Sprintf("%-16s %8d %8d %-21s %7s %7s %6s", ui.Clip(name, 16), p.Queued, p.Running,
-			slotGauge(max(all-free, 0), all), perMinute(r.Started, known), perMinute(r.Ended, known), perMinute(r.Failed, known)))
+			slotGauge(usedSlots(s, p), int(p.Slots)), perMinute(r.Started, known), perMinute(r.Ended, known), perMinute(r.Failed, known)))
 	}
 	if len(s.Pools) == 0 {
 		lines = append(lines, "there are no pools; create one with weir pool create")
 	}
 	return lines
+}
+
+// usedSlots returns the slots in which jobs run. A paused worker's other slots are neither used nor free.
+// Jobs that are not in the sample count as one slot.
+func usedSlots(s Sample, p *pb.Pool) int {
+	used := p.Running
+	for _, j := range s.Running {
+		if j.Pool == p.Name && j.Slots > 1 {
+			used += int64(j.Slots) - 1
+		}
+	}
+	if !s.OwnJobsOnly && p.Pause == nil && !slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool { return w.Pool == p.Name && w.Connected && w.State != "ready" }) {
+		used = p.Slots - p.FreeSlots
+	}
+	return int(max(min(used, p.Slots), 0))
 }
 
 func perMinute(n float64, known bool) string {
@@ -167,43 +192,6 @@ func workerState(w *pb.Worker) string {
 		return w.State + ", paused"
 	}
 	return w.State
-}
-
-// queueLines lists waiting jobs in queue order, taking one from each pool in turn.
-func queueLines(s Sample) []string {
-	lines := []string{fmt.Sprintf("%-8s %-10s %-10s %6s %s", "QUEUED", "POOL", "CLIENT", "AGE", "WHY IT WAITS")}
-	more := int64(0)
-	for _, p := range s.Pools {
-		more += p.Queued
-	}
-	for i := range maxJobsPerQueue {
-		for _, p := range s.Pools {
-			view := s.Queue[p.Name]
-			if i >= len(view.GetQueue()) {
-				continue
-			}
-			q := view.Queue[i]
-			why := q.Why
-			if q.Slots > 1 {
-				why = ui.Count(int(q.Slots), "slot", "slots") + "; " + why
-			}
-			if q.Urgent {
-				why = "urgent; " + why
-			}
-			age := ui.Short(s.At.Sub(time.UnixMilli(q.SubmittedMs)))
-			lines = append(lines, fmt.Sprintf("%-8d %-10s %-10s %6s %s", q.Job, ui.Clip(p.Name, 10), ui.Clip(q.Client, 10), age, why))
-			more--
-		}
-	}
-	switch {
-	case more > 0 && len(lines) == 1: // they are in pools whose queues were not read
-		return []string{ui.Count(int(more), "job is waiting", "jobs are waiting")}
-	case len(lines) == 1:
-		return []string{"no jobs are waiting"}
-	case more > 0:
-		lines = append(lines, fmt.Sprintf("  and %d more", more))
-	}
-	return lines
 }
 
 func clipLine(text string, n int) string {

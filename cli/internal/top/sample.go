@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // Sample is the state of the cluster at a moment.
@@ -21,13 +22,18 @@ type Sample struct {
 	Pools   []*pb.Pool
 	Workers []*pb.Worker
 	Queue   map[string]*pb.PoolView // by pool; only pools with waiting jobs
+	Running []*pb.Job               // the newest first
+	Waiting map[uint64]*pb.Job      // the jobs in Queue, as far as they could be read
 	Rates   map[string]Rate         // by pool
 	Err     error                   // why the sample is outdated
+
+	OwnJobsOnly bool // the capability sees neither workers nor the jobs of other clients
 }
 
 // Cluster is the part of the client that samples need.
 type Cluster interface {
 	Admin() pb.AdminServiceClient
+	Jobs() pb.JobServiceClient
 	Members() pb.MembershipClient
 	Events(ctx context.Context, req *pb.WatchEventsRequest, each func(*pb.Events) error) error
 }
@@ -46,12 +52,14 @@ type sampler struct {
 
 	mu    sync.Mutex
 	rates *eventCounts // nil: not known
-	last  Sample
+
+	last        Sample // only takeSample uses it
+	ownJobsOnly bool   // listing workers was denied; asking again would only fill the nodes' logs
 }
 
 // takeSample takes a sample. If that fails, it returns the last sample with the error.
 func (s *sampler) takeSample(ctx context.Context) Sample {
-	next := Sample{At: time.Now(), Queue: map[string]*pb.PoolView{}}
+	next := Sample{At: time.Now(), Queue: map[string]*pb.PoolView{}, Waiting: map[uint64]*pb.Job{}}
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		r, err := s.cluster.Members().ListMembers(ctx, &pb.ListMembersRequest{})
@@ -59,11 +67,11 @@ func (s *sampler) takeSample(ctx context.Context) Sample {
 		return err
 	})
 	g.Go(func() error {
-		r, err := s.cluster.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.pool})
-		next.Workers = r.GetWorkers()
-		return err
+		if err := s.sampleWorkers(ctx, &next); err != nil {
+			return err
+		}
+		return s.samplePools(ctx, &next)
 	})
-	g.Go(func() error { return s.samplePools(ctx, &next) })
 	err := g.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -76,26 +84,39 @@ func (s *sampler) takeSample(ctx context.Context) Sample {
 	return s.last
 }
 
+func (s *sampler) sampleWorkers(ctx context.Context, next *Sample) (err error) {
+	if !s.ownJobsOnly {
+		var r *pb.ListWorkersReply
+		r, err = s.cluster.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.pool})
+		next.Workers, s.ownJobsOnly = r.GetWorkers(), client.Reason(err) == reason.Denied
+	}
+	if next.OwnJobsOnly = s.ownJobsOnly; !s.ownJobsOnly {
+		return err
+	}
+	if s.pool != "" { // the capability may be for other pools
+		_, err = s.cluster.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: s.pool})
+		return err
+	}
+	return nil
+}
+
 func (s *sampler) samplePools(ctx context.Context, next *Sample) error {
 	r, err := s.cluster.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
 	if err != nil {
 		return err
 	}
 	for _, p := range r.Pools {
-		if s.pool != "" && p.Name != s.pool {
-			continue
+		if s.pool == "" || p.Name == s.pool {
+			next.Pools = append(next.Pools, p)
 		}
-		next.Pools = append(next.Pools, p)
-		if p.Queued == 0 || len(next.Queue) == maxQueues {
-			continue
-		}
-		view, err := s.cluster.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: p.Name, Limit: maxJobsPerQueue})
-		if err != nil {
-			return err
-		}
-		next.Queue[p.Name] = view
 	}
-	return nil
+	if err := s.sampleRunning(ctx, next); err != nil {
+		return err
+	}
+	if next.OwnJobsOnly {
+		return s.sampleOwnQueue(ctx, next)
+	}
+	return s.sampleQueues(ctx, next)
 }
 
 // watchEvents counts events for the rates until ctx ends. After a permanent error, there are no rates.

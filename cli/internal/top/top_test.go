@@ -20,7 +20,7 @@ func crowdedSample() Sample {
 	s := Sample{At: at, Members: []*pb.Member{{Name: "n1", Leader: true, Health: "ok"}, {Name: "n2", Health: "silent"}}, Queue: map[string]*pb.PoolView{}, Rates: map[string]Rate{}}
 	for i := range 9 {
 		name := fmt.Sprintf("a-pool-with-a-rather-long-name-%d", i)
-		s.Pools = append(s.Pools, &pb.Pool{Name: name, Queued: 123456, Running: 99999, FreeSlots: 3, Pause: &pb.Pause{}})
+		s.Pools = append(s.Pools, &pb.Pool{Name: name, Queued: 123456, Slots: 36864, Running: 99999, FreeSlots: 3, Pause: &pb.Pause{}})
 		s.Rates[name] = Rate{Started: 1234.5, Ended: 1233.2, Failed: 12.1}
 		view := &pb.PoolView{}
 		for j := range 20 {
@@ -123,5 +123,24 @@ func TestSampleOfUnreachableCluster(t *testing.T) {
 	var out bytes.Buffer
 	if err := Text(context.Background(), downCluster{}, Options{}, &out); !errors.Is(err, errDown) || out.Len() > 0 {
 		t.Errorf("as text: %v, %q", err, out.String())
+	}
+}
+
+func TestFrameShowsWhatRuns(t *testing.T) {
+	s := Sample{
+		At:      time.UnixMilli(1),
+		Pools:   []*pb.Pool{{Name: "p", Slots: 4}},
+		Workers: []*pb.Worker{{Pool: "p", Name: "w", Slots: 4, Connected: true, State: "paused"}},
+	}
+	if text := strings.Join(Frame(s, 80, 24), "\n"); !strings.Contains(text, "[..........] 0/4") {
+		t.Errorf("a paused, idle pool:\n%s", text)
+	}
+	s.Pools[0].Running = 1
+	s.Running = []*pb.Job{{Id: 7, Pool: "p", Slots: 2, About: &pb.JobAbout{Name: "lint"}, Attempts: []*pb.Attempt{{Worker: "w"}}}}
+	for _, s.OwnJobsOnly = range []bool{false, true} {
+		text := strings.Join(Frame(s, 80, 24), "\n")
+		if !strings.Contains(text, "] 2/4") || !strings.Contains(text, "lint") || strings.Contains(text, "HEARD") == s.OwnJobsOnly {
+			t.Errorf("own jobs only: %v\n%s", s.OwnJobsOnly, text)
+		}
 	}
 }

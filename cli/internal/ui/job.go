@@ -33,3 +33,28 @@ func ShortCommit(j *pb.Job) string {
 	}
 	return Clean(commits[0][:min(len(commits[0]), 7)])
 }
+
+// JobSource is a job's repository and commit, such as acme/api@4f2c1ab, or "".
+func JobSource(j *pb.Job) string {
+	repository := j.GetSummary().GetRepository()
+	if repository == "" {
+		return ""
+	}
+	return ShortRepository(repository) + "@" + ShortCommit(j)
+}
+
+// JobColumns are the columns with which every list of jobs ends.
+var JobColumns = []Column{{Title: "SOURCE", Room: 18, KeepEnd: true}, {Title: "REF", Room: 10}, {Title: "JOB", Room: 24}}
+
+// JobCells returns the cells of JobColumns. The job may be nil.
+func JobCells(j *pb.Job) []string { return []string{JobSource(j), j.GetAbout().GetRef(), JobTitle(j)} }
+
+// DescribeJob says in a line what a job is, such as "lint (acme/api@4f2c1ab, main)". The title is
+// shortened to n characters.
+func DescribeJob(j *pb.Job, n int) string {
+	text := Clip(JobTitle(j), n)
+	if from := strings.Trim(JobSource(j)+", "+Clean(j.GetAbout().GetRef()), ", "); from != "" {
+		text += " (" + from + ")"
+	}
+	return text
+}

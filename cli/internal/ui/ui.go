@@ -2,6 +2,7 @@
 package ui
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -24,11 +25,15 @@ type Text struct {
 	W     io.Writer
 	Now   time.Time
 	Whole bool // do not shorten columns, because the output is not a terminal
+	Width int  // of the terminal; 0: 80
 }
 
 // Print implements Printer.
 func (t Text) Print(_ proto.Message, text func(*Table)) error {
 	table := &Table{w: tabwriter.NewWriter(t.W, 0, 4, 2, ' ', 0), now: t.Now, whole: t.Whole}
+	if !t.Whole {
+		table.width = cmp.Or(t.Width, 80)
+	}
 	text(table)
 	return table.w.Flush()
 }
@@ -57,6 +62,7 @@ type Table struct {
 	w     *tabwriter.Writer
 	now   time.Time
 	whole bool
+	width int // 0: no limit
 }
 
 // Row adds one line of cells.

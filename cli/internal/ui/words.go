@@ -6,6 +6,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/internal/shellquote"
 	"github.com/weirbuild/weir/proto/pb"
@@ -73,17 +74,7 @@ func enumToWords(name, prefix string) string {
 }
 
 // Size renders bytes with a binary unit.
-func Size(n int64) string {
-	const unit = 1024
-	if n < unit {
-		return fmt.Sprintf("%d B", n)
-	}
-	value, prefix := float64(n)/unit, 0
-	for value >= unit && prefix < 4 {
-		value, prefix = value/unit, prefix+1
-	}
-	return fmt.Sprintf("%.1f %ciB", value, "KMGTP"[prefix])
-}
+func Size(n int64) string { return bytesize.Rounded(n) }
 
 // Count is a number with its noun: 1 job, 12 jobs.
 func Count(n int, one, many string) string { return plural.Count(n, one, many) }

@@ -44,18 +44,8 @@ func manPage(c *cobra.Command, version string, date time.Time) []byte {
 	_, rest, _ := strings.Cut(c.UseLine(), c.CommandPath())
 	line(".SH SYNOPSIS\n.B %s\n%s", escapeRoff(c.CommandPath()), escapeRoff(strings.TrimSpace(rest)))
 	line(".SH DESCRIPTION")
-	text := c.Long
-	if text == "" {
-		text = c.Short + "."
-	}
-	for paragraph := range strings.SplitSeq(text, "\n\n") {
-		line(".PP")
-		if strings.Contains(paragraph, "\n ") { // a table
-			line(".nf\n%s\n.fi", escapeRoff(paragraph))
-		} else {
-			line("%s", escapeRoff(paragraph))
-		}
-	}
+	text, exitCodes := cli.Description(c)
+	writeParagraphs(line, text)
 	if subs := visibleCommands(c); len(subs) > 0 {
 		line(".SH COMMANDS")
 		for _, sub := range subs {
@@ -69,10 +59,25 @@ func manPage(c *cobra.Command, version string, date time.Time) []byte {
 	if c.Example != "" {
 		line(".SH EXAMPLES\n.nf\n%s\n.fi", escapeRoff(strings.ReplaceAll(strings.TrimPrefix(c.Example, "  "), "\n  ", "\n")))
 	}
+	if exitCodes != "" {
+		line(".SH EXIT STATUS")
+		writeParagraphs(line, exitCodes)
+	}
 	if c.HasParent() {
 		line(".SH SEE ALSO\n.BR %s (1)", escapeRoff(pageName(c.Parent())))
 	}
 	return b.Bytes()
+}
+
+func writeParagraphs(line func(string, ...any), text string) {
+	for paragraph := range strings.SplitSeq(text, "\n\n") {
+		line(".PP")
+		if strings.Contains(paragraph, "\n ") { // a table
+			line(".nf\n%s\n.fi", escapeRoff(paragraph))
+		} else {
+			line("%s", escapeRoff(paragraph))
+		}
+	}
 }
 
 // writeFlagSection lists flags under their heading, with the texts of the help.

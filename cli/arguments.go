@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// nameWrongArguments makes a command say which argument is missing or too many, instead of counting them.
+func nameWrongArguments(c *cobra.Command) {
+	check := c.Args
+	if check == nil {
+		return // the command checks them itself
+	}
+	c.Args = func(c *cobra.Command, args []string) error {
+		err := check(c, args)
+		if _, isOwn := errors.AsType[*codedError](err); err == nil || isOwn {
+			return err
+		}
+		if required := requiredArguments(c); len(args) < len(required) {
+			return missingArgumentError(c, required, args)
+		}
+		for n := len(args) - 1; n >= 0; n-- {
+			if check(c, args[:n]) == nil {
+				return usageError("unexpected argument %q; %s", args[n], describeUsage(c))
+			}
+		}
+		return err
+	}
+}
+
+// requiredArguments returns the names in a command's usage line, up to the first optional one or flag.
+func requiredArguments(c *cobra.Command) (names []string) {
+	for _, word := range strings.Fields(c.Use)[1:] {
+		if word == "--" {
+			continue
+		}
+		if word = strings.TrimPrefix(word, "{"); strings.ContainsAny(word[:1], "-[|") {
+			break
+		}
+		names = append(names, strings.TrimSuffix(word, "..."))
+	}
+	return names
+}
+
+func missingArgumentError(c *cobra.Command, names, args []string) error {
+	missing := names[len(args):]
+	text := strings.Join(missing, " and ") + " is missing"
+	switch {
+	case len(missing) > 1:
+		text = strings.Join(missing, " and ") + " are missing"
+	case strings.ToLower(missing[0]) == missing[0]:
+		text = "the kind is missing" // the usage line has the choices
+	}
+	if last := len(args) - 1; last >= 0 {
+		text += fmt.Sprintf(" (%q was taken as %s)", args[last], names[last])
+	}
+	return usageError("%s; %s", text, describeUsage(c))
+}
+
+func describeUsage(c *cobra.Command) string {
+	return fmt.Sprintf("see `%s --help`\nUsage: %s", c.CommandPath(), strings.TrimSuffix(c.UseLine(), " [flags]"))
+}
+
+// workerChoiceError is the error of a command that takes a pool and either workers or --all, and got
+// both or neither. Often the user has named a worker and left out its pool.
+func workerChoiceError(command string, args []string) error {
+	if len(args) > 1 {
+		return usageError("name the workers, or give --all, but not both")
+	}
+	return usageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
+}
+
+// checkReason refuses a --reason that the cluster would cut off.
+func checkReason(c *cobra.Command) error {
+	if f := c.Flags().Lookup("reason"); f != nil && len(f.Value.String()) > fsm.MaxReasonLen {
+		return usageError("--reason is %d bytes long; the limit is %d", len(f.Value.String()), fsm.MaxReasonLen)
+	}
+	return nil
+}

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// jobStateNames are the values of --state that completion offers.
+var jobStateNames = []string{"queued", "back-off", "running", "cancelling", "finished", "succeeded", "failed", "cancelled", "timed-out", "lost", "worker-error"}
+
+var stateSynonyms = map[string]string{
+	"waiting": "queued", "pending": "queued", "backoff": "back off", "canceling": "cancelling", "canceled": "cancelled",
+	"settled": "finished", "ended": "finished", "done": "finished", "completed": "finished",
+	"success": "succeeded", "successful": "succeeded", "passed": "succeeded", "failure": "failed", "timeout": "timed out",
+}
+
+// failureOutcomes are the outcomes of a job other than success and cancellation.
+var failureOutcomes = []pb.OutcomeKind{
+	pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_LOST, pb.OutcomeKind_OUTCOME_WORKER_ERROR,
+}
+
+// normalizeState returns the words of a state in lower case, separated by spaces.
+func normalizeState(text string) string {
+	words := strings.ToLower(strings.NewReplacer("-", " ", "_", " ").Replace(strings.TrimSpace(text)))
+	words = strings.TrimPrefix(strings.TrimPrefix(words, "job state "), "outcome ") // as in -o json
+	if meant, ok := stateSynonyms[words]; ok {
+		return meant
+	}
+	return words
+}
+
+// selectState makes a request select the jobs in a state. It accepts every state that weir prints.
+// For "cancelling" it selects all running jobs.
+func selectState(req *pb.ListJobsRequest, text string) error {
+	switch state := normalizeState(text); state {
+	case "", "all":
+	case "queued":
+		req.States = []pb.JobState{pb.JobState_JOB_STATE_QUEUED, pb.JobState_JOB_STATE_BACKOFF}
+	case "back off":
+		req.States = []pb.JobState{pb.JobState_JOB_STATE_BACKOFF}
+	case "running", "cancelling":
+		req.States = []pb.JobState{pb.JobState_JOB_STATE_RUNNING}
+	case "finished":
+		req.States = []pb.JobState{pb.JobState_JOB_STATE_SETTLED}
+	case "failed":
+		req.Outcomes = failureOutcomes
+	case "unrunnable":
+		req.Unrunnable = true
+	default:
+		for number := range pb.OutcomeKind_name {
+			if kind := pb.OutcomeKind(number); number != 0 && ui.OutcomeKind(kind) == state {
+				req.Outcomes = []pb.OutcomeKind{kind}
+				return nil
+			}
+		}
+		more := slices.DeleteFunc(slices.Clone(jobStateNames), func(name string) bool {
+			return slices.Contains([]string{"queued", "running", "finished", "failed"}, name)
+		})
+		return usageError("unknown state %q: use queued, running, settled or failed,\nor one of %s", text, strings.Join(more, ", "))
+	}
+	return nil
+}

@@ -1,0 +1,31 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// describeUnrunnable returns a remark for each pool with jobs that no worker can run, with the reason
+// for the newest one. It returns none if the caller may not list pools.
+func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []string) {
+	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
+	defer cancel()
+	list, _ := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	for _, p := range list.GetPools() {
+		if p.Unrunnable == 0 {
+			continue
+		}
+		text := fmt.Sprintf("Problem: pool %s has %s that no worker can run", p.Name, ui.Count(int(p.Unrunnable), "job", "jobs"))
+		if found, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
+			if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: found.Jobs[0].Id}); err == nil {
+				text += fmt.Sprintf(" (job %d: %s)", r.Job.Id, r.Why)
+			}
+		}
+		remarks = append(remarks, text+". Add a suitable worker, or cancel what 'weir jobs --state unrunnable' lists.")
+	}
+	return remarks
+}

@@ -1,0 +1,136 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// aboutOptions are the flags that tell people what a job is.
+type aboutOptions struct {
+	name, ref, link string
+	automatic       *pb.JobAbout // for the flags that were not given; nil: nothing is known
+}
+
+func (o *aboutOptions) addFlags(f *pflag.FlagSet, defaults string) {
+	f.StringVar(&o.name, "name", "", "`name` that lists show in place of the command (default: "+defaults+")")
+	f.StringVar(&o.ref, "ref", "", "`branch` or tag that lists show; it does not choose the commit (default: "+defaults+")")
+	f.StringVar(&o.link, "link", "", "`URL` of the CI run or pull request behind the build (default: "+defaults+")")
+}
+
+// explicitAbout returns the values of the flags, or nil if there are none.
+func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
+	about := fsm.KnownAbout(&pb.JobAbout{Name: o.name, Ref: o.ref, Link: o.link})
+	if err := fsm.ValidateAbout(about); err != nil {
+		return nil, usageError("%w", err)
+	}
+	return about, nil
+}
+
+// findAutomatic asks the CI system, and the working tree if there is one, for the values of the flags
+// that were not given. It makes them fit: they must never keep a build from running.
+func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *workingTree) {
+	found := aboutFromCI(ci, os.Getenv)
+	if found.Ref == "" && tree != nil && !f.Changed("ref") {
+		found.Ref = currentBranch(ctx, tree.top)
+	}
+	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
+	if found.Link = strings.ReplaceAll(found.Link, " ", "%20"); fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
+		found.Link = "" // part of a link leads nowhere
+	}
+	for flag, value := range map[string]*string{"name": &found.Name, "ref": &found.Ref, "link": &found.Link} {
+		if f.Changed(flag) {
+			*value = ""
+		}
+	}
+	o.automatic = fsm.KnownAbout(found)
+}
+
+// addAutomatic adds the automatic values to a request, unless the cluster is too old for them.
+func (o *aboutOptions) addAutomatic(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) error {
+	if o.automatic == nil {
+		return nil
+	}
+	if req.About == nil { // otherwise the submit needs a cluster that supports them anyway
+		if ok, err := cl.SupportsAbout(ctx); !ok {
+			return err
+		}
+	}
+	req.About = &pb.JobAbout{Name: cmp.Or(o.name, o.automatic.Name), Ref: cmp.Or(o.ref, o.automatic.Ref), Link: cmp.Or(o.link, o.automatic.Link)}
+	return nil
+}
+
+// fitAboutText makes one line of at most limit bytes.
+func fitAboutText(text string, limit int) string {
+	text = strings.Join(strings.Fields(ui.Clean(text)), " ")
+	if len(text) > limit {
+		text = strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
+	}
+	return text
+}
+
+// currentBranch returns "" if no branch is checked out, or git does not say.
+func currentBranch(ctx context.Context, dir string) string {
+	out, _ := exec.CommandContext(ctx, "git", "-C", dir, "symbolic-ref", "--quiet", "HEAD").Output()
+	return strings.TrimPrefix(strings.TrimSpace(string(out)), "refs/heads/")
+}
+
+// buildkiteEmoji matches the words of a label that Buildkite shows as pictures, such as :docker:.
+var buildkiteEmoji = regexp.MustCompile(`(^|\s)(:[a-z0-9_+-]+:)+`)
+
+// aboutFromCI reads the variables of the system that --ci names.
+func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
+	runsIn := func(system string) bool {
+		return ci == system || ci == "auto" && get(ciSystems[system].variable) == "true"
+	}
+	switch {
+	case runsIn("github"):
+		return aboutFromGitHub(get)
+	case runsIn("gitlab"):
+		return &pb.JobAbout{
+			Name: get("CI_JOB_NAME"), Ref: cmp.Or(get("CI_MERGE_REQUEST_SOURCE_BRANCH_NAME"), get("CI_COMMIT_REF_NAME")),
+			Link: cmp.Or(get("CI_JOB_URL"), get("CI_PIPELINE_URL")),
+		}
+	case runsIn("buildkite"):
+		label := strings.TrimSpace(buildkiteEmoji.ReplaceAllString(get("BUILDKITE_LABEL"), "$1"))
+		about := &pb.JobAbout{
+			Name: cmp.Or(label, get("BUILDKITE_STEP_KEY"), get("BUILDKITE_LABEL"), get("BUILDKITE_PIPELINE_SLUG")),
+			Ref:  cmp.Or(get("BUILDKITE_TAG"), get("BUILDKITE_BRANCH")), Link: get("BUILDKITE_BUILD_URL"),
+		}
+		if job := get("BUILDKITE_JOB_ID"); job != "" && about.Link != "" {
+			about.Link += "#" + job
+		}
+		return about
+	case ci == "auto" && cmp.Or(get("JENKINS_URL"), get("JENKINS_HOME")) != "":
+		return &pb.JobAbout{
+			Name: get("JOB_NAME"), Link: get("BUILD_URL"),
+			Ref: cmp.Or(get("CHANGE_BRANCH"), get("BRANCH_NAME"), strings.TrimPrefix(get("GIT_BRANCH"), "origin/")),
+		}
+	}
+	return &pb.JobAbout{}
+}
+
+func aboutFromGitHub(get func(string) string) *pb.JobAbout {
+	about := &pb.JobAbout{
+		Name: strings.Trim(get("GITHUB_WORKFLOW")+" / "+get("GITHUB_JOB"), " /"),
+		// For a pull request, GITHUB_REF_NAME is 17/merge.
+		Ref: cmp.Or(get("GITHUB_HEAD_REF"), get("GITHUB_REF_NAME"), strings.TrimPrefix(get("GITHUB_REF"), "refs/heads/")),
+	}
+	if repository, run := get("GITHUB_REPOSITORY"), get("GITHUB_RUN_ID"); repository != "" && run != "" {
+		about.Link = strings.TrimSuffix(cmp.Or(get("GITHUB_SERVER_URL"), "https://github.com"), "/") + "/" + repository + "/actions/runs/" + run
+		if attempt := get("GITHUB_RUN_ATTEMPT"); attempt != "" && attempt != "1" {
+			about.Link += "/attempts/" + attempt
+		}
+	}
+	return about
+}

@@ -1,0 +1,48 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+func TestAboutComesFromTheCISystem(t *testing.T) {
+	for want, variables := range map[string]map[string]string{
+		"CI / test|fix|https://github.com/acme/api/actions/runs/7/attempts/2": {
+			"GITHUB_ACTIONS": "true", "GITHUB_WORKFLOW": "CI", "GITHUB_JOB": "test", "GITHUB_HEAD_REF": "fix", "GITHUB_REF_NAME": "17/merge",
+			"GITHUB_REPOSITORY": "acme/api", "GITHUB_RUN_ID": "7", "GITHUB_RUN_ATTEMPT": "2",
+		},
+		"lint|main|https://g.example/j/1": {"GITLAB_CI": "true", "CI_JOB_NAME": "lint", "CI_COMMIT_REF_NAME": "main", "CI_JOB_URL": "https://g.example/j/1"},
+		"test:unit:go|v1|https://b.example/9#x": {
+			"BUILDKITE": "true", "BUILDKITE_LABEL": ":go: test:unit:go", "BUILDKITE_BRANCH": "main", "BUILDKITE_TAG": "v1",
+			"BUILDKITE_BUILD_URL": "https://b.example/9", "BUILDKITE_JOB_ID": "x",
+		},
+		"api|main|https://j.example/3/": {"JENKINS_URL": "https://j.example", "JOB_NAME": "api", "GIT_BRANCH": "origin/main", "BUILD_URL": "https://j.example/3/"},
+		"||":                            {"CI_JOB_NAME": "not in GitLab"},
+	} {
+		get := func(name string) string { return variables[name] }
+		if a := aboutFromCI("auto", get); a.Name+"|"+a.Ref+"|"+a.Link != want {
+			t.Errorf("got %v, want %s", a, want)
+		}
+		if a := aboutFromCI("none", get); fsm.KnownAbout(a) != nil {
+			t.Errorf("without --ci: %v", a)
+		}
+	}
+}
+
+func TestAutomaticAboutIsAlwaysValid(t *testing.T) {
+	t.Setenv("CI_JOB_NAME", "a\n\xff"+strings.Repeat("ü", 500))
+	t.Setenv("CI_COMMIT_REF_NAME", "main")
+	t.Setenv("CI_JOB_URL", "https://me:hush@g.example/1")
+	var o aboutOptions
+	f := newFlagSet()
+	o.addFlags(f, "")
+	if err := f.Parse([]string{"--ref="}); err != nil {
+		t.Fatal(err)
+	}
+	o.findAutomatic(t.Context(), f, "gitlab", nil)
+	if a := o.automatic; fsm.ValidateAbout(a) != nil || !strings.HasSuffix(a.GetName(), "ü…") || a.Ref != "" || a.Link != "" {
+		t.Errorf("got %v", a)
+	}
+}

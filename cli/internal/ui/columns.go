@@ -1,0 +1,105 @@
+package ui
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/charmbracelet/x/ansi"
+)
+
+// Column describes a column of a list that adapts to the terminal's width.
+type Column struct {
+	Title string
+	// Room is the width at which the column is useful; it is shortened below that only once no
+	// column can be left out. 0: it is never shortened.
+	Room int
+	// DropOrder says when the column is left out for lack of room: 1 goes first. 0: never.
+	DropOrder int
+	KeepEnd   bool // shorten its cells at the start
+}
+
+const (
+	columnGap      = 2
+	minColumnWidth = 6
+)
+
+// FitColumns returns a heading and a line for each row, at most width columns wide. It leaves out
+// columns that are empty in all rows. With a width of 0, nothing is shortened or left out.
+func FitColumns(columns []Column, rows [][]string, width int) []string {
+	widths := make([]int, len(columns)) // 0: left out
+	titles := make([]string, len(columns))
+	for i, c := range columns {
+		titles[i] = c.Title
+		for _, row := range rows {
+			widths[i] = max(widths[i], ansi.StringWidth(Clean(row[i])))
+		}
+		if widths[i] > 0 || width == 0 || len(rows) == 0 {
+			widths[i] = max(widths[i], len(c.Title))
+		}
+	}
+	if width > 0 {
+		narrowColumns(columns, widths, width)
+	}
+	var lines []string
+	for _, row := range slices.Concat([][]string{titles}, rows) {
+		var line strings.Builder
+		for i, cell := range row {
+			if widths[i] > 0 {
+				cell = fitCell(Clean(cell), widths[i], columns[i].KeepEnd)
+				line.WriteString(cell + strings.Repeat(" ", widths[i]+columnGap-ansi.StringWidth(cell)))
+			}
+		}
+		lines = append(lines, strings.TrimRight(line.String(), " "))
+	}
+	return lines
+}
+
+// narrowColumns leaves out columns until the others have their room, and then shortens them to fit.
+func narrowColumns(columns []Column, widths []int, width int) {
+	total := func(capAtRoom bool) int {
+		sum := -columnGap
+		for i, w := range widths {
+			if capAtRoom && columns[i].Room > 0 {
+				w = min(w, columns[i].Room)
+			}
+			if w > 0 {
+				sum += w + columnGap
+			}
+		}
+		return sum
+	}
+	for order := 1; order <= len(columns) && total(true) > width; order++ {
+		if i := slices.IndexFunc(columns, func(c Column) bool { return c.DropOrder == order }); i >= 0 {
+			widths[i] = 0
+		}
+	}
+	for excess := total(false) - width; excess > 0; excess-- {
+		widest := -1 // in proportion to its room
+		for i, c := range columns {
+			if c.Room > 0 && widths[i] > minColumnWidth && (widest < 0 || widths[i]*columns[widest].Room > widths[widest]*c.Room) {
+				widest = i
+			}
+		}
+		if widest < 0 {
+			return
+		}
+		widths[widest]--
+	}
+}
+
+func fitCell(text string, width int, keepEnd bool) string {
+	switch {
+	case text == "":
+		return "-"
+	case keepEnd && ansi.StringWidth(text) > width:
+		text = "…" + ansi.TruncateLeft(text, ansi.StringWidth(text)-width+1, "")
+	}
+	return ansi.Truncate(text, width, "…")
+}
+
+// Columns adds a list that fits the terminal.
+func (t *Table) Columns(columns []Column, rows [][]string) {
+	for _, line := range FitColumns(columns, rows, t.width) {
+		t.Line("%s", line)
+	}
+}

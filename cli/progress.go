@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/charmbracelet/x/ansi"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+)
+
+// progressInterval is how often the progress line is redrawn. A shorter wait has none.
+const progressInterval = 200 * time.Millisecond
+
+// progressLine says on a terminal what a command waits for, and for how long it has waited.
+type progressLine struct {
+	mu    sync.Mutex
+	to    io.Writer
+	text  string
+	begun time.Time
+	timer *time.Timer // nil: there is no line
+	width int         // of the text on the screen
+}
+
+// showProgress begins a progress line, or changes its text. It does nothing unless standard error
+// is a terminal. Until endProgress, all output must go through printStatus.
+func (e *env) showProgress(format string, args ...any) {
+	if terminalWidth(e.stderr) > 0 {
+		e.progress.setText(e.stderr, fmt.Sprintf(format, args...))
+	}
+}
+
+// endProgress removes the progress line, if there is one.
+func (e *env) endProgress() {
+	p := &e.progress
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer != nil {
+		p.timer.Stop()
+		p.timer = nil
+		p.eraseText()
+	}
+}
+
+func (p *progressLine) setText(to io.Writer, text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.text = text; p.timer == nil {
+		p.to, p.begun, p.timer = to, time.Now(), time.AfterFunc(progressInterval, p.drawText)
+	}
+}
+
+func (p *progressLine) drawText() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.timer == nil {
+		return
+	}
+	elapsed := " [" + time.Since(p.begun).Truncate(time.Second).String() + "]"
+	room := max(terminalWidth(p.to), 20) - 1 - len(elapsed) // a line that wraps cannot be redrawn
+	line := ansi.Truncate("weir: "+ui.Clean(p.text), room, "…") + elapsed
+	width := ansi.StringWidth(line)
+	fmt.Fprintf(p.to, "\r%s%*s\r", line, max(p.width-width, 0), "")
+	p.width = width
+	p.timer.Reset(progressInterval)
+}
+
+// eraseText clears the line until it is drawn again. The lock is held.
+func (p *progressLine) eraseText() {
+	if p.width > 0 {
+		fmt.Fprintf(p.to, "\r%*s\r", p.width, "")
+		p.width = 0
+	}
+}
+
+// writeAbove writes whole lines where the progress line was.
+func (p *progressLine) writeAbove(to io.Writer, lines string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.eraseText()
+	fmt.Fprint(to, lines)
+}
+
+// transferReporter returns the function that shows how far one phase of a transfer is.
+func (e *env) transferReporter(phase string) func(bytes, total int64) {
+	if terminalWidth(e.stderr) == 0 {
+		return nil
+	}
+	return func(bytes, total int64) {
+		if total > 0 {
+			e.progress.setText(e.stderr, fmt.Sprintf("%s %s of %s (%d%%)", phase, ui.Size(bytes), ui.Size(total), 100*bytes/total))
+		}
+	}
+}
+
+// progressCounter shows how many bytes of a transfer of unknown size have been written to it.
+type progressCounter struct {
+	env   *env
+	phase string
+	bytes int64
+}
+
+// Write implements io.Writer.
+func (c *progressCounter) Write(p []byte) (int, error) {
+	c.bytes += int64(len(p))
+	c.env.showProgress("%s: %s", c.phase, ui.Size(c.bytes))
+	return len(p), nil
+}

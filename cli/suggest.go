@@ -1,0 +1,153 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+const maxSuggestions = 3
+
+// unknownCommandError is the error for a word that is not a subcommand of c.
+func unknownCommandError(c *cobra.Command, word string) error {
+	var meant []string
+	for _, words := range suggestCommands(c, word) {
+		meant = append(meant, "`weir "+words+"`")
+	}
+	return usageError("unknown command %q for %q; %s", word, c.CommandPath(), adviseOnMistake(c, meant))
+}
+
+// suggestCommands returns the subcommands of c that resemble a word, or else the commands elsewhere
+// that have this name.
+func suggestCommands(c *cobra.Command, word string) (meant []string) {
+	var names []string
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() || sub.Name() == "help" {
+			names = append(names, sub.Name())
+		}
+	}
+	prefix := strings.TrimLeft(commandWords(c)+" ", " ")
+	synonyms := slices.Concat(slices.Concat(synonymousVerbs...), slices.Sorted(maps.Keys(pluralCommands)))
+	for _, words := range slices.Sorted(maps.Keys(synonymousCommands)) {
+		if name, ok := strings.CutPrefix(words, prefix); ok && !strings.Contains(name, " ") {
+			synonyms = append(synonyms, name)
+		}
+	}
+	names = append(names, slices.DeleteFunc(synonyms, func(name string) bool { return findSynonym(c, name, false) == "" })...)
+	for _, name := range findSimilar(word, names) {
+		if findSubcommand(c, name) != nil {
+			name = prefix + name
+		} else {
+			name = findSynonym(c, name, false)
+		}
+		if !slices.Contains(meant, name) {
+			meant = append(meant, name)
+		}
+	}
+	if len(meant) > 0 {
+		return meant
+	}
+	visitCommands(c.Root(), func(other *cobra.Command) {
+		if other.Name() == word && other.IsAvailableCommand() && other.HasParent() {
+			meant = append(meant, commandWords(other))
+		}
+	})
+	return meant
+}
+
+// visitCommands calls visit with a command and with all commands below it.
+func visitCommands(c *cobra.Command, visit func(*cobra.Command)) {
+	visit(c)
+	for _, sub := range c.Commands() {
+		visitCommands(sub, visit)
+	}
+}
+
+// foreignFlags maps the flags of other programs to ours.
+var foreignFlags = map[string]string{
+	"branch": "ref", "title": "name", "url": "link", "status": "state", "json": "output", "format": "output", "sha": "commit",
+	"grep": "search", "filter": "search", "max": "limit", "count": "limit", "capability": "connect", "cap": "connect",
+	"queue": "pool", "workdir": "dir", "watch": "follow", "message": "reason",
+}
+
+// flagError is the error for a flag that cannot be parsed.
+func flagError(c *cobra.Command, err error) error {
+	var meant []string
+	if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+		typed := unknown.GetSpecifiedName()
+		if group := unknown.GetSpecifiedShortnames(); group != "" { // -pool for --pool
+			typed, _, _ = strings.Cut(group, "=")
+		}
+		for _, name := range suggestFlags(c, typed) {
+			meant = append(meant, "--"+name)
+		}
+	}
+	return usageError("%w; %s", err, adviseOnMistake(c, meant))
+}
+
+func suggestFlags(c *cobra.Command, typed string) []string {
+	if ours := foreignFlags[typed]; ours != "" && c.Flag(ours) != nil {
+		return []string{ours}
+	}
+	var names []string
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if !f.Hidden {
+			names = append(names, f.Name)
+		}
+	})
+	return findSimilar(typed, names)
+}
+
+func adviseOnMistake(c *cobra.Command, meant []string) string {
+	if len(meant) == 0 {
+		return fmt.Sprintf("see `%s --help`", c.CommandPath())
+	}
+	return fmt.Sprintf("see `%s --help`\nDid you mean %s?", c.CommandPath(), strings.Join(meant[:min(len(meant), maxSuggestions)], " or "))
+}
+
+// findSimilar returns the names that are the fewest slips away from a word, or else those that
+// contain the word or begin it.
+func findSimilar(word string, names []string) (similar []string) {
+	word = strings.ToLower(word)
+	fewest := min(len(word)/3, 2)
+	for _, name := range names {
+		switch n := countEdits(word, name); {
+		case n < fewest:
+			fewest, similar = n, []string{name}
+		case n == fewest:
+			similar = append(similar, name)
+		}
+	}
+	if len(similar) > 0 {
+		return similar
+	}
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+		return !strings.HasPrefix(name, word) && (len(word) < 3 || !strings.Contains(name, word)) && (len(name) < 3 || !strings.HasPrefix(word, name)) || word == ""
+	})
+}
+
+// countEdits returns how many letters must be added, removed, replaced or swapped to turn a into b.
+func countEdits(a, b string) int {
+	d := make([][]int, len(a)+1)
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		for j := range d[i] {
+			switch {
+			case i == 0 || j == 0:
+				d[i][j] = i + j
+			case a[i-1] == b[j-1]:
+				d[i][j] = d[i-1][j-1]
+			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
+				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-2][j-2])
+			default:
+				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
+			}
+		}
+	}
+	return d[len(a)][len(b)]
+}

@@ -1,0 +1,134 @@
+package cli
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// synonymousVerbs are words that stand for each other among the subcommands of any command.
+var synonymousVerbs = [][]string{
+	{"list", "ls"},
+	{"create", "add", "new"},
+	{"delete", "remove", "forget", "rm"},
+	{"show", "get", "inspect", "describe", "info", "view"},
+	{"cancel", "stop", "kill", "abort"},
+	{"rerun", "retry"},
+	{"unpause", "resume"},
+}
+
+// synonymousCommands maps other obvious guesses to the commands that they mean. Help lists none of them.
+var synonymousCommands = map[string]string{
+	"version": "--version", "log": "logs", "list": "jobs", "ls": "jobs", "ps": "jobs",
+	"show": "job show", "explain": "job explain", "wait": "job wait", "cancel": "job cancel", "rerun": "job rerun",
+	"retry": "job rerun", "artifacts": "job artifacts", "download": "job download", "drain": "worker drain",
+	"job list": "jobs", "job ls": "jobs", "jobs list": "jobs", "jobs ls": "jobs",
+	"job logs": "logs", "job log": "logs", "job submit": "submit", "job run": "run", "job status": "job show",
+	"capability": "cap", "cap delete": "cap revoke", "cap remove": "cap revoke", "cap rm": "cap revoke",
+	"node": "raft", "snapshot create": "snapshot save",
+}
+
+// pluralCommands list their things, or take the subcommands of the singular.
+var pluralCommands = map[string]string{
+	"workers": "worker", "pools": "pool", "clients": "client", "caps": "cap", "capabilities": "cap", "caches": "cache", "nodes": "raft",
+}
+
+// resolveSynonyms rewrites a command line so that it names a command that exists. The error for a
+// word that names none suggests what was meant. It comes before errors about flags, which would
+// only follow from it.
+func resolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
+	if len(args) > 0 && strings.HasPrefix(args[0], cobra.ShellCompRequestCmd) {
+		return args, nil
+	}
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd(args...)
+	root.InitDefaultVersionFlag()
+	for {
+		c, rest, err := root.Find(args)
+		at := findFirstArgument(c, rest)
+		if err != nil || at < 0 {
+			return args, nil
+		}
+		word := rest[at]
+		rest = slices.Delete(slices.Clone(rest), at, at+1)
+		meant := findSynonym(c, word, findFirstArgument(c, rest) >= 0)
+		switch {
+		case meant != "":
+			args = slices.Concat(strings.Fields(meant), rest)
+		case c.HasSubCommands() && findSubcommand(c, word) == nil && c.ValidateArgs([]string{word}) != nil:
+			return nil, unknownCommandError(c, word)
+		default:
+			return args, nil
+		}
+	}
+}
+
+// findSynonym returns the command, without "weir", that a word after c stands for, or "".
+func findSynonym(c *cobra.Command, word string, hasMoreWords bool) string {
+	path := commandWords(c)
+	if meant, ok := synonymousCommands[strings.TrimSpace(path+" "+word)]; ok {
+		return meant
+	}
+	if singular, ok := pluralCommands[word]; ok && path == "" {
+		if hasMoreWords {
+			return singular
+		}
+		return singular + " list"
+	}
+	if path == "job" || path == "jobs" {
+		if _, err := parseJobID(word); err == nil {
+			return "job show " + word
+		}
+	}
+	if job := findSubcommand(c.Root(), "job"); path == "jobs" {
+		if findSubcommand(job, word) != nil {
+			return "job " + word
+		}
+		return findSynonym(job, word, hasMoreWords)
+	}
+	for _, verbs := range synonymousVerbs {
+		for _, verb := range verbs {
+			if verb != word && slices.Contains(verbs, word) && findSubcommand(c, verb) != nil {
+				return path + " " + verb
+			}
+		}
+	}
+	return ""
+}
+
+// commandWords is a command's path without "weir".
+func commandWords(c *cobra.Command) string {
+	return strings.Join(strings.Fields(c.CommandPath())[1:], " ")
+}
+
+func findSubcommand(c *cobra.Command, name string) *cobra.Command {
+	for _, sub := range c.Commands() {
+		if sub.Name() == name {
+			return sub
+		}
+	}
+	return nil
+}
+
+// findFirstArgument returns the index of the first word that is neither a flag nor its value, or
+// -1. Like cobra, it assumes that an unknown flag has a value.
+func findFirstArgument(c *cobra.Command, args []string) int {
+	for i := 0; i < len(args) && args[i] != "--"; i++ {
+		name, isLong := strings.CutPrefix(args[i], "--")
+		switch {
+		case !strings.HasPrefix(args[i], "-"):
+			return i
+		case strings.Contains(name, "="), name == "help", name == "-h":
+		case isLong:
+			if f := c.Flag(name); f == nil || f.NoOptDefVal == "" {
+				i++
+			}
+		case len(name) == 2:
+			if f := c.Flags().ShorthandLookup(name[1:]); f == nil || f.NoOptDefVal == "" {
+				i++
+			}
+		}
+	}
+	return -1
+}
