@@ -2,6 +2,6 @@
 // carriage returns that overwrite text.
 //
 // The text of a rendered line contains no control characters and no characters that reorder text. Invalid
-// UTF-8 is replaced. Memory use per line is bounded. The package ignores sequences that move the cursor to
+// UTF-8 is replaced. Memory use per line is bounded. A Screen follows the sequences that move the cursor to
 // another line.
 package term

@@ -1,6 +1,7 @@
 package term
 
 import (
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -15,6 +16,7 @@ const tabWidth = 8
 type Span struct {
 	Style Style
 	Text  string
+	Link  string // the URL that the text is a part of; see WithLinks
 }
 
 // cell is one column of a line.
@@ -31,7 +33,7 @@ func Line(text []byte, style Style) (spans []Span, cut bool) {
 		if len(text) == 0 {
 			return nil, false
 		}
-		return []Span{{style, string(text)}}, false
+		return []Span{{Style: style, Text: string(text)}}, false
 	}
 	w := writer{style: style}
 	w.write(text)
@@ -168,21 +170,24 @@ func (w *writer) toSpans() (all []Span) {
 	var text strings.Builder
 	for i, c := range w.cells {
 		if i > 0 && c.style != w.cells[i-1].style {
-			all = append(all, Span{w.cells[i-1].style, text.String()})
+			all = append(all, Span{Style: w.cells[i-1].style, Text: text.String()})
 			text.Reset()
 		}
 		text.WriteRune(c.char)
 	}
 	if text.Len() > 0 {
-		all = append(all, Span{w.cells[len(w.cells)-1].style, text.String()})
+		all = append(all, Span{Style: w.cells[len(w.cells)-1].style, Text: text.String()})
 	}
 	return all
 }
 
 // Text returns the visible text of a line, without styles.
 func Text(line []byte) []byte {
+	if line = trimEnd(line); isPlainASCII(line) {
+		return slices.Clone(line)
+	}
 	var w writer
-	w.write(trimEnd(line))
+	w.write(line)
 	text := make([]byte, 0, len(w.cells))
 	for _, c := range w.cells {
 		text = utf8.AppendRune(text, c.char)
