@@ -1,0 +1,92 @@
+package failure
+
+import (
+	"regexp"
+	"slices"
+	"strconv"
+)
+
+// candidate is an error whose lines are being collected.
+type candidate struct {
+	rule   *rule      // nil for a Go test
+	goTest *goFailure // nil for anything else
+	lines  []Line
+	anchor int  // the number of the line to look at first
+	seeks  bool // rule.anchor has not come yet
+	proven bool
+	closed bool // no more lines belong to it
+
+	file     string
+	fileLine int
+}
+
+// begin starts a candidate at a line that matches the rule. It returns nil if the lines before it
+// show that this is no error.
+func (r *rule) begin(f *Finder, line rawLine) *candidate {
+	c := &candidate{rule: r, anchor: line.number, proven: r.proven, seeks: r.anchor != nil}
+	before := f.linesBefore(max(r.lookBack, r.before))
+	from := max(len(before)-r.before, 0)
+	if r.header != nil {
+		i := len(before) - 1
+		for i >= 0 && !r.header.MatchString(before[i].Text) {
+			i--
+		}
+		if i >= 0 {
+			from, c.proven = i, c.proven || r.provenByHeader
+		} else if r.needsHeader {
+			return nil
+		}
+	}
+	for _, l := range append(before[from:], line.keep()) {
+		c.addLine(l)
+	}
+	return c
+}
+
+func (c *candidate) addLine(l Line) {
+	if len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text) {
+		c.lines = append(c.lines, l)
+	}
+	if c.file == "" && c.rule.place != nil {
+		c.file, c.fileLine = findPlace(c.rule.place, l.Text)
+	}
+}
+
+// findPlace returns the file and the line that the first two groups of a pattern match.
+func findPlace(pattern *regexp.Regexp, text string) (file string, line int) {
+	if m := pattern.FindStringSubmatch(text); m != nil && !libraryFrame.MatchString(text) {
+		if line, err := strconv.Atoi(m[2]); err == nil {
+			return m[1], line
+		}
+	}
+	return "", 0
+}
+
+// extend adds the next line of the log, or closes the candidate.
+func (c *candidate) extend(f *Finder, line rawLine) {
+	const mostAfterAnchor = 200 // lines in which the source file may still be named
+	switch r := c.rule; {
+	case c.goTest != nil:
+		c.closed = !c.goTest.addLine(line, &f.goTests)
+	case r.stop != nil && r.stop.Match(line.text), IsWorkersLine(line.text):
+		c.closed = true
+	case c.seeks && r.anchor.Match(line.text): // keep the title, and skip to here
+		title := c.lines[0]
+		c.lines, c.anchor, c.seeks, c.file = nil, line.number, false, ""
+		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= title.Number })
+		for _, l := range slices.Concat([]Line{title}, before, []Line{line.keep()}) {
+			c.addLine(l)
+		}
+	case c.seeks && len(c.lines) == maxLines:
+	default:
+		c.addLine(line.keep())
+		c.closed = !c.seeks && line.number-c.anchor > mostAfterAnchor
+	}
+}
+
+func (c *candidate) excerpt() Excerpt {
+	if c.goTest != nil {
+		return c.goTest.excerpt()
+	}
+	return Excerpt{Lines: c.lines, Line: c.anchor, IsError: true, File: c.file, FileLine: c.fileLine}
+}

@@ -1,0 +1,138 @@
+package failure
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func readSample(t testing.TB, name string) string {
+	data, err := os.ReadFile(filepath.Join("testdata", name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(data)
+}
+
+// findIn writes a log in pieces that end anywhere.
+func findIn(log string) Excerpt {
+	var f Finder
+	for piece := range slices.Chunk([]byte(log), 37) {
+		f.Write(piece)
+	}
+	return f.Excerpt()
+}
+
+// The samples are the output of the real tools. Most have a warning, or a passing test that prints an error.
+func TestFinderOnRealOutput(t *testing.T) {
+	for _, c := range []struct{ samples, at, shows, place string }{
+		{"go-test go-test-v", "total of 3 items", "want 243", "cart_test.go:18"},
+		{"go-parallel", "stock is -1", "--- FAIL: TestParallelA", "cart_test.go:31"},
+		{"go-panic", "panic: assignment", "--- FAIL: TestPanics", "example.org/shop/cart/cart_test.go:45"},
+		{"go-timeout", "test timed out", "TestHangs", "example.org/shop/cart/cart_test.go:48"},
+		{"go-build", "declared and not used", "undefined: prise", "broken/a.go:4"},
+		{"gcc gcc-colour clang clang-colour", "totl", "^", "main.c:4"},
+		{"gcc-link", "undefined reference", "in function", ":0"},
+		{"cargo-build cargo-build-colour", "src/lib.rs:3", "mismatched types", "src/lib.rs:3"},
+		{"cargo-test cargo-test-nocapture", "'discount'", "right: 243", "src/lib.rs:11"},
+		{"pytest pytest-colour", "assert 270 == 243", "_ test_total _", "test_cart.py:12"},
+		{"pytest-short", "test_total", "KeyError", ":0"},
+		{"pytest-collect", "ModuleNotFoundError", "ERROR collecting", "test_bad.py:1"},
+		{"node-tap", "gives a discount", "270 !== 243", "/src/shop/node.spec.js:4"},
+		{"node-spec", "gives a discount", "270 !== 243", "node.spec.js:4"},
+		{"jest jest-colour", "gives a discount", "Received: 270", "cart.test.js:2"},
+		{"mocha", "1) cart", "270 !== 243", "mocha.spec.js:2"},
+		{"dune dune-colour", "has type int", "print_endline", "main.ml:2"},
+		{"dune-assert", "Assert_failure", "cart.exe", "cart.ml:1"},
+		{"dune-diff", "diff --git", "+270", "cart.expected:1"},
+	} {
+		for name := range strings.FieldsSeq(c.samples) {
+			log := "Building on w1\n" + readSample(t, name+".log") + "Job failed: exit code 1\n"
+			e := findIn(log)
+			text := strings.Join(e.Texts(), "\n")
+			at := slices.IndexFunc(e.Lines, func(l Line) bool { return l.Number == e.Line })
+			if !e.IsError || at < 0 || !strings.Contains(e.Lines[at].Text, c.at) || !strings.Contains(text, c.shows) ||
+				fmt.Sprint(e.File, ":", e.FileLine) != c.place || strings.ContainsAny(text, "\x1b\r") ||
+				strings.Contains(text, ": this test passes\n") || strings.Contains(text, "unused variable") || strings.Contains(text, "Job failed") {
+				t.Errorf("%s: line %d, in %s:%d:\n%s", name, e.Line, e.File, e.FileLine, text)
+			}
+		}
+	}
+}
+
+func TestFinderFallsBackToTheLastLines(t *testing.T) {
+	passing, _, _ := strings.Cut(readSample(t, "go-test-v.log"), "=== RUN   TestTotal\n")
+	e := findIn("Building on w1\n" + passing + "PASS\n" + strings.Repeat("uploading\n", 20) + readSample(t, "python.log") + "Job failed: exit code 1\n")
+	if last := e.Lines[len(e.Lines)-1]; e.IsError || len(e.Lines) != lastLines || last.Number != e.Line || !strings.HasPrefix(last.Text, "ModuleNotFound") {
+		t.Errorf("%+v", e)
+	}
+	if e := findIn("Building on w1\nJob failed: exit code 1\n"); len(e.Lines) > 0 {
+		t.Errorf("a silent build has %+v", e)
+	}
+}
+
+func TestFinderTakesTheFirstOfSeveralFailures(t *testing.T) {
+	for _, first := range []string{"gcc", "clang", "go-build", "go-timeout", "cargo-build", "pytest", "dune"} {
+		log := readSample(t, first+".log")
+		if alone, both := findIn(log), findIn(log+readSample(t, "go-test-v.log")); both.Line != alone.Line {
+			t.Errorf("%s: line %d, want %d", first, both.Line, alone.Line)
+		}
+	}
+}
+
+func TestFinderKeepsAnAssertionAmongManySubtests(t *testing.T) {
+	var f Finder
+	fmt.Fprint(&f, "=== RUN   TestAll\n=== RUN   TestAll/bad\n    a_test.go:7: got 1, want 2\n")
+	for i := range 30_000 {
+		fmt.Fprintf(&f, "=== RUN   TestAll/%d\n    a_test.go:9: fine\n", i)
+	}
+	if f.goTests.bytes > maxGoOutput {
+		t.Errorf("%d bytes are kept", f.goTests.bytes)
+	}
+	fmt.Fprint(&f, "--- FAIL: TestAll (1.00s)\n    --- FAIL: TestAll/bad (0.00s)\nFAIL\n")
+	if e := f.Excerpt(); e.Line != 3 || !f.IsDone() {
+		t.Errorf("%+v", e)
+	}
+}
+
+func FuzzFinder(f *testing.F) {
+	for _, name := range []string{"go-test-v", "go-panic", "pytest", "jest-colour", "dune-colour"} {
+		f.Add(readSample(f, name+".log"))
+	}
+	f.Fuzz(func(t *testing.T, log string) {
+		if texts := findIn(log).Texts(); len(texts) > maxLines || strings.ContainsAny(strings.Join(texts, ""), "\x1b\r\n") {
+			t.Errorf("%q", texts)
+		}
+	})
+}
+
+func TestReportListsFailedTests(t *testing.T) {
+	for _, c := range []struct {
+		file, want string
+		damaged    bool
+	}{
+		{readSample(t, "pytest.xml"), "2 of 3 [{test_cart: test_total assert 270 == 243 + where 270 = total([90, 90, 90])} {test_cart: test_other KeyError: 'tea'}]", false},
+		{readSample(t, "node.xml"), "1 of 4 [{test: gives a discount Expected values to be strictly equal:270 !== 243}]", false},
+		{"<testsuite><testcase name='a'><error>\n\x1b[31mred\x1b[0m\x00</error></testcase><testcase", "1 of 1 [{a red}]", true},
+		{"<coverage><testcase name='a'><failure/></testcase></coverage>", "0 of 0 []", false},
+		{"no XML <", "0 of 0 []", false},
+		{strings.Repeat("<testsuite>", 100), "0 of 0 []", true},
+	} {
+		var r Report
+		err := r.addFile(strings.NewReader(c.file))
+		if have := fmt.Sprint(r.Failed, " of ", r.Tests, " ", r.First); have != c.want || (err != nil) != c.damaged {
+			t.Errorf("have %s, %v; want %s", have, err, c.want)
+		}
+	}
+}
+
+func BenchmarkFinder(b *testing.B) {
+	log := []byte(strings.Repeat("[ 42%] Building CXX object src/CMakeFiles/shop.dir/cart/total.cpp.o\n", 10_000))
+	b.SetBytes(int64(len(log)))
+	for f := new(Finder); b.Loop(); {
+		f.Write(log)
+	}
+}

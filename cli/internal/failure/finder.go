@@ -1,0 +1,201 @@
+// Package failure finds out why a build failed: the first real error in its log, and the failed
+// tests in its JUnit reports.
+//
+// It reads a log once, with bounded memory. All text that it returns is safe to show on a terminal.
+// It knows the usual output of Go, gcc, clang, cargo, pytest, node:test, Jest, Mocha and dune. For
+// anything else it returns the last lines.
+package failure
+
+import (
+	"bytes"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/web/term"
+)
+
+const (
+	maxLines     = 16      // of an excerpt
+	maxWidth     = 300     // characters of a line in an excerpt
+	maxLineBytes = 4 << 10 // of a line that are looked at
+	lastLines    = 10      // of a log without a known error
+	recentLines  = 32
+)
+
+// Line is a line of a log as a terminal shows it, without colours.
+type Line struct {
+	Number int // from 1
+	Text   string
+}
+
+// Excerpt is the part of a log that best explains a failure.
+type Excerpt struct {
+	Lines   []Line // in order, but not always adjacent; none if the build wrote nothing
+	Line    int    // the number of the line to look at first
+	IsError bool   // an error was recognized; otherwise these are the last lines
+
+	File     string // the source file, as the tool named it; may be empty
+	FileLine int
+}
+
+// rawLine is a line whose memory is reused.
+type rawLine struct {
+	number int
+	text   []byte
+}
+
+func (l rawLine) keep() Line {
+	return Line{l.number, ui.Clip(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])), maxWidth)}
+}
+
+// Finder looks for the first error in a log that is written to it. The zero value is ready.
+//
+// Passing tests print errors too. So a compiler's message or a panic is only a suspect: a later
+// line that says that a test passed clears it, and one that says that the build stopped proves it.
+type Finder struct {
+	partial []byte // a line without its end
+	number  int
+	recent  [recentLines]rawLine // a ring of the lines that are not blank
+	count   int                  // of those lines
+	goTests goTests
+	inTests bool // in pytest's list of failures
+
+	best *candidate
+}
+
+// Write reads the next bytes of the log. It never fails.
+func (f *Finder) Write(data []byte) (int, error) {
+	for line := range bytes.Lines(data) {
+		if f.IsDone() {
+			break
+		}
+		ended := line[len(line)-1] == '\n'
+		if ended && len(f.partial) == 0 && len(line) <= maxLineBytes {
+			f.addLine(line)
+			continue
+		}
+		if i := bytes.LastIndexByte(line[:max(len(line)-2, 0)], '\r'); i >= 0 && len(f.partial)+len(line) > maxLineBytes {
+			f.partial, line = f.partial[:0], line[i:] // a long progress bar
+		}
+		f.partial = append(f.partial, line[:min(len(line), maxLineBytes-len(f.partial))]...)
+		if ended {
+			f.addLine(f.partial)
+			f.partial = f.partial[:0]
+		}
+	}
+	return len(data), nil
+}
+
+// IsDone reports whether the rest of the log cannot change the excerpt.
+func (f *Finder) IsDone() bool { return f.best != nil && f.best.proven && f.best.closed }
+
+func (f *Finder) addLine(text []byte) {
+	f.number++
+	text = bytes.TrimRight(text, "\r\n")
+	if bytes.IndexByte(text, 0x1b) >= 0 || bytes.IndexByte(text, '\r') >= 0 {
+		text = term.Text(text)
+	}
+	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
+	if len(line.text) == 0 || isClosingLine(line.text) || f.number == 1 && IsOpeningLine(line.text) {
+		return
+	}
+	if c := f.best; c != nil && !c.closed {
+		c.extend(f, line)
+	}
+	if f.best == nil || !f.best.proven {
+		f.judgeLine(line)
+	}
+	slot := &f.recent[f.count%recentLines]
+	slot.number, slot.text = line.number, append(slot.text[:0], line.text...)
+	f.count++
+}
+
+// judgeLine looks whether a line begins an error, or decides about the suspect.
+func (f *Finder) judgeLine(line rawLine) {
+	if c := f.goTests.addLine(line); c != nil {
+		f.propose(c)
+		return
+	}
+	if f.best != nil && !f.goTests.isRunning() && proof.Match(line.text) {
+		f.best.proven = true
+		return
+	}
+	if f.best != nil && acquittal.Match(line.text) {
+		f.best = nil
+		return
+	}
+	if line.text[0] == '=' && bytes.HasPrefix(line.text, []byte("====")) {
+		f.inTests = pytestFailures.Match(line.text)
+	}
+	f.propose(f.beginCandidate(line))
+}
+
+func (f *Finder) propose(c *candidate) {
+	if c != nil && (f.best == nil || c.proven) {
+		f.best = c
+	}
+}
+
+// linesBefore returns up to n of the lines before the current one, leaving out blank ones.
+func (f *Finder) linesBefore(n int) (lines []Line) {
+	for i := max(f.count-min(n, recentLines), 0); i < f.count; i++ {
+		lines = append(lines, f.recent[i%recentLines].keep())
+	}
+	return lines
+}
+
+// Excerpt returns the result. Call it after the last Write.
+func (f *Finder) Excerpt() Excerpt {
+	if len(f.partial) > 0 {
+		f.addLine(f.partial)
+		f.partial = nil
+	}
+	if f.best != nil {
+		return f.best.excerpt()
+	}
+	e := Excerpt{Lines: f.linesBefore(lastLines)}
+	if len(e.Lines) > 0 {
+		e.Line = e.Lines[len(e.Lines)-1].Number
+	}
+	return e
+}
+
+// Texts returns the lines without the indentation that all of them share.
+func (e Excerpt) Texts() []string {
+	texts, indent := make([]string, len(e.Lines)), maxWidth
+	for _, l := range e.Lines {
+		indent = min(indent, len(l.Text)-len(strings.TrimLeft(l.Text, " ")))
+	}
+	for i, l := range e.Lines {
+		texts[i] = l.Text[indent:]
+	}
+	return texts
+}
+
+// IsOpeningLine reports whether a line looks like those that a worker writes before the build's output.
+func IsOpeningLine(text []byte) bool {
+	return hasAnyPrefix(text, "Building on ", "Fetching ", "Unpacked ", "Checking out ", "Merging ", "Updating submodules", "Based on ")
+}
+
+// IsWorkersLine reports whether a line looks like those that a worker writes during or after the build.
+func IsWorkersLine(text []byte) bool {
+	return isClosingLine(text) || hasAnyPrefix(text, "weir: ", "[weir: ", "Time limit of ", "Output of the job, ")
+}
+
+// isClosingLine reports whether a line is about the attempt's files, times or outcome.
+func isClosingLine(text []byte) bool {
+	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ",
+		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ") ||
+		hasAnyPrefix(text, "Cache ") && cacheLine.Match(text)
+}
+
+var cacheLine = re(`^Cache \S+: \S`)
+
+func hasAnyPrefix(text []byte, prefixes ...string) bool {
+	for _, p := range prefixes {
+		if len(text) >= len(p) && text[0] == p[0] && string(text[:len(p)]) == p {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,212 @@
+package failure
+
+import (
+	"bytes"
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
+
+const (
+	maxGoOutput    = 4 << 20 // bytes kept for tests that have no result yet
+	goEntryBytes   = 100     // what a test or a line costs besides its text
+	assertionLines = 10      // of a test's output, from its first assertion
+	trailingLines  = 6       // of a test's output, at its end
+	maxGoFailures  = 4       // a test and its subtests
+)
+
+var (
+	goMessage   = re(`^\s+([^\s:]+\.go):(\d+):( |$)`)
+	goTestFrame = re(`^\s+(\S+_test\.go):(\d+) `)
+)
+
+// isAssertion reports whether a test's message looks like a failed check. The output of go test does not
+// tell t.Error from t.Log.
+func isAssertion(text []byte) bool {
+	for _, word := range []string{"want", ": expected", ", expected", "Expected", "unexpected", "Error Trace:", "mismatch", " != "} {
+		if bytes.Contains(text, []byte(word)) {
+			return true
+		}
+	}
+	return false
+}
+
+// testOutput is what is kept of one test's output.
+type testOutput struct {
+	assertion []Line // from the message with the first assertion
+	anchor    int    // the number of that message's first line
+	last      []Line
+	bytes     int
+}
+
+func (o *testOutput) addLine(line rawLine) {
+	kept := line.keep()
+	o.bytes += len(kept.Text) + goEntryBytes
+	switch {
+	case o.anchor == 0 && isAssertion(line.text):
+		o.assertion, o.last, o.anchor = append(o.last, kept), nil, line.number
+		for _, l := range o.assertion {
+			if goMessage.MatchString(l.Text) {
+				o.anchor = l.Number
+			}
+		}
+	case o.anchor != 0 && len(o.assertion) < assertionLines:
+		o.assertion = append(o.assertion, kept)
+	default:
+		if o.last = append(o.last, kept); len(o.last) > trailingLines {
+			o.bytes -= len(o.last[0].Text) + goEntryBytes
+			o.last = slices.Delete(o.last, 0, 1)
+		}
+	}
+}
+
+// goTests follows go test -v, which prints a test's messages long before it says whether the test
+// failed, and mixes them with those of parallel tests.
+type goTests struct {
+	outputs map[string]*testOutput // of the tests without a result
+	current *testOutput            // of the test whose lines come now
+	bytes   int
+}
+
+func (g *goTests) isRunning() bool { return len(g.outputs) > 0 }
+
+// parseResult parses a line such as "--- FAIL: TestName (0.01s)".
+func parseResult(text []byte) (name string, failed, ok bool) {
+	if text = bytes.TrimLeft(text, " "); !hasAnyPrefix(text, "--- FAIL: ", "--- PASS: ", "--- SKIP: ") {
+		return "", false, false
+	}
+	name, _, _ = strings.Cut(string(text[len("--- FAIL: "):]), " ")
+	return name, text[4] == 'F', true
+}
+
+// addLine returns a candidate if the line says that a test failed.
+func (g *goTests) addLine(line rawLine) *candidate {
+	text := line.text
+	if i := bytes.Index(text, []byte("--- FAIL: Test")); i > 0 && text[0] != ' ' { // after output without a newline
+		text = text[i:]
+	}
+	name, failed, isResult := parseResult(text)
+	switch {
+	case isResult && failed && text[0] == '-':
+		c := &candidate{goTest: new(goFailure), proven: !g.isRunning() || g.outputs[name] != nil} // or a test prints it
+		c.goTest.addTest(line, g.takeOutput(name))
+		return c
+	case isResult:
+		g.takeOutput(name)
+	case hasAnyPrefix(text, "=== RUN ", "=== CONT ", "=== NAME "):
+		g.selectTest(string(bytes.TrimSpace(text[len("=== CONT"):])))
+	case hasAnyPrefix(text, "ok  \t", "FAIL\t"), string(text) == "PASS":
+		*g = goTests{}
+	case g.current != nil && !hasAnyPrefix(text, "=== "):
+		g.bytes -= g.current.bytes
+		g.current.addLine(line)
+		g.bytes += g.current.bytes
+	}
+	if g.bytes > maxGoOutput {
+		g.dropOutputs()
+	}
+	return nil
+}
+
+func (g *goTests) selectTest(name string) {
+	if g.current = g.outputs[name]; g.current != nil || name == "" {
+		return
+	}
+	if g.outputs == nil {
+		g.outputs = map[string]*testOutput{}
+	}
+	g.current = &testOutput{bytes: len(name) + goEntryBytes}
+	g.outputs[name] = g.current
+	g.bytes += g.current.bytes
+}
+
+func (g *goTests) takeOutput(name string) *testOutput {
+	o := g.outputs[name]
+	if o == nil {
+		return new(testOutput)
+	}
+	delete(g.outputs, name)
+	if g.bytes -= o.bytes; g.current == o {
+		g.current = nil
+	}
+	return o
+}
+
+// dropOutputs makes room: it forgets the subtests without an assertion, or all tests if that is not enough.
+func (g *goTests) dropOutputs() {
+	maps.DeleteFunc(g.outputs, func(name string, o *testOutput) bool {
+		drop := o.anchor == 0 && o != g.current && strings.Contains(name, "/")
+		if drop {
+			g.bytes -= o.bytes
+		}
+		return drop
+	})
+	if g.bytes > maxGoOutput/2 {
+		*g = goTests{}
+	}
+}
+
+// goFailure is a failed test with its failed subtests, and the panic that may follow.
+type goFailure struct {
+	results []Line
+	outputs []*testOutput
+	current *testOutput // gets the indented lines, which follow the result without -v
+	panic   []Line
+}
+
+func (f *goFailure) addTest(result rawLine, output *testOutput) {
+	if f.current = nil; len(f.results) < maxGoFailures {
+		f.results, f.outputs, f.current = append(f.results, result.keep()), append(f.outputs, output), output
+	}
+}
+
+// addLine reports whether a line belongs to the failure.
+func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
+	name, failed, isResult := parseResult(line.text)
+	switch {
+	case f.panic != nil || hasAnyPrefix(line.text, "panic: "):
+		if hasAnyPrefix(line.text, "FAIL", "exit status ") || len(f.panic) == maxLines {
+			return false
+		}
+		f.panic = append(f.panic, line.keep())
+	case line.text[0] != ' ' && line.text[0] != '\t':
+		return false
+	case isResult && failed:
+		f.addTest(line, tests.takeOutput(name))
+	case isResult:
+		f.current = nil
+	case f.current != nil:
+		f.current.addLine(line)
+	}
+	return true
+}
+
+func (f *goFailure) excerpt() Excerpt {
+	e := Excerpt{IsError: true, Lines: slices.Concat(f.results, f.panic)}
+	lastMessage := 0
+	for _, o := range f.outputs {
+		lines := slices.Concat(o.assertion, o.last)
+		e.Lines, e.Line = append(e.Lines, lines...), cmp.Or(e.Line, o.anchor)
+		for _, l := range lines {
+			if goMessage.MatchString(l.Text) {
+				lastMessage = l.Number
+			}
+		}
+	}
+	if len(f.panic) > 0 {
+		e.Line = cmp.Or(e.Line, f.panic[0].Number)
+	}
+	e.Line = cmp.Or(e.Line, lastMessage, f.results[0].Number)
+	slices.SortFunc(e.Lines, func(a, b Line) int { return a.Number - b.Number })
+	at := slices.IndexFunc(e.Lines, func(l Line) bool { return l.Number == e.Line })
+	e.File, e.FileLine = findPlace(goMessage, e.Lines[at].Text)
+	for _, l := range f.panic {
+		if e.File == "" {
+			e.File, e.FileLine = findPlace(goTestFrame, l.Text)
+		}
+	}
+	from := max(min(at-3, len(e.Lines)-maxLines), 0)
+	e.Lines = e.Lines[from:min(from+maxLines, len(e.Lines))]
+	return e
+}

@@ -1,0 +1,128 @@
+package failure
+
+import (
+	"bytes"
+	"regexp"
+)
+
+// rule describes one kind of error message.
+type rule struct {
+	// The first line begins with prefix after its indentation, and contains hint. These spare most lines the pattern.
+	prefix, hint string
+
+	start  *regexp.Regexp // the first line
+	proven bool           // the tool says that this failed the build; otherwise it is a suspect
+	pytest bool           // only within pytest's list of failures
+	before int            // lines of context
+
+	// The excerpt begins at a line within lookBack that matches header, if there is one.
+	header         *regexp.Regexp
+	lookBack       int
+	needsHeader    bool
+	provenByHeader bool
+
+	anchor *regexp.Regexp // the line that matters most, which may come much later
+	stop   *regexp.Regexp // the first line that does not belong to it
+	place  *regexp.Regexp // a source file and a line
+}
+
+var re = regexp.MustCompile
+
+var (
+	// proof matches lines with which tools give up after an error.
+	proof = re(`^(g?make(\[\d+\])?: \*\*\* |ninja: build stopped|FAIL\t|FAILED$|test result: FAILED|error: could not compile|\d+ (warnings? and \d+ )?errors? generated|collect2: error)`)
+	// acquittal matches lines that say that a test passed, or that an error did no harm.
+	acquittal = re(`^\s*(--- (PASS|SKIP): |PASS\b|PASSED\b|ok\b|test result: ok|test .* \.\.\. ok$|[✔✓√] |=+ \d+ passed|\S+::\S+ PASSED|g?make.*\(ignored\)$)`)
+
+	pytestFailures = re(`^=+ (FAILURES|ERRORS) =+$`)
+	pytestSummary  = re(`^\w+ \S+\.py(::| - |$)`)
+	pytestEnd      = re(`^(=|!|\d+ failed)`)
+	pytestTitle    = re(`^_+ .*[^_ ].* _+$`)
+	// libraryFrame matches the lines of a stack trace that are not about the project's code.
+	libraryFrame = re(`^\s+(at )?(.*[( ])?(node:[a-z_/]+:\d+|<anonymous>\)|\S*/node_modules/\S+:\d+)`)
+
+	compilerPlace = re(`^([^\s:(]+)[:(](\d+)[:,)].*\berror\b`)
+	rustPanic     = re(`^thread '.*'( \(\d+\))? panicked at `)
+	rustPlace     = re(`(?:panicked at (?:'.*', )?|--> )([^\s:]+):(\d+)`)
+	scriptPlace   = re(`^\s+(?:at |location: '|\S+ \()(?:.*\()?(?:file://)?([^\s():']+):(\d+):\d+`)
+	ocamlPlace    = re(`^File "([^"]+)", lines? (\d+)`)
+	ocamlStop     = re(`^(File "|Done: |g?make)`)
+)
+
+// rules are tried in order. Go's tests have their own code, in gotest.go.
+var rules = []*rule{
+	{ // Go's compiler, vet and linters
+		hint: ".go:", start: re(`^(vet: )?[^\s:]+\.go:\d+:\d+: `), header: re(`^# \[?[\w.]`), lookBack: 1, provenByHeader: true,
+		stop: re(`^(FAIL|ok |\? |# |=== |--- |g?make)`), place: re(`^(?:vet: )?([^\s:]+\.go):(\d+):`),
+	},
+	{prefix: "panic: ", start: re(`^panic: `), stop: re(`^(FAIL|exit status )`), place: goTestFrame},
+	{prefix: "fatal error: ", start: re(`^fatal error: `), stop: re(`^(FAIL|exit status )`), place: goTestFrame},
+	{ // gcc, clang and tsc
+		hint: "error", start: re(`^[^\s:(]+(:\d+(:\d+)?:|\(\d+,\d+\):|:\d+:\d+ -) (fatal )?error\b`), header: re(`: In (\w+ )?(function|instantiation|constructor)`), lookBack: 1,
+		stop: re(`^(g?make|ninja: |\[ *\d+[%/]|\d+ .*generated|\S+ warning: |\S+: In |(cc|gcc|g\+\+|clang\S*) )`), place: compilerPlace,
+	},
+	{ // linkers
+		hint: "undefined ", start: re(`: undefined reference to |^\S*ld\S*: error: undefined symbol`), header: re(`: in function `), lookBack: 1, stop: re(`^(g?make|ninja: )`),
+	},
+	{ // rustc
+		prefix: "--> ", start: re(`^ *--> \S+:\d+:\d+$`), header: re(`^error(\[\w+\])?: `), lookBack: 1, needsHeader: true,
+		stop: re(`^(error|warning|For more information|Some errors| +Compiling )`), place: rustPlace,
+	},
+	{ // cargo test
+		prefix: "---- ", start: re(`^---- .* stdout ----$`), proven: true, anchor: rustPanic,
+		stop: re(`^(---- |failures:|successes:|stack backtrace:|note: run with )`), place: rustPlace,
+	},
+	{prefix: "thread ", start: rustPanic, stop: re(`^(stack backtrace:|note: run with |test |FAILED$)`), place: rustPlace},
+	{ // pytest
+		prefix: "_", start: pytestTitle, pytest: true, proven: true, anchor: re(`^E  `),
+		stop: re(`^(_+ .*[^_ ].* _+|=+ .* =+|-+ Captured .* -+)$`), place: re(`^([^\s:/][^\s:]*\.py):(\d+):`),
+	},
+	{prefix: "FAILED ", start: pytestSummary, proven: true, stop: pytestEnd},
+	{prefix: "ERROR ", start: pytestSummary, proven: true, stop: pytestEnd},
+	{ // node:test, and others that speak TAP
+		prefix: "not ok ", start: re(`^ *not ok \d+( [^#]*(\\#[^#]*)*)?$`), proven: true, stop: re(`^ *(\.\.\.$|(not )?ok \d|# Subtest|1\.\.\d)`), place: scriptPlace,
+	},
+	{ // node:test's report for people; its summary has the details in every version
+		prefix: "✖ ", start: re(`^✖ .*\([\d.]+m?s\)$`), header: re(`^test at `), lookBack: 1, needsHeader: true, proven: true,
+		stop: re(`^(test at |✖ |npm )`), place: re(`^test at (?:file://)?([^\s:]+):(\d+)`),
+	},
+	{prefix: "✖ ", start: re(`^ *✖ .*\([\d.]+m?s\)$`), stop: re(`^ *[✖✔▶ℹ] `), place: scriptPlace},
+	{ // Jest
+		prefix: "● ", start: re(`^  ● `), proven: true, stop: re(`^(  ● |Test Suites: |PASS |FAIL )`), place: scriptPlace,
+	},
+	{ // Mocha
+		prefix: "1) ", start: re(`^  1\) `), header: re(`^  \d+ failing$`), lookBack: 1, needsHeader: true, proven: true, stop: re(`^(  2\) |npm )`), place: scriptPlace,
+	},
+	{ // OCaml's compiler, and dune
+		prefix: "Error", start: re(`^Error( \(.*\))?: `), header: ocamlPlace, lookBack: 14, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
+	},
+	{ // dune's comparison with an expected output
+		prefix: "diff ", start: re(`^diff --git `), header: ocamlPlace, lookBack: 3, needsHeader: true, proven: true, stop: ocamlStop, place: ocamlPlace,
+	},
+	{prefix: "Fatal error: ", start: re(`^Fatal error: exception `), before: 2, stop: ocamlStop, place: re(`"([^"]+\.ml)", (?:line )?(\d+)`)},
+	{ // what a build tells GitHub
+		prefix: "::error", start: re(`^::error( .*)?::`), before: 2, place: re(`^::error .*\bfile=([^,:]+),.*\bline=(\d+)`), stop: re(`^::`),
+	},
+}
+
+// harmless matches lines that look like the start of an error, but are none.
+var harmless = re(`^  ● (Console|Validation Warning:?|Deprecation Warning:?)$`)
+
+// beginCandidate returns the error that begins at a line, or nil.
+func (f *Finder) beginCandidate(line rawLine) *candidate {
+	text := bytes.TrimLeft(line.text, " ")
+	hasColon := bytes.IndexByte(text, ':') >= 0 // as all lines have that the rules with hints match
+	for _, r := range rules {
+		if r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix)) || r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint))) {
+			continue
+		}
+		if r.pytest && !f.inTests || !r.start.Match(line.text) || harmless.Match(line.text) {
+			continue
+		}
+		if c := r.begin(f, line); c != nil {
+			c.proven = c.proven && !f.goTests.isRunning() // a test may run any tool
+			return c
+		}
+	}
+	return nil
+}
