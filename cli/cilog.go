@@ -1,20 +1,22 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
 	"fmt"
 	"io"
 	"os"
 	"os/exec"
+	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/cli/internal/web/term"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // ciLog formats weir's messages and the build's log for a CI system. It folds the messages
@@ -27,7 +29,8 @@ type ciLog struct {
 	mark       string // of the current section
 	logStarted bool   // the build's log has begun
 	cause      string // of the failure, in a line
-	logTail    []byte // of the build's log
+	attempt    uint32
+	finder     failure.Finder // reads that attempt's log
 
 	mu      sync.Mutex
 	to      io.Writer
@@ -39,7 +42,7 @@ type ciSystem struct {
 	variable string                                        // "true" in jobs of the system
 	begin    func(c *ciLog, title, mark string, open bool) // a section of the log
 	end      func(c *ciLog, mark string, open bool)
-	fail     func(c *ciLog, title, text string)
+	fail     func(c *ciLog, title, text string, at failure.Excerpt)
 }
 
 var ciSystems = map[string]ciSystem{
@@ -107,8 +110,8 @@ func (c *ciLog) endSection() {
 }
 
 // recordLog must be called with each piece of the build's log before it is written.
-func (c *ciLog) recordLog(data []byte) {
-	if c == nil || len(data) == 0 {
+func (c *ciLog) recordLog(d *pb.LogData) {
+	if c == nil || len(d.Data) == 0 {
 		return
 	}
 	if !c.logStarted {
@@ -116,14 +119,10 @@ func (c *ciLog) recordLog(data []byte) {
 		c.logStarted = true
 		c.beginSection(c.job + ": log")
 	}
-	const keep = 4 << 10
-	c.logTail = append(c.logTail, data[max(0, len(data)-keep-1):]...)
-	if len(c.logTail) > keep {
-		c.logTail = c.logTail[len(c.logTail)-keep:]
-		if _, rest, _ := bytes.Cut(c.logTail, []byte("\n")); len(bytes.TrimSpace(rest)) > 0 {
-			c.logTail = rest // the first line may begin in the middle of a colour code
-		}
+	if d.Attempt != c.attempt {
+		c.attempt, c.finder = d.Attempt, failure.Finder{}
 	}
+	_, _ = c.finder.Write(d.Data)
 }
 
 // finishJob ends the log. err is the command's error.
@@ -138,18 +137,8 @@ func (c *ciLog) finishJob(err error) {
 	if c.cause == "" {
 		c.cause = errorMessage(err)
 	}
-	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, c.lastLines()...), "\n"))
-}
-
-// lastLines returns the last lines of the build's log, which usually show the cause of a failure.
-func (c *ciLog) lastLines() (lines []string) {
-	const most, width = 10, 200
-	for line := range bytes.Lines(c.logTail) {
-		if text := strings.TrimSpace(ui.Clip(string(term.Text(bytes.ToValidUTF8(line, nil))), width)); text != "" {
-			lines = append(lines, text)
-		}
-	}
-	return lines[max(0, len(lines)-most):]
+	excerpt := c.finder.Excerpt()
+	c.system.fail(c, c.job, strings.Join(append([]string{c.cause}, excerpt.Texts()...), "\n"), excerpt)
 }
 
 // GitHub reads commands from every line of a log, so it must stop doing so before the
@@ -168,8 +157,14 @@ func endGitHub(c *ciLog, mark string, open bool) {
 	}
 }
 
-func failGitHub(c *ciLog, title, text string) {
-	c.writeCommand("::error title=%s::%s", title, strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace(text))
+// failGitHub names the source file only if its path is relative: others are the worker's.
+func failGitHub(c *ciLog, title, text string, at failure.Excerpt) {
+	escape := strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace
+	if filepath.IsLocal(at.File) {
+		file := strings.NewReplacer(":", "%3A", ",", "%2C").Replace(escape(path.Clean(at.File)))
+		title += fmt.Sprintf(",file=%s,line=%d", file, at.FileLine)
+	}
+	c.writeCommand("::error title=%s::%s", title, escape(text))
 }
 
 // GitLab's sections have names, so a build cannot end ours.
@@ -194,7 +189,7 @@ func beginBuildkite(c *ciLog, title, _ string, open bool) {
 }
 
 // failBuildkite annotates the build through the agent's program. Indented text stays plain.
-func failBuildkite(c *ciLog, title, text string) {
+func failBuildkite(c *ciLog, title, text string, _ failure.Excerpt) {
 	ctx, stop := context.WithTimeout(context.Background(), 10*time.Second)
 	defer stop()
 	cmd := exec.CommandContext(ctx, "buildkite-agent", "annotate", "--style", "error", "--context", strings.ReplaceAll(title, " ", "-"))

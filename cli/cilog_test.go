@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // shownBy is what a CI system gets of a build that fails.
@@ -25,7 +27,7 @@ func shownBy(t *testing.T, variable string) string {
 	e.ci.beginJob(3)
 	e.printStatus("job 3 waits")
 	for _, text := range []string{"one\n::error::100% mine\n", "no end"} {
-		e.ci.recordLog([]byte(text))
+		e.ci.recordLog(&pb.LogData{Data: []byte(text)})
 		if _, err := e.stdout.Write([]byte(text)); err != nil {
 			t.Fatal(err)
 		}
@@ -97,16 +99,21 @@ func TestCILogIsPlainWithoutACISystem(t *testing.T) {
 		t.Errorf("%v, %v", e.ci, err)
 	}
 	e.ci.beginJob(1) // nothing happens
-	e.ci.recordLog([]byte("x"))
+	e.ci.recordLog(&pb.LogData{Data: []byte("x")})
 	e.ci.finishJob(nil)
 	if err := e.useCI("travis"); err == nil {
 		t.Error("an unknown system is accepted")
 	}
 }
 
-func TestCILastLinesShowWhatATerminalShows(t *testing.T) {
-	c := &ciLog{logTail: []byte("10%\r100%\n\x1b[1;31merror\x1b[0m: \x1b]8;;http://x\x07two\x1b]8;;\x07 failed\r\n\x1b[0m\n")}
-	if have := strings.Join(c.lastLines(), "|"); have != "100%|error: two failed" {
-		t.Errorf("have %q", have)
+func TestGitHubAnnotationHasTheLastAttemptsFirstError(t *testing.T) {
+	var out bytes.Buffer
+	c := &ciLog{system: ciSystems["github"], to: &out, cause: "failed"}
+	c.beginJob(3)
+	c.recordLog(&pb.LogData{Attempt: 1, Data: []byte("--- FAIL: TestEarlier (0.00s)\nFAIL\n")})
+	c.recordLog(&pb.LogData{Attempt: 2, Data: []byte("10%\r100%\n./a,b.c:4:2: \x1b[1;31merror\x1b[0m: no\r\nmake: *** Error 1\n" + strings.Repeat("later\n", 50))})
+	c.finishJob(&codedError{exitBuildFailed, errors.New("x")})
+	if want := "\n::error title=weir job 3,file=a%2Cb.c,line=4::failed%0A./a,b.c:4:2: error: no\n"; !strings.HasSuffix(out.String(), want) {
+		t.Errorf("have %q, want %q at the end", out.String(), want)
 	}
 }

@@ -33,6 +33,7 @@ func newJobShow(e *env) *cobra.Command {
 			e.fillOutput(c.Context(), cl, j)
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
+				e.showFailure(c.Context(), cl, t, j)
 				if page := jobPageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
 				}

@@ -18,6 +18,8 @@ import (
 type logsOptions struct {
 	follow   bool
 	from     int64
+	tail     int
+	times    bool
 	attempt  uint32
 	retryFor time.Duration
 }
@@ -29,13 +31,17 @@ func newLogs(e *env) *cobra.Command {
 		Short: "Print a job's log",
 		Long: "Print a job's log exactly as the build wrote it, even if its worker no longer exists. If the log is " +
 			"incomplete, a message on standard error says where the rest is, and the exit code is 8. Ctrl-C does not affect " +
-			"the job.",
-		Example: "  weir logs -f 42\n  weir logs --from -2000 42",
+			"the job.\n\n" +
+			"The times of --timestamps are in UTC, by the worker's clock. They are exact after a pause and where a section " +
+			"begins. Other lines may show the time of a line shortly before them.",
+		Example: "  weir logs -f 42\n  weir logs --tail 50 42\n  weir logs --timestamps 42",
 		Args:    cobra.ExactArgs(1), ValidArgsFunction: e.completeJobs,
 		RunE: func(c *cobra.Command, args []string) error { return runLogs(c, e, o, args[0]) },
 	}
 	e.addClientFlags(c)
 	c.Flags().BoolVarP(&o.follow, "follow", "f", false, "wait for more output until the job finishes, or with --attempt until that log is complete")
+	c.Flags().IntVarP(&o.tail, "tail", "n", 0, "start this many `lines` before the end (default: print all)")
+	c.Flags().BoolVarP(&o.times, "timestamps", "t", false, "begin each line with the time at which it was written")
 	c.Flags().Int64Var(&o.from, "from", 0, "start at this `byte`; a negative number counts from the end")
 	c.Flags().DurationVar(&o.retryFor, "retry-for", defaultRetryFor, "with -f: longest `time` to wait for a cluster that does not answer")
 	c.Flags().Uint32Var(&o.attempt, "attempt", 0, "`number` of the attempt (default: the latest with a log)")
@@ -48,6 +54,13 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	if err != nil {
 		return err
 	}
+	hasTail := c.Flags().Changed("tail")
+	if o.tail < 0 {
+		return usageError("--tail %d: give a number of lines, or leave the flag out for the whole log", o.tail)
+	}
+	if hasTail && c.Flags().Changed("from") {
+		return usageError("--tail and --from both say where to start: give one of them")
+	}
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
 	retryFor := client.DefaultRetryFor
@@ -59,9 +72,17 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 		return err
 	}
 	defer cl.Close()
-	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.stale}
+	req := &pb.ReadLogRequest{Job: id, Attempt: o.attempt, Offset: o.from, Follow: o.follow, Stale: e.stale, Times: o.times}
+	if hasTail {
+		// With --follow, the log may be that of an attempt to come.
+		err := seekLastLines(ctx, cl.Tail, req, o.tail)
+		if err != nil && ctx.Err() == nil && (!o.follow || client.Reason(err) != reason.NotFound) {
+			return err
+		}
+	}
+	write := e.logWriter(o.times)
 	for {
-		attempt, why, err := e.printLog(ctx, cl, req)
+		attempt, why, err := e.printLog(ctx, cl, req, write)
 		if err == nil && o.follow && o.attempt == 0 && attempt > 0 {
 			req.Attempt, err = e.nextAttempt(ctx, cl, id, attempt)
 		}
@@ -85,15 +106,28 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 	}
 }
 
+// logWriter returns a function that prints the data of a log, with or without times.
+func (e *env) logWriter(times bool) func(*pb.LogData) error {
+	if times {
+		warn := func() {
+			e.printStatus("no times are known for some or all lines: an older weir ran the job, or its worker is away")
+		}
+		return (&timestamper{to: e.stdout, warn: warn}).writeData
+	}
+	return func(d *pb.LogData) error {
+		_, err := e.stdout.Write(d.Data)
+		return err
+	}
+}
+
 // printLog prints the log of one attempt. It returns the attempt's number and, for an incomplete log, the reason.
-func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRequest) (attempt uint32, why string, err error) {
+func (e *env) printLog(ctx context.Context, cl *client.Client, req *pb.ReadLogRequest, write func(*pb.LogData) error) (attempt uint32, why string, err error) {
 	err = cl.Tail(ctx, req, func(d *pb.LogData) error {
 		attempt, why = d.Attempt, d.IncompleteWhy
 		if d.Note != "" {
 			e.printStatus("%s", d.Note)
 		}
-		_, err := e.stdout.Write(d.Data)
-		return err
+		return write(d)
 	})
 	return attempt, why, err
 }

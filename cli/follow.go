@@ -144,7 +144,7 @@ func (p *progressPrinter) Log(d *pb.LogData) error {
 	if len(d.Data) > 0 {
 		p.midLine = d.Data[len(d.Data)-1] != '\n'
 	}
-	p.env.ci.recordLog(d.Data)
+	p.env.ci.recordLog(d)
 	_, err := p.env.stdout.Write(d.Data)
 	if d.IncompleteWhy != "" {
 		p.printStatus("the log of attempt %d is incomplete: %s", d.Attempt, d.IncompleteWhy)

@@ -15,7 +15,7 @@ import (
 // Tail calls each with an attempt's log, from the request's offset on. If a node fails, it
 // continues at the same byte with another one. With Follow it ends when the log is complete,
 // otherwise at the current end of the log. The last call has Complete or IncompleteWhy set. The
-// data is valid only during the call. With Times, package logtime tells when it was written.
+// data is valid only during the call. With Times, [LogTimes] tells when it was written.
 func (c *Client) Tail(ctx context.Context, req *pb.ReadLogRequest, each func(*pb.LogData) error) error {
 	return c.tailLog(ctx, req, cursor{attempt: req.Attempt, offset: req.Offset, room: make([]byte, 0, initialBufferSize)}, each)
 }

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// tailFunc is client.Tail.
+type tailFunc func(context.Context, *pb.ReadLogRequest, func(*pb.LogData) error) error
+
+var errEnoughRead = errors.New("enough of the log has been read")
+
+// seekLastLines sets a request to begin at the last lines of a log. It reads the log backwards, in
+// blocks that grow, and only as far as it must.
+func seekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, lines int) error {
+	const firstBlock, largestBlock = 64 << 10, 8 << 20
+	var block []byte
+	var start int64 // of block
+	read := func(offset, n int64) error {
+		block = block[:0]
+		err := tail(ctx, &pb.ReadLogRequest{Job: req.Job, Attempt: req.Attempt, Offset: offset, Stale: req.Stale}, func(d *pb.LogData) error {
+			if len(block) == 0 {
+				start = d.Offset
+			}
+			req.Attempt = max(req.Attempt, d.Attempt) // a new attempt may begin meanwhile
+			if block = append(block, d.Data[:min(int64(len(d.Data)), n-int64(len(block)))]...); int64(len(block)) == n {
+				return errEnoughRead
+			}
+			return nil
+		})
+		if errors.Is(err, errEnoughRead) {
+			return nil
+		}
+		return err
+	}
+	if err := read(-firstBlock, firstBlock); err != nil {
+		return err
+	}
+	if req.Offset = start + int64(len(block)); lines == 0 {
+		return nil
+	}
+	block = bytes.TrimSuffix(block, []byte("\n")) // it ends the last line, and begins none
+	for size := int64(firstBlock); ; size = min(2*size, largestBlock) {
+		for i := bytes.LastIndexByte(block, '\n'); i >= 0; i = bytes.LastIndexByte(block[:i], '\n') {
+			if lines--; lines == 0 {
+				req.Offset = start + int64(i) + 1
+				return nil
+			}
+		}
+		if req.Offset = start; start == 0 {
+			return nil
+		}
+		if err := read(max(start-size, 0), min(size, start)); err != nil || len(block) == 0 {
+			return err // without one, reading from here says why the rest is missing
+		}
+	}
+}
+
+// logTimeLayout has a fixed width.
+const logTimeLayout = "2006-01-02T15:04:05.000Z "
+
+// timestamper writes a log with the time before each line.
+type timestamper struct {
+	to      io.Writer
+	warn    func() // called for the first line without a time
+	attempt uint32
+	midLine bool
+	warned  bool
+	out     []byte
+}
+
+func (s *timestamper) writeData(d *pb.LogData) error {
+	if len(d.Data) == 0 {
+		return nil
+	}
+	writtenAt := client.LogTimes(d)
+	s.out = s.out[:0]
+	if d.Attempt != s.attempt && s.midLine {
+		s.out, s.midLine = append(s.out, '\n'), false
+	}
+	s.attempt = d.Attempt
+	offset := d.Offset
+	for line := range bytes.Lines(d.Data) {
+		switch at, ok := writtenAt(offset); {
+		case s.midLine:
+		case ok:
+			s.out = at.UTC().AppendFormat(s.out, logTimeLayout)
+		case !s.warned:
+			s.warned = true
+			s.warn()
+		}
+		s.out, s.midLine = append(s.out, line...), line[len(line)-1] != '\n'
+		offset += int64(len(line))
+	}
+	_, err := s.to.Write(s.out)
+	return err
+}
