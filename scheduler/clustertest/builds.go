@@ -153,6 +153,9 @@ func (b *Builds) runTextBuild(ctx context.Context, t executor.Task, out io.Write
 		if err := b.writeLog(t, out, line); err != nil {
 			return nil, err
 		}
+		if line == "fail\n" {
+			return executor.Failed("as its text says"), nil
+		}
 		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "hold "); ok {
 			select {
 			case <-b.lookUpGate(name):

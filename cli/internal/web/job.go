@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -32,6 +33,17 @@ type jobData struct {
 	Chosen  *pb.Attempt
 	Latest  bool // Chosen is the last attempt
 	Log     *logData
+	Failure *failureData
+	Report  *failure.Report
+	History *history
+}
+
+// LinkHost returns the site of the CI run that submitted the job.
+func (d *jobData) LinkHost() string {
+	if u, err := url.Parse(d.About.GetLink()); err == nil && u.Host != "" {
+		return u.Host
+	}
+	return "its CI run"
 }
 
 // source is where a job's files come from.
@@ -69,6 +81,8 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {
 		d.Why = "the cluster has no leader, and starts no jobs until it has one"
+	} else if waits && v.JobsOnly {
+		d.Why = "no worker has started it yet"
 	} else if waits {
 		if err := d.explainWait(r.Context(), v.connection); err != nil {
 			return nil, err
@@ -81,6 +95,10 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		return nil, err
 	}
 	d.Latest = d.Chosen == lastAttempt(j)
+	d.History = s.readJobHistory(r.Context(), v, j)
+	if d.Latest {
+		d.Report = s.readReports(r.Context(), v, j)
+	}
 	command, live := fmt.Sprintf("weir logs -f %d", id), 2000
 	if j.State == pb.JobState_JOB_STATE_SETTLED {
 		command, live = fmt.Sprintf("weir logs %d", id), 0
@@ -89,7 +107,13 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 		if !d.Latest {
 			command += fmt.Sprintf(" --attempt %d", d.Chosen.Number)
 		}
-		if d.Log, err = s.initialLines(r, v, j, d.Chosen); err != nil {
+		errorLine := 0
+		if d.Failure = s.findFailure(r.Context(), v, j, d.Chosen); d.Failure != nil {
+			if errorLine = d.Failure.Line; d.Failure.Searching {
+				live = 1000
+			}
+		}
+		if d.Log, err = s.initialLines(r, v, j, d.Chosen, errorLine); err != nil {
 			return nil, err
 		}
 	}

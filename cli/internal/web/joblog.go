@@ -27,7 +27,8 @@ const (
 type logData struct {
 	Lines    []logview.Line
 	End      []logview.Line // the last lines, unnumbered, while the log is being indexed
-	Steps    []logview.Step
+	Steps    []stepData
+	LastAt   int64
 	Total    int
 	Bytes    int64
 	Before   int // the last line before those shown
@@ -39,22 +40,25 @@ type logData struct {
 	Found    string // summary of the search result
 }
 
-// lineJSON is a line as log.js receives it: its number, its spans with their CSS classes, and its arrival
-// time.
+// lineJSON is a line as log.js receives it: its number, its spans (CSS classes, text, and perhaps a link), and
+// when it was written.
 type lineJSON struct {
-	N   int         `json:"n"`
-	S   [][2]string `json:"s,omitempty"`
-	At  int64       `json:"t,omitempty"`
-	Cut bool        `json:"cut,omitempty"`
+	N      int        `json:"n"`
+	S      [][]string `json:"s,omitempty"`
+	At     int64      `json:"t,omitempty"`
+	Cut    bool       `json:"cut,omitempty"`
+	Hidden bool       `json:"hidden,omitempty"`
+	Own    bool       `json:"own,omitempty"`
 }
 
 type linesJSON struct {
-	Lines []lineJSON     `json:"lines"`
-	Total int            `json:"total"`
-	Bytes int64          `json:"bytes"`
-	Done  bool           `json:"done"`
-	Why   string         `json:"why,omitempty"`
-	Steps []logview.Step `json:"steps,omitempty"`
+	Lines  []lineJSON     `json:"lines"`
+	Total  int            `json:"total"`
+	Bytes  int64          `json:"bytes"`
+	Done   bool           `json:"done"`
+	Why    string         `json:"why,omitempty"`
+	Steps  []logview.Step `json:"steps,omitempty"`
+	LastAt int64          `json:"last,omitempty"`
 }
 
 // openLog opens the log that a request names. The caller must release it.
@@ -77,9 +81,9 @@ func (s *Server) openLog(r *http.Request, v *viewer) (*logview.Log, error) {
 	return s.logs.Open(v.client, id, a, stepMatcher(j)), nil
 }
 
-// initialLines returns the lines to render into the page: the end of the log, or the part that the URL asks
-// for.
-func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt) (*logData, error) {
+// initialLines returns the lines to render into the page: the part that the URL asks for, or that around
+// errorLine unless it is 0, or the end of the log.
+func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attempt, errorLine int) (*logData, error) {
 	if r.Header.Get(liveHeader) != "" { // a refresh: the browser already has the lines
 		return &logData{}, nil
 	}
@@ -87,10 +91,10 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 	defer log.Release()
 	ctx, cancel := context.WithTimeout(r.Context(), indexTimeout)
 	defer cancel()
-	state := log.WaitIndexed(ctx)
-	d := &logData{Steps: state.Steps, Total: state.Lines, Bytes: state.Bytes, Indexed: state.Indexed, Complete: state.Complete, Why: state.Why, Query: r.FormValue("q")}
+	state := v.redactState(log.WaitIndexed(ctx))
+	d := &logData{Steps: describeSteps(log.Steps(1), state.LastAt), LastAt: state.LastAt, Total: state.Lines, Bytes: state.Bytes, Indexed: state.Indexed, Complete: state.Complete, Why: state.Why, Query: r.FormValue("q")}
 	if state.Err != nil {
-		d.Why, d.Indexed = state.Err.Error(), true
+		d.Why, d.Indexed = v.describeError(state.Err), true
 		if code, _ := classifyError(state.Err); code == http.StatusGone {
 			d.Why = "the log is no longer kept"
 		}
@@ -114,6 +118,8 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		if d.Found = foundText(len(found), more); len(found) > 0 {
 			from = max(found[0]-3, 1)
 		}
+	} else if errorLine > 0 {
+		from = min(from, max(errorLine-pageLines/4, 1))
 	}
 	var err error
 	d.Lines, err = log.Lines(r.Context(), from, pageLines)
@@ -123,6 +129,14 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		}
 	}
 	return d, err
+}
+
+// redactState keeps the cluster's notes about a log, which may name addresses, from viewers of jobs alone.
+func (v *viewer) redactState(state logview.State) logview.State {
+	if v.JobsOnly && state.Why != "" {
+		state.Why = "the rest of the log has not arrived"
+	}
+	return state
 }
 
 func foundText(n int, more bool) string {
@@ -190,7 +204,7 @@ func (s *Server) serveLogLines(w http.ResponseWriter, r *http.Request, v *viewer
 		return err
 	}
 	defer log.Release()
-	state := log.WaitIndexed(r.Context())
+	state := v.redactState(log.WaitIndexed(r.Context()))
 	if state.Err != nil {
 		return state.Err
 	}
@@ -221,11 +235,15 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	if next = from + len(lines); state.Open && next > state.Lines {
 		next = state.Lines
 	}
-	out := linesJSON{Lines: make([]lineJSON, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: stepsFrom(state.Steps, known)}
+	out := linesJSON{Lines: make([]lineJSON, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: log.Steps(known), LastAt: state.LastAt}
 	for i, l := range lines {
-		out.Lines[i] = lineJSON{N: l.Number, At: l.At, Cut: l.Cut}
+		out.Lines[i] = lineJSON{N: l.Number, At: l.At, Cut: l.Cut, Hidden: l.Hidden, Own: l.Own}
 		for _, span := range l.Spans {
-			out.Lines[i].S = append(out.Lines[i].S, [2]string{span.Style.Classes(), span.Text})
+			parts := []string{span.Style.Classes(), span.Text}
+			if span.Link != "" {
+				parts = append(parts, span.Link)
+			}
+			out.Lines[i].S = append(out.Lines[i].S, parts)
 		}
 	}
 	data, err = json.Marshal(out)
@@ -286,19 +304,22 @@ func (s *Server) followLog(w http.ResponseWriter, r *http.Request, v *viewer) er
 	if err := send(": weir\n\n"); err != nil {
 		return nil
 	}
-	_ = s.sendLines(r.Context(), log, max(next, 1), send) // the response has begun; after an error the browser reconnects
+	_ = s.sendLines(r.Context(), v, log, max(next, 1), send) // the response has begun; after an error the browser reconnects
 	return nil
 }
 
-func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send func(string, ...any) error) error {
+func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, next int, send func(string, ...any) error) error {
 	alive := time.NewTicker(keepaliveInterval)
 	defer alive.Stop()
-	for sent, why := int64(-1), ""; ; {
-		state := log.State()
+	for sent, why, behind := int64(-1), "", false; ; {
+		state := v.redactState(log.State())
 		switch {
 		case state.Err != nil:
-			return send("event: trouble\ndata: %s\n\n", oneLine(state.Err.Error()))
+			return send("event: trouble\ndata: %s\n\n", oneLine(v.describeError(state.Err)))
 		case state.Indexed && (state.Bytes != sent || state.Why != why || state.Complete):
+			if line, ok := log.FirstRedrawn(sent); ok && !behind {
+				next = min(next, max(line, next-pageLines))
+			}
 			from := next
 			if state.Lines-next > 2*pageLines { // skip ahead; the browser fetches the gap on demand
 				from = state.Lines - pageLines
@@ -312,7 +333,7 @@ func (s *Server) sendLines(ctx context.Context, log *logview.Log, next int, send
 			if err != nil {
 				return err
 			}
-			behind := after < state.Lines && after > next
+			behind = after < state.Lines && after > next
 			if next = after; behind { // the lines did not fit in one event
 				continue
 			}

@@ -28,6 +28,8 @@ func TestPages(t *testing.T) {
 		{"steps", func(w *world) {
 			testSteps(w, w.submit(ci, scriptedJob("(from alpine)\nbase\n(run (shell make))\none\ntwo\nhold steps\n(copy (src a) (dst b))\nthree\n")))
 		}},
+		{"groups", func(w *world) { testGroups(w, ci) }},
+		{"a failure", func(w *world) { testFailure(w, ci) }},
 		{"hostile text", func(w *world) {
 			spec := clustertest.Job("say", hostile)
 			spec.CacheHint = hostileName
@@ -176,6 +178,7 @@ func testEscaping(w *world, id uint64) {
 func testChanges(w *world, id uint64) {
 	w.open(fmt.Sprint("/job/", id))
 	w.click("#cancel")
+	w.click("#confirm")
 	w.waitForText("1 job was cancelled.")
 	w.waitForText("Run again")
 	w.click("#rerun")
@@ -185,6 +188,7 @@ func testChanges(w *world, id uint64) {
 		w.t.Errorf("the new job is shown at %s", again)
 	}
 	w.click("#cancel")
+	w.click("#confirm")
 	w.waitForText("1 job was cancelled.")
 
 	w.open("/pool/linux")

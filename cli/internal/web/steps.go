@@ -27,8 +27,20 @@ func stepMatcher(j *pb.Job) func(line []byte) bool {
 	return nil
 }
 
-// stepsFrom returns the steps that begin at or after a line.
-func stepsFrom(all []logview.Step, line int) []logview.Step {
-	i, _ := slices.BinarySearchFunc(all, line, func(s logview.Step, line int) int { return s.Line - line })
-	return all[i:]
+// stepData is a step in the page's list.
+type stepData struct {
+	logview.Step
+	Took string // empty if unknown
+}
+
+// describeSteps adds the durations. lastAt is when the log's last byte was written.
+func describeSteps(steps []logview.Step, lastAt int64) []stepData {
+	all := make([]stepData, len(steps))
+	for i, s := range slices.Backward(steps) {
+		if all[i].Step = s; s.At != 0 && lastAt != 0 {
+			all[i].Took = formatElapsed(s.At, lastAt)
+		}
+		lastAt = s.At
+	}
+	return all
 }

@@ -3,16 +3,15 @@ package logview
 import (
 	"bytes"
 	"slices"
-	"time"
 
+	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/web/term"
+	"github.com/weirbuild/weir/proto/logtime"
 )
 
 const (
 	checkpointBytes = 64 << 10 // distance between checkpoints
-	maxSteps        = 2000
-	maxTimes        = 24 * 60 * 60
-	maxHead         = 240 // bytes of a step's title
+	maxHead         = 240      // bytes of a step's title
 )
 
 // checkpoint is the start of a line from which reading can begin.
@@ -22,42 +21,30 @@ type checkpoint struct {
 	style  term.Style
 }
 
-// Step is a section of a log that begins with a line in which the build engine announces it.
-type Step struct {
-	Line  int
-	Title string
-}
-
-// arrival records when a line arrived. It also covers the following lines, up to the next arrival.
-type arrival struct {
-	line int
-	at   int64 // in seconds since the epoch
-}
-
-// index holds the metadata of a log, but not its bytes. Its slices are append-only.
+// index holds the metadata of a log, but not its bytes. The elements of its slices never change, so a copy
+// stays valid, except for its screen.
 type index struct {
 	checkpoints []checkpoint
-	steps       []Step
-	times       []arrival
+	sections    sections
+	screen      *term.Screen
+	marks       logtime.Marks
 	size        int64
 	lines       int  // number of complete lines
 	open        bool // a partial line follows them
+	opening     int  // number of lines that the worker wrote before the build's first
 
-	isStep func(line []byte) bool // nil if the engine announces no steps
-	head   []byte                 // start of the last line, which may announce a step
-	style  term.Style
-	esc    []byte // an escape sequence cut off by the end of the last chunk
+	start int64  // of the last line
+	head  []byte // start of the last line, which may announce a step
+	style term.Style
+	esc   []byte // an escape sequence cut off by the end of the last chunk
 }
 
 func newIndex(isStep func([]byte) bool) index {
-	return index{checkpoints: []checkpoint{{}}, isStep: isStep}
+	return index{checkpoints: []checkpoint{{}}, sections: sections{isStep: isStep}, screen: new(term.Screen)}
 }
 
-// addBytes indexes the next bytes of the log. now is their arrival time, or zero if unknown.
-func (x *index) addBytes(data []byte, now time.Time) {
-	if at := now.Unix(); !now.IsZero() && len(x.times) < maxTimes && (len(x.times) == 0 || x.times[len(x.times)-1].at != at) {
-		x.times = append(x.times, arrival{x.lines + 1, at})
-	}
+// addBytes indexes the next bytes of the log.
+func (x *index) addBytes(data []byte) {
 	for len(data) > 0 {
 		line := data
 		i := bytes.IndexByte(data, '\n')
@@ -72,7 +59,7 @@ func (x *index) addBytes(data []byte, now time.Time) {
 			return
 		}
 		x.lines++
-		x.head = x.head[:0]
+		x.head, x.start = x.head[:0], x.size
 		if x.size-x.checkpoints[len(x.checkpoints)-1].offset >= checkpointBytes {
 			x.checkpoints = append(x.checkpoints, checkpoint{x.size, x.lines, x.style})
 		}
@@ -87,12 +74,14 @@ func (x *index) scanLine(line []byte) {
 		x.style = term.StyleAfter(whole, x.style)
 		x.esc = slices.Clone(text[len(whole):])
 	}
-	if x.isStep == nil || len(x.steps) == maxSteps {
+	x.screen.Add(line)
+	x.head = append(x.head, line[:min(len(line), maxHead-len(x.head))]...)
+	if line[len(line)-1] != '\n' {
 		return
 	}
-	x.head = append(x.head, line[:min(len(line), maxHead-min(len(x.head), maxHead))]...)
-	if line[len(line)-1] == '\n' && x.isStep(x.head) {
-		x.steps = append(x.steps, Step{x.lines + 1, term.Sanitize(string(bytes.ToValidUTF8(bytes.TrimRight(x.head, "\r\n"), []byte("\ufffd"))))})
+	x.sections.addLine(x.head, x.lines+1, x.start)
+	if x.opening == x.lines && (failure.IsOpeningLine(x.head) || failure.IsWorkersLine(x.head)) {
+		x.opening++
 	}
 }
 
@@ -113,14 +102,18 @@ func (x *index) checkpointBefore(line int) checkpoint {
 	return x.checkpoints[max(i, 0)]
 }
 
-// arrivalTime returns when a line arrived, in seconds since the epoch, or 0 if unknown.
-func (x *index) arrivalTime(line int) int64 {
-	i, found := slices.BinarySearchFunc(x.times, line, func(a arrival, line int) int { return a.line - line })
-	if !found {
-		i--
+// timeAt returns when a byte was written, in milliseconds since the epoch, or 0 if unknown.
+func (x *index) timeAt(offset int64) int64 {
+	if at, ok := x.marks.At(offset); ok {
+		return at.UnixMilli()
 	}
-	if i < 0 {
-		return 0
+	return 0
+}
+
+// stepAt returns the step that begins at a line, or the zero step.
+func (x *index) stepAt(line int) Step {
+	if i, ok := slices.BinarySearchFunc(x.sections.steps, line, func(s Step, line int) int { return s.Line - line }); ok {
+		return x.sections.steps[i]
 	}
-	return x.times[i].at
+	return Step{}
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/web/term"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -29,32 +30,55 @@ type Line struct {
 	Number int
 	Spans  []term.Span
 	Cut    bool  // the line was truncated
-	At     int64 // arrival time in seconds since the epoch; 0 if unknown
+	At     int64 // when it was written, in seconds since the epoch; 0 if unknown
+	Hidden bool  // it was overwritten, or only ends a step
+	Own    bool  // the worker wrote it, not the build
 }
 
 // Lines returns up to count lines, starting at line from.
 func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err error) {
 	g.mu.Lock()
-	start, known := g.index.checkpointBefore(max(from, 1)), g.index // a copy is safe: its slices are append-only
+	start, known := g.index.checkpointBefore(max(from, 1)), g.index
 	g.mu.Unlock()
 	count = min(count, MaxLines)
 	style, number, spans, text := start.style, start.lines, 0, 0
-	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, cut bool) bool {
+	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, offset int64, cut bool) bool {
 		if number++; number >= from && number <= known.lineCount() {
-			shown := Line{Number: number, Cut: cut, At: known.arrivalTime(number)}
-			var long bool
-			shown.Spans, long = term.Line(line, style)
-			shown.Cut = cut || long
+			shown := g.renderLine(&known, number, line, style)
+			shown.Cut, shown.At = shown.Cut || cut && !shown.Hidden, known.timeAt(offset)/1000
 			lines = append(lines, shown)
 			spans += len(shown.Spans)
 			for _, s := range shown.Spans {
-				text += len(s.Text)
+				text += len(s.Text) + len(s.Link)
 			}
 		}
 		style = term.StyleAfter(line, style)
 		return len(lines) < count && spans < maxSpans && text < maxText && number < known.lineCount()
 	})
 	return lines, err
+}
+
+func (g *Log) renderLine(known *index, number int, text []byte, style term.Style) Line {
+	step := known.stepAt(number)
+	text, hidden := g.shownText(number, text)
+	if hidden && step.Kind == "" || step.Kind == End {
+		return Line{Number: number, Hidden: true}
+	}
+	if hidden { // the step needs its heading
+		return Line{Number: number, Spans: []term.Span{{Text: step.Title}}}
+	}
+	spans, cut := term.Line(text, style)
+	if step.marker != "" && bytes.HasPrefix(term.Text(text), []byte(step.marker)) {
+		spans = term.TrimSpans(spans, len(step.marker))
+	}
+	return Line{Number: number, Spans: term.WithLinks(spans), Cut: cut, Own: number <= known.opening || failure.IsWorkersLine(text)}
+}
+
+// shownText returns what later lines have left of a line.
+func (g *Log) shownText(number int, text []byte) (_ []byte, hidden bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.index.screen.Shown(number, text)
 }
 
 // LastLines returns up to count lines from the end of the log, without their numbers. It reads them by
@@ -88,7 +112,8 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 
 // forEachLine calls f for each line from offset, which must be the start of a line, until f returns false. An
 // overlong line is shortened as by appendToLine, and cut tells f whether visible text was lost.
-func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, cut bool) bool) error {
+func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(line []byte, offset int64, cut bool) bool) error {
+	start := offset // of the line
 	var begun []byte
 	cut := false
 	for {
@@ -98,7 +123,7 @@ func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(l
 		}
 		if len(data) == 0 {
 			if len(begun) > 0 {
-				f(begun, cut)
+				f(begun, start, cut)
 			}
 			return ctx.Err()
 		}
@@ -113,10 +138,11 @@ func (g *Log) forEachLine(ctx context.Context, offset int64, ahead int, f func(l
 			if len(begun) > 0 {
 				line, cut = appendToLine(begun, line, cut)
 			}
-			if !f(line, cut) {
+			if !f(line, start, cut) {
 				return nil
 			}
 			data, begun, cut = data[i+1:], begun[:0], false
+			start = offset - int64(len(data))
 		}
 	}
 }
@@ -147,8 +173,9 @@ func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, er
 	defer g.owner.searching.Release(1)
 	number := 0
 	var low []byte
-	err = g.forEachLine(ctx, 0, searchAhead, func(line []byte, _ bool) bool {
+	err = g.forEachLine(ctx, 0, searchAhead, func(line []byte, _ int64, _ bool) bool {
 		number++
+		line, _ = g.shownText(number, line)
 		if bytes.IndexByte(line, 0x1b) >= 0 || bytes.IndexByte(line, '\r') >= 0 {
 			line = term.Text(line)
 		}

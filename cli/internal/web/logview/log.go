@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weirbuild/weir/proto/logtime"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -14,10 +15,12 @@ import (
 type Log struct {
 	owner  *Logs
 	key    key
+	ctx    context.Context // ends when the log is dropped
 	cancel context.CancelFunc
 
-	viewers   int         // guarded by owner.mu, like idleTimer
-	idleTimer *time.Timer // runs retireIfIdle after the last viewer has left
+	viewers   int            // guarded by owner.mu, like idleTimer
+	idleTimer *time.Timer    // runs retireIfIdle after the last viewer has left
+	search    *failureSearch // also guarded by owner.mu
 
 	mu       sync.Mutex
 	index    index
@@ -40,8 +43,8 @@ type State struct {
 	Indexed  bool // everything the cluster had when the log was opened is indexed
 	Complete bool // nothing will be added
 	Why      string
-	Err      error // why the log cannot be read
-	Steps    []Step
+	Err      error           // why the log cannot be read
+	LastAt   int64           // when the last byte was written, in milliseconds since the epoch; 0 if unknown
 	Changed  <-chan struct{} // closed at the next change
 }
 
@@ -50,8 +53,30 @@ func (g *Log) State() State {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return State{
-		Lines: g.index.lineCount(), Open: g.index.open, Bytes: g.index.size, Indexed: g.indexed, Complete: g.complete, Why: g.why, Err: g.err, Steps: g.index.steps, Changed: g.changed,
+		Lines: g.index.lineCount(), Open: g.index.open, Bytes: g.index.size, Indexed: g.indexed, Complete: g.complete, Why: g.why, Err: g.err,
+		LastAt: g.index.timeAt(g.index.size), Changed: g.changed,
 	}
+}
+
+// Steps returns the steps that begin at or after a line.
+func (g *Log) Steps(from int) (steps []Step) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, s := range g.index.sections.steps {
+		if s.Line >= from {
+			s.At = g.index.timeAt(s.offset)
+			steps = append(steps, s)
+		}
+	}
+	return steps
+}
+
+// FirstRedrawn returns a line before which the build has overwritten nothing since the log had a size. ok is
+// false if it has overwritten no line.
+func (g *Log) FirstRedrawn(size int64) (line int, ok bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.index.screen.FirstRedrawn(size)
 }
 
 // WaitIndexed waits until everything the cluster had when the log was opened is indexed, or ctx ends.
@@ -71,11 +96,11 @@ func (g *Log) WaitIndexed(ctx context.Context) State {
 
 // followSource reads the existing log, then follows it as it grows.
 func (g *Log) followSource(ctx context.Context) {
-	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt}
+	req := &pb.ReadLogRequest{Job: g.key.job, Attempt: g.key.attempt, Times: true}
 	complete := false
 	err := g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
 		complete = d.Complete
-		g.appendData(d, time.Time{})
+		g.appendData(d)
 		return nil
 	})
 	g.updateAndNotify(func() {
@@ -85,7 +110,7 @@ func (g *Log) followSource(ctx context.Context) {
 	if err == nil && !complete {
 		req.Offset, req.Follow = g.State().Bytes, true
 		err = g.key.source.Tail(ctx, req, func(d *pb.LogData) error {
-			g.appendData(d, time.Now())
+			g.appendData(d)
 			return nil
 		})
 		g.updateAndNotify(func() { g.setComplete(err == nil) })
@@ -112,16 +137,19 @@ func (g *Log) updateAndNotify(f func()) {
 }
 
 // appendData indexes and caches newly received data.
-func (g *Log) appendData(d *pb.LogData, now time.Time) {
+func (g *Log) appendData(d *pb.LogData) {
 	g.updateAndNotify(func() {
 		g.why = d.Note
 		if d.IncompleteWhy != "" {
 			g.why = d.IncompleteWhy
 		}
+		if marks, err := logtime.Decode(d.Times); err == nil {
+			g.index.marks = g.index.marks.Merge(marks)
+		}
 		if len(d.Data) == 0 {
 			return
 		}
-		g.index.addBytes(d.Data, now)
+		g.index.addBytes(d.Data)
 		for data := d.Data; len(data) > 0; {
 			n := min(len(data), blockSize-len(g.last))
 			g.last = append(g.last, data[:n]...)

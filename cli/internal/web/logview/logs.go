@@ -71,7 +71,7 @@ func (l *Logs) Open(source Source, job uint64, attempt *pb.Attempt, isStep func(
 	}
 	if log == nil {
 		ctx, cancel := context.WithCancel(l.ctx)
-		log = &Log{owner: l, key: k, cancel: cancel, index: newIndex(isStep), changed: make(chan struct{})}
+		log = &Log{owner: l, key: k, ctx: ctx, cancel: cancel, index: newIndex(isStep), changed: make(chan struct{})}
 		l.logs[k] = log
 		if l.ctx.Err() == nil {
 			l.following.Go(func() { log.followSource(ctx) })

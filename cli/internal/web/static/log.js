@@ -15,6 +15,12 @@
   const isGap = (e) => e && e.classList.contains("gap");
   const visibleSibling = (e, way) => { do e = e[way]; while (e?.hidden); return e; }; // skips hidden ones
   const formatLineCount = (n) => n === 1 ? "1 line" : `${n.toLocaleString("en").replaceAll(",", "\u202f")} lines`;
+  const formatDuration = (ms) => {
+    const s = Math.floor(ms / 1000), two = (n) => String(n).padStart(2, "0");
+    if (ms < 10000) return `${(ms / 1000).toFixed(1)}s`;
+    if (s < 60) return `${s}s`;
+    return s < 3600 ? `${Math.floor(s / 60)}m${two(s % 60)}s` : `${Math.floor(s / 3600)}h${two(Math.floor(s / 60) % 60)}m`;
+  };
 
   class Log {
     constructor(pane) {
@@ -23,9 +29,12 @@
       this.attempt = pane.dataset.attempt;
       this.total = Number(pane.dataset.total);
       this.ended = pane.dataset.ended === "true";
-      this.steps = [...document.querySelectorAll("#steps a")].map((a) => Number(a.hash.slice(2))); // the first line of each step
-      this.foldAll = false; // fold all steps but the last
+      this.lastAt = Number(pane.dataset.last); // when the last line was written
+      this.stepItems = document.querySelector("#steps ol").children; // with the line, kind and time of each step
+      this.steps = [...this.stepItems].map((item) => Number(item.dataset.line)); // the first line of each step
+      this.foldAll = null; // fold all steps but the last, or none; null: as the build asks
       this.foldOverrides = new Map(); // steps that the reader folded or unfolded, by first line
+      this.errorLine = 0;
       this.found = [];
       this.matchIndex = -1;
       this.gapObserver = new IntersectionObserver((all) => all.forEach((e) => e.isIntersecting && this.fillGap(e.target)), {root: pane, rootMargin: "300px"});
@@ -43,7 +52,7 @@
       on(document.getElementById("after"), "click", () => this.search(1));
       on(document.getElementById("times"), "click", (e) => e.target.setAttribute("aria-pressed", pane.classList.toggle("times")));
       on(document.getElementById("fold"), "click", (e) => {
-        e.target.setAttribute("aria-pressed", this.foldAll = !this.foldAll);
+        this.foldAll = !this.hasFoldedSteps();
         this.foldOverrides.clear();
         this.preserveScroll(() => this.decorateRows());
       });
@@ -56,6 +65,13 @@
         history.replaceState(null, "", link.hash);
         this.goToHash();
       });
+      on(document, "click", (e) => {
+        const link = e.target.closest("#failure a");
+        if (!link || e.ctrlKey || e.metaKey) return;
+        e.preventDefault();
+        history.replaceState(null, "", link.hash);
+        this.goToHash();
+      });
       on(menu, "keydown", (e) => { if (e.key === "Escape") { menu.open = false; menu.firstElementChild.focus(); } });
       document.getElementById("times").hidden = !pane.querySelector(".w");
       this.addSteps([]);
@@ -63,11 +79,25 @@
       const asked = new URLSearchParams(location.search);
       if (location.hash.startsWith("#L")) this.goToHash();
       else if (!asked.has("from") && !asked.has("q")) pane.scrollTop = pane.scrollHeight;
+      this.noteFailure(!location.hash && !asked.has("from") && !asked.has("q"));
       pane.querySelectorAll(".gap").forEach((g) => this.gapObserver.observe(g));
       let atEnd = this.atEnd(); // keep the end in view when the pane is resized
       on(pane, "scroll", () => { atEnd = this.atEnd(); });
       new ResizeObserver(() => { if (atEnd) pane.scrollTop = pane.scrollHeight; }).observe(pane);
       this.follow();
+    }
+
+    // noteFailure opens the step in which the build failed, once the page names the line, and may go there.
+    noteFailure(go) {
+      const failure = document.getElementById("failure");
+      if (!failure || this.errorLine) return;
+      this.errorLine = Number(failure.dataset.line);
+      this.isError = "error" in failure.dataset;
+      this.decorateRows();
+      const excerpt = failure.querySelector("pre"), mark = failure.querySelector("mark");
+      excerpt.scrollTop = mark ? mark.offsetTop - excerpt.clientHeight / 2 : excerpt.scrollHeight;
+      if (go && this.isError) this.goToLine(this.errorLine).catch((e) => this.showStatus(e.message));
+      else if (go) this.pane.scrollTop = this.pane.scrollHeight;
     }
 
     atEnd() { return this.pane.scrollHeight - this.pane.scrollTop - this.pane.clientHeight < 60; }
@@ -88,6 +118,8 @@
     createRow(line) {
       const row = element("div", "l");
       row.id = `L${line.n}`;
+      row.classList.toggle("gone", Boolean(line.hidden));
+      row.classList.toggle("own", Boolean(line.own));
       const n = element("a", "n", line.n);
       n.href = `#L${line.n}`;
       n.tabIndex = -1;
@@ -97,7 +129,10 @@
         document.getElementById("times").hidden = false;
       }
       const text = element("span", "t");
-      for (const [classes, piece] of line.s || []) text.append(classes ? element("span", classes, piece) : piece);
+      for (const [classes, piece, url] of line.s || []) {
+        if (url) text.append(Object.assign(element("a", classes, piece), {href: url, rel: "noreferrer nofollow"}));
+        else text.append(classes ? element("span", classes, piece) : piece);
+      }
       if (line.cut) text.append(element("em", "", " the rest of this line is in the raw log"));
       row.append(text);
       return row;
@@ -198,6 +233,7 @@
         }
       }
       this.total = part.total;
+      this.lastAt = part.last || 0;
       this.showStatus(part.why || "");
       this.addSteps(part.steps || []);
       this.decorateRows();
@@ -205,6 +241,7 @@
         this.trimOldRows();
         pane.scrollTop = pane.scrollHeight;
       }
+      if (first && this.isError && !location.hash) this.goToLine(this.errorLine);
       if (first) this.goToHash(); // the page was loaded before the log was indexed
     }
 
@@ -249,7 +286,7 @@
     async goToLine(line) {
       line = Math.min(Math.max(line, 1), Math.max(this.total, 1));
       const at = this.stepOf(line);
-      if (this.isFolded(at) && line !== this.steps[at]) {
+      if (this.isFolded(at) && (line !== this.steps[at] || this.selectedRange()?.[0] === line)) {
         this.foldOverrides.set(this.steps[at], false);
         this.decorateRows();
       }
@@ -260,7 +297,9 @@
         const part = await this.fetchJSON("lines", {from: Math.max(line - before, Number(gap().dataset.from)), count: pageLines});
         if (gap()) this.insertLines(gap(), part.lines); // the gap may have changed meanwhile
       }
-      row()?.scrollIntoView({block: line === 1 ? "start" : "center"});
+      let shown = row();
+      while (shown?.classList.contains("gone")) shown = shown.nextElementSibling; // what has overwritten it
+      shown?.scrollIntoView({block: line === 1 ? "start" : "center"});
     }
 
     async goToEnd() {
@@ -284,36 +323,53 @@
     // stepOf returns the index of the step that contains a line, or -1 if the line precedes all steps.
     stepOf(line) { return this.steps.findLastIndex((first) => first <= line); }
 
-    isFolded(at) { return at >= 0 && at < this.steps.length && (this.foldOverrides.get(this.steps[at]) ?? (this.foldAll && at < this.steps.length - 1)); }
+    kindOf(at) { return this.stepItems[at]?.dataset.kind; }
+
+    isFolded(at) {
+      const kind = this.kindOf(at), isLast = at === this.steps.length - 1;
+      if (!kind || kind === "end") return false;
+      const hasError = this.steps[at] <= this.errorLine && (isLast || this.errorLine < this.steps[at + 1]);
+      return this.foldOverrides.get(this.steps[at]) ?? (!isLast && (this.foldAll ?? (kind === "folded" && !hasError)));
+    }
+
+    // hasFoldedSteps reports whether the button for all steps would open them.
+    hasFoldedSteps() { return this.foldAll ?? this.steps.some((_, at) => this.kindOf(at) === "folded" && this.isFolded(at)); }
+
+    // durationOf returns how long a step took, or "" if the log has no times.
+    durationOf(at) {
+      const began = Number(this.stepItems[at].dataset.at), ended = Number(this.stepItems[at + 1]?.dataset.at ?? this.lastAt);
+      return began && ended ? formatDuration(Math.max(ended - began, 0)) : "";
+    }
 
     // decorateRows highlights selected and matching lines and step headers, and hides folded steps.
     decorateRows() {
       const lines = this.selectedRange(), found = new Set(this.found);
       this.pane.style.setProperty("--digits", Math.max(String(this.total).length, 3));
-      let at = -1;
+      document.getElementById("fold").setAttribute("aria-pressed", this.hasFoldedSteps());
+      let at = -1, folded = false;
       for (const e of this.pane.children) {
         if (!isRow(e) && !isGap(e)) continue;
         const n = isRow(e) ? numberOf(e) : Number(e.dataset.from), to = isRow(e) ? n : Number(e.dataset.to);
-        while (this.steps[at + 1] <= n) at++;
+        while (this.steps[at + 1] <= n) folded = this.isFolded(++at);
         const first = this.steps[at], end = this.steps[at + 1] ?? this.total + 1;
-        e.hidden = n > first && to < end && this.isFolded(at);
+        e.hidden = n > first && to < end && folded;
         if (isGap(e)) continue;
         e.classList.toggle("chosen", Boolean(lines) && n >= lines[0] && n <= lines[1] || n === this.found[this.matchIndex]);
         e.classList.toggle("hit", found.has(n));
-        if (n === first) this.decorateStepHeader(e, this.isFolded(at), end - n - 1);
+        e.classList.toggle("error", Boolean(this.isError) && n === this.errorLine);
+        if (n === first && this.kindOf(at) !== "end") this.decorateStepHeader(e, folded, end - n - 1, this.durationOf(at));
       }
     }
 
     // decorateStepHeader marks a row as the header of a step with `more` further lines.
-    decorateStepHeader(row, folded, more) {
+    decorateStepHeader(row, folded, more, took) {
       row.classList.add("step");
+      row.dataset.more = [folded && more > 0 && formatLineCount(more), took].filter(Boolean).join(", ");
       if (more < 1) return;
       const button = row.querySelector(".fold") || row.appendChild(element("button", "fold"));
       button.type = "button";
       button.setAttribute("aria-label", `${formatLineCount(more)} of this step`);
       button.setAttribute("aria-expanded", !folded);
-      if (folded) row.dataset.more = formatLineCount(more);
-      else delete row.dataset.more;
     }
 
     onClick(e) {
@@ -379,10 +435,13 @@
         if (s.Line <= this.steps.at(-1)) continue;
         const item = element("li"), link = element("a", "", s.Title);
         link.href = `#L${s.Line}`;
-        item.append(link);
+        item.append(link, " ", element("span", "note nums"));
+        Object.assign(item.dataset, {line: s.Line, kind: s.Kind, at: s.At || 0});
+        item.hidden = s.Kind === "end";
         menu.lastElementChild.append(item);
         this.steps.push(s.Line);
       }
+      this.steps.forEach((_, at) => { this.stepItems[at].lastElementChild.textContent = this.durationOf(at); });
       menu.hidden = document.getElementById("fold").hidden = !this.steps.length;
       this.pane.classList.toggle("stepped", !menu.hidden);
     }
@@ -391,7 +450,7 @@
   let log = null;
   const start = () => {
     const pane = document.getElementById("log");
-    if (log?.pane === pane) return;
+    if (log?.pane === pane) return log.noteFailure(log.atEnd() && !location.hash);
     log?.stop();
     log = pane?.dataset.url ? new Log(pane) : null;
   };

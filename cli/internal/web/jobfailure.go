@@ -1,0 +1,74 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/failure"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// failureTimeout is how long a page waits for the search in a log. It refreshes itself if that takes longer.
+const failureTimeout = time.Second
+
+// failureData is why a build failed.
+type failureData struct {
+	failure.Excerpt
+	Searching bool
+}
+
+// Rows returns the lines to show.
+func (d *failureData) Rows() []failure.Line {
+	rows := make([]failure.Line, len(d.Lines))
+	for i, text := range d.Texts() {
+		rows[i] = failure.Line{Number: d.Lines[i].Number, Text: text}
+	}
+	return rows
+}
+
+// findFailure returns the first error in the log of an attempt that failed, or nil. If the log cannot be
+// read, the page says so in its place.
+func (s *Server) findFailure(ctx context.Context, v *viewer, j *pb.Job, a *pb.Attempt) *failureData {
+	if !failure.IsBuildFailure(a.GetOutcome()) || a.Log.GetExpired() {
+		return nil
+	}
+	log := s.logs.Open(v.client, j.Id, a, stepMatcher(j))
+	defer log.Release()
+	ctx, cancel := context.WithTimeout(ctx, failureTimeout)
+	defer cancel()
+	excerpt, err := log.Failure(ctx)
+	if searching := err != nil && ctx.Err() != nil; searching || len(excerpt.Lines) > 0 {
+		return &failureData{Excerpt: excerpt, Searching: searching}
+	}
+	return nil
+}
+
+// readReports returns the failed tests in a job's artifacts, or nil if there is nothing to say.
+func (s *Server) readReports(ctx context.Context, v *viewer, j *pb.Job) *failure.Report {
+	if !failure.MayHaveReports(j) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
+	defer cancel()
+	report, err := cachedQuery(ctx, v.connection, fmt.Sprint("reports ", j.Id), func(ctx context.Context, cl *client.Client) (*failure.Report, error) {
+		reader, _, release, err := openArtifacts(ctx, cl, j.Id, s.listBudget)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+		return failure.ReadReports(ctx, reader)
+	})
+	switch code, _ := classifyError(err); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return &failure.Report{Problem: fmt.Sprintf("reading them takes too long for this page; weir job show %d waits longer", j.Id)}
+	case err != nil && code != http.StatusGone:
+		return &failure.Report{Problem: "the artifacts cannot be read now"}
+	case err != nil || report.Failed == 0 && report.Problem == "":
+		return nil
+	}
+	return report
+}

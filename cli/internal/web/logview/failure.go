@@ -1,0 +1,75 @@
+package logview
+
+import (
+	"context"
+
+	"github.com/weirbuild/weir/cli/internal/failure"
+)
+
+// failureSearch is the search for a log's first error. All viewers share it.
+type failureSearch struct {
+	done    chan struct{}
+	excerpt failure.Excerpt
+	err     error
+}
+
+// Failure returns the first error in the log of an attempt that has ended. If ctx ends first, the search
+// goes on for the next call.
+func (g *Log) Failure(ctx context.Context) (failure.Excerpt, error) {
+	l := g.owner
+	l.mu.Lock()
+	if g.search == nil && g.ctx.Err() == nil {
+		s := &failureSearch{done: make(chan struct{})}
+		g.search = s
+		l.following.Go(func() {
+			defer close(s.done)
+			s.excerpt, s.err = g.searchFailure(g.ctx)
+		})
+	}
+	s := g.search
+	l.mu.Unlock()
+	if s == nil {
+		return failure.Excerpt{}, context.Cause(g.ctx)
+	}
+	select {
+	case <-ctx.Done():
+		return failure.Excerpt{}, ctx.Err()
+	case <-s.done:
+	}
+	if s.err != nil { // the next call tries again
+		l.mu.Lock()
+		g.search = nil
+		l.mu.Unlock()
+	}
+	return s.excerpt, s.err
+}
+
+func (g *Log) searchFailure(ctx context.Context) (failure.Excerpt, error) {
+	for s := g.State(); !s.Complete; s = g.State() {
+		if s.Err != nil {
+			return failure.Excerpt{}, s.Err
+		}
+		select {
+		case <-s.Changed:
+		case <-ctx.Done():
+			return failure.Excerpt{}, context.Cause(ctx)
+		}
+	}
+	if err := g.owner.searching.Acquire(ctx, 1); err != nil {
+		return failure.Excerpt{}, err
+	}
+	defer g.owner.searching.Release(1)
+	var finder failure.Finder
+	for offset := int64(0); !finder.IsDone() && ctx.Err() == nil; {
+		data, err := g.readBlock(ctx, offset, searchAhead)
+		if err != nil {
+			return failure.Excerpt{}, err
+		}
+		if len(data) == 0 {
+			break
+		}
+		_, _ = finder.Write(data)
+		offset += int64(len(data))
+	}
+	return finder.Excerpt(), ctx.Err()
+}

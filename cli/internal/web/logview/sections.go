@@ -1,0 +1,153 @@
+package logview
+
+import (
+	"bytes"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/web/term"
+)
+
+const maxSteps = 2000
+
+// StepKind says how a step is shown at first.
+type StepKind string
+
+// The kinds of steps.
+const (
+	Open   StepKind = "open"
+	Folded StepKind = "folded"
+	End    StepKind = "end" // no step: the one before ends here, and the next lines belong to none
+)
+
+// Step is a section of a log. It begins with a line in which the build or its engine announces it, and
+// lasts until the next one.
+type Step struct {
+	Line  int
+	Title string
+	Kind  StepKind
+	At    int64 `json:",omitempty"` // when it began, in milliseconds since the epoch; 0 if unknown
+
+	offset int64
+	marker string // what the line has before the title
+}
+
+// markers are those of GitHub Actions and Buildkite.
+var markers = []struct {
+	text string
+	kind StepKind
+}{
+	{"::group::", Folded}, {"##[group]", Folded}, {"::endgroup::", End}, {"##[endgroup]", End},
+	{"--- ", Folded}, {"~~~ ", Folded}, {"+++ ", Open},
+}
+
+var (
+	// notTitle matches what follows "--- " and its like in other output: Go's results, the names in a
+	// diff, rules with a text in the middle, and YAML's documents.
+	notTitle   = regexp.MustCompile(`^((FAIL|PASS|SKIP|BENCH): |[ab]/|/dev/null|[!#{|>]|[-+~^ ]*$)|\t|(--|\+\+\+|~~)$`)
+	hunkHeader = regexp.MustCompile(`^@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@`)
+)
+
+// sections finds the steps of a log.
+type sections struct {
+	steps    []Step                 // its elements never change
+	isStep   func(line []byte) bool // nil if the engine announces no steps
+	oldLines int                    // still to come in the hunk of a diff
+	newLines int
+	traced   int // the last line that a shell traced at a depth near three, where it writes "+++ "
+}
+
+// addLine looks at the start of a complete line.
+func (s *sections) addLine(head []byte, number int, offset int64) {
+	if head[0] == 0x1b || head[0] == '\r' {
+		head = append(term.Text(head), '\n')
+	}
+	if s.isInHunk(head) || len(s.steps) == maxSteps {
+		return
+	}
+	step := Step{Line: number, Kind: Open, offset: offset}
+	switch head[0] {
+	case ':', '#', '-', '~', '+':
+		if !s.parseMarker(head, &step) {
+			return
+		}
+	default:
+		if s.isStep == nil || !s.isStep(head) {
+			return
+		}
+	}
+	if step.Kind != End {
+		step.Title = strings.TrimSpace(strings.TrimPrefix(string(term.Text(head)), step.marker))
+	}
+	if step.Title == "" && step.Kind != End {
+		step.Title, step.marker = "Group", ""
+	}
+	s.steps = append(s.steps, step)
+}
+
+// parseMarker reports whether a line is a marker, and fills in the step.
+func (s *sections) parseMarker(head []byte, step *Step) bool {
+	if bytes.HasPrefix(head, []byte("++ ")) || bytes.HasPrefix(head, []byte("++++")) {
+		for line := step.Line - 1; s.retractStep(line, "+++ "); line-- {
+		}
+		s.traced = step.Line
+	}
+	for _, m := range markers {
+		title, ok := bytes.CutPrefix(head, []byte(m.text))
+		if !ok {
+			continue
+		}
+		step.Kind, step.marker = m.kind, m.text
+		if m.text == "+++ " && s.traced == step.Line-1 && s.traced > 0 {
+			s.traced++
+			return false
+		}
+		if m.text == "+++ " && s.retractStep(step.Line-1, "--- ") { // the names in a diff
+			return false
+		}
+		return !strings.HasSuffix(m.text, " ") || !notTitle.Match(bytes.TrimRight(title, " \r\n"))
+	}
+	return false
+}
+
+// retractStep removes the last step if it began at a line with a marker, and reports whether it did.
+func (s *sections) retractStep(line int, marker string) bool {
+	n := len(s.steps) - 1
+	if n < 0 || s.steps[n].Line != line || s.steps[n].marker != marker {
+		return false
+	}
+	s.steps = s.steps[:n:n]
+	return true
+}
+
+// isInHunk reports whether a line belongs to a hunk of a diff, where a removed "-- comment" looks like a marker.
+func (s *sections) isInHunk(head []byte) bool {
+	switch first := head[0]; {
+	case first == '@':
+		if m := hunkHeader.FindSubmatch(head); m != nil {
+			s.oldLines, s.newLines = countOrOne(m[1]), countOrOne(m[2])
+			return true
+		}
+	case first == '-' && s.oldLines > 0:
+		s.oldLines--
+		return true
+	case first == '+' && s.newLines > 0:
+		s.newLines--
+		return true
+	case (first == ' ' || first == '\n') && s.oldLines > 0 && s.newLines > 0:
+		s.oldLines, s.newLines = s.oldLines-1, s.newLines-1
+		return true
+	case first == '\\':
+		return true
+	}
+	s.oldLines, s.newLines = 0, 0
+	return false
+}
+
+func countOrOne(digits []byte) int {
+	if n, err := strconv.Atoi(string(digits)); err == nil {
+		return n
+	}
+	return 1
+}
