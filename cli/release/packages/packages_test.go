@@ -49,7 +49,7 @@ func TestMakeIsReproducible(t *testing.T) {
 	}
 }
 
-// On Debian with systemd: install, configure, upgrade while a build runs, remove, purge.
+// The packages work on Debian with systemd.
 func TestOnDebian(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.Need(t, "dpkg", "dpkg")
@@ -66,6 +66,19 @@ func TestOnDebian(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	t.Run("setup", func(t *testing.T) {
+		t.Parallel()
+		testenv.Need(t, "ip", "iproute2")
+		checkSetup(t, program, filepath.Join(dir, "old.deb"))
+	})
+	t.Run("upgrade", func(t *testing.T) {
+		t.Parallel()
+		checkUpgrade(t, dir)
+	})
+}
+
+// checkUpgrade installs and configures a package, upgrades it while a build runs, removes and purges it.
+func checkUpgrade(t *testing.T, dir string) {
 	script, err := os.ReadFile("testdata/check.sh")
 	err = errors.Join(err, os.WriteFile(filepath.Join(dir, "check.sh"), script, 0o600), os.Mkdir(filepath.Join(dir, "root"), 0o755))
 	if err != nil {

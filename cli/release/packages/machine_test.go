@@ -1,0 +1,126 @@
+//go:build linux
+
+package packages
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// machine is a Debian with systemd in namespaces of its own. It reads the packages in /srv/packages.
+type machine struct {
+	t    *testing.T
+	name string
+	dir  string
+	pid  string // of its systemd
+}
+
+// homeDir is where a machine's commands run.
+const homeDir = "/srv/home"
+
+// bootMachine starts a machine that has these files, and ends it with the test.
+func bootMachine(t *testing.T, name string, files ...string) *machine {
+	m := &machine{t: t, name: name, dir: t.TempDir()}
+	m.must(os.Mkdir(filepath.Join(m.dir, "root"), 0o755))
+	m.must(os.WriteFile(filepath.Join(m.dir, "check.sh"), []byte("touch /srv/packages/booted; exec sleep infinity"), 0o600))
+	for _, file := range files {
+		m.must(os.Link(file, filepath.Join(m.dir, filepath.Base(file))))
+	}
+	c := exec.Command("unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child", "sh", "testdata/boot.sh", m.dir)
+	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: ownGroup(t)}
+	m.must(c.Start())
+	t.Cleanup(func() {
+		if pid, err := strconv.Atoi(m.pid); err == nil {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // unshare then outlives all processes of the machine
+		} else {
+			_ = c.Process.Kill()
+		}
+		_ = c.Wait()
+	})
+	waitUntil(t, name+" to start", func() bool {
+		children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", c.Process.Pid))
+		m.pid = strings.TrimSpace(string(children))
+		return m.pid != ""
+	})
+	return m
+}
+
+// connectMachines waits for the machines, and puts them on a network of their own, as NAME.example.org.
+func connectMachines(t *testing.T, machines []*machine) {
+	hosts := "127.0.0.1 localhost\n"
+	for i, m := range machines {
+		hosts += fmt.Sprintf("203.0.113.%d %s.example.org\n", i+1, m.name)
+	}
+	for i, m := range machines {
+		waitUntil(t, m.name+" to boot", func() bool { _, err := os.Stat(filepath.Join(m.dir, "booted")); return err == nil })
+		if i == 0 {
+			m.run("ip link add switch up type bridge")
+		}
+		run(t, exec.Command("nsenter", "--net", "--target", machines[0].pid,
+			"ip", "link", "add", "to-"+m.name, "up", "master", "switch", "type", "veth", "peer", "name", "eth0", "netns", m.pid))
+		m.run(fmt.Sprintf(`ip link set lo up; ip address add 203.0.113.%d/24 dev eth0; ip link set eth0 up; hostname %s
+			rm -rf /etc/hosts /etc/resolv.conf /var/lib/apt/lists/*; touch /etc/resolv.conf; printf '%s' >/etc/hosts`, i+1, m.name, hosts))
+	}
+}
+
+func (m *machine) must(err error) {
+	m.t.Helper()
+	if err != nil {
+		m.t.Fatalf("%s: %v", m.name, err)
+	}
+}
+
+// try runs a script as root, and returns its output and exit code.
+func (m *machine) try(script string) (said string, code int) {
+	c := exec.CommandContext(m.t.Context(), "nsenter", "--all", "--target", m.pid, "sh", "-ec", "mkdir -p "+homeDir+"; cd "+homeDir+"\n"+script)
+	c.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin:/srv/packages", "HOME=" + homeDir}
+	out, _ := c.CombinedOutput()
+	return string(out), c.ProcessState.ExitCode()
+}
+
+func (m *machine) run(script string) string {
+	m.t.Helper()
+	return m.expect(script, 0, "")
+}
+
+// expect runs a script that must end with this code and say this.
+func (m *machine) expect(script string, code int, says string) string {
+	m.t.Helper()
+	said, got := m.try(script)
+	if got != code || !strings.Contains(said, says) {
+		log, _ := m.try("journalctl --no-pager --output cat --lines 30")
+		m.t.Fatalf("%s: %s: exit code %d, want %d and %q:\n%s\nits log:\n%s", m.name, script, got, code, says, said, log)
+	}
+	if strings.HasPrefix(script, "weir ") {
+		m.t.Logf("%s# %s\n%s", m.name, script, said)
+	}
+	return said
+}
+
+// await repeats a script until it succeeds.
+func (m *machine) await(script string) {
+	m.t.Helper()
+	waitUntil(m.t, script+" on "+m.name, func() bool { _, code := m.try(script); return code == 0 })
+}
+
+// copyTo copies a file into another machine's home directory, as scp does.
+func (m *machine) copyTo(other *machine, file string) {
+	m.t.Helper()
+	run(m.t, exec.Command("cp", filepath.Join("/proc", m.pid, "root", homeDir, file), filepath.Join("/proc", other.pid, "root", homeDir)))
+}
+
+func waitUntil(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	for over := time.Now().Add(2 * time.Minute); !holds(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(over) {
+			t.Fatalf("gave up waiting for %s", what)
+		}
+	}
+}
