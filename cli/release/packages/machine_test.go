@@ -98,16 +98,15 @@ func (m *machine) expect(script string, code int, says string) string {
 		log, _ := m.try("journalctl --no-pager --output cat --lines 30")
 		m.t.Fatalf("%s: %s: exit code %d, want %d and %q:\n%s\nits log:\n%s", m.name, script, got, code, says, said, log)
 	}
-	if strings.HasPrefix(script, "weir ") {
-		m.t.Logf("%s# %s\n%s", m.name, script, said)
-	}
 	return said
 }
 
 // await repeats a script until it succeeds.
 func (m *machine) await(script string) {
 	m.t.Helper()
-	waitUntil(m.t, script+" on "+m.name, func() bool { _, code := m.try(script); return code == 0 })
+	over := time.Now().Add(time.Minute)
+	waitUntil(m.t, script, func() bool { _, code := m.try(script); return code == 0 || time.Now().After(over) })
+	m.run(script) // explains a failure
 }
 
 // copyTo copies a file into another machine's home directory, as scp does.

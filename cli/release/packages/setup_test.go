@@ -117,8 +117,8 @@ func checkWorkersThatLeave(own, w1 *machine) {
 	own.run("mv /usr/bin/git /usr/bin/git.away")
 	own.expect("weir setup apply weir-cluster/worker.cap", 2, "a worker needs git")
 	own.run("mv /usr/bin/git.away /usr/bin/git")
-	own.run("weir setup apply weir-cluster/worker.cap")
-	own.await("systemctl show --property ActiveState,ExecMainStatus weir-worker | sort | xargs | grep -x 'ActiveState=inactive ExecMainStatus=0'")
+	own.expect("weir setup apply weir-cluster/worker.cap", 0, "has the key of the cluster's CA")
+	own.await("weir job show " + job + admin + "; systemctl is-active weir-worker | grep inactive") // not failed
 	own.expect("weir job show "+job+admin, 0, "succeeded")
 	own.expect("weir logs "+job+admin, 0, "on own\n")
 	own.expect("weir worker list"+admin+" | grep -E 'w1|own'", 1, "")
