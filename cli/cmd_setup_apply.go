@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -45,9 +46,7 @@ func newSetupApply(e *env) *cobra.Command {
 			if err := e.applySetupFile(c, args[0], o); err != nil {
 				return err
 			}
-			if file, err := os.Stat(args[0]); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
-				fmt.Fprintf(e.stdout, "%s contains secrets and is no longer needed here: delete it.\n", args[0])
-			}
+			e.adviseOnAppliedFile(args[0])
 			return nil
 		},
 	}
@@ -56,6 +55,16 @@ func newSetupApply(e *env) *cobra.Command {
 	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
 	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")
 	return c
+}
+
+// adviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
+func (e *env) adviseOnAppliedFile(name string) {
+	dir := clusterDir(filepath.Dir(name))
+	if _, err := os.Stat(dir.path("tls", caKeyFile)); err == nil {
+		e.printStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
+	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
+		fmt.Fprintf(e.stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)
+	}
 }
 
 func isSameFile(file os.FileInfo, path string) bool {
@@ -110,7 +119,7 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	if !isSet {
 		address = scheduler.Default().HTTPListen
 	}
-	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, true) }); err != nil {
+	if err := startService(ctx, service, address, o.wait); err != nil {
 		return err
 	}
 	fmt.Fprintf(e.stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
@@ -134,7 +143,8 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	if !isSet {
 		address = workerd.DefaultMetricsListen
 	}
-	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, true) }); err != nil {
+	began := time.Now()
+	if err := startService(ctx, service, address, o.wait); err != nil {
 		return err
 	}
 	pool, unreached := w.Capability.Param(capability.ParamPool), e.reachAnyNode(ctx, w.Capability)
@@ -143,16 +153,25 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 		if unreached != nil {
 			e.printStatus("warning: %v", unreached)
 		}
-		fmt.Fprintf(e.stdout, "The worker runs as the service %s. It joins pool %s as soon as\n`weir setup finish` has created the pool.\n", service.Unit, pool)
+		fmt.Fprintf(e.stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
 		return &codedError{exitUnreachable, unreached}
 	}
-	if err := service.Start(ctx, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
+	if err := service.Await(ctx, began, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
 	}
 	fmt.Fprintf(e.stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
 	return nil
+}
+
+// startService starts a service, and waits until it answers at the address of its health page.
+func startService(ctx context.Context, s setup.Service, address string, wait time.Duration) error {
+	began := time.Now()
+	if err := s.Start(ctx); err != nil {
+		return err
+	}
+	return s.Await(ctx, began, wait, func() error { return checkServiceHealth(ctx, address, true) })
 }
 
 // checkNewWorker refuses what would keep a worker from starting.
@@ -181,6 +200,9 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 		targets = []healthTarget{{address: address}}
 	}
 	_, err := checkHealth(ctx, targets, live)
+	if err != nil && strings.HasSuffix(err.Error(), ": draining") { // as with --one-job, once it has a job
+		return nil
+	}
 	return err
 }
 

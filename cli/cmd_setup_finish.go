@@ -152,12 +152,15 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 	}
 }
 
+// listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
+// begins only when all its nodes are there.
 func (f setupFinisher) listNodeProblems(reports []client.NodeReport) (problems []string) {
+	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
 	for _, r := range reports {
 		switch {
 		case r.Err != nil:
 			problems = append(problems, r.Address+": "+explainUnreachable(r))
-		case !r.Status.Ready:
+		case allAnswer && !r.Status.Ready:
 			problem := r.Address + " is not ready: " + ui.Clean(r.Status.Why)
 			if r.Status.LeaderName == "" && len(reports) > 1 {
 				problem += "; each node must reach the others at their addresses"

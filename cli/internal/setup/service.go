@@ -59,17 +59,22 @@ func (s Service) IsRunning(ctx context.Context) bool {
 	return err == nil && pid != "0"
 }
 
-// Start starts the service, now and at every boot, and waits until check succeeds. The error has the
-// service's last lines if it exits or the time runs out.
-func (s Service) Start(ctx context.Context, timeout time.Duration, check func() error) error {
-	began := time.Now()
-	if _, err := runTool(ctx, "systemctl", "enable", "--now", "--quiet", s.Unit); err != nil {
-		return err
-	}
+// Start starts the service, now and at every boot.
+func (s Service) Start(ctx context.Context) error {
+	_, err := runTool(ctx, "systemctl", "enable", "--now", "--quiet", s.Unit)
+	return err
+}
+
+// Await waits until check succeeds, or the service has done its work and exited. If it fails or the
+// time runs out, the error has its last lines since began.
+func (s Service) Await(ctx context.Context, began time.Time, timeout time.Duration, check func() error) error {
 	for {
 		err := check()
 		switch {
 		case !s.IsRunning(ctx) && ctx.Err() == nil:
+			if status, _ := s.readProperty(ctx, "ExecMainStatus"); status == "0" {
+				return nil
+			}
 			return fmt.Errorf("%s has stopped; fix the cause and run this command again. Its log says:\n%s", s.Unit, s.lastLines(ctx, began))
 		case err == nil:
 			return nil
