@@ -18,6 +18,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
@@ -29,9 +30,10 @@ func TestEmulatedCluster(t *testing.T) {
 	if *emulatedArch == "" {
 		t.Skip("it needs QEMU: make test-processors")
 	}
+	useNativeRunc(t)
 	w := start(t, local.Config{Nodes: 1, Profile: "default"})
 	workerCap, ci := w.createPool("p", nil), w.createClient("ci")
-	w.worker("p", "w", workerCap, 1, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+serveRelabelledBusybox(t))
+	w.worker("p", "w", workerCap, 1, "--allow-obuilder", "--allow-sandbox", "--registry-mirror", "docker.io=http://"+serveRelabelledBusybox(t))
 	r := newRepository(w)
 	defer r.serve()()
 	submit := func(more ...string) answer {
@@ -53,6 +55,24 @@ func TestEmulatedCluster(t *testing.T) {
 	if a := submit("--obuilder", spec); a.code != 0 || !strings.Contains(a.out, "hello from git\n---> saved as") {
 		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
 	}
+}
+
+// useNativeRunc lets this machine's runc take the seccomp filters of the emulated worker, by making
+// them name this machine's processor: the kernel sees only the emulator's system calls.
+func useNativeRunc(t *testing.T) {
+	t.Helper()
+	dir := publicDir(t)
+	script := `#!/bin/sh
+for argument; do
+	[ "$previous" != --bundle ] || sed -i -E 's/"SCMP_ARCH_[A-Z0-9_]+"/"SCMP_ARCH_X86_64"/g' "$argument/config.json"
+	previous=$argument
+done
+exec ` + testenv.Need(t, "runc", "runc") + ` "$@"
+`
+	if err := os.WriteFile(filepath.Join(dir, "runc"), []byte(script), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
 }
 
 // serveRelabelledBusybox runs a registry whose busybox claims to be for the emulated processor.
