@@ -110,7 +110,7 @@ bench: build ## measure everything against its limit; takes half an hour
 selftest: ## let weir build weir, on Debian, and install it from a git URL; some minutes
 	WEIR_SELFTEST=1 $(GO) test -count=1 -timeout 30m -run 'Itself|Installed' ./cli/e2e/selftest ./cli/release
 
-vm-test: ## containers and limits on Debian's kernel, with cgroups of version 2; some ten minutes
+vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of version 2; up to half an hour
 	@.ci/vm/run
 
 PROCESSORS ?= arm64 ppc64le riscv64 s390x
