@@ -61,7 +61,9 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if x.commands != nil {
 		return nil
 	}
-	if x.cfg.JobUser == "" {
+	if runtime.GOOS == "windows" {
+		env.Logger.Warn("jobs run as the worker's own account and can read its files, including its capability")
+	} else if x.cfg.JobUser == "" {
 		env.Logger.Warn("jobs run as the worker's own user and can read its files, including its capability: set --job-user before you use secrets")
 	}
 	if runtime.GOOS == "linux" && x.canCreateUserNamespaces() {

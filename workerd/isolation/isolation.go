@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -122,6 +123,10 @@ type Set map[string]bool
 // warns about the others, unless the operator has turned them off.
 func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) Set {
 	on := Set{}
+	if !c.Isolate && runtime.GOOS != "linux" {
+		log.Warn("jobs are not isolated, which needs Linux: all clients of the pool must trust each other")
+		return on
+	}
 	if !c.Isolate {
 		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; set --isolate unless all clients of the pool trust each other")
 		return on

@@ -118,7 +118,7 @@ func testEnvironment(w *world) {
 }
 
 func testCustomJob(w *world) {
-	reply, err := w.admin.Jobs().Submit(w.Context(), &pb.SubmitRequest{Pool: "win",
+	reply, err := w.admin.Jobs().Submit(w.Context(), &pb.SubmitRequest{Pool: "win", Client: "ci",
 		Spec: &pb.JobSpec{Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "upper", Payload: []byte("payload")}}}})
 	w.must(err)
 	if job, _ := w.await(fmt.Sprint(reply.Job), succeeded); job.Outcome.Output != "PAYLOAD" {
@@ -163,7 +163,7 @@ func testRefusals(w *world) {
 		"containers need Linux":   {"--allow-sandbox"},
 		"need the cgroups":        {"--step-memory", "1G"},
 		"worker's own account":    {"--job-user", "build"},
-		"--isolate":               {"--isolate"},
+		"need the namespaces":     {"--isolate"},
 		"needs a mount":           {"--job-paths", "same"},
 		"inside the state":        {"--work-dir", `OTHER\work`},
 		"which holds the worker":  {"--state-dir", "open"},

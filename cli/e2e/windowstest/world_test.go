@@ -47,6 +47,7 @@ func newWorld(t *testing.T) *world {
 	w.must(err)
 	t.Cleanup(func() { w.admin.Close() })
 	w.weir("pool", "create", "win", "--worker-cap", w.path("worker.cap"))
+	w.weir("client", "add", "ci", "--file", w.path("ci.cap"))
 	return w
 }
 
@@ -59,7 +60,7 @@ func (w *world) run(name string, test func(*world)) {
 			logs, _ := filepath.Glob(w.path("*.out"))
 			for _, file := range append(logs, w.path("service state/worker.log")) {
 				if text, _ := os.ReadFile(file); t.Failed() {
-					t.Logf("%s:\n%s", file, text[max(0, len(text)-4000):])
+					t.Logf("%s:\n%s", file, text[max(0, len(text)-2000):])
 				}
 			}
 		}()
@@ -138,6 +139,7 @@ func (w *world) startWindows(name string, args ...string) *exec.Cmd {
 func (w *world) runWindows(args ...string) (int, string) {
 	w.Helper()
 	cmd := w.startWindows("command", args...)
+	defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
 	_ = cmd.Wait()
 	out, err := os.ReadFile(w.path("command.out"))
 	w.must(err)
@@ -158,7 +160,7 @@ var firstNumber = regexp.MustCompile(`\d+`)
 // submit submits a job without waiting for it, and returns its id.
 func (w *world) submit(args ...string) string {
 	w.Helper()
-	return firstNumber.FindString(w.weir(append([]string{"submit", "--pool", "win", "--detach"}, args...)...))
+	return firstNumber.FindString(w.weir(append([]string{"submit", "--connect", w.path("ci.cap"), "--pool", "win", "--detach"}, args...)...))
 }
 
 func (w *world) job(id string) *pb.Job {
