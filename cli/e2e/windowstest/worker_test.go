@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -182,7 +183,7 @@ func testStops(w *world) {
 	w.weir("job", "cancel", id)
 	w.await(id, pb.OutcomeKind_OUTCOME_CANCELLED)
 	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("cancelled") == 0 })
-	w.await(w.submit("--time-limit", "3s", "--", w.step(), "spawn", onWindows(w.path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	w.await(w.submit("--timeout", "3s", "--", w.step(), "spawn", onWindows(w.path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
 	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("late") == 0 })
 }
 
@@ -201,6 +202,13 @@ func testService(w *world) {
 	_, out := w.runWindows("worker", "service", "install", "--config", "worker.yaml")
 	w.checkContains(out, "exists")
 	w.checkContains(w.weir("worker", "update", "win", "w2"), "is back")
+	before := w.findWorker("w2").GetBootId()
+	crashed := findProcesses("worker", "--config", onWindows(w.path("worker.yaml")))
+	if len(crashed) != 1 {
+		w.Fatalf("the service's workers: %v", crashed)
+	}
+	w.must(syscall.Kill(crashed[0], syscall.SIGKILL))
+	w.waitUntil("the service restarts its worker", func() bool { now := w.findWorker("w2"); return now != nil && now.BootId != before })
 	id := w.submitGated("drained")
 	removal := w.startWindows("remove", "worker", "service", "remove")
 	w.waitUntil("the worker drains", func() bool { return w.findWorker("w2").GetState() == "draining" })

@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -155,12 +156,12 @@ func (w *world) findWorker(name string) *pb.Worker {
 	return view.Worker
 }
 
-var firstNumber = regexp.MustCompile(`\d+`)
+var jobID = regexp.MustCompile(`(?m)^\d+$`)
 
 // submit submits a job without waiting for it, and returns its id.
 func (w *world) submit(args ...string) string {
 	w.Helper()
-	return firstNumber.FindString(w.weir(append([]string{"submit", "--connect", w.path("ci.cap"), "--pool", "win", "--detach"}, args...)...))
+	return jobID.FindString(w.weir(append([]string{"submit", "--connect", w.path("ci.cap"), "--pool", "win", "--detach"}, args...)...))
 }
 
 func (w *world) job(id string) *pb.Job {
@@ -180,16 +181,23 @@ func (w *world) await(id string, want pb.OutcomeKind) (job *pb.Job, log string) 
 	return job, log
 }
 
-// countWaiting counts the processes of step.exe that wait for a file.
-func (w *world) countWaiting(gate string) (n int) {
+// findProcesses returns the processes with exactly these arguments.
+func findProcesses(args ...string) (pids []int) {
 	files, _ := filepath.Glob("/proc/[0-9]*/cmdline")
 	for _, file := range files {
 		line, _ := os.ReadFile(file)
-		if args := strings.Split(strings.TrimRight(string(line), "\x00 "), "\x00"); len(args) == 3 && args[1] != "start" && args[2] == onWindows(w.path(gate)) {
-			n++
+		if slices.Equal(strings.Split(strings.TrimRight(string(line), "\x00 "), "\x00")[1:], args) {
+			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+			pids = append(pids, pid)
 		}
 	}
-	return n
+	return pids
+}
+
+// countWaiting counts the processes of step.exe that wait for a file.
+func (w *world) countWaiting(gate string) int {
+	file := onWindows(w.path(gate))
+	return len(findProcesses("wait", file)) + len(findProcesses("spawn", file))
 }
 
 // submitGated submits a job that runs, with an orphan, until a file exists. It returns once both run.
