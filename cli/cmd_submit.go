@@ -50,6 +50,7 @@ type submitOptions struct {
 	ci          string
 	about       aboutOptions
 	secrets     secretOptions
+	gitLogin    gitCredentialOptions
 	files       fileOptions
 	kindOptions *kinds.Options
 	usedSecrets []string // ids of the secrets that the build uses; nil: any
@@ -82,7 +83,8 @@ func newSubmit(e *env) *cobra.Command {
 	f.StringArrayVar(&o.commits, "commit", nil, "full `hash` of the commit to check out; repeat it to merge more commits into the first")
 	f.BoolVar(&o.noHistory, "no-history", false, "fetch only the commit, not its history: faster, but git describe, log and merge-base do not work")
 	f.StringVar(&o.files.upload, "upload", "", "instead of --repo: send this `directory` as the checkout, without .git and what git ignores")
-	o.addToCommand(c, e, "Source", "repo commit no-history upload")
+	o.gitLogin.addFlags(f)
+	o.addToCommand(c, e, "Source", "repo commit no-history git-credentials git-credentials-env upload")
 	return c
 }
 
@@ -175,7 +177,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	case o.repo != "":
 		spec.Git = &pb.GitContext{Url: gitaddress.WithoutWebUser(o.repo), Commits: o.commits, NoHistory: o.noHistory}
 		if spec.Git.Url != o.repo { // the user may be a token
-			e.printStatus("warning: the user in --repo is left out: the worker fetches with its own credentials")
+			e.printStatus("warning: the user in --repo is left out: give credentials with --git-credentials, or leave them to the worker")
 		}
 	}
 	if err := o.files.addToSpec(e, spec); err != nil {
@@ -294,6 +296,9 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	secrets, err := o.secrets.readSecrets(e)
 	if err == nil {
 		err = checkSecretsUsed(o.usedSecrets, secrets)
+	}
+	if err == nil {
+		err = o.gitLogin.addToJob(e, c.Flags(), req.Spec, secrets)
 	}
 	if err != nil {
 		return err

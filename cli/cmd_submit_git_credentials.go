@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/internal/gitlogin"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
+)
+
+// gitCredentialsID is the id of the secret that holds a job's git credentials.
+const gitCredentialsID = "weir-git-credentials"
+
+// gitCredentialOptions say where a job's git credentials are. Errors do not quote them: a user may have
+// given the credentials themselves.
+type gitCredentialOptions struct {
+	file, variable string
+}
+
+func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&o.file, "git-credentials", "", "`file` with a token, USER:PASSWORD or a private ssh key for --repo (- reads standard input); it is encrypted like a secret, and the build does not get it")
+	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable that holds them instead")
+}
+
+// addToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
+func (o *gitCredentialOptions) addToJob(e *env, f *pflag.FlagSet, spec *pb.JobSpec, secrets map[string][]byte) error {
+	fromFile, fromVariable := f.Changed("git-credentials"), f.Changed("git-credentials-env")
+	value := []byte(os.Getenv(o.variable))
+	switch {
+	case !fromFile && !fromVariable:
+		return nil
+	case fromFile && fromVariable:
+		return usageError("give either --git-credentials or --git-credentials-env")
+	case spec.Git == nil:
+		return usageError("git credentials need --repo")
+	case secrets[gitCredentialsID] != nil:
+		return usageError("--secret %s: the git credentials have this id: choose another", gitCredentialsID)
+	case fromVariable && len(value) == 0:
+		return usageError("--git-credentials-env: the variable is empty or not exported: give its name, without $")
+	case fromFile:
+		var err error
+		if value, err = e.readSecretFile(o.file); err != nil {
+			if failed, ok := errors.AsType[*fs.PathError](err); ok {
+				err = failed.Err
+			}
+			return usageError("--git-credentials: cannot read the file: %w", err)
+		}
+	}
+	if _, err := gitlogin.Parse(value, spec.Git.Url); err != nil {
+		return usageError("%w", err)
+	}
+	if strings.HasPrefix(spec.Git.Url, "http://") {
+		e.printStatus("warning: --repo is http://, so the worker sends the git credentials unencrypted")
+	}
+	spec.Git.CredentialsSecret, secrets[gitCredentialsID] = gitCredentialsID, value
+	if err := seal.Check(secrets); err != nil {
+		return usageError("%w", err)
+	}
+	return nil
+}
