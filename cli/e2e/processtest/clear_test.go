@@ -63,6 +63,7 @@ test "$what" != holds || exec sleep 100002
 	t.Run("command", func(t *testing.T) { p.forSubtest(t).runCommandJob() })
 	t.Run("custom", func(t *testing.T) { p.forSubtest(t).runCustomJob() })
 	t.Run("git", func(t *testing.T) { p.forSubtest(t).searchDuringFetch(git) })
+	t.Run("own git", func(t *testing.T) { p.forSubtest(t).searchDuringFetch(git, "--git-credentials", git.login) })
 	if root {
 		t.Run("spec", func(t *testing.T) { p.forSubtest(t).runOBuilderJob() })
 		t.Run("container", func(t *testing.T) { p.forSubtest(t).runContainerJob() })
@@ -288,13 +289,15 @@ func (g *gate) guard(next http.Handler, asks, stops func(*http.Request) bool) ht
 type privateRepository struct {
 	*repository
 	*gate
-	credentials string
+	credentials string // a file for the worker
+	login       string // a file for a job
 }
 
 func (p *leakCheck) privateRepository() *privateRepository {
 	p.t.Helper()
 	password, file := p.newSecret("git-password")
-	r := &privateRepository{repository: newRepository(p.world), gate: newGate(password), credentials: file}
+	r := &privateRepository{repository: newRepository(p.world), gate: newGate(password), credentials: file, login: file + "-login"}
+	p.must(os.WriteFile(r.login, []byte("robot:"+password), 0o600))
 	p.must(os.WriteFile(file, []byte("http://robot:"+password+"@"+r.address+"\n"), 0o600))
 	r.repository.guard = func(next http.Handler) http.Handler {
 		return r.gate.guard(next, func(*http.Request) bool { return true }, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/git-upload-pack") })
@@ -303,9 +306,11 @@ func (p *leakCheck) privateRepository() *privateRepository {
 }
 
 // searchDuringFetch looks at everything while git fetches with the credentials.
-func (p *leakCheck) searchDuringFetch(r *privateRepository) {
+func (p *leakCheck) searchDuringFetch(r *privateRepository, flags ...string) {
+	r.gate = newGate(r.password)
 	defer r.serve()()
-	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit, "--", "sh", "-c", "cat README; env; cat .git/config")
+	job := p.startWeir(p.ci, slices.Concat([]string{"submit", "--pool", "vault", "--repo", r.url(), "--commit", r.commit}, flags,
+		[]string{"--", "sh", "-c", "cat README; env; cat .git/config"})...)
 	for _, program := range []string{"git ls-remote", "git fetch"} {
 		<-r.waits
 		p.searchWhileRunning(program)
