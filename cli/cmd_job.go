@@ -132,6 +132,7 @@ func (e *env) onJobs(f func(*cobra.Command, *client.Client, ui.Printer, uint64) 
 
 func showJob(t *ui.Table, j *pb.Job) {
 	t.Row("job", j.Id)
+	showAbout(t, j.About)
 	t.Row("pool", j.Pool)
 	t.Row("client", j.Client)
 	t.Row("state", ui.State(j))

@@ -29,6 +29,7 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	}()
 	shown := &progressPrinter{env: e, reported: map[string]bool{}}
 	job, err := cl.Follow(ctx, &pb.WatchRequest{Id: id, CancelOnDisconnect: disconnect}, shown)
+	e.endProgress()
 	close(ended)
 	<-listened
 	switch {
@@ -119,6 +120,11 @@ func (p *progressPrinter) Event(ev *pb.JobEvent) error {
 		p.reported[told] = true
 		p.printStatus("%s", line)
 	}
+	if isWaiting(j) && !p.midLine {
+		p.env.showProgress("%s", describeWaiting(ev))
+	} else {
+		p.env.endProgress()
+	}
 	return nil
 }
 
@@ -138,6 +144,9 @@ func (p *progressPrinter) reportEndedAttempts(j *pb.Job) {
 
 // Log implements client.Follower.
 func (p *progressPrinter) Log(d *pb.LogData) error {
+	if len(d.Data) > 0 {
+		p.env.endProgress()
+	}
 	if d.Note != "" {
 		p.printStatus("%s", d.Note)
 	}
