@@ -25,6 +25,7 @@ func (s *Session) Forgotten() <-chan struct{} { return s.forgotten }
 // isAwaitingSetup reports whether a refusal only means that weir setup has not registered the
 // worker's capability yet.
 func (s *Session) isAwaitingSetup(err error) bool {
-	return s.cluster == "" && client.Reason(err) == reason.Unauthenticated &&
+	why := client.Reason(err)
+	return s.cluster == "" && (why == reason.Unauthenticated || why == reason.Empty) &&
 		s.identity.currentCapability().Param(capability.ParamPending) != ""
 }
