@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/netip"
 	"os"
+	"syscall"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -84,6 +85,29 @@ func linkNamespaces(job, router *os.File) error {
 		// The router's refusal takes TCP a second to notice, and cloud libraries ask such an address at every start.
 		return errors.Join(netlink.RouteAdd(&netlink.Route{Dst: toIPNet(linkLocal), Type: unix.RTN_PROHIBIT}), addDefaultRoute(link, routerAddress.Addr()))
 	})
+}
+
+// addSlirpLink makes the interface that slirp4netns will use. It runs in the router's namespace. An interface
+// that slirp4netns made would end with that process, and the job's result would wait some 30 ms for the
+// kernel. This one goes with the namespace, in the background.
+func addSlirpLink() error {
+	link := &netlink.Tuntap{LinkAttrs: netlink.NewLinkAttrs(), Mode: netlink.TUNTAP_MODE_TAP, Flags: netlink.TUNTAP_NO_PI}
+	link.Name = slirpLink
+	syscall.ForkLock.RLock() // a concurrent fork would keep the interface open, so slirp4netns could not have it
+	defer syscall.ForkLock.RUnlock()
+	if err := netlink.LinkAdd(link); err != nil {
+		return fmt.Errorf("make the interface %s (kernel module tun): %w", slirpLink, err)
+	}
+	return nil
+}
+
+// removeSlirpLink makes the router refuse all packets to the outside. It runs in the router's namespace.
+func removeSlirpLink() error {
+	link, err := netlink.LinkByName(slirpLink)
+	if err != nil {
+		return err
+	}
+	return netlink.LinkDel(link)
 }
 
 // routeToSlirp opens the way out. It runs in the router's namespace.

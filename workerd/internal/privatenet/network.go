@@ -46,6 +46,9 @@ func (n *Network) connect(ctx, life context.Context, program string, denied []ne
 	if n.router, err = newNamespace(routerSettings); err != nil {
 		return err
 	}
+	if err := RunIn(n.router, addSlirpLink); err != nil {
+		return err
+	}
 	helper, err := startSlirp(life, program, n.router) // it starts while the rest is made
 	if err != nil {
 		return err
@@ -55,6 +58,7 @@ func (n *Network) connect(ctx, life context.Context, program string, denied []ne
 	n.background.Go(func() {
 		why := helper.wait()
 		if <-isConnected && !errors.Is(context.Cause(life), errClosed) {
+			_ = RunIn(n.router, removeSlirpLink) // else connections time out instead of failing at once
 			note(fmt.Sprintf("[the private network has lost its connection to the outside: %v]", cmp.Or(context.Cause(life), why)))
 		}
 	})

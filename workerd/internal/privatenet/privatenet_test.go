@@ -291,6 +291,9 @@ func TestHelperEndsQuietlyOnlyWithItsNetwork(t *testing.T) {
 		if note := <-notes; !strings.Contains(note, "lost its connection to the outside: slirp4netns ended (signal: killed)") {
 			t.Errorf("the note is %q", note)
 		}
+		if _, err := dial(n, "tcp", net.JoinHostPort(world.Outside, world.Port)); !errors.Is(err, syscall.ENETUNREACH) {
+			t.Errorf("a connection afterwards: %v", err)
+		}
 	})
 }
 
