@@ -10,8 +10,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/retry"
 )
 
 // mountFunc is a way to mount the layers lowers, the uppermost first. If writable, they are below a
@@ -142,11 +145,21 @@ func kernelMessage(fsfd int) string {
 	return " (" + strings.TrimSpace(string(text[2:n])) + ")" // without the prefix "e ", "w " or "i "
 }
 
+// busyTimeout is how long unmount waits for open files to be closed. Each process that the worker starts has
+// copies of the worker's open files until it runs its program.
+const busyTimeout = 30 * time.Second
+
 func (m *mount) unmount() error {
 	if !m.mounted {
 		return nil
 	}
-	if err := unix.Unmount(m.merged, 0); err != nil {
+	err := unix.Unmount(m.merged, 0)
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 100 * time.Millisecond}
+	for began := time.Now(); errors.Is(err, unix.EBUSY) && time.Since(began) < busyTimeout; {
+		time.Sleep(backoff.Next())
+		err = unix.Unmount(m.merged, 0)
+	}
+	if err != nil {
 		return &fs.PathError{Op: "unmount", Path: m.merged, Err: err}
 	}
 	m.mounted = false

@@ -5,10 +5,12 @@ package overlay_test
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/overlay"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
@@ -50,4 +52,27 @@ func TestRemapShiftsOwnersAndRestoresThem(t *testing.T) {
 		check(errors.Join(draft.Commit(), s.Close()))
 	}
 	noMounts(t)
+}
+
+// While the worker starts a process, that process has all the worker's open files for a moment.
+func TestCommitWaitsForBrieflyOpenFiles(t *testing.T) {
+	testenv.NeedRoot(t)
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s, err := overlay.Open(t.TempDir())
+	check(err)
+	defer func() { check(s.Close()) }()
+	base, err := s.Create("base", "")
+	check(err)
+	check(base.Commit())
+	draft, err := s.Create("next", "base")
+	check(err)
+	holder := exec.Command("sleep", "0.1")
+	holder.Dir = draft.Dir()
+	check(holder.Start())
+	check(errors.Join(draft.Commit(), holder.Wait()))
 }
