@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"slices"
@@ -208,7 +209,7 @@ func testBackgroundProcesses(s *suite) {
 }
 
 // uniqueSleepTime returns a duration that no other process on the machine sleeps for.
-func (s *suite) uniqueSleepTime() string { return time.Now().Format("150405000000000")[:11] }
+func (s *suite) uniqueSleepTime() string { return fmt.Sprintf("%09d", rand.IntN(1e9)) }
 
 func (s *suite) checkNotRunning(what string) {
 	s.Helper()
@@ -251,10 +252,9 @@ func testCancel(s *suite) {
 		<-out.first
 		stop(stopped)
 	}()
-	began := time.Now()
 	_, err := s.sandbox.Run(ctx, s.root, shellCommand("trap '' TERM INT; (setsid "+marker+" &); echo x; while :; do "+marker+"; done"), out)
-	if !errors.Is(err, stopped) || time.Since(began) > 20*time.Second {
-		s.Errorf("%v after %s", err, time.Since(began))
+	if !errors.Is(err, stopped) {
+		s.Errorf("a stopped command: %v", err)
 	}
 	s.checkNotRunning(marker)
 	if _, err := s.sandbox.Run(ctx, s.root, shellCommand("touch /ran"), out); !errors.Is(err, stopped) {

@@ -48,8 +48,8 @@ func withEngine(t *testing.T, c linux.Config, use func(*linux.Engine)) {
 	use(e)
 }
 
-// build builds steps on an image, and returns the log.
-func build(t *testing.T, e *linux.Engine, image, steps string) string {
+// buildSteps builds steps on an image, and returns the log.
+func buildSteps(t *testing.T, e *linux.Engine, image, steps string) string {
 	t.Helper()
 	s, err := spec.Parse(fmt.Sprintf("((from %s) (shell /bin/sh -ec) (env PATH /usr/bin:/bin) %s)", image, steps))
 	if err != nil {
@@ -96,7 +96,7 @@ func TestIsolatedStepsRunSudoBubblewrapAndLinux32(t *testing.T) {
 	c := linux.Config{Dir: filepath.Join(t.TempDir(), "engine"), Protections: isolated}
 	withEngine(t, c, func(e *linux.Engine) {
 		for _, network := range []string{"", "(network host)"} {
-			log := build(t, e, image, fmt.Sprintf(`(user (uid 1000) (gid 1000))
+			log := buildSteps(t, e, image, fmt.Sprintf(`(user (uid 1000) (gid 1000))
 				(run %[1]s (shell "sudo touch /installed; echo sudo: $(stat -c %%u /installed)"))
 				(run %[1]s (shell "%[2]s sh -c 'touch /tmp/built; touch /etc/x || echo bwrap: $(id -u) $(grep -c : /proc/net/dev)'; test -e /tmp/built"))
 				(run %[1]s (shell "echo linux32: $(/usr/bin/linux32 uname -m)"))`, network, opamSandbox))
@@ -108,7 +108,7 @@ func TestIsolatedStepsRunSudoBubblewrapAndLinux32(t *testing.T) {
 	})
 	c.Protections.ForbidNesting = true
 	withEngine(t, c, func(e *linux.Engine) {
-		wantLines(t, build(t, e, image, `(user (uid 1000) (gid 1000)) (run (shell "`+opamSandbox+` true || echo refused"))`), "refused")
+		wantLines(t, buildSteps(t, e, image, `(user (uid 1000) (gid 1000)) (run (shell "`+opamSandbox+` true || echo refused"))`), "refused")
 	})
 }
 
@@ -158,7 +158,7 @@ func TestIsolationKeepsLayersAndCachesValid(t *testing.T) {
 			c.Protections = step.Protections
 			steps += fmt.Sprintf(`(run (cache (c (target /c))) (shell "umask 22; %s"))`, step.script)
 			withEngine(t, c, func(e *linux.Engine) {
-				if log := build(t, e, image, steps); i == 2 {
+				if log := buildSteps(t, e, image, steps); i == 2 {
 					wantLines(t, log, "7:8:644 9:10:4755 7:8:755 9:10:644 0:0:755")
 				}
 			})
@@ -186,7 +186,7 @@ func TestGVisor(t *testing.T) {
 	testenv.Need(t, "runsc", "runsc")
 	image := enginetest.ServeBusybox(t) + "/library/busybox"
 	withEngine(t, linux.Config{Dir: filepath.Join(t.TempDir(), "engine"), Runtime: "runsc"}, func(e *linux.Engine) {
-		wantLines(t, build(t, e, image, `(run (cache (c (target /c))) (shell "echo tree >/f; echo cache >/c/f"))
+		wantLines(t, buildSteps(t, e, image, `(run (cache (c (target /c))) (shell "echo tree >/f; echo cache >/c/f"))
 			(user (uid 7) (gid 7)) (run (network host) (cache (c (target /c))) (shell "echo $(cat /f /c/f) $(dmesg | grep -c 'Starting gVisor')"))`), "tree cache 1")
 
 		checkout := t.TempDir()
