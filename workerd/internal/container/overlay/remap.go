@@ -77,6 +77,9 @@ func ProbeRemap(scratch string) (err error) {
 		if err != nil {
 			return err
 		}
+		if err := ids.AllowProcAndSys(); err != nil {
+			return errors.Join(err, ids.Release())
+		}
 		mapped, restore, err := s.Remap(merged, ids)
 		if err == nil {
 			err = os.Mkdir(filepath.Join(mapped, "written"), 0o700)

@@ -16,10 +16,12 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/enginetest"
 	"github.com/weirbuild/weir/workerd/internal/container/sandboxtest"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 )
 
@@ -29,7 +31,7 @@ func openIsolated(t *testing.T) *Sandbox {
 	return open(t, Config{Dir: t.TempDir(), FastSync: true, Protections: Protections{UserNamespace: true, Seccomp: true}})
 }
 
-func shell(script string) obuilder.Command {
+func shellCommand(script string) obuilder.Command {
 	return obuilder.Command{Argv: []string{"/bin/sh", "-c", script}, Env: []string{"PATH=/bin"}, Dir: "/"}
 }
 
@@ -38,7 +40,7 @@ func TestIsolatedSandbox(t *testing.T) { sandboxtest.Run(t, openIsolated(t), "bi
 // startContainer starts a container that runs until the test ends, and returns the machine's user id of its root.
 func startContainer(t *testing.T, s *Sandbox) uint32 {
 	t.Helper()
-	k := s.newContainer(enginetest.BusyboxTree(t), shell("id -u; sleep 1000"))
+	k := s.newContainer(enginetest.BusyboxTree(t), shellCommand("id -u; sleep 1000"))
 	ctx, stop := context.WithCancel(t.Context())
 	out, in := io.Pipe()
 	ended := make(chan struct{})
@@ -74,7 +76,7 @@ func TestIsolatedRootIsNotTheMachinesRoot(t *testing.T) {
 		t.Errorf("the container's root is the machine's user %d", uid)
 	}
 	var out strings.Builder
-	if _, err := s.Run(t.Context(), enginetest.BusyboxTree(t), shell("stat -c %u /bin/busybox /proc/version"), &out); err != nil || out.String() != "0\n65534\n" {
+	if _, err := s.Run(t.Context(), enginetest.BusyboxTree(t), shellCommand("stat -c %u /bin/busybox /proc/version"), &out); err != nil || out.String() != "0\n65534\n" {
 		t.Errorf("the owners of its own file and of the machine's: %q, %v", &out, err)
 	}
 }
@@ -88,7 +90,7 @@ func TestIsolatedContainersHaveDifferentIDs(t *testing.T) {
 }
 
 func TestIsolatedContainerRefusesHighIDs(t *testing.T) {
-	c := shell("true")
+	c := shellCommand("true")
 	c.User = spec.User{UID: 70000}
 	_, err := openIsolated(t).Run(t.Context(), enginetest.BusyboxTree(t), c, io.Discard)
 	if f, ok := errors.AsType[*obuilder.Failure](err); !ok || !strings.Contains(f.Text, "ids up to 65535") {
@@ -96,7 +98,7 @@ func TestIsolatedContainerRefusesHighIDs(t *testing.T) {
 	}
 }
 
-// A container sees the network that it joins, also in /sys, but cannot change it.
+// A container sees the network that it joins, also in /sys, where lo is down (0x8), but cannot change it.
 func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 	s := openIsolated(t)
 	root := enginetest.BusyboxTree(t)
@@ -111,10 +113,38 @@ func TestIsolatedContainerJoinsNetwork(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := shell("readlink /proc/self/ns/net; ls /sys/class/net; tail -n 1 /etc/hosts; cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
+	c := shellCommand("readlink /proc/self/ns/net; cat /sys/class/net/lo/flags; tail -n 1 /etc/hosts; cat /etc/resolv.conf; ip link set lo up 2>/dev/null || echo refused")
 	c.Join = &obuilder.JoinedNetwork{Path: path, Hosts: "127.0.0.1 db\n", Resolver: "nameserver 127.0.0.1\n"}
 	var out strings.Builder
-	if _, err := s.Run(t.Context(), root, c, &out); err != nil || out.String() != name+"\nlo\n127.0.0.1 db\nnameserver 127.0.0.1\nrefused\n" {
+	if _, err := s.Run(t.Context(), root, c, &out); err != nil || out.String() != name+"\n0x8\n127.0.0.1 db\nnameserver 127.0.0.1\nrefused\n" {
 		t.Errorf("%q, %v", &out, err)
+	}
+}
+
+// A worker in a container, or under a hardened unit, has mounts over parts of /proc and /sys.
+func TestIsolatedContainerStartsWhereProcAndSysAreCovered(t *testing.T) {
+	testenv.NeedRoot(t)
+	disktest.Disk(t, 1<<20, func(t *testing.T, cover string) { // for its mount namespace
+		for _, dir := range []string{"/proc/tty", "/sys/class"} {
+			if err := syscall.Mount(cover, dir, "", syscall.MS_BIND, ""); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var out strings.Builder
+		exit, err := openIsolated(t).Run(t.Context(), enginetest.BusyboxTree(t), shellCommand("ls -d /proc/1 /sys/class/net/lo"), &out)
+		if err != nil || exit.Code != 0 || out.String() != "/proc/1\n/sys/class/net/lo\n" {
+			t.Errorf("%+v, %v, %q", exit, err, &out)
+		}
+	})
+}
+
+func TestRuntimeMayHaveRelativePath(t *testing.T) {
+	root, dir := enginetest.BusyboxTree(t), t.TempDir()
+	if err := os.Symlink(testenv.Need(t, "runc", "runc"), filepath.Join(dir, "our-runc")); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(dir)
+	if exit, err := open(t, Config{Dir: t.TempDir(), Program: "./our-runc"}).Run(t.Context(), root, shellCommand("exit 3"), io.Discard); err != nil || exit.Code != 3 {
+		t.Errorf("%+v, %v", exit, err)
 	}
 }

@@ -77,6 +77,13 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	if _, err := exec.LookPath(c.Program); err != nil {
 		return nil, fmt.Errorf("open sandbox: %w: install the package %s", err, filepath.Base(c.Program))
 	}
+	if strings.Contains(c.Program, "/") { // it runs in another directory
+		program, err := filepath.Abs(c.Program)
+		if err != nil {
+			return nil, fmt.Errorf("open sandbox: %w", err)
+		}
+		c.Program = program
+	}
 	groups := cgroup.Here()
 	home, err := groups.Home()
 	if err != nil {

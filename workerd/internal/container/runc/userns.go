@@ -31,6 +31,9 @@ func (k *container) addUserNamespace(config *specs.Spec) (err error) {
 	if k.ids, err = userns.Claim(); err != nil {
 		return err
 	}
+	if err := k.ids.AllowProcAndSys(); err != nil {
+		return err
+	}
 	linux := config.Linux
 	linux.Namespaces = append(linux.Namespaces, specs.LinuxNamespace{Type: specs.UserNamespace})
 	linux.UIDMappings = []specs.LinuxIDMapping{{HostID: k.ids.First, Size: userns.Size}}

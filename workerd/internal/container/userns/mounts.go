@@ -77,6 +77,24 @@ func bindMount(source, target string, attr unix.MountAttr) error {
 	return nil
 }
 
+// dataOnly are the flags of a mount without programs or devices.
+const dataOnly = unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC
+
+// AllowProcAndSys lets the runtime mount /proc and /sys for the container. In a user namespace, the kernel
+// allows that only while it has an instance of each with nothing mounted over its parts, which a worker in a
+// container or a hardened unit lacks. The container never sees the instances that this makes.
+func (r *Range) AllowProcAndSys() error {
+	target, err := r.MakeMountPoint()
+	if err != nil {
+		return err
+	}
+	if err := unix.Mount("proc", target, "proc", dataOnly, ""); err != nil {
+		return fmt.Errorf("mount /proc: %w", err)
+	}
+	_, err = r.MountSysfs("")
+	return err
+}
+
 // MountSysfs returns the path of a read-only /sys for the network namespace in a file; "": this
 // process's. A container can only mount /sys itself if its user namespace owns its network.
 func (r *Range) MountSysfs(network string) (string, error) {
@@ -84,9 +102,7 @@ func (r *Range) MountSysfs(network string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	mount := func() error {
-		return unix.Mount("sysfs", target, "sysfs", unix.MS_RDONLY|unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, "")
-	}
+	mount := func() error { return unix.Mount("sysfs", target, "sysfs", unix.MS_RDONLY|dataOnly, "") }
 	if network == "" {
 		err = mount()
 	} else {

@@ -79,7 +79,7 @@ func (r *Range) mountDir() error {
 		return err
 	}
 	options := fmt.Sprintf("size=64k,mode=0710,gid=%d", r.First)
-	err := unix.Mount("weir", r.dir, "tmpfs", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, options)
+	err := unix.Mount("weir", r.dir, "tmpfs", dataOnly, options)
 	if err == nil { // other mount namespaces need no copies of what follows
 		err = unix.Mount("", r.dir, "", unix.MS_PRIVATE, "")
 	}
@@ -105,7 +105,7 @@ func (r *Range) Release() error { return errors.Join(r.removeDir(), r.lock.Close
 // RemoveLeftovers removes the mounts of ranges whose processes were killed.
 func RemoveLeftovers() error {
 	entries, err := os.ReadDir(runDir)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // as for the root of a user namespace, who has none
 		return nil
 	}
 	for _, e := range entries {
