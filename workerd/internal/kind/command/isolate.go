@@ -78,8 +78,15 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 	if a.secretDir != "" {
 		view.Shared = append(view.Shared, a.secrets.Dir())
 	}
+	// Jobs can replace what is in a shared path with a link, so the supervisor must mount nothing from there.
+	shared := slices.Clone(view.Shared)
+	for _, path := range a.isolation.Shared {
+		if target, err := filepath.EvalSymlinks(path); err == nil {
+			shared = append(shared, target)
+		}
+	}
 	for _, file := range a.findProgramFiles(env) {
-		if isBelowAny(file, covered) && !isBelowAny(file, view.Shared) {
+		if isBelowAny(file, covered) && !isBelowAny(file, shared) {
 			view.Shared = append(view.Shared, file)
 		}
 	}
@@ -89,7 +96,7 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 // findProgramFiles returns the paths on the host under which the job's user could run its program.
 func (a *attempt) findProgramFiles(env []string) (files []string) {
 	name := a.program.Argv[0]
-	candidates := []string{name}
+	candidates := []string{filepath.Clean(name)} // before it is checked: after a link, ".." leads elsewhere
 	if !strings.Contains(name, "/") {
 		for _, variable := range env {
 			if list, ok := strings.CutPrefix(variable, "PATH="); ok {
@@ -109,7 +116,7 @@ func (a *attempt) findProgramFiles(env []string) (files []string) {
 		}
 		info, err := os.Stat(target)
 		if err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0 && cmp.Or(a.user.CheckAccess(path), a.user.CheckAccess(target)) == nil {
-			files = append(files, filepath.Clean(path), target)
+			files = append(files, path, target)
 		}
 	}
 	return files

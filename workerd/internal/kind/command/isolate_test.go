@@ -94,6 +94,12 @@ func TestIsolatedJobsShareNoTemporaryFiles(t *testing.T) {
 		if _, err := os.Stat("/tmp/" + name); err == nil {
 			t.Error("the job wrote to the host's /tmp")
 		}
+		attempts, _ := filepath.Glob(filepath.Join(e.work, attemptPrefix+"*"))
+		if len(attempts) != 1 {
+			t.Errorf("the directories of running attempts: %q", attempts)
+			return
+		}
+		wantOutput(t, e, "test ! -e "+attempts[0], "") // which holds the other job's /tmp
 	})
 	wantOutput(t, e, look, "") // with the same user
 	wantOutput(t, e, `test $(stat -c %d /tmp) = $(stat -c %d "$HOME") && stat -c %a /tmp /dev/shm`, "1777\n1777\n")
@@ -133,6 +139,17 @@ func TestIsolatedJobsKeepSharedPathsAndTheirProgram(t *testing.T) {
 		spec.GetCommand().Argv = []string{closed + "/tool"}
 		o, _ := run(t, e, spec)
 		wantFailed(t, o, "no such file")
+	}
+}
+
+func TestNameOfProgramUncoversNoOtherFiles(t *testing.T) {
+	shared, host := makeHostTmpDir(t), makeHostTmpDir(t)
+	e, name := newIsolatedExecutor(t, shared), filepath.Base(host)
+	wantOutput(t, e, "cd "+shared+" && mkdir -p a/b/c && ln -s a/b/c link && ln -s /bin/sh a/"+name, "")
+	spec := script("test -e " + host + " || echo covered")
+	spec.GetCommand().Argv[0] = shared + "/link/../../" + name // a shell for the kernel, but host for filepath.Clean
+	if o, log := run(t, e, spec); log != "covered\n" {
+		t.Errorf("%v, and it printed %q", o, log)
 	}
 }
 
