@@ -32,6 +32,7 @@ type clone struct {
 
 	shallow       bool // its commits have no history
 	fetched       bool // a fetch ran, so the clone may have grown
+	admitted      bool // a fetch of commits succeeded, so the job may read the repository
 	stalls        int  // requests to which the server sent nothing for too long
 	brokenFetches int  // fetches that the server interrupted
 
@@ -143,6 +144,7 @@ func (c *clone) repairAndFetch(ctx context.Context, r Request, rebuild bool) err
 	began := time.Now()
 	err = c.fetchCommits(ctx, r, lacking)
 	c.metrics.observeFetch(time.Since(began), err)
+	c.admitted = err == nil
 	if err != nil || !slices.Contains(lacking, allTags) {
 		return err
 	}

@@ -34,6 +34,8 @@ type command struct {
 	log      io.Writer // gets git's output as it comes; may be nil
 	hide     []string  // see supervise.Command
 	keep     string
+
+	publicMark string // is removed before credentials are sent; "": the clone's
 }
 
 // settings apply to every run. Git starts nothing that a repository contains: no hook, monitor,

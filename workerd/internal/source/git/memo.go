@@ -8,6 +8,7 @@ type memo struct {
 
 	manyOtherRefs bool // the server has many refs besides branches and tags
 	headUntraced  bool // traceDefaultBranch does not work with the server
+	needsLogin    bool // the server has asked for credentials; see confirmAccess
 }
 
 // fileVersion identifies the content of a file in a clone.

@@ -93,7 +93,7 @@ const publicMarkVariable = "WEIR_PUBLIC_MARK"
 
 // guardPublicMark makes sure that the clone loses its mark before a command sends credentials.
 func (c *clone) guardPublicMark(cmd *command) error {
-	mark := filepath.Join(c.bare, publicMark)
+	mark := cmp.Or(cmd.publicMark, filepath.Join(c.bare, publicMark))
 	cmd.env = append(cmd.env, publicMarkVariable+"="+mark)
 	if !cmd.ssh && !c.access.certificate { // these log in without being asked
 		return nil
@@ -111,22 +111,32 @@ func (c *clone) isPublic() bool {
 }
 
 // confirmAccess asks the server whether the job may read a clone that is not public: credentials are
-// revoked, and a job may bring wrong ones. The clone is locked.
+// revoked, and a job may bring wrong ones. If the server wants no login, the clone is public from then
+// on. The clone is locked.
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
-	if c.isPublic() {
+	mayBePublic := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate && !c.recall().needsLogin
+	answered := r.Tags || c.admitted // for tags, listServerRefs has asked
+	if c.isPublic() || answered && !mayBePublic {
 		return nil
 	}
-	if !r.Tags { // or else listServerRefs has asked
-		said, ok, err := c.contactServer(ctx, c.listCommand(io.Discard, []string{"--heads"}))
-		if err == nil && !ok {
-			err = c.diagnoseServer(ctx, said)
-		}
+	list := c.listCommand(io.Discard, []string{"--heads"})
+	if mayBePublic {
+		draft, err := os.CreateTemp(c.bare, publicMark+"-*.lock") // after a crash, removeStaleFiles finds it
 		if err != nil {
-			return err
+			return fmt.Errorf("find out whether the clone is public: %w", err)
 		}
+		_ = draft.Close() // nothing was written
+		defer os.Remove(draft.Name())
+		list.publicMark = draft.Name()
 	}
-	if c.rights == workerRights && c.credentials == "" && !c.access.certificate && !usesSSH(c.url) {
-		_ = os.WriteFile(filepath.Join(c.bare, publicMark), nil, 0o600) // without it, the next job asks again
+	said, ok, err := c.contactServer(ctx, list)
+	switch {
+	case err != nil:
+		return err
+	case !ok:
+		return c.diagnoseServer(ctx, said)
+	case mayBePublic && os.Rename(list.publicMark, filepath.Join(c.bare, publicMark)) != nil: // the helper has removed it
+		c.remember(func(m *memo) { m.needsLogin = true })
 	}
 	return nil
 }

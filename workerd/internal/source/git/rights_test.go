@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/user"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -190,11 +191,36 @@ func TestPrivateClonesNeedWorkingCredentials(t *testing.T) {
 	if err := os.Remove(marks[0]); err != nil { // now both are as an earlier release left them
 		t.Fatal(err)
 	}
+	b.wantAdmitted(t, bob, private.url, commit)
+	b.wantAdmitted(t, bob, public.url, open)
+	if now, _ := filepath.Glob(filepath.Join(b.dir, "*", publicMark+"*")); !slices.Equal(now, marks) {
+		t.Errorf("after a job for each clone of an earlier release, the marks are %q, want %q", now, marks)
+	}
 	b.credentials = ""
 	b.wantRefused(t, bob, "requires a login", private.url, commit)
-	b.wantAdmitted(t, bob, public.url, open)
 	s.Close()
 	b.wantAdmitted(t, bob, public.url, open)
+}
+
+func TestServerIsAskedOnceForPrivateClone(t *testing.T) {
+	b, s := newLoginFixture(t, Config{}), newServer(t)
+	var visits atomic.Int64
+	s.before.Store(new(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/info/refs") {
+			visits.Add(1)
+		}
+		s.answer(w, r)
+	})))
+	s.requireLogin("")
+	r := s.repo(t, "private")
+	commit := r.commitAndPush("a", "1")
+	b.client = ann
+	for _, clone := range []string{"new", "cached"} {
+		b.mustCheckout(t, r.url, commit)
+		if n := visits.Swap(0); n != 1 {
+			t.Errorf("for a %s clone, git logged in %d times", clone, n)
+		}
+	}
 }
 
 // startSSHD serves the current user's files with OpenSSH, to whoever has a key from the file authorized.
