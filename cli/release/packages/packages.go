@@ -94,7 +94,10 @@ func (r Release) stageFiles(stage, program string) error {
 		data = bytes.Replace(data, []byte("\nset -eu\n"), []byte("\nset -eu\nVERSION='"+r.Version+"'\n"), 1)
 		write(f.Name(), data, err)
 	}
-	for _, name := range []string{"cluster3/node.yaml", "cluster3/worker.yaml", "systemd/weir-server.service", "systemd/weir-worker.service"} {
+	for _, name := range []string{
+		"cluster3/node.yaml", "cluster3/worker.yaml", "systemd/web.yaml",
+		"systemd/weir-server.service", "systemd/weir-worker.service", "systemd/weir-web.service",
+	} {
 		data, err := os.ReadFile(filepath.Join(r.Checkout, "examples", name))
 		write(filepath.Base(name), bytes.ReplaceAll(data, []byte("/usr/local/bin/"), []byte("/usr/bin/")), err)
 	}

@@ -34,10 +34,10 @@ ls weir/data same1/data same2/data linked/data
 
 func TestInstallKeepsModesOfDirectories(t *testing.T) {
 	runOnEmptyMachine(t, `
-printf '%s:x:%s:%s::/:/bin/false\n' weir 900 900 weir-build 901 901 >/etc/passwd
-printf '%s:x:%s:\n' weir 900 weir-build 901 >/etc/group
+printf '%s:x:%s:%s::/:/bin/false\n' weir 900 900 weir-build 901 901 weir-web 902 902 >/etc/passwd
+printf '%s:x:%s:\n' weir 900 weir-build 901 weir-web 902 >/etc/group
 mkdir -m 750 /etc/weir /var/log/weir /etc/weir/tls /var/lib/weir
-touch /etc/weir/node.yaml /etc/weir/worker.yaml
+touch /etc/weir/node.yaml /etc/weir/worker.yaml /etc/weir/web.yaml
 VERSION=1.2.3 sh files/postinst.sh configure
 [ "$(stat -c %a /etc/weir /var/log/weir | uniq)" = 750 ]`)
 }

@@ -27,9 +27,11 @@ contents:
   - {src: weir, dst: /usr/bin/weir, file_info: {mode: 0755}}
   - {src: weir-server.service, dst: /usr/lib/systemd/system/weir-server.service}
   - {src: weir-worker.service, dst: /usr/lib/systemd/system/weir-worker.service}
+  - {src: weir-web.service, dst: /usr/lib/systemd/system/weir-web.service}
   - {dst: /usr/share/weir, type: dir}
   - {src: node.yaml, dst: /usr/share/weir/node.yaml}
   - {src: worker.yaml, dst: /usr/share/weir/worker.yaml}
+  - {src: web.yaml, dst: /usr/share/weir/web.yaml}
   - {src: "man/*.gz", dst: /usr/share/man/man1}
   - {src: doc, dst: /usr/share/doc/weir, type: tree}
   - {src: weir.bash, dst: /usr/share/bash-completion/completions/weir}

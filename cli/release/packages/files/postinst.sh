@@ -17,6 +17,10 @@ add_user weir-build /nonexistent # commands of builds
 [ -d /var/lib/weir ] || install -d -o weir -g weir -m 700 /var/lib/weir
 
 log=/var/log/weir/upgrades.log
+if [ ! -e "$log" ] || ! getent passwd weir-web >/dev/null; then # also an upgrade from a release without weir-web
+	[ -e /etc/weir/web.yaml ] || install -m 644 /usr/share/weir/web.yaml /etc/weir/
+fi
+add_user weir-web /var/lib/weir-web
 if [ ! -e "$log" ]; then # first installation; later, missing files were deleted on purpose
 	for file in node.yaml worker.yaml; do
 		[ -e "/etc/weir/$file" ] || install -m 644 "/usr/share/weir/$file" /etc/weir/
@@ -40,6 +44,9 @@ if outdated weir-worker; then
 	# The worker exits when its builds have ended, and systemd starts it again.
 	systemctl kill --kill-who=main --signal=USR2 weir-worker
 	echo "weir-worker takes no new builds and restarts as $VERSION when its running builds have ended."
+fi
+if outdated weir-web; then
+	systemctl try-restart --no-block weir-web # visitors stay signed in
 fi
 if outdated weir-server; then
 	echo "weir-server still runs the previous version. Restart one node at a time with"

@@ -28,7 +28,7 @@ purge() {
 
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 if [ "$1" = purge ]; then
-	for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/log/weir; do
+	for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/lib/weir-web /var/log/weir; do
 		purge "$dir" || echo "weir: could not delete all of $dir"
 	done
 fi

@@ -7,10 +7,10 @@ if [ -d /run/systemd/system ]; then
 	if systemctl is-active --quiet weir-worker; then
 		echo "Stopping weir-worker when its running builds have ended."
 	fi
-	systemctl stop weir-worker weir-server
+	systemctl stop weir-web weir-worker weir-server
 fi
 if command -v systemctl >/dev/null; then
-	systemctl disable --quiet weir-worker weir-server
+	systemctl disable --quiet weir-web weir-worker weir-server
 fi
 if [ -d /var/log/weir ]; then
 	echo "$(date -u +%Y-%m-%dT%H:%M:%SZ) from $VERSION to none" >>/var/log/weir/upgrades.log

@@ -18,12 +18,12 @@ set -x
 
 # Installing makes users and directories, and starts nothing.
 dpkg -i old.deb
-not systemctl is-enabled weir-server weir-worker
+not systemctl is-enabled weir-server weir-worker weir-web
 not pgrep -x weir
 id weir-build
 [ "$(owner /etc/weir/tls)" = "weir 700" ]
 [ "$(owner /var/lib/weir)" = "weir 700" ]
-systemd-analyze verify --man=no weir-server.service weir-worker.service
+systemd-analyze verify --man=no weir-server.service weir-worker.service weir-web.service
 
 # What is not configured says so, and is not tried for ever.
 systemctl start weir-server weir-worker
@@ -46,6 +46,15 @@ weir pool create linux --worker-cap /etc/weir/worker.cap
 weir client add ci --file /root/ci.cap
 systemctl enable --now weir-worker
 
+# The web pages, and a visitor who signs in.
+weir cap create read --file /root/read.cap
+install -o weir-web -m 600 /root/read.cap /etc/weir/web.cap
+systemctl enable --now weir-web
+visit() { curl --fail --silent --noproxy '*' --output /dev/null --cookie /root/cookies --cookie-jar /root/cookies "$@"; }
+until_ visit --data-urlencode capability@/root/ci.cap http://localhost:7080/sign-in
+[ "$(owner /var/lib/weir-web/web-session.key)" = "weir-web 600" ]
+web=$(pid weir-web)
+
 # An upgrade while a build runs: the worker restarts after it, the node does not restart.
 submit() { weir submit --connect /root/ci.cap --pool linux -- sh -c "$1"; }
 submit 'echo begun; while ! [ -e /srv/packages/upgraded ]; do sleep 0.1; done; echo ended' >build &
@@ -65,6 +74,8 @@ submit 'echo another' | grep another
 [ "$(pid weir-worker)" != "$worker" ]
 [ "$(readlink "/proc/$(pid weir-worker)/exe")" = /usr/bin/weir ]
 [ "$(pid weir-server)" = "$server" ]
+web_restarted() { [ "$(pid weir-web)" != "$web" ] && visit http://localhost:7080/jobs; }
+until_ web_restarted
 systemctl restart weir-server
 until_ weir status
 cut -d ' ' -f 2- /var/log/weir/upgrades.log | tr '\n' ';' | grep 'from none to 1.2.3;from 1.2.3 to 1.3.0;'
@@ -77,6 +88,6 @@ grep 'bootstrap-expect: 1' /etc/weir/node.yaml
 [ -s /var/lib/weir/log.db ]
 [ -s /var/lib/weir-worker/instance-key ]
 dpkg --purge weir
-for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/log/weir; do
+for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/lib/weir-web /var/log/weir; do
 	not [ -e $dir ]
 done
