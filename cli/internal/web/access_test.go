@@ -145,6 +145,7 @@ func testLists(v *visitor) {
 	v.expect("/jobs?q=999", "No job matches")
 	v.expect("/jobs?since=soon", `value="soon"`, "use one like", "!another capability")
 	v.expect("/jobs?name=unit+tests&state=failed", "1 of the last 2 builds succeeded", `aria-label="Job 1 succeeded after`, `!id="job-1"`)
+	v.expect("/jobs?q=unit", "1 of the last 2 builds succeeded")
 	v.expect("/worker/linux/w1", ">unit tests<", `href="/job/4"`, "busy")
 	v.expect("/", "1 thing needs attention", `<li><a href="/job/3">job 3 (train the model) cannot start: `, `<li class="pause"><a href="/pool/arm">`)
 }

@@ -88,7 +88,7 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	}
 	data.Jobs = list.Jobs
 	if q.Before == 0 {
-		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q, 0)
+		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q.withCommonName(list.Jobs), 0)
 	}
 	if q.Before = list.NextBefore; q.Before != 0 {
 		data.Next = q.path()
@@ -124,9 +124,29 @@ func parseJobsQuery(in url.Values) jobsQuery {
 	return q
 }
 
-// HasDetails reports whether a field under "More filters" is set.
-func (q jobsQuery) HasDetails() bool {
-	return q != jobsQuery{Search: q.Search, Pool: q.Pool, State: q.State, Before: q.Before}
+// Details describes the fields under "More filters" that are set.
+func (q jobsQuery) Details() (set []string) {
+	q.Search, q.Pool, q.State, q.Before = "", "", "", 0
+	if q.Repo != "" && !q.hasPartialRepo() {
+		q.Repo = ui.ShortRepository(q.Repo)
+	}
+	for _, f := range q.flagPairs() {
+		if f[1] != "" {
+			set = append(set, f[0]+": "+f[1])
+		}
+	}
+	return set
+}
+
+// withCommonName adds the name of the jobs that a search has found, if there are several and all have the same.
+func (q jobsQuery) withCommonName(found []*pb.Job) jobsQuery {
+	if q.Search != "" && len(found) > 1 {
+		name := found[0].GetAbout().GetName()
+		if !slices.ContainsFunc(found, func(j *pb.Job) bool { return j.GetAbout().GetName() != name }) {
+			q.Name = name
+		}
+	}
+	return q
 }
 
 // hasPartialRepo reports whether Repo is a part of a repository's address, such as acme/api.
@@ -207,7 +227,7 @@ func (q jobsQuery) commandLine() string {
 		switch {
 		case f[1] == "":
 		case f[0] == "unrunnable":
-			argv = append(argv, "--"+f[0])
+			argv = append(argv, "--state", "queued") // the nearest that it has
 		default:
 			argv = append(argv, "--"+f[0], f[1])
 		}

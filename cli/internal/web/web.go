@@ -213,7 +213,7 @@ func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 // renderError shows an error and what to do about it.
 func (s *Server) renderError(w http.ResponseWriter, r *http.Request, v *viewer, err error) {
 	code, title := classifyError(err)
-	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base { // it was revoked
+	if code == http.StatusUnauthorized && v != nil && v.HasSession && v.connection != s.sessions.base && !v.leaderless.Load() { // it was revoked
 		s.sessions.endSession(w, v)
 		if wantsPage(r) {
 			s.showSignIn(w, r, code, signInData{Next: returnPath(r), Error: "You were signed out, because the cluster no longer accepts your capability."})
