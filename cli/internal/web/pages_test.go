@@ -4,6 +4,7 @@ package web_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -227,11 +228,11 @@ func testAccessibility(w *world, id uint64) {
 	w.waitForCompleteLog(id)
 	job := fmt.Sprint("/job/", id)
 	w.emulateDisplay("light", 1280)
-	for _, page := range []string{"/", "/jobs", job, "/pool/linux", "/cluster", "/sign-in"} {
+	for _, page := range []string{"/", "/jobs?cache-hint=" + url.QueryEscape(hostileName), job, "/pool/linux", "/cluster", "/sign-in"} {
 		w.checkAccessibility(page)
 	}
 	w.emulateDisplay("dark", 390)
-	for _, page := range []string{job, "/", "/workers", "/worker/linux/w1", "/events?kind=worker", "/audit"} {
+	for _, page := range []string{job, "/", "/jobs", "/workers", "/worker/linux/w1", "/events?kind=worker", "/audit"} {
 		w.checkAccessibility(page)
 		if over := eval[int](w, "document.documentElement.scrollWidth - innerWidth"); over > 0 {
 			w.t.Errorf("%s is %d pixels wider than a phone", page, over)
