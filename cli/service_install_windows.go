@@ -29,6 +29,9 @@ import (
 
 var serviceName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,79}$`)
 
+// startupTime is how long a worker usually takes to find that it cannot run on this machine.
+const startupTime = 3 * time.Second
+
 // install creates the service, gives it its files, and starts it.
 func (s workerService) install(out io.Writer) error {
 	if !serviceName.MatchString(s.name) {
@@ -67,6 +70,10 @@ func (s workerService) install(out io.Writer) error {
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("start the service %s, whose account must be able to run %s: %w", s.name, program, err), service.Delete())
+	}
+	time.Sleep(startupTime)
+	if status, err := service.Query(); err == nil && status.State == svc.Stopped {
+		return errors.Join(usageError("the worker has stopped, so the service %s was removed again: read %s", s.name, log), service.Delete())
 	}
 	fmt.Fprintf(out, "Started the service %s, as %s.\nIts log is %s\n", s.name, account, log)
 	return nil
