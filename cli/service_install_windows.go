@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 	"unicode/utf16"
+	"unsafe"
 
 	"github.com/spf13/pflag"
 	"golang.org/x/sys/windows"
@@ -189,9 +190,9 @@ func (s workerService) remove(ctx context.Context, out io.Writer) error {
 		return fmt.Errorf("open the service %s: %w", s.name, err)
 	}
 	defer service.Close()
-	if config, err := service.Config(); err != nil {
+	if line, err := readCommandLine(service); err != nil {
 		return fmt.Errorf("read the service %s: %w", s.name, err)
-	} else if !strings.Contains(config.BinaryPathName, " worker service run ") {
+	} else if !strings.Contains(line, " worker service run ") {
 		return usageError("weir did not install the service %s, and leaves it alone: check --name", s.name)
 	}
 	if err := stopService(ctx, service, out); err != nil {
@@ -202,6 +203,19 @@ func (s workerService) remove(ctx context.Context, out io.Writer) error {
 	}
 	fmt.Fprintf(out, "Removed the service %s. Its files are still there.\n", s.name)
 	return nil
+}
+
+// readCommandLine asks for less than service.Config, which fails under Wine.
+func readCommandLine(service *mgr.Service) (string, error) {
+	var buffer struct {
+		windows.QUERY_SERVICE_CONFIG
+		_ [8 << 10]byte // for its strings: the documented maximum
+	}
+	var needed uint32
+	if err := windows.QueryServiceConfig(service.Handle, &buffer.QUERY_SERVICE_CONFIG, uint32(unsafe.Sizeof(buffer)), &needed); err != nil {
+		return "", err
+	}
+	return windows.UTF16PtrToString(buffer.BinaryPathName), nil
 }
 
 func stopService(ctx context.Context, service *mgr.Service, out io.Writer) error {
