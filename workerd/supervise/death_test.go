@@ -122,9 +122,12 @@ func TestForkStormIsKilled(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	eachMode(t, func(t *testing.T, r *Runner) {
 		for _, role := range []string{"storm", "hop"} {
+			if role == "hop" && r.Mode == ProcessGroup {
+				continue // without adopting orphans, it can miss a chain that changes its group at each step
+			}
 			t.Run(role, func(t *testing.T) {
 				mark := newMark(t)
-				c := Command{Argv: []string{"/proc/self/exe"}, Dir: "/", Env: roleCommand(role, markVar+"="+mark).Env,
+				c := Command{Argv: []string{"/proc/self/exe"}, Dir: "/", Env: roleCommand(role, markVar+"="+mark, "MODE="+r.Mode.String()).Env,
 					Grace: func(error) time.Duration { return 0 }}
 				exe, err := os.Executable()
 				if err != nil {

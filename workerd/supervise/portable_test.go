@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"os"
 	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +75,9 @@ func commandInRole(role string, args ...string) Command {
 	self, err := os.Executable()
 	if err != nil {
 		panic(err)
+	}
+	if runtime.GOOS == "linux" { // for TestAsNobody, who cannot reach the file; supervisors are this program too
+		self = "/proc/self/exe"
 	}
 	return Command{Argv: append([]string{self}, args...), Dir: RootDir(), Env: append(MachineVariables(), roleVar+"="+role, "PATH="+DefaultPath())}
 }

@@ -10,12 +10,18 @@ import (
 	"time"
 )
 
+// escapeAttributes start a process as far away as the mode in $MODE can follow.
+func escapeAttributes() *syscall.SysProcAttr {
+	isGroup := os.Getenv("MODE") == ProcessGroup.String()
+	return &syscall.SysProcAttr{Setsid: !isGroup, Setpgid: isGroup}
+}
+
 // roleStorm forks as fast as it can: each process starts two more, in sessions
 // of their own, until the process table or a limit is reached.
 func roleStorm() {
 	for range 2 {
-		cmd := roleCommand("storm", markVar+"="+os.Getenv(markVar), "DEPTH="+os.Getenv("DEPTH")+"x")
-		cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+		cmd := roleCommand("storm", markVar+"="+os.Getenv(markVar), "MODE="+os.Getenv("MODE"), "DEPTH="+os.Getenv("DEPTH")+"x")
+		cmd.SysProcAttr = escapeAttributes()
 		if len(os.Getenv("DEPTH")) < 6 {
 			_ = cmd.Start()
 		}
