@@ -81,6 +81,10 @@ func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *retryState
 	return t
 }
 
+// deadlineMargin is the time before a call's deadline in which a failure says nothing about the node:
+// it may have given up because of that deadline.
+const deadlineMargin = 250 * time.Millisecond
+
 // pauseForRetry pauses, and reports whether to try once more.
 func (t *retryState) pauseForRetry(err error) bool {
 	if t.ctx.Err() != nil {
@@ -88,7 +92,9 @@ func (t *retryState) pauseForRetry(err error) bool {
 	}
 	t.last = err
 	t.busy.Store(Reason(err) == reason.Busy)
-	t.notices.reportRetry(retryNotice(err))
+	if deadline, ok := t.ctx.Deadline(); !ok || time.Until(deadline) > deadlineMargin {
+		t.notices.reportRetry(retryNotice(err))
+	}
 	timer := time.NewTimer(t.pause/2 + rand.N(t.pause))
 	defer timer.Stop()
 	t.pause = min(2*t.pause, maxBackoff)
