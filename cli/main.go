@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -43,12 +44,12 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	root.SetIn(stdin)
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	args, err := resolveSynonyms(root, args)
+	resolved, err := resolveSynonyms(root, args)
 	if err != nil {
 		printError(stderr, err)
 		return exitCode(err)
 	}
-	root.SetArgs(args)
+	root.SetArgs(resolved)
 	c, err := root.ExecuteContextC(ctx)
 	e.endProgress()
 	if err != nil && !e.started {
@@ -56,6 +57,9 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	}
 	if err != nil {
 		printError(stderr, err)
+	}
+	if exitCode(err) == exitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
+		e.printStatus("the command was taken as `%s`", c.CommandPath())
 	}
 	return exitCode(err)
 }
