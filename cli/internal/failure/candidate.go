@@ -44,7 +44,7 @@ func (r *rule) begin(f *Finder, line rawLine) *candidate {
 }
 
 func (c *candidate) addLine(l Line) {
-	if len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text) {
+	if len(c.lines) == 0 || len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text) { // there is always a title
 		c.lines = append(c.lines, l)
 	}
 	if c.file == "" && c.rule.place != nil {

@@ -98,6 +98,14 @@ func TestFinderKeepsAnAssertionAmongManySubtests(t *testing.T) {
 	}
 }
 
+// Backspaces make the title look like a library's frame, which an excerpt leaves out.
+func TestFinderKeepsAnOverwrittenTitle(t *testing.T) {
+	e := findIn("---- \b\b\b\b\b  at node:fs:1 stdout ----\nthread 'a' panicked at src/lib.rs:3:5:\n")
+	if len(e.Lines) != 2 || e.Line != 2 || e.File != "src/lib.rs" {
+		t.Errorf("have %+v", e)
+	}
+}
+
 func FuzzFinder(f *testing.F) {
 	for _, name := range []string{"go-test-v", "go-panic", "pytest", "jest-colour", "dune-colour"} {
 		f.Add(readSample(f, name+".log"))
