@@ -197,11 +197,15 @@ func (e *env) printNextSteps(d clusterDir, plan setup.Plan, isFinishing bool) {
 		fmt.Fprintf(e.stdout, "  on %s, with %s:\n    weir setup apply %s\n", n.Host, d.nodeFile(n), filepath.Base(d.nodeFile(n)))
 	}
 	fmt.Fprintf(e.stdout, "  on each worker, with %s:\n    weir setup apply worker.cap\n\n", d.workerFile())
-	switch {
-	case isFinishing:
-	case d == defaultClusterDir:
-		fmt.Fprintf(e.stdout, "Then run here:\n\n    weir setup finish\n")
-	default:
-		fmt.Fprintf(e.stdout, "Then run here:\n\n    weir setup finish --dir %s\n", d)
+	if !isFinishing {
+		fmt.Fprintf(e.stdout, "Then run here:\n\n    %s\n", d.finishCommand())
 	}
+}
+
+// finishCommand returns the command line that finishes this directory's plan.
+func (d clusterDir) finishCommand() string {
+	if d == defaultClusterDir {
+		return "weir setup finish"
+	}
+	return "weir setup finish --dir " + string(d)
 }

@@ -140,7 +140,7 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
 		if f.now().Sub(began) >= f.wait {
-			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run `weir setup finish` again", what, f.wait, text)}
+			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run `%s` again", what, f.wait, text, f.dir.finishCommand())}
 		}
 		if text != told && f.now().Sub(toldAt) > 10*time.Second {
 			f.printStatus("waiting for %s:%s", what, text)

@@ -1,0 +1,46 @@
+//go:build linux
+
+package processtest
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/freeport"
+)
+
+// TestSetupPlanWaitsAndFinishes starts the node and the worker itself, where an operator runs weir setup apply.
+// cli/release/packages tests that command, which needs systemd.
+func TestSetupPlanWaitsAndFinishes(t *testing.T) {
+	t.Parallel()
+	w, dir := &world{t: t}, publicDir(t)
+	startWeir := func(line string, more ...string) *command {
+		cmd := exec.Command(binary, append(strings.Fields(line), more...)...)
+		cmd.Dir = dir
+		return w.launch(cmd, "")
+	}
+	address, err := freeport.Find("127.0.0.1")
+	w.must(err)
+	plan := startWeir("setup plan --finish --dir mine --profile local", address)
+	w.waitUntil("the plan's files", func() bool { return plan.out.has("apply worker.cap") || plan.hasExited() })
+	if a := startWeir("setup finish --dir mine --wait 1s").wait(); a.code != 3 || !strings.Contains(a.err, "`weir setup finish --dir mine` again") {
+		t.Errorf("without a node: %+v", a)
+	}
+
+	startWeir("server --name n1 --tls-dir mine/tls/n1 --data-dir n1 --bootstrap-expect 1 --profile local --http-listen=", "--listen", address, "--advertise", address)
+	flags := []string{"--state-dir", dir + "/w1"}
+	if os.Geteuid() == 0 {
+		flags = append(flags, "--job-user", "nobody")
+	}
+	worker := startWeir("worker --connect mine/worker.cap --name w1 --allow-command --min-free 0 --metrics-listen= --one-job", flags...)
+	a := plan.wait()
+	if w.checkSucceeded(a); !strings.Contains(a.err, "succeeded on worker w1") || !strings.Contains(a.out, "The cluster works") {
+		t.Errorf("it said: %s%s", a.out, a.err)
+	}
+	w.checkSucceeded(worker.wait())
+	if a := startWeir("logs 1 --tail 20 --timestamps --connect mine/ci.cap").wait(); !strings.Contains(a.out, "Hello from weir\n") {
+		t.Errorf("the log of the test build: %+v", a)
+	}
+}
