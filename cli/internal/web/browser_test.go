@@ -209,7 +209,8 @@ func (w *world) waitUntilTrue(expression string) {
 // axe is where .ci/browser installs the accessibility checker.
 const axe = "weir/axe-core-4.14.1/axe.min.js"
 
-// checkAccessibility fails the test if the page violates WCAG 2.2, level A or AA.
+// checkAccessibility fails the test if the page violates WCAG 2.2, level A or AA, or has two landmarks that
+// a screen reader cannot tell apart.
 func (w *world) checkAccessibility(page string) {
 	w.t.Helper()
 	cache, err := os.UserCacheDir()
@@ -225,7 +226,8 @@ func (w *world) checkAccessibility(page string) {
 	w.waitUntilTrue(`!document.querySelector("[data-empty]")`)
 	// The page must not change during the check, so refreshes never get a response.
 	found := eval[string](w, `XMLHttpRequest.prototype.send = () => {}; stop();`+string(program)+`;
-		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], resultTypes: ["violations"], preload: false})
+		axe.run(document, {runOnly: ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"], rules: {"landmark-unique": {enabled: true}},
+			resultTypes: ["violations"], preload: false})
 			.then(r => r.violations.map(v => v.id + ": " + v.nodes.map(n => n.html).join("; ")).join("\n"))`)
 	if found != "" {
 		w.t.Errorf("%s:\n%s", page, found)
