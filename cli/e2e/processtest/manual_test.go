@@ -44,7 +44,7 @@ func TestManual(t *testing.T) {
 	r.run("weir worker pause linux w1", "paused 1 worker")
 	r.must(worker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
-	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir raft may-stop", "weir server reset",
+	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir raft may-stop", "weir server reset",
 		"weir snapshot agent", "weir tls cert create")
 }
 

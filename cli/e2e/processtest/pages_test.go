@@ -11,9 +11,12 @@ import (
 	"strings"
 )
 
-// overviews are the pages that describe commands with no steps to follow, and those on installing,
-// whose steps cli/release/packages and examples/cluster3 take.
-var overviews = []string{"daily.md", "autoscaling.md", "install.md", "by-hand.md"}
+// overviews are the pages that describe commands with no steps to follow, and the one on installing,
+// whose steps cli/release/packages takes.
+var overviews = []string{"daily.md", "autoscaling.md", "install.md"}
+
+// byHand is the page whose blocks start a cluster. examples/cluster3 runs those, and the runbook the rest.
+const byHand = "by-hand.md"
 
 // runbook runs the commands of the manual as an operator types them.
 type runbook struct {
@@ -36,6 +39,9 @@ func newRunbook(w *world) *runbook {
 		text, err := os.ReadFile(page)
 		w.must(err)
 		for i, part := range strings.Split(strings.ReplaceAll(string(text), "\\\n", " "), "```") {
+			if i%2 == 1 && filepath.Base(page) == byHand {
+				continue
+			}
 			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
 				r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
 			}
