@@ -75,10 +75,10 @@ func workerChoiceError(command string, args []string) error {
 	return usageError("name the workers, or give --all (%q was taken as the pool)\nUsage: weir worker %s POOL NAME...", args[0], command)
 }
 
-// checkReason refuses a --reason that the cluster would cut off.
-func checkReason(c *cobra.Command) error {
+// warnOfLongReason says that the cluster will cut off a --reason. That is no cause to leave a job
+// running, or a worker unpaused.
+func (e *env) warnOfLongReason(c *cobra.Command) {
 	if f := c.Flags().Lookup("reason"); f != nil && len(f.Value.String()) > fsm.MaxReasonLen {
-		return usageError("--reason is %d bytes long; the limit is %d", len(f.Value.String()), fsm.MaxReasonLen)
+		e.printStatus("warning: --reason is %d bytes long; only the first %d are kept", len(f.Value.String()), fsm.MaxReasonLen)
 	}
-	return nil
 }

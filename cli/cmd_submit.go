@@ -189,7 +189,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	}
 	if spec.Git != nil {
 		if spec.Git.Commits, err = gitaddress.ParseCommits(o.commits); err != nil {
-			return nil, usageError("%w", err)
+			return nil, refusedError("%w", err) // as the cluster would; scripts know that exit code
 		}
 	}
 	req := &pb.SubmitRequest{Pool: o.pool, Spec: spec, About: about, Key: client.NewRequestKey(e.now()), Client: o.onBehalf}

@@ -78,9 +78,7 @@ func (e *env) trackCommandStart(c *cobra.Command) {
 	c.Flags().SortFlags = false // related flags stay together
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
-			if err := checkReason(c); err != nil {
-				return err
-			}
+			e.warnOfLongReason(c)
 			e.started = true
 			return run(c, args)
 		}

@@ -51,13 +51,24 @@ func TestMistakesGetAdvice(t *testing.T) {
 		"worker drain w1":        `"w1" was taken as the pool`,
 		"worker forget w1":       `"w1" was taken as the pool`,
 		"job show 1 2":           `unexpected argument "2"`,
-		"job cancel 1 --reason " + strings.Repeat("x", 5000):    "5000 bytes long; the limit is 1024",
-		"submit --pool p --repo https://x/y --commit main true": "give its full hash",
-		"submit --pool p --link javascript:x true":              "not an http or https URL",
+		"submit --pool p --link javascript:x true": "not an http or https URL",
 	} {
 		if code, _, said := run(t, strings.Fields(line)...); code != exitUsage || !strings.Contains(said, says) {
 			t.Errorf("weir %.60s: exit code %d, said %q; want %q", line, code, said, says)
 		}
+	}
+}
+
+func TestEarlyChecksKeepTheExitCodesOfTheCluster(t *testing.T) {
+	t.Setenv(capabilityEnv, "")
+	code, _, said := run(t, "submit", "--pool", "p", "--repo", "https://x/y", "--commit", "main", "true")
+	if code != exitRefused || !strings.Contains(said, "give its full hash") {
+		t.Errorf("a branch as --commit: exit code %d, said %q", code, said)
+	}
+	_, _, withoutReason := run(t, "job", "cancel", "1")
+	_, _, said = run(t, "job", "cancel", "1", "--reason", strings.Repeat("x", 5000))
+	if want := "weir: warning: --reason is 5000 bytes long; only the first 1024 are kept\n" + withoutReason; said != want {
+		t.Errorf("a long reason: said %q, want %q", said, want)
 	}
 }
 
