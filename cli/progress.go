@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -21,13 +22,19 @@ type progressLine struct {
 	text  string
 	begun time.Time
 	timer *time.Timer // nil: there is no line
-	width int         // of the text on the screen
+	drawn string      // what is on the screen
 }
 
-// showProgress begins a progress line, or changes its text. It does nothing unless standard error
-// is a terminal. Until endProgress, all output must go through printStatus.
+// wantsProgress reports whether a person watches standard error. Some CI systems give their steps a
+// terminal, and keep every redrawn line in the log.
+func (e *env) wantsProgress() bool {
+	return terminalWidth(e.stderr) > 0 && e.ci == nil && os.Getenv("CI") == "" && os.Getenv("TERM") != "dumb"
+}
+
+// showProgress begins a progress line, or changes its text. It does nothing unless
+// wantsProgress. Until endProgress, all output must go through printStatus.
 func (e *env) showProgress(format string, args ...any) {
-	if terminalWidth(e.stderr) > 0 {
+	if e.wantsProgress() {
 		e.progress.setText(e.stderr, fmt.Sprintf(format, args...))
 	}
 }
@@ -61,17 +68,18 @@ func (p *progressLine) drawText() {
 	elapsed := " [" + time.Since(p.begun).Truncate(time.Second).String() + "]"
 	room := max(terminalWidth(p.to), 20) - 1 - len(elapsed) // a line that wraps cannot be redrawn
 	line := ansi.Truncate("weir: "+ui.Clean(p.text), room, "…") + elapsed
-	width := ansi.StringWidth(line)
-	fmt.Fprintf(p.to, "\r%s%*s\r", line, max(p.width-width, 0), "")
-	p.width = width
+	if line != p.drawn {
+		fmt.Fprintf(p.to, "\r%s%*s\r", line, max(ansi.StringWidth(p.drawn)-ansi.StringWidth(line), 0), "")
+		p.drawn = line
+	}
 	p.timer.Reset(progressInterval)
 }
 
 // eraseText clears the line until it is drawn again. The lock is held.
 func (p *progressLine) eraseText() {
-	if p.width > 0 {
-		fmt.Fprintf(p.to, "\r%*s\r", p.width, "")
-		p.width = 0
+	if p.drawn != "" {
+		fmt.Fprintf(p.to, "\r%*s\r", ansi.StringWidth(p.drawn), "")
+		p.drawn = ""
 	}
 }
 
@@ -85,7 +93,7 @@ func (p *progressLine) writeAbove(to io.Writer, lines string) {
 
 // transferReporter returns the function that shows how far one phase of a transfer is.
 func (e *env) transferReporter(phase string) func(bytes, total int64) {
-	if terminalWidth(e.stderr) == 0 {
+	if !e.wantsProgress() {
 		return nil
 	}
 	return func(bytes, total int64) {

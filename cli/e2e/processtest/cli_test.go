@@ -30,6 +30,7 @@ func TestCommands(t *testing.T) {
 	for name, test := range map[string]func(*world, string){
 		"exit-codes": testExitCodes, "signals": testSignals, "request-key": testRequestKey,
 		"listings": testListings, "completion": testCompletion, "disconnect": testDisconnect, "top": testTop,
+		"progress": testProgress,
 	} {
 		t.Run(name, func(t *testing.T) { test(w.forSubtest(t), ci) })
 	}

@@ -1,0 +1,77 @@
+//go:build linux
+
+package processtest
+
+import (
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+)
+
+// terminalRun is a command whose output goes to a terminal.
+type terminalRun struct {
+	cmd   *exec.Cmd
+	shown *text
+	ended chan struct{}
+}
+
+func (w *world) startOnTerminal(args ...string) *terminalRun {
+	screen, tty, err := openTerminal()
+	w.must(err)
+	r := &terminalRun{cmd: exec.Command(binary, args...), shown: &text{}, ended: make(chan struct{})}
+	r.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.adminAt, "TERM=xterm", "CI=")
+	r.cmd.Stdout, r.cmd.Stderr = tty, tty
+	w.must(r.cmd.Start())
+	go func() { // ends with the command, which has the terminal's other end
+		defer close(r.ended)
+		defer screen.Close()
+		_, _ = io.Copy(r.shown, screen) // that end is an error here
+		_ = r.cmd.Wait()
+	}()
+	w.t.Cleanup(func() { _ = r.cmd.Process.Kill(); <-r.ended })
+	w.must(tty.Close())
+	return r
+}
+
+func (r *terminalRun) hasEnded() bool {
+	select {
+	case <-r.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// visibleText returns what a terminal shows in the end: a carriage return overwrites its line.
+func visibleText(output string) (visible string) {
+	for line := range strings.SplitSeq(output, "\n") {
+		shown := ""
+		for part := range strings.SplitSeq(line, "\r") {
+			shown = part + shown[min(len(part), len(shown)):]
+		}
+		visible += strings.TrimRight(shown, " ") + "\n"
+	}
+	return visible
+}
+
+var waitingLine = regexp.MustCompile(`\rweir: job (\d+) is waiting[^\r\n]* \[\w+s\]`)
+
+// testProgress: on a terminal, submit and job wait show for how long they have waited, and leave
+// nothing of that line behind.
+func testProgress(w *world, _ string) {
+	submit := w.startOnTerminal("submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--", "true")
+	w.waitUntil("the progress of submit", func() bool { return waitingLine.MatchString(submit.shown.String()) })
+	id := waitingLine.FindStringSubmatch(submit.shown.String())[1]
+	wait := w.startOnTerminal("job", "wait", id)
+	w.waitUntil("the progress of job wait", func() bool { return waitingLine.MatchString(wait.shown.String()) })
+	w.ok(w.adminAt, "job", "cancel", id)
+	for _, r := range []*terminalRun{submit, wait} {
+		w.waitUntil("the command to end", r.hasEnded)
+		visible := visibleText(r.shown.String())
+		if code := r.cmd.ProcessState.ExitCode(); code != 5 || strings.Contains(visible, "s]") || !strings.Contains(visible, "cancelled") {
+			w.t.Errorf("%s: exit code %d, and on the screen: %q", r.cmd.Args[1], code, r.shown)
+		}
+	}
+}
