@@ -54,7 +54,10 @@ func showPool(t *ui.Table, p *pb.Pool) {
 	t.Row("pool", p.Name)
 	showPause(t, p.Pause)
 	t.Row("jobs", fmt.Sprintf("%d queued, %d running, %d finished", p.Queued, p.Running, p.Settled))
-	if p.Unrunnable > 0 {
+	switch {
+	case p.Unrunnable > 0 && p.WorkersKnown == 0:
+		t.Row("waiting", "the pool has no workers")
+	case p.Unrunnable > 0:
 		t.Row("problem", "no worker can run "+ui.Count(int(p.Unrunnable), "queued job", "queued jobs"))
 	}
 	t.Row("workers", formatWorkerCount(p))

@@ -36,6 +36,20 @@ func crowdedPool() *pb.PoolView {
 	return v
 }
 
+func TestPoolWithoutWorkersDoesNotBlameItsJobs(t *testing.T) {
+	for _, p := range []*pb.Pool{{Queued: 2, Unrunnable: 2}, {Queued: 2, Unrunnable: 2, WorkersKnown: 1}} {
+		var out strings.Builder
+		p.Effective = &pb.PoolConfig{}
+		if err := (ui.Text{W: &out}).Print(nil, func(t *ui.Table) { showPool(t, p) }); err != nil {
+			t.Fatal(err)
+		}
+		isEmpty := p.WorkersKnown == 0
+		if text := out.String(); strings.Contains(text, "has no workers") != isEmpty || strings.Contains(text, "no worker can run") == isEmpty {
+			t.Errorf("with %d workers: %s", p.WorkersKnown, text)
+		}
+	}
+}
+
 func TestPoolShowFits80Columns(t *testing.T) {
 	var out strings.Builder
 	print := func(text func(*ui.Table)) string {

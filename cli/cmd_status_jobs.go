@@ -19,6 +19,10 @@ func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 		if p.Unrunnable == 0 {
 			continue
 		}
+		if p.WorkersKnown == 0 { // it may be scaled to zero, with a worker on its way
+			remarks = append(remarks, fmt.Sprintf("Pool %s has no workers, and %s for one.", p.Name, ui.Count(int(p.Unrunnable), "job waits", "jobs wait")))
+			continue
+		}
 		text := fmt.Sprintf("Problem: pool %s has %s that no worker can run", p.Name, ui.Count(int(p.Unrunnable), "job", "jobs"))
 		if found, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: p.Name, Unrunnable: true, Limit: 1}); err == nil && len(found.Jobs) > 0 {
 			if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: found.Jobs[0].Id}); err == nil {

@@ -223,12 +223,14 @@ func (q jobsQuery) path() string {
 
 func (q jobsQuery) commandLine() string {
 	argv := []string{"weir", "jobs"}
+	if q.hasPartialRepo() { // --repo takes a whole address
+		q.Search, q.Repo = strings.TrimSpace(q.Search+" "+q.Repo), ""
+	}
+	if q.Unrunnable {
+		q.State, q.Unrunnable = "unrunnable", false
+	}
 	for _, f := range q.flagPairs() {
-		switch {
-		case f[1] == "":
-		case f[0] == "unrunnable":
-			argv = append(argv, "--state", "queued") // the nearest that it has
-		default:
+		if f[1] != "" {
 			argv = append(argv, "--"+f[0], f[1])
 		}
 	}

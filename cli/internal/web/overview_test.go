@@ -28,3 +28,22 @@ func TestOverviewListsWarningsOnce(t *testing.T) {
 		t.Errorf("the problems are %q; want %q", d.Problems, want)
 	}
 }
+
+func TestOverviewSaysThatAPoolHasNoWorkers(t *testing.T) {
+	var d overviewData
+	err := d.addPoolProblems(t.Context(), nil, []*pb.Pool{{Name: "idle"}, {Name: "spot", Queued: 2, Unrunnable: 2}})
+	if want := []finding{{"pool spot has no workers, and 2 jobs wait for one", "/pool/spot"}}; err != nil || !slices.Equal(d.Problems, want) {
+		t.Errorf("got %v (%v), want %v", d.Problems, err, want)
+	}
+}
+
+func TestListNamesACommandThatFindsItsJobs(t *testing.T) {
+	for want, q := range map[string]jobsQuery{
+		"weir jobs --search acme/api":           {Repo: "acme/api"},
+		"weir jobs --pool p --state unrunnable": {Pool: "p", State: "queued", Unrunnable: true},
+	} {
+		if got := q.commandLine(); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

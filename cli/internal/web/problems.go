@@ -60,10 +60,14 @@ func (d *overviewData) addPoolProblems(ctx context.Context, cl *client.Client, p
 		if d.stale || p.Queued == 0 {
 			continue
 		}
+		if p.WorkersKnown == 0 {
+			d.addProblem(path, "pool %s has no workers, and %s for one", p.Name, ui.Count(int(p.Queued), "job waits", "jobs wait"))
+			continue
+		}
 		if p.WorkersConnected == 0 {
 			d.addProblem(path, "pool %s has %s and no connected worker", p.Name, ui.Count(int(p.Queued), "waiting job", "waiting jobs"))
 		}
-		if p.Unrunnable == 0 || p.WorkersKnown == 0 {
+		if p.Unrunnable == 0 {
 			continue
 		}
 		var rows []jobRow
