@@ -1,14 +1,11 @@
 package workerd
 
 import (
-	"errors"
 	"maps"
 	"slices"
 
-	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/health"
-	"github.com/weirbuild/weir/workerd/watchdog"
 )
 
 // newHealthChecker returns the health checker for executors that have a test build. It also notes
@@ -48,32 +45,4 @@ func (w *Worker) maxJobs() *uint32 {
 		return nil
 	}
 	return new(uint32(w.paced.MaxJobs()))
-}
-
-// featuresOf returns the features of jobs that all of the executors support.
-func featuresOf(executors map[string]executor.Executor) jobkind.Features {
-	features := jobkind.AllFeatures
-	for _, e := range executors {
-		if partial, ok := e.(executor.Partial); ok {
-			features &= partial.Features()
-		}
-	}
-	return features
-}
-
-// findMissingFeatures returns and logs the features of jobs that this system or an executor cannot enforce.
-func (w *Worker) findMissingFeatures(executors map[string]executor.Executor) executor.Missing {
-	missing := executor.Missing{}
-	missing.Add(jobkind.ConcurrencyKey, watchdog.Check())
-	for _, kind := range slices.Sorted(maps.Keys(executors)) {
-		if lacking, ok := executors[kind].(executor.Lacking); ok {
-			for f, why := range lacking.MissingFeatures() {
-				missing.Add(f, errors.New(why))
-			}
-		}
-	}
-	for _, f := range slices.Sorted(maps.Keys(missing)) {
-		w.log.Info("this worker gets no jobs with "+f.String(), "why", missing[f])
-	}
-	return missing
 }

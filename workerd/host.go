@@ -116,6 +116,9 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	if !ok {
 		return task, nil, errors.New("the worker does not run jobs of kind " + kind)
 	}
+	if err := h.checkFeatures(kind, task.Spec); err != nil {
+		return task, nil, err
+	}
 	files, err := h.beginFiles(g, task.Spec)
 	if err != nil {
 		return task, nil, err

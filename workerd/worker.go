@@ -63,6 +63,7 @@ type Worker struct {
 	reg       *prometheus.Registry
 	metrics   *metrics
 	executors map[string]executor.Executor
+	missing   map[string]executor.Missing // by kind of job
 
 	state      *stateDir
 	journal    *journal.Journal
