@@ -346,7 +346,7 @@ func (s *cacheStore) syncCopies() error {
 	if len(unsynced) == 0 {
 		return nil
 	}
-	err := syncDisk(s.dir)
+	err := s.syncFiles(unsynced)
 	if err != nil {
 		return err
 	}

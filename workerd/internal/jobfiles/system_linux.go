@@ -47,9 +47,9 @@ func copyTree(from, to string) error {
 	return tree.Copy(from, to, nil)
 }
 
-// syncDisk returns once the files in a directory are on disk.
-func syncDisk(path string) error {
-	dir, err := os.Open(path)
+// syncFiles returns once the files of the copies are on disk. It syncs their whole file system.
+func (s *cacheStore) syncFiles([]*cacheCopy) error {
+	dir, err := os.Open(s.dir)
 	if err != nil {
 		return err
 	}

@@ -15,18 +15,22 @@ func (c *Caches) openMounted(context.Context, cachePath) (origin string, err err
 	return "", errors.New("caches in containers need Linux")
 }
 
-// syncDisk returns once the files in a directory are on disk. Only Linux can sync one file system and
+// syncFiles returns once the files of the copies are on disk. Only Linux can sync one file system and
 // wait for it.
-func syncDisk(dir string) error {
-	return filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() {
-			err = fsutil.SyncDir(path)
-		} else if err == nil && d.Type().IsRegular() {
-			err = fsutil.SyncFile(path)
+func (s *cacheStore) syncFiles(copies []*cacheCopy) error {
+	for _, c := range copies {
+		err := filepath.WalkDir(c.dir, func(path string, d fs.DirEntry, err error) error {
+			if err == nil && (d.IsDir() || d.Type().IsRegular()) {
+				err = flushEntry(path, d)
+			}
+			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // taken by a job, or read-only
+				return nil
+			}
+			return err
+		})
+		if err != nil {
+			return err
 		}
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) { // taken by a job, or read-only
-			return nil
-		}
-		return err
-	})
+	}
+	return fsutil.SyncDir(s.dir) // on macOS, this empties the drive's own cache
 }
