@@ -21,7 +21,6 @@ profile: wan
 tls-dir: /etc/weir/tls
 
 data-dir: /var/lib/weir
-log-store: bolt
 log-json: true
 
 # Port 7000 is for clients, workers and nodes, 7001 for metrics and health checks.

@@ -117,3 +117,11 @@ func run(t *testing.T, c *exec.Cmd) string {
 	}
 	return string(out)
 }
+
+// The packages of all processors install one node.yaml, and riscv64 has no bolt log store.
+func TestNodeConfigLeavesTheLogStoreToTheProgram(t *testing.T) {
+	config, err := os.ReadFile("../../../examples/cluster3/node.yaml")
+	if err != nil || strings.Contains(string(config), "\nlog-store:") {
+		t.Errorf("node.yaml names a log store, or cannot be read: %v", err)
+	}
+}
