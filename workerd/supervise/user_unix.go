@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,7 +26,8 @@ func LookupUser(nameOrUID string) (*User, error) {
 		u, err = user.LookupId(nameOrUID)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("look up job user %q: %w; create it (useradd --system) or name another", nameOrUID, err)
+		command := map[string]string{"darwin": "sysadminctl -addUser", "freebsd": "pw useradd", "openbsd": "useradd"}[runtime.GOOS]
+		return nil, fmt.Errorf("look up job user %q: %w; create it (%s) or name another", nameOrUID, err, cmp.Or(command, "useradd --system"))
 	}
 	ids, err := u.GroupIds()
 	if err != nil {
