@@ -3,12 +3,14 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"sync"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/isolation"
@@ -52,7 +54,7 @@ func newWorker(e *env) *cobra.Command {
 			}
 			cfg.Labels = append(cfg.Labels, x.Labels()...)
 			wrong := cfg.Complete()
-			if err := errors.Join(wrong, x.Check(cfg)); err != nil {
+			if err := errors.Join(wrong, x.Check(cfg), checkGitClients(cfg.GitClients)); err != nil {
 				return usageError("%w", err)
 			}
 			restart, err := runWorker(c, e, cfg, x)
@@ -82,6 +84,16 @@ func newWorker(e *env) *cobra.Command {
 	c.AddCommand(workerCommands(e)...)
 	c.AddCommand(newWorkerService(e))
 	return c
+}
+
+// checkGitClients refuses names that no client can have. The worker's packages do not know the cluster's grammar.
+func checkGitClients(names []string) error {
+	for _, name := range names {
+		if err := fsm.ValidateName("client", name); err != nil {
+			return fmt.Errorf("--git-credentials-for takes names separated by commas: %w", err)
+		}
+	}
+	return nil
 }
 
 // runWorker runs the worker until it has stopped. restart is true if it should be started

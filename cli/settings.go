@@ -71,11 +71,12 @@ func setFlag(fs *pflag.FlagSet, f *pflag.Flag, text string) error {
 	return clearList(f)
 }
 
-// clearList empties a list flag, even of its default. It leaves other flags alone.
+// clearList empties a list flag, even of its default. It leaves other flags alone. The list is not nil
+// afterwards, since for some flags nil means "not set" and allows everything.
 func clearList(f *pflag.Flag) error {
 	f.Changed = f.Changed || isRepeatable(f.Value)
 	if list, ok := unwrapValue(f.Value).(pflag.SliceValue); ok {
-		return list.Replace(nil)
+		return list.Replace([]string{})
 	}
 	return nil
 }
@@ -145,6 +146,12 @@ func readPairs(text string) (pairs []*yaml.Node, err error) {
 
 func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" }
 
+// hasContent reports whether an item of a list is neither null nor the empty string.
+func hasContent(item *yaml.Node) bool {
+	item = cmp.Or(item.Alias, item)
+	return item.Kind != yaml.ScalarNode || !isNull(item) && item.Value != ""
+}
+
 // offWhenEmpty are the flags whose default an empty string switches off. YAML takes a key with
 // nothing after it for null, but for these it has always meant the empty string.
 var offWhenEmpty = []string{"http-listen", "metrics-listen", "buildkit-root"}
@@ -163,7 +170,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	}
 	items := []*yaml.Node{cmp.Or(value.Alias, value)}
 	if items[0].Kind == yaml.SequenceNode {
-		if items = items[0].Content; len(items) == 0 {
+		if items = items[0].Content; len(items) == 0 || isRepeatable(f.Value) && !slices.ContainsFunc(items, hasContent) {
 			return clearList(f)
 		}
 	}

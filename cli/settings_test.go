@@ -102,7 +102,7 @@ func TestListsOfAFile(t *testing.T) {
 }
 
 func TestEmptyListClearsADefault(t *testing.T) {
-	for value, want := range map[string]int{`[]`: 0, `""`: 0, `null`: 2, `[x, ""]`: 1} {
+	for value, want := range map[string]int{`[]`: 0, `""`: 0, `["", ""]`: 0, `[null]`: 0, `null`: 2, `[x, ""]`: 1} {
 		fs := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 		kinds := fs.StringSlice("kinds", []string{"a", "b"}, "")
 		addConfigFlag(fs)
@@ -116,6 +116,39 @@ func TestEmptyListClearsADefault(t *testing.T) {
 	}
 }
 
+// Not to set --git-credentials-for allows all clients, so an empty list must never look like that.
+func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
+	const key, variable = "git-credentials-for: ", "WEIR_GIT_CREDENTIALS_FOR="
+	for setting, wantAll := range map[string]bool{
+		key + `[]`: false, key + `""`: false, key + `[""]`: false, key + `["", ""]`: false, key + `[null]`: false, key + `" , "`: false,
+		variable: false, variable + "[]": false, key + "null": true, variable + "null": true,
+	} {
+		c, fs := workerd.Default(), pflag.NewFlagSet("worker", pflag.ContinueOnError)
+		c.AddFlags(fs)
+		addConfigFlag(fs)
+		environ := []string{setting}
+		if strings.HasPrefix(setting, key) {
+			path := filepath.Join(t.TempDir(), "weir.yaml")
+			if err := os.WriteFile(path, []byte(setting), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			environ = []string{"WEIR_CONFIG=" + path}
+		}
+		if err := loadSettings(fs, environ); err != nil || len(c.GitClients) > 0 || (c.GitClients == nil) != wantAll {
+			t.Errorf("%s gives %#v, %v", setting, c.GitClients, err)
+		}
+	}
+}
+
+func TestGitClientsMustBeNames(t *testing.T) {
+	if err := checkGitClients([]string{"ci", "teama teamb"}); err == nil || !strings.Contains(err.Error(), `"teama teamb"`) {
+		t.Errorf("with a blank: %v", err)
+	}
+	if err := checkGitClients([]string{"ci", "team-a.b"}); err != nil {
+		t.Error(err)
+	}
+}
+
 func TestSettingsAsPeopleWriteThem(t *testing.T) {
 	for name, c := range map[string]struct {
 		file    string
@@ -123,12 +156,12 @@ func TestSettingsAsPeopleWriteThem(t *testing.T) {
 		args    []string
 		want    func(*scheduler.Config)
 	}{
-		"null":          {file: "data-dir: null\nlisten: ~\nhttp-listen: null\ngossip:\nprofile:\njoin: [null]\n", environ: []string{"WEIR_ZONE=null", "WEIR_STANDBY="}},
+		"null":          {file: "data-dir: null\nlisten: ~\nhttp-listen: null\ngossip:\nprofile:\njoin: null\n", environ: []string{"WEIR_ZONE=null", "WEIR_STANDBY="}},
 		"quoted null":   {file: `name: "null"`, want: func(c *scheduler.Config) { c.Name = "null" }},
 		"empty string":  {file: `http-listen: ""`, want: func(c *scheduler.Config) { c.HTTPListen = "" }},
 		"bare listener": {file: "http-listen:\n", want: func(c *scheduler.Config) { c.HTTPListen = "" }},
-		"empty list":    {file: "join: []\n"},
-		"emptied list":  {file: "join: [a:1]\n", environ: []string{"WEIR_JOIN=[]"}},
+		"empty list":    {file: "join: []\n", want: func(c *scheduler.Config) { c.Join = []string{} }},
+		"emptied list":  {file: "join: [a:1]\n", environ: []string{"WEIR_JOIN=[]"}, want: func(c *scheduler.Config) { c.Join = []string{} }},
 		"switches": {file: "gossip: Off\nname: no\n", environ: []string{"WEIR_STANDBY=yes"}, args: []string{"--log-json"},
 			want: func(c *scheduler.Config) { c.Gossip, c.Name, c.Standby, c.LogJSON = false, "no", true, true }},
 		"commas":    {file: "join: a:1 , b:2,\n", want: func(c *scheduler.Config) { c.Join = []string{"a:1", "b:2"} }},

@@ -122,7 +122,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.Var((*bytesize.Size)(&c.LogLimit), "log-limit", "largest log `size` of a job; 0: the pool's limit")
 	fs.Var((*bytesize.Size)(&c.SpoolLimit), "spool-limit", "largest `size` of all logs that the cluster does not have yet; beyond it, no new jobs start, and logs are cut off")
 	fs.Var((*bytesize.Size)(&c.GitCacheLimit), "git-cache-limit", "largest `size` of all git clones; beyond it, the least recently used are removed; 0: no limit")
-	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "`file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
+	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "absolute path of a `file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
 	fs.StringSliceVar(&c.GitClients, "git-credentials-for", c.GitClients, "only jobs of these `clients` are fetched with the worker's git credentials, ssh keys and client certificates; separate them with commas, or give '' for none (default: all)")
 	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
 	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")

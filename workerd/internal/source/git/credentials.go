@@ -36,7 +36,7 @@ func checkCredentials(file string, log hclog.Logger) error {
 		return misconfig.Errorf("read git credentials: %w", err)
 	}
 	if !filepath.IsAbs(file) {
-		return misconfig.Errorf("--git-credentials: want an absolute path")
+		return misconfig.Errorf("--git-credentials %s: want an absolute path", file)
 	}
 	refuse := func(line int) error {
 		return misconfig.Errorf("read git credentials: git cannot use line %d of %s: write %s", line, file, loginForm)

@@ -43,6 +43,17 @@ func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	return noRights, "\nanonymous"
 }
 
+// describeClients words Config.Clients for the log. No name has a blank, so none reads like these words.
+func describeClients(clients []string) string {
+	switch {
+	case clients == nil:
+		return "all clients"
+	case len(clients) == 0:
+		return "no client"
+	}
+	return strings.Join(clients, ",")
+}
+
 var defaultPorts = map[string]string{"https": "443", "http": "80", "ssh": "22"}
 
 // isSameServer reports whether two addresses have the same transport, host and port.

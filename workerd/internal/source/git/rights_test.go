@@ -20,6 +20,8 @@ import (
 	"golang.org/x/crypto/ssh"
 	"golang.org/x/crypto/ssh/knownhosts"
 
+	"github.com/hashicorp/go-hclog"
+
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -277,4 +279,14 @@ func TestJobKeyReplacesTheWorkersKeys(t *testing.T) {
 	b.mustCheckout(t, "behind:"+r.bare, commit)
 	b.wantRefused(t, bob.with(otherKey), "Permission denied", url, commit)
 	wantNowhere(t, strings.Split(string(jobKey), "\n")[3], b.dir, b.work)
+}
+
+func TestStartLogsWhoMayUseCredentials(t *testing.T) {
+	for want, clients := range map[string][]string{`"all clients"`: nil, `"no client"`: {}, `"ann,bob"`: {"ann", "bob"}} {
+		var log strings.Builder
+		newLoginFixture(t, Config{Clients: clients, Log: hclog.New(&hclog.LoggerOptions{Output: &log})})
+		if !strings.Contains(log.String(), "clients="+want) {
+			t.Errorf("%#v: the log is %q", clients, &log)
+		}
+	}
 }
