@@ -244,7 +244,9 @@ func (k *container) writeBundle() error {
 }
 
 func (k *container) run(ctx context.Context, out io.Writer) (obuilder.Exit, error) {
+	stopWatching := k.watchStart(ctx)
 	status, err := k.startAndWait(ctx, out)
+	stopWatching()
 	if ctx.Err() != nil {
 		return obuilder.Exit{}, context.Cause(ctx)
 	}

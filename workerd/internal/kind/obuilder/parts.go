@@ -85,6 +85,9 @@ type Command struct {
 	Grace func(cause error) time.Duration
 	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
+	// OnStart is called once, from another goroutine, when the program is seen running. That never happens if it
+	// cannot be started, and may not if it ends at once. It may be nil.
+	OnStart func()
 }
 
 // JoinedNetwork is a network namespace that the caller has made, and that several commands can share. The

@@ -155,7 +155,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *source.Attempt, t exec
 		return nil, err
 	}
 	out = around.log
-	var bases []string
+	bases := around.listImages()
 	var caches *jobfiles.Caches
 	hasStarted := false
 	exit, err := e.cfg.Engine.Run(ctx, obuilder.CommandRequest{

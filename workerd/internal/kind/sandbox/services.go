@@ -51,12 +51,14 @@ type surroundings struct {
 
 // service is a running service.
 type service struct {
-	name    string
-	output  *sidelog.Tail
-	started chan struct{} // closed when its image is there
-	ports   []uint32      // once started
-	ended   chan struct{}
-	err     error // once ended: why
+	name     string
+	output   *sidelog.Tail
+	prepared chan struct{} // closed when its image is there
+	image    string        // once prepared: NAME@DIGEST
+	ports    []uint32      // once prepared
+	started  chan struct{} // closed when its program runs
+	ended    chan struct{}
+	err      error // once ended: why
 }
 
 // openSurroundings makes the network that an attempt gets, and starts its services. The caller must
@@ -98,17 +100,18 @@ func (s *surroundings) close() {
 
 // startService returns when the service's container is about to start.
 func (s *surroundings) startService(ctx context.Context, engine Engine, wanted *pb.Service, job *pb.JobSpec, own *logins.Set) error {
-	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), started: make(chan struct{}), ended: make(chan struct{})}
+	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), prepared: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{})}
 	r := obuilder.CommandRequest{
 		Image: wanted.GetImage(), Logins: own, Pull: job.GetPull(), Passed: []string{"HOSTNAME=" + obuilder.Hostname}, Output: v.output,
 		Command: obuilder.Command{Argv: wanted.GetArgs(), Env: formatVariables(wanted.GetEnv()), Join: s.join,
-			Limits: executor.Limits(job), ShmBytes: job.GetShmBytes()},
+			Limits: executor.Limits(job), ShmBytes: job.GetShmBytes(), OnStart: sync.OnceFunc(func() { close(v.started) })},
+		OnBaseImage: func(image string) { v.image = image },
 		UseEntry: func(root string, entry *obuilder.Entry, c *obuilder.Command) (err error) {
 			if v.ports = wanted.GetPorts(); len(v.ports) == 0 {
 				v.ports, err = listExposedPorts(entry)
 			}
 			if err = cmp.Or(err, s.checkPortsAreFree(v), applyEntry(root, entry, c)); err == nil {
-				close(v.started)
+				close(v.prepared)
 			}
 			return err
 		},
@@ -124,7 +127,7 @@ func (s *surroundings) startService(ctx context.Context, engine Engine, wanted *
 		}
 	})
 	select {
-	case <-v.started:
+	case <-v.prepared:
 		s.services = append(s.services, v)
 		return nil
 	case <-v.ended:
@@ -202,7 +205,17 @@ func (s *surroundings) describeLostService(ctx context.Context) string {
 	return ""
 }
 
-// awaitServices waits until the ports of all services answer.
+// listImages returns the services' images, as NAME@DIGEST.
+func (s *surroundings) listImages() (images []string) {
+	for _, v := range s.services {
+		if v.image != "" {
+			images = append(images, v.image)
+		}
+	}
+	return images
+}
+
+// awaitServices waits until the programs of all services run and their ports answer.
 func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
 	waiting, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -217,16 +230,39 @@ func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration)
 				s.log.Note(v.describeWithOutput(late))
 				return obuilder.Failed("%s: if it uses other ports, name them with --service-port %s:PORT", late, v.name)
 			} else if err != nil {
+				if ctx.Err() != nil {
+					s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to answer on port %d", v.name, port)))
+				}
 				return err
 			}
 		}
+		if err := s.awaitProgram(ctx, v, timeout); err != nil {
+			return err
+		}
 		if len(v.ports) == 0 {
-			s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job does not wait for it: name one with --service-port]", v.name))
+			s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: name one with --service-port]", v.name))
 		} else {
 			s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
 		}
 	}
 	return s.findEnded()
+}
+
+// awaitProgram waits until a service's program runs.
+func (s *surroundings) awaitProgram(ctx context.Context, v *service, timeout time.Duration) error {
+	select {
+	case <-v.started:
+		return nil
+	case <-v.ended:
+		return v.err
+	case <-time.After(timeout):
+		late := fmt.Sprintf("service %s did not start within %v", v.name, timeout)
+		s.log.Note(v.describeWithOutput(late))
+		return obuilder.Failed("%s", late)
+	case <-ctx.Done():
+		s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to start", v.name)))
+		return context.Cause(ctx)
+	}
 }
 
 // awaitPort waits until a port answers at all addresses, or has answered at 127.0.0.1 for setupServerWait.

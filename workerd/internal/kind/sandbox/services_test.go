@@ -219,6 +219,8 @@ func TestServicesThatFail(t *testing.T) {
 			{[]*pb.Service{script("x=xxxxxxxx; while :; do x=$x$x; done")}, 0, "^service db exceeded its memory limit of 32 ?MiB", ""},
 			{[]*pb.Service{{Name: "db", Image: "busybox"}}, 0, "^service db cannot start: its image has no entry point", ""},
 			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"nosuch"}, Ports: []uint32{80}}}, 0, "^service db cannot start: .*command not found", ""},
+			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"nosuch"}}}, 0, "^service db cannot start: .*command not found", ""},
+			{[]*pb.Service{{Name: "db", Image: "busybox", Args: []string{"/bin"}}}, 0, "^service db cannot start: .*not executable", ""},
 			{[]*pb.Service{{Name: "db", Image: b.registry + "/nosuch"}}, 0, "^service db cannot start: .*nosuch", ""},
 			{[]*pb.Service{{Name: "db", Image: "stranger"}}, 0, `^service db cannot start: its image runs as "nobody"`, ""},
 			{[]*pb.Service{{Name: "a", Image: "web"}, {Name: "b", Image: "web"}}, 0, "^service b cannot start: service a has port 80 too", ""},
@@ -232,6 +234,44 @@ func TestServicesThatFail(t *testing.T) {
 			if log := out.String(); err != nil || !regexp.MustCompile(c.message).MatchString(o.Message) || !strings.Contains(log, c.log) || strings.Contains(log, "the job ran") {
 				t.Errorf("%v, %v; want %q and %q\n%s", o, err, c.message, c.log, log)
 			}
+		}
+	})
+}
+
+func TestServicesBeforeTheJobStarts(t *testing.T) {
+	world.Run(t, func(t *testing.T, _ *world.World) {
+		b := newFixture(t, obuilder.Limits{})
+		b.publishService("idle", v1.Config{Cmd: []string{"sleep", "600"}})
+		var out bytes.Buffer
+		o, err := b.executor.Run(t.Context(), b.taskWith("true", &pb.Service{Name: "db", Image: "idle"}), &out)
+		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || !strings.Contains(o.Message, "idle@sha256:") {
+			t.Errorf("with a service that has no port: %v, %v\n%s", o, err, &out)
+		}
+
+		// Service a answers once db has printed more than a pipe holds, and then the job waits for db.
+		ctx, stop := context.WithCancelCause(t.Context())
+		defer stop(nil)
+		log := &watchedLog{want: "[service a answers on port 80]\n", then: func() { stop(executor.ErrCancelled) }}
+		o, err = b.executor.Run(ctx, b.taskWith("true",
+			&pb.Service{Name: "a", Image: "busybox", Ports: []uint32{80}, Args: []string{"sleep", "600"}},
+			&pb.Service{Name: "db", Image: "busybox", Ports: []uint32{81}, Args: []string{"sh", "-c", "yes loading | head -n 200000; exec nc -ll -p 80 -e true"}}), log)
+		const want = "waited for service db to answer on port 81; its last output follows]\ndb | loading\n"
+		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || !strings.Contains(log.text.String(), want) {
+			t.Errorf("%v, %v\n%s", o, err, &log.text)
+		}
+	})
+}
+
+func TestServicesInGVisor(t *testing.T) {
+	runtime := testenv.Need(t, "runsc", "runsc")
+	world.Run(t, func(t *testing.T, _ *world.World) {
+		b := newFixture(t, obuilder.Limits{})
+		b.reopenEngine(linux.Config{Runtime: runtime})
+		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "db", Image: "busybox", Args: []string{"sleep", "600"}}))
+		var out bytes.Buffer
+		o, err := b.executor.Run(t.Context(), b.taskWith("true", &pb.Service{Name: "db", Image: "busybox", Args: []string{"nosuch"}}), &out)
+		if err != nil || !strings.HasPrefix(o.Message, "service db cannot start") {
+			t.Errorf("%v, %v\n%s", o, err, &out)
 		}
 	})
 }

@@ -1,0 +1,79 @@
+//go:build linux
+
+package runc
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/workerd/internal/container/pidone"
+	"github.com/weirbuild/weir/workerd/internal/outage"
+)
+
+// watchStart calls OnStart when the command's program runs, unless stop is called first.
+func (k *container) watchStart(ctx context.Context) (stop func()) {
+	if k.OnStart == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() {
+		backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}
+		for !k.isProgramRunning(ctx) {
+			select {
+			case <-ctx.Done():
+				return
+			case <-time.After(backoff.Next()):
+			}
+		}
+		k.OnStart()
+	})
+	return func() { cancel(); watching.Wait() }
+}
+
+// isProgramRunning reports whether the kernel has accepted the command's program.
+func (k *container) isProgramRunning(ctx context.Context) bool {
+	if k.gvisor { // it only lists processes, but one whose exec fails does not last for two calls
+		return k.hasCommandInGVisor(ctx) && k.hasCommandInGVisor(ctx)
+	}
+	first := k.firstProcess()
+	if first == 0 {
+		return false
+	}
+	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	return slices.ContainsFunc(pids, func(pid int) bool { return (pid != first || !pidone.Available()) && hasExecuted(pid) })
+}
+
+// hasExecuted reports whether a process has run a program since it was forked.
+func hasExecuted(pid int) bool {
+	const forkNoExec, flagsField = 0x40, 6 // PF_FORKNOEXEC; counted from the field after the name
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	if len(fields) <= flagsField {
+		return false
+	}
+	flags, err := strconv.ParseUint(fields[flagsField], 10, 64)
+	return err == nil && flags&forkNoExec == 0
+}
+
+// hasCommandInGVisor reports whether gVisor lists a process for the command.
+func (k *container) hasCommandInGVisor(ctx context.Context) bool {
+	var out bytes.Buffer
+	c := exec.Command(k.cfg.Program, k.runcArguments("ps", "--format=json", k.id)...)
+	c.Env, c.Stdout = runcEnv, &out
+	var pids []json.RawMessage
+	if outage.RunWithin(ctx, outage.AnswerTimeout, c) != nil || json.Unmarshal(out.Bytes(), &pids) != nil {
+		return false
+	}
+	return len(pids) > 1 || len(pids) == 1 && !pidone.Available()
+}
