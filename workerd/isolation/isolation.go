@@ -39,7 +39,7 @@ var (
 var Protections = []Protection{
 	{Tmp, "jobs on the host have their own /tmp and /dev/shm", hostKinds},
 	{IPC, "jobs on the host have their own queues and shared memory", hostKinds},
-	{User, "each job on the host has its own user, from --job-uids", hostKinds},
+	{User, "with --job-uids, each job on the host has its own user", hostKinds},
 	{UserNamespace, "each container has its own user ids; its root is not ours", containerKinds},
 	{Seccomp, "containers have Docker's filter of system calls", containerKinds},
 }
@@ -102,6 +102,12 @@ func (c *Config) Check(slots int, labels []string) error {
 		} else if filepath.Clean(path) == "/tmp" {
 			errs = append(errs, errors.New("--shared-path /tmp: name a path in it, or give --isolate-except tmp"))
 		}
+	}
+	if !c.Isolate && len(c.Except) > 0 {
+		errs = append(errs, errors.New("--isolate-except needs --isolate, without which all protections are off: add --isolate"))
+	}
+	if !c.Isolate && len(c.SharedPaths) > 0 {
+		errs = append(errs, errors.New("--shared-path needs --isolate, without which jobs share all paths: add --isolate"))
 	}
 	switch {
 	case c.JobUIDs.Len() == 0:

@@ -24,6 +24,8 @@ func TestFlagsAreChecked(t *testing.T) {
 		"--isolate --isolate-except tmp,nosuch": `"nosuch" is unknown`,
 		"--isolate --shared-path relative":      "absolute",
 		"--isolate --shared-path /tmp/":         "--isolate-except tmp",
+		"--isolate-except tmp":                  "needs --isolate",
+		"--shared-path /run/lock":               "needs --isolate",
 		"--job-uids 70000-70009":                "needs --isolate",
 		"--isolate --job-uids 70000-70002":      "3 ids for 4 slots",
 		"--job-uids 70000":                      "FIRST-LAST",

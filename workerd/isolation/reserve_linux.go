@@ -6,6 +6,8 @@ import (
 	"os"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
 // uidLockFile stays empty. Each worker of a machine locks the bytes whose offsets are its ids.
@@ -15,7 +17,7 @@ const uidLockFile = "/run/weir-job-uids.lock"
 func (r UIDRange) Reserve() (release func(), err error) {
 	f, err := os.OpenFile(uidLockFile, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		return nil, fmt.Errorf("reserve --job-uids: %w", err)
+		return nil, misconfig.Path(fmt.Errorf("reserve --job-uids: %w", err))
 	}
 	release = func() { _ = f.Close() } // nothing was written
 	err = unix.FcntlFlock(f.Fd(), unix.F_OFD_SETLK, &unix.Flock_t{Type: unix.F_WRLCK, Start: int64(r.First), Len: int64(r.Len())})
@@ -24,7 +26,7 @@ func (r UIDRange) Reserve() (release func(), err error) {
 	}
 	release()
 	if errors.Is(err, unix.EAGAIN) {
-		return nil, fmt.Errorf("another worker of this machine uses ids of --job-uids %s: give each worker its own", &r)
+		return nil, misconfig.Errorf("another worker of this machine uses ids of --job-uids %s: give each worker its own", &r)
 	}
 	return nil, fmt.Errorf("reserve --job-uids: %w", err)
 }

@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/misconfig"
 )
 
 func TestWorkersCannotShareUIDs(t *testing.T) {
@@ -11,7 +12,7 @@ func TestWorkersCannotShareUIDs(t *testing.T) {
 	reserve := func(r UIDRange, wantFree bool) (release func()) {
 		t.Helper()
 		release, err := r.Reserve()
-		if (err == nil) != wantFree {
+		if (err == nil) != wantFree || misconfig.Is(err) == wantFree {
 			t.Fatalf("%v: %v", r, err)
 		}
 		return release
