@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/machine"
@@ -26,7 +27,8 @@ func newWorkerCheck(e *env) *cobra.Command {
 		Use:   "check [KIND...]",
 		Short: "Check which kinds of job this machine can run",
 		Long: "Check which kinds of job this machine can run as a worker (" + joinWithConjunction(names, "and") + "), and " +
-			"say how to fix what is missing. weir tries each part for real, as the current user, and leaves nothing behind.\n\n" +
+			"say how to fix what is missing. weir tries each part for real, as the current user, and leaves nothing behind. " +
+			"If you name kinds, it tries only what they use. It shows what the machine can do, and does not read a worker's settings.\n\n" +
 			"Exit codes:\n" +
 			"  0  the machine can run the named kinds, or all kinds if none is named\n" +
 			"  1  it cannot run some of them\n" +
@@ -34,11 +36,17 @@ func newWorkerCheck(e *env) *cobra.Command {
 		Example: "  weir worker check\n" +
 			"  weir worker check sandbox obuilder --state-dir /srv/weir",
 		RunE: func(cmd *cobra.Command, kinds []string) error {
+			for _, name := range kinds {
+				if !slices.Contains(names, name) {
+					return usageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
+				}
+			}
+			c.Kinds = kinds
 			report, err := machine.Check(cmd.Context(), c)
 			if err != nil {
 				return err
 			}
-			return printMachineReport(e.stdout, report, kinds)
+			return printMachineReport(e.stdout, report)
 		},
 	}
 	f := cmd.Flags()
@@ -54,18 +62,8 @@ func joinWithConjunction(names []string, and string) string {
 	return strings.Join(names[:last], ", ") + " " + and + " " + names[last]
 }
 
-// printMachineReport prints the report. It fails if the machine cannot run one of the kinds that
-// the user asked for.
-func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
-	var known []string
-	for _, k := range r.Kinds {
-		known = append(known, k.Name)
-	}
-	for _, name := range asked {
-		if !slices.Contains(known, name) {
-			return usageError("unknown kind of job %q: use %s", name, joinWithConjunction(known, "or"))
-		}
-	}
+// printMachineReport prints the report. It fails if the machine cannot run one of its kinds.
+func printMachineReport(w io.Writer, r *machine.Report) error {
 	for _, p := range r.Parts {
 		if p.OK {
 			fmt.Fprintf(w, "%-10s ok       %s\n", p.Name, ui.Clean(p.Says))
@@ -84,13 +82,16 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 			continue
 		}
 		fmt.Fprintf(w, "%-10s jobs cannot run; missing: %s\n", k.Name, strings.Join(k.Missing, ", "))
-		if len(asked) == 0 || slices.Contains(asked, k.Name) {
-			cannot = append(cannot, k.Name)
-		}
+		cannot = append(cannot, k.Name)
 	}
 	printProtections(w, r.Protections)
-	if len(r.Missing) > 0 {
+	if len(r.Missing) > 0 || r.Working != 0 {
 		fmt.Fprintln(w)
+	}
+	if r.Working&jobkind.Services != 0 {
+		fmt.Fprintln(w, "Private networks (--network private) and services (--service) work.")
+	} else if r.Working&jobkind.PrivateNetwork != 0 {
+		fmt.Fprintln(w, "Private networks (--network private) work.")
 	}
 	for _, f := range slices.Sorted(maps.Keys(r.Missing)) {
 		fmt.Fprintf(w, "This worker gets no jobs with %v; %s\n", f, ui.Clean(r.Missing[f]))
@@ -104,12 +105,12 @@ func printMachineReport(w io.Writer, r *machine.Report, asked []string) error {
 // printProtections prints what --isolate would do on this machine.
 func printProtections(w io.Writer, protections []machine.Part) {
 	if len(protections) > 0 {
-		fmt.Fprintln(w, "\nWith --isolate:")
+		fmt.Fprintln(w, "\nWhat this machine can give a worker with --isolate:")
 	}
 	for _, p := range protections {
-		state := "off"
+		state := "no"
 		if p.OK {
-			state = "on"
+			state = "yes"
 		}
 		fmt.Fprintf(w, "%-10s %-8s %s\n", p.Name, state, ui.Clean(p.Says))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -12,6 +13,25 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 	"github.com/weirbuild/weir/workerd/watchdog"
 )
+
+// networkKinds are the kinds of job that can have a private network.
+var networkKinds = []string{"command", "sandbox", "obuilder"}
+
+// findWorkingNetworks returns the features of private networks that the report's kinds of job can use.
+func findWorkingNetworks(r *Report) (working jobkind.Features) {
+	if r.Missing[jobkind.PrivateNetwork] != "" {
+		return 0
+	}
+	for _, k := range r.Kinds {
+		if len(k.Missing) == 0 && slices.Contains(networkKinds, k.Name) {
+			working |= jobkind.PrivateNetwork
+		}
+		if len(k.Missing) == 0 && k.Name == "sandbox" {
+			working |= jobkind.Services
+		}
+	}
+	return working
+}
 
 // findMissingFeatures returns the features of jobs that a worker on this machine would not announce.
 func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executor.Missing {
@@ -27,7 +47,9 @@ func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executo
 	if runtime.GOOS != "linux" {
 		missing.Add(jobkind.Limits, errors.New("that needs Linux"))
 	}
-	missing.Add(jobkind.PrivateNetwork|jobkind.Services, privatenet.Probe(ctx))
+	if k.isAsked(networkKinds...) {
+		missing.Add(jobkind.PrivateNetwork|jobkind.Services, privatenet.Probe(ctx))
+	}
 	var forLimits []string
 	for _, p := range parts {
 		if !p.OK && (p.Name == "root" || p.Name == "cgroups") {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
@@ -24,7 +25,8 @@ import (
 type Config struct {
 	Dir          string // the worker's state directory; it need not exist
 	BuildkitAddr string
-	MinFree      int64 // bytes
+	MinFree      int64    // bytes
+	Kinds        []string // only what these kinds of job use is checked; empty: all
 }
 
 // Part is a prerequisite of some job kinds.
@@ -61,6 +63,7 @@ type Report struct {
 	Parts   []Part
 	Kinds   []Kind
 	Missing executor.Missing // features of jobs that a worker could not enforce
+	Working jobkind.Features // those of private networks and services that work
 	// Protections says which protections --isolate would turn on. No kind needs them.
 	Protections []Part
 }
@@ -79,18 +82,28 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	for _, look := range k.listChecks() {
 		r.Parts = append(r.Parts, look(ctx))
 	}
-	r.Kinds, r.Missing = kindsOf(r.Parts), k.findMissingFeatures(ctx, r.Parts)
+	r.Kinds = slices.DeleteFunc(kindsOf(r.Parts), func(kind Kind) bool { return !k.isAsked(kind.Name) })
+	r.Missing = k.findMissingFeatures(ctx, r.Parts)
+	r.Working = findWorkingNetworks(r)
 	for _, p := range isolation.Protections {
+		if !k.isAsked(p.Kinds...) {
+			continue
+		}
 		part := okPart(p.Name, "%s", p.Gives)
 		if err := p.Probe(ctx, k.scratch); err != nil {
 			part = Part{Name: p.Name, Says: err.Error()}
 		}
 		r.Protections = append(r.Protections, part)
 	}
-	if _, err := exec.LookPath("runsc"); err == nil {
+	if _, err := exec.LookPath("runsc"); err == nil && k.isAsked("sandbox", "obuilder") {
 		r.Protections = append(r.Protections, Part{Name: "gvisor", Says: "installed; --runtime runsc uses it instead of userns and seccomp"})
 	}
 	return r, nil
+}
+
+// isAsked reports whether one of these kinds of job is to be checked.
+func (c Config) isAsked(kinds ...string) bool {
+	return len(c.Kinds) == 0 || slices.ContainsFunc(kinds, func(kind string) bool { return slices.Contains(c.Kinds, kind) })
 }
 
 func kindsOf(parts []Part) []Kind {

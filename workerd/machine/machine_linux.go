@@ -13,7 +13,14 @@ import (
 
 // listChecks returns the checks of this system, in the order of the report.
 func (k *checker) listChecks() []func(context.Context) Part {
-	return []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkRunc, k.checkCgroups, k.checkOverlayfs, k.checkBuildKit, k.checkDocker}
+	checks := []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkCgroups} // limits need root and cgroups
+	if k.isAsked("sandbox", "obuilder") {
+		checks = append(checks, k.checkRunc, k.checkOverlayfs)
+	}
+	if k.isAsked("docker") {
+		checks = append(checks, k.checkBuildKit, k.checkDocker)
+	}
+	return checks
 }
 
 func (k *checker) checkRoot(context.Context) Part {

@@ -4,10 +4,13 @@ package machine
 
 import (
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -25,6 +28,7 @@ func TestMain(m *testing.M) {
 func runCheck(t *testing.T, c Config) (parts map[string]Part, cannot map[string][]string) {
 	t.Helper()
 	testenv.Slow(t, "makes namespaces or mounts")
+	t.Setenv("DOCKER_HOST", "unix://"+filepath.Join(t.TempDir(), "none"))
 	c.Dir = filepath.Join(t.TempDir(), "not", "there")
 	r, err := Check(t.Context(), c)
 	if err != nil {
@@ -101,6 +105,41 @@ func TestCheckWithoutPrograms(t *testing.T) {
 	}
 }
 
+func TestCheckProbesOnlyNamedKinds(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	testenv.Need(t, "docker", "docker.io")
+	var calls atomic.Int64
+	daemon := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		calls.Add(1)
+		http.NotFound(w, r)
+	}))
+	defer daemon.Close()
+	t.Setenv("DOCKER_HOST", "tcp://"+daemon.Listener.Addr().String())
+	for _, kinds := range [][]string{{"command", "sandbox", "obuilder"}, {"docker"}} {
+		r, err := Check(t.Context(), Config{Dir: t.TempDir(), BuildkitAddr: "unix://" + filepath.Join(t.TempDir(), "none"), Kinds: kinds})
+		if err != nil {
+			t.Fatal(err)
+		}
+		want := kinds[0] == "docker"
+		hasPart := slices.ContainsFunc(r.Parts, func(p Part) bool { return p.Name == "docker" || p.Name == "buildkit" })
+		if (calls.Load() > 0) != want || hasPart != want || len(r.Kinds) != len(kinds) || (len(r.Protections) == 0) != want {
+			t.Errorf("%v: %d calls to Docker, and the report is %+v", kinds, calls.Load(), r)
+		}
+	}
+}
+
+func TestWorkingNetworksFollowKinds(t *testing.T) {
+	for want, r := range map[jobkind.Features]*Report{
+		jobkind.PrivateNetwork | jobkind.Services: {Kinds: []Kind{{Name: "sandbox"}}},
+		jobkind.PrivateNetwork:                    {Kinds: []Kind{{Name: "command"}, {Name: "sandbox", Missing: []string{"runc"}}}},
+		0:                                         {Kinds: []Kind{{Name: "sandbox"}}, Missing: map[jobkind.Features]string{jobkind.PrivateNetwork: "no slirp4netns"}},
+	} {
+		if got := findWorkingNetworks(r); got != want {
+			t.Errorf("%+v: got %v", r, got)
+		}
+	}
+}
+
 // recordedFiles are files of another machine.
 type recordedFiles struct {
 	cgroup.Files // nil: nothing but reading is asked for
@@ -147,7 +186,7 @@ func TestCgroups(t *testing.T) {
 
 // If the state directory cannot be created, the report says so and still covers the other parts.
 func TestCheckWithUnwritableStateDir(t *testing.T) {
-	r, err := Check(t.Context(), Config{Dir: "/proc/weir/state"})
+	r, err := Check(t.Context(), Config{Dir: "/proc/weir/state", Kinds: []string{"command"}})
 	if err != nil {
 		t.Fatal(err)
 	}
