@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/bench"
+	"github.com/weirbuild/weir/raftnode"
 )
 
 func newBench(e *env) *cobra.Command {
@@ -112,7 +113,7 @@ func newBenchNode(e *env) *cobra.Command {
 	f.IntVar(&o.Expect, "bootstrap-expect", 3, "nodes")
 	f.StringSliceVar(&o.Join, "join", nil, "other nodes")
 	f.StringVar(&o.Profile, "profile", "local", "timings")
-	f.StringVar(&o.LogStore, "log-store", "bolt", "log store")
+	f.StringVar(&o.LogStore, "log-store", raftnode.DefaultLogStore, "log store")
 	f.StringVar(&o.Machine, "machine", "empty", "empty or fsm")
 	return c
 }

@@ -58,7 +58,12 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
 	node := w.startWeir("", "server", "--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address,
 		"--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
-	defer func() { node.signal(syscall.SIGTERM); node.wait() }()
+	defer func() {
+		node.signal(syscall.SIGTERM)
+		if a := node.wait(); w.t.Failed() {
+			fmt.Fprintf(w.t.Output(), "the node said:\n%s", a.err)
+		}
+	}()
 	admin := at("admin.cap")
 	w.waitUntil("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
 

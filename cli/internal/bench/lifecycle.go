@@ -29,7 +29,7 @@ func (b *bench) logStores() []string {
 	if len(b.Stores) > 0 {
 		return b.Stores
 	}
-	return []string{raftnode.Bolt, raftnode.WAL}
+	return slices.Compact([]string{raftnode.DefaultLogStore, raftnode.WAL}) // riscv64 has only one
 }
 
 func (b *bench) inFlightCounts() []int {

@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/pb/benchpb"
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
@@ -33,7 +34,7 @@ func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	raw, err := b.startRawCluster(ctx, "logs-limit", "bolt", "empty", "default")
+	raw, err := b.startRawCluster(ctx, "logs-limit", raftnode.DefaultLogStore, "empty", "default")
 	if err != nil {
 		return err
 	}
