@@ -7,8 +7,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"path"
-	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -26,6 +24,7 @@ type ciLog struct {
 	system     ciSystem
 	now        func() time.Time
 	job        string
+	spec       *pb.JobSpec
 	mark       string // of the current section
 	logStarted bool   // the build's log has begun
 	cause      string // of the failure, in a line
@@ -90,11 +89,11 @@ func (c *ciLog) writeCommand(format string, args ...any) {
 }
 
 // beginJob begins the section before the build's log.
-func (c *ciLog) beginJob(job uint64) {
+func (c *ciLog) beginJob(job uint64, spec *pb.JobSpec) {
 	if c == nil {
 		return
 	}
-	c.job = fmt.Sprintf("weir job %d", job)
+	c.job, c.spec = fmt.Sprintf("weir job %d", job), spec
 	c.beginSection(c.job)
 }
 
@@ -157,11 +156,11 @@ func endGitHub(c *ciLog, mark string, open bool) {
 	}
 }
 
-// failGitHub names the source file only if its path is relative: others are the worker's.
+// failGitHub names the source file only if it is in the repository.
 func failGitHub(c *ciLog, title, text string, at failure.Excerpt) {
 	escape := strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace
-	if filepath.IsLocal(at.File) {
-		file := strings.NewReplacer(":", "%3A", ",", "%2C").Replace(escape(path.Clean(at.File)))
+	if file := at.RepositoryFile(c.spec); file != "" {
+		file = strings.NewReplacer(":", "%3A", ",", "%2C").Replace(escape(file))
 		title += fmt.Sprintf(",file=%s,line=%d", file, at.FileLine)
 	}
 	c.writeCommand("::error title=%s::%s", title, escape(text))

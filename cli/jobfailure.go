@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/failure"
@@ -71,7 +72,9 @@ func readReports(ctx context.Context, cl *client.Client, job uint64) (*failure.R
 }
 
 func showReport(t *ui.Table, r *failure.Report) {
-	if r.Failed > 0 {
+	if r.Failed > 0 && r.Problem != "" {
+		t.Line("\n%d of %s failed, as far as the reports could be read:", r.Failed, ui.Count(r.Tests, "test", "tests"))
+	} else if r.Failed > 0 {
 		t.Line("\n%d of %s failed:", r.Failed, ui.Count(r.Tests, "test", "tests"))
 	}
 	for _, test := range r.First {
@@ -83,6 +86,6 @@ func showReport(t *ui.Table, r *failure.Report) {
 		t.Line("  and %d more", more)
 	}
 	if r.Problem != "" {
-		t.Line("\ntest reports: %s", r.Problem)
+		t.Line("\n%s", strings.Join(ui.Wrap("test reports: "+r.Problem, 80), "\n"))
 	}
 }

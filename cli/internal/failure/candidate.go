@@ -18,6 +18,7 @@ type candidate struct {
 
 	file     string
 	fileLine int
+	dir      string // that the build tool had entered
 }
 
 // begin starts a candidate at a line that matches the rule. It returns nil if the lines before it
@@ -70,17 +71,19 @@ func (c *candidate) extend(f *Finder, line rawLine) {
 		c.closed = !c.goTest.addLine(line, &f.goTests)
 	case r.stop != nil && r.stop.Match(line.text), IsWorkersLine(line.text):
 		c.closed = true
+	case r.chain != nil && r.chain.Match(line.text):
+		c.lines, c.anchor, c.seeks, c.file, c.fileLine = append(c.lines[:1], line.keep()), line.number, true, "", 0
 	case c.seeks && r.anchor.Match(line.text): // keep the title, and skip to here
-		title := c.lines[0]
+		title, begun := c.lines[0], c.anchor
 		c.lines, c.anchor, c.seeks, c.file = nil, line.number, false, ""
-		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= title.Number })
+		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= begun })
 		for _, l := range slices.Concat([]Line{title}, before, []Line{line.keep()}) {
 			c.addLine(l)
 		}
 	case c.seeks && len(c.lines) == maxLines:
 	default:
 		c.addLine(line.keep())
-		c.closed = !c.seeks && line.number-c.anchor > mostAfterAnchor
+		c.closed = !c.seeks && r.chain == nil && line.number-c.anchor > mostAfterAnchor
 	}
 }
 

@@ -7,6 +7,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/text/encoding/unicode"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func readSample(t testing.TB, name string) string {
@@ -39,6 +43,7 @@ func TestFinderOnRealOutput(t *testing.T) {
 		{"cargo-build cargo-build-colour", "src/lib.rs:3", "mismatched types", "src/lib.rs:3"},
 		{"cargo-test cargo-test-nocapture", "'discount'", "right: 243", "src/lib.rs:11"},
 		{"pytest pytest-colour", "assert 270 == 243", "_ test_total _", "test_cart.py:12"},
+		{"pytest-chained pytest-chained-short", "LookupError: no price", "_ test_tea _", "test_price.py:11"},
 		{"pytest-short", "test_total", "KeyError", ":0"},
 		{"pytest-collect", "ModuleNotFoundError", "ERROR collecting", "test_bad.py:1"},
 		{"node-tap", "gives a discount", "270 !== 243", "/src/shop/node.spec.js:4"},
@@ -69,7 +74,7 @@ func TestFinderFallsBackToTheLastLines(t *testing.T) {
 	if last := e.Lines[len(e.Lines)-1]; e.IsError || len(e.Lines) != lastLines || last.Number != e.Line || !strings.HasPrefix(last.Text, "ModuleNotFound") {
 		t.Errorf("%+v", e)
 	}
-	if e := findIn("Building on w1\nJob failed: exit code 1\n"); len(e.Lines) > 0 {
+	if e := findIn("Building on w1\nUnpacked the uploaded directory: 1 file\nJob failed: exit code 1\n"); len(e.Lines) > 0 {
 		t.Errorf("a silent build has %+v", e)
 	}
 }
@@ -118,6 +123,16 @@ func FuzzFinder(f *testing.F) {
 }
 
 func TestReportListsFailedTests(t *testing.T) {
+	failed := func(message string) string {
+		return "<testsuite><testcase name='a'><failure message='" + message + "'/></testcase></testsuite>"
+	}
+	inUTF16 := func(order unicode.Endianness, mark unicode.BOMPolicy) string {
+		text, err := unicode.UTF16(order, mark).NewEncoder().String(`<?xml version="1.0" encoding="UTF-16"?>` + failed("café"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
 	for _, c := range []struct {
 		file, want string
 		damaged    bool
@@ -126,7 +141,13 @@ func TestReportListsFailedTests(t *testing.T) {
 		{readSample(t, "node.xml"), "1 of 4 [{test: gives a discount Expected values to be strictly equal:270 !== 243}]", false},
 		{"<testsuite><testcase name='a'><error>\n\x1b[31mred\x1b[0m\x00</error></testcase><testcase", "1 of 1 [{a red}]", true},
 		{"<coverage><testcase name='a'><failure/></testcase></coverage>", "0 of 0 []", false},
-		{"no XML <", "0 of 0 []", false},
+		{"no XML <", "0 of 0 []", true},
+		{"", "0 of 0 []", true},
+		{failed("&#27;[31mred&#x1B;[0m&#0;&#xFFFF;&amp;#27; &#233;"), "1 of 1 [{a red &#27; é}]", false},
+		{`<?xml version="1.0" encoding="ISO-8859-1"?>` + failed("caf\xe9"), "1 of 1 [{a café}]", false},
+		{`<?xml version="1.1" encoding="UTF-16"?>` + failed("caf\xe9 é"), "1 of 1 [{a caf\ufffd é}]", false},
+		{inUTF16(unicode.LittleEndian, unicode.UseBOM), "1 of 1 [{a café}]", false},
+		{inUTF16(unicode.BigEndian, unicode.IgnoreBOM), "1 of 1 [{a café}]", false},
 		{strings.Repeat("<testsuite>", 100), "0 of 0 []", true},
 	} {
 		var r Report
@@ -142,5 +163,41 @@ func BenchmarkFinder(b *testing.B) {
 	b.SetBytes(int64(len(log)))
 	for f := new(Finder); b.Loop(); {
 		f.Write(log)
+	}
+}
+
+func TestEveryUnreadReportIsNamedOrCounted(t *testing.T) {
+	have := summarizeProblems(strings.Fields("a b c d e f g"), 3)
+	if want := "a; b; c; d; e; 2 more files could not be read; 3 XML files were not read, because there are too many"; have != want {
+		t.Errorf("have %q, want %q", have, want)
+	}
+}
+
+func TestRepositoryFile(t *testing.T) {
+	inPkg := &pb.CommandJob{Dir: "pkg"}
+	host := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: inPkg}}
+	container := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: &pb.SandboxJob{Command: inPkg}}}
+	const broken, top = "m.c:4:2: error: no\n", "/var/lib/weir/job/checkout"
+	enter := func(dir string) string { return "make[1]: Entering directory '" + dir + "'\n" }
+	leave := func(dir string) string { return "make[1]: Leaving directory '" + dir + "'\n" }
+	for _, c := range []struct {
+		spec      *pb.JobSpec
+		log, want string
+	}{
+		{host, readSample(t, "pytest.log"), "pkg/test_cart.py"},
+		{container, "../" + broken, "m.c"},
+		{host, "../../" + broken, ""},
+		{host, enter(top+"/checkout") + broken + leave(top+"/checkout"), "checkout/m.c"},
+		{host, enter(top+"/a") + enter(top+"/b") + leave(top+"/a") + broken, "b/m.c"},
+		{host, enter(top+"/a") + leave(top+"/a") + broken, "pkg/m.c"},
+		{host, enter("/tmp/other") + broken, ""},
+		{host, "ninja: Entering directory `build'\n../src/" + broken, "pkg/src/m.c"},
+		{container, enter("/workspace/lib") + broken, "lib/m.c"},
+		{host, strings.ReplaceAll(readSample(t, "node-tap.log"), "/src/shop", top), "node.spec.js"},
+		{container, "/usr/include/" + broken, ""},
+	} {
+		if have := findIn(c.log).RepositoryFile(c.spec); have != c.want {
+			t.Errorf("%.200q: have %q, want %q", c.log, have, c.want)
+		}
 	}
 }

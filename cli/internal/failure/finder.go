@@ -36,6 +36,7 @@ type Excerpt struct {
 
 	File     string // the source file, as the tool named it; may be empty
 	FileLine int
+	dir      string // that make or its like had entered
 }
 
 // rawLine is a line whose memory is reused.
@@ -59,6 +60,8 @@ type Finder struct {
 	count   int                  // of those lines
 	goTests goTests
 	inTests bool // in pytest's list of failures
+	started bool // the worker's opening lines are over
+	dirs    enteredDirs
 
 	best *candidate
 }
@@ -96,9 +99,11 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || isClosingLine(line.text) || f.number == 1 && IsOpeningLine(line.text) {
+	if len(line.text) == 0 || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
 		return
 	}
+	f.started = f.started || !IsWorkersLine(line.text)
+	f.dirs.addLine(line.text)
 	if c := f.best; c != nil && !c.closed {
 		c.extend(f, line)
 	}
@@ -132,7 +137,7 @@ func (f *Finder) judgeLine(line rawLine) {
 
 func (f *Finder) propose(c *candidate) {
 	if c != nil && (f.best == nil || c.proven) {
-		f.best = c
+		f.best, c.dir = c, f.dirs.current()
 	}
 }
 
@@ -151,7 +156,9 @@ func (f *Finder) Excerpt() Excerpt {
 		f.partial = nil
 	}
 	if f.best != nil {
-		return f.best.excerpt()
+		e := f.best.excerpt()
+		e.dir = f.best.dir
+		return e
 	}
 	e := Excerpt{Lines: f.linesBefore(lastLines)}
 	if len(e.Lines) > 0 {

@@ -23,6 +23,7 @@ const (
 	maxTotalBytes  = 64 << 20
 	maxDepth       = 64
 	maxFailedTests = 50 // that are listed
+	maxProblems    = 5  // that are named
 )
 
 // FailedTest is a test that a report lists as failed.
@@ -45,14 +46,15 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 	if err != nil {
 		return nil, err
 	}
-	r, opened, budget := new(Report), 0, int64(maxTotalBytes)
+	r, opened, unopened, budget := new(Report), 0, 0, int64(maxTotalBytes)
+	var problems []string
 	for _, e := range entries {
 		if e.Type == bundle.Dir || e.Type == bundle.Symlink || !strings.HasSuffix(strings.ToLower(e.Name), ".xml") {
 			continue
 		}
 		if opened++; opened > maxReports || budget <= 0 {
-			r.Problem = "there are too many XML files to read them all"
-			break
+			unopened++
+			continue
 		}
 		file, _, err := artifacts.OpenFile(ctx, e.Name)
 		if err != nil {
@@ -65,12 +67,24 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case err != nil && limited.N == 0:
-			r.Problem = fmt.Sprintf("only the first %s of %s were read", ui.Size(maxReportBytes), cleanText(e.Name))
+			problems = append(problems, fmt.Sprintf("only the first %s of %s were read", ui.Size(maxReportBytes), cleanText(e.Name)))
 		case err != nil:
-			r.Problem = cleanText(fmt.Sprintf("%s is damaged: %v", e.Name, err))
+			problems = append(problems, cleanText(fmt.Sprintf("%s is damaged: %v", e.Name, err)))
 		}
 	}
+	r.Problem = summarizeProblems(problems, unopened)
 	return r, nil
+}
+
+// summarizeProblems names the first files that were not read to their end, and counts the others.
+func summarizeProblems(problems []string, unopened int) string {
+	if more := len(problems) - maxProblems; more > 0 {
+		problems = append(problems[:maxProblems:maxProblems], ui.Count(more, "more file", "more files")+" could not be read")
+	}
+	if unopened > 0 {
+		problems = append(problems, ui.Count(unopened, "XML file was", "XML files were")+" not read, because there are too many")
+	}
+	return strings.Join(problems, "; ")
 }
 
 // testCase is the <testcase> that is being read.
@@ -79,17 +93,21 @@ type testCase struct {
 	failed, skipped bool
 }
 
-// addFile adds the tests of a file, and ignores files of other kinds.
+// addFile adds the tests of a file, and ignores XML of other kinds. A file that is no XML may have been
+// meant as a report, so it is an error.
 func (r *Report) addFile(file io.Reader) error {
-	d := xml.NewDecoder(withoutControls{file})
-	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // ASCII reads the same in most
+	d := xml.NewDecoder(newXMLText(file))
+	d.CharsetReader = func(_ string, in io.Reader) (io.Reader, error) { return in, nil } // it is UTF-8 by now
 	var open []string
 	var test testCase
 	for isReport := false; ; {
 		token, err := d.Token()
-		if errors.Is(err, io.EOF) || err != nil && !isReport {
+		switch {
+		case errors.Is(err, io.EOF) && isReport:
 			return nil
-		} else if err != nil {
+		case errors.Is(err, io.EOF):
+			return errors.New("it is empty, or not XML")
+		case err != nil:
 			return err
 		}
 		switch t := token.(type) {
@@ -150,22 +168,4 @@ func cleanText(text string) string {
 	text = strings.TrimSpace(text)
 	text = strings.Join(strings.Fields(text[:min(len(text), maxLineBytes)]), " ")
 	return ui.Clip(string(term.Text([]byte(strings.ReplaceAll(text, escapeStandIn, "\x1b")))), maxWidth)
-}
-
-// escapeStandIn carries the escape character of a colour code through the XML decoder.
-const escapeStandIn = "\x7f"
-
-// withoutControls replaces the control characters that XML forbids, but that test tools copy into reports.
-type withoutControls struct{ io.Reader }
-
-func (r withoutControls) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	for i, b := range p[:n] {
-		if b == 0x1b {
-			p[i] = escapeStandIn[0]
-		} else if b < ' ' && b != '\n' && b != '\t' {
-			p[i] = ' '
-		}
-	}
-	return n, err
 }

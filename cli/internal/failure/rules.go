@@ -22,6 +22,7 @@ type rule struct {
 	provenByHeader bool
 
 	anchor *regexp.Regexp // the line that matters most, which may come much later
+	chain  *regexp.Regexp // says that the error so far was caught, and that another follows
 	stop   *regexp.Regexp // the first line that does not belong to it
 	place  *regexp.Regexp // a source file and a line
 }
@@ -38,6 +39,7 @@ var (
 	pytestSummary  = re(`^\w+ \S+\.py(::| - |$)`)
 	pytestEnd      = re(`^(=|!|\d+ failed)`)
 	pytestTitle    = re(`^_+ .*[^_ ].* _+$`)
+	pythonChain    = re(`^(During handling of the above exception, |The above exception was the direct cause )`)
 	// libraryFrame matches the lines of a stack trace that are not about the project's code.
 	libraryFrame = re(`^\s+(at )?(.*[( ])?(node:[a-z_/]+:\d+|<anonymous>\)|\S*/node_modules/\S+:\d+)`)
 
@@ -74,7 +76,7 @@ var rules = []*rule{
 	},
 	{prefix: "thread ", start: rustPanic, stop: re(`^(stack backtrace:|note: run with |test |FAILED$)`), place: rustPlace},
 	{ // pytest
-		prefix: "_", start: pytestTitle, pytest: true, proven: true, anchor: re(`^E  `),
+		prefix: "_", start: pytestTitle, pytest: true, proven: true, anchor: re(`^E  `), chain: pythonChain,
 		stop: re(`^(_+ .*[^_ ].* _+|=+ .* =+|-+ Captured .* -+)$`), place: re(`^([^\s:/][^\s:]*\.py):(\d+):`),
 	},
 	{prefix: "FAILED ", start: pytestSummary, proven: true, stop: pytestEnd},

@@ -1,0 +1,73 @@
+package failure
+
+import (
+	"bytes"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const maxEnteredDirs = 256
+
+// dirMessage matches what make, ninja and dune say when they change the directory.
+var dirMessage = re("^(?:\\S+: )?(Entering|Leaving) directory [`'‘](.*)['’]$")
+
+// enteredDirs are the directories that build tools have entered and not left, the latest last.
+type enteredDirs []string
+
+func (d *enteredDirs) addLine(text []byte) {
+	if !bytes.Contains(text, []byte("ing directory ")) {
+		return
+	}
+	m := dirMessage.FindSubmatch(text)
+	if m == nil {
+		return
+	}
+	dir := string(m[2])
+	if string(m[1]) == "Entering" {
+		*d = append((*d)[max(len(*d)-maxEnteredDirs, 0):], dir)
+		return
+	}
+	for i, entered := range slices.Backward(*d) { // a parallel make leaves them in any order
+		if entered == dir {
+			*d = slices.Delete(*d, i, i+1)
+			return
+		}
+	}
+}
+
+func (d enteredDirs) current() string {
+	if len(d) == 0 {
+		return ""
+	}
+	return d[len(d)-1]
+}
+
+// RepositoryFile returns the path of the excerpt's file from the top of the job's checkout, or "" if it
+// has none or lies outside.
+func (e Excerpt) RepositoryFile(spec *pb.JobSpec) string {
+	file := e.File
+	if file == "" {
+		return ""
+	}
+	// ninja names its directory as it was given, and never says that it has left it.
+	if !path.IsAbs(file) && (path.IsAbs(e.dir) || strings.HasPrefix(file, "../")) {
+		file = path.Join(e.dir, file)
+	}
+	inside := true
+	switch {
+	case !path.IsAbs(file):
+		file = path.Join(spec.GetCommand().GetDir(), spec.GetSandbox().GetCommand().GetDir(), file) // a job has at most one
+	case spec.GetSandbox() != nil:
+		file, inside = strings.CutPrefix(path.Clean(file), "/workspace/")
+	case spec.GetCommand() != nil:
+		_, file, inside = strings.Cut(path.Clean(file), "/checkout/")
+	}
+	if !inside || path.IsAbs(file) || !filepath.IsLocal(file) {
+		return ""
+	}
+	return file
+}

@@ -1,0 +1,81 @@
+package failure
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"strconv"
+
+	"golang.org/x/text/encoding/charmap"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
+
+	"github.com/weirbuild/weir/internal/textfile"
+)
+
+// escapeStandIn carries the escape character of a colour code through the XML decoder.
+const escapeStandIn = "\x7f"
+
+var (
+	xmlDeclaration = re(`^\s*<\?xml\s[^>]*\?>`)
+	latinEncoding  = re(`(?i)encoding\s*=\s*["'](iso[-_]?8859[-_]15?|latin-?1|(windows-|cp)1252)["']`)
+	charReference  = re(`^#(?:x([0-9a-fA-F]+)|([0-9]+));`) // after the &
+)
+
+// xmlText is a report as UTF-8, without the characters that XML forbids but that test tools copy into
+// reports, as they are or as references. Of an unknown encoding, only ASCII stays readable.
+type xmlText struct{ *bufio.Reader }
+
+func newXMLText(file io.Reader) xmlText {
+	in := bufio.NewReader(textfile.NewReader(file))
+	decodeWith := func(t transform.Transformer) { in = bufio.NewReader(transform.NewReader(in, t)) }
+	// Peek fails for a short file. Any other error comes again with the next read.
+	switch head, _ := in.Peek(2); string(head) { // UTF-16 without a byte order mark
+	case "<\x00":
+		decodeWith(unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder())
+	case "\x00<":
+		decodeWith(unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder())
+	}
+	head, _ := in.Peek(256)
+	declaration := bytes.Clone(xmlDeclaration.Find(head))
+	_, _ = in.Discard(len(declaration)) // the decoder would refuse version 1.1
+	if latinEncoding.Match(declaration) {
+		decodeWith(charmap.Windows1252.NewDecoder())
+	}
+	decodeWith(runes.Map(replaceForbidden)) // also replaces invalid UTF-8
+	return xmlText{in}
+}
+
+func replaceForbidden(r rune) rune {
+	switch {
+	case r == 0x1b:
+		return rune(escapeStandIn[0])
+	case r < ' ' && r != '\n' && r != '\t', r == 0xfffe, r == 0xffff, r > 0x10ffff:
+		return ' '
+	}
+	return r
+}
+
+// ReadByte implements io.ByteReader, which is all that the XML decoder uses.
+func (t xmlText) ReadByte() (byte, error) {
+	b, err := t.Reader.ReadByte()
+	if err != nil || b != '&' {
+		return b, err
+	}
+	next, _ := t.Peek(16)
+	m := charReference.FindSubmatch(next)
+	if m == nil {
+		return b, nil
+	}
+	digits, base := m[1], 16
+	if len(digits) == 0 {
+		digits, base = m[2], 10
+	}
+	n, _ := strconv.ParseInt(string(digits), base, 32) // the largest rune if it is out of range
+	if r := replaceForbidden(rune(n)); r != rune(n) {
+		_, err = t.Discard(len(m[0]))
+		return byte(r), err
+	}
+	return b, nil
+}
