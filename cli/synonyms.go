@@ -46,6 +46,9 @@ func resolveSynonyms(root *cobra.Command, args []string) ([]string, error) {
 	root.InitDefaultVersionFlag()
 	for {
 		c, rest, err := root.Find(args)
+		if err := checkMissingValues(c, rest); err != nil { // before a value is taken for a command
+			return nil, err
+		}
 		at := findFirstArgument(c, rest)
 		if err != nil || at < 0 {
 			return args, nil

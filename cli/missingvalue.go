@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// checkMissingValues refuses a command line on which a flag would take "--" or another flag as its
+// value. That is what a shell makes of --name $UNSET --ref main.
+func checkMissingValues(c *cobra.Command, rest []string) error {
+	c.InitDefaultHelpFlag()
+	for i := 1; i < len(rest); i++ {
+		if rest[i] != "--" && !isFlagOf(c, rest[i]) {
+			continue
+		}
+		// The parser knows best whether the word before is a flag, a value or part of the job's command.
+		err := c.Flags().ParseAll(rest[:i], func(*pflag.Flag, string) error { return nil })
+		if missing, ok := errors.AsType[*pflag.ValueRequiredError](err); ok && !takesAnyValue(c, missing.GetFlag().Name) {
+			return usageError("--%s needs a value, but is followed by %s\nIf that is the value, write --%[1]s=%[2]s",
+				missing.GetFlag().Name, hideFlagValue(rest[i]))
+		}
+	}
+	return nil
+}
+
+// hideFlagValue leaves out what follows the "=" of a flag, which may be a secret.
+func hideFlagValue(word string) string {
+	if name, _, hasValue := strings.Cut(word, "="); hasValue {
+		return name + "=..."
+	}
+	return word
+}
+
+func isFlagOf(c *cobra.Command, word string) bool {
+	word, _, _ = strings.Cut(word, "=")
+	if name, isLong := strings.CutPrefix(word, "--"); isLong {
+		return c.Flags().Lookup(name) != nil
+	}
+	letters, isShort := strings.CutPrefix(word, "-")
+	for i := range len(letters) {
+		isShort = isShort && c.Flags().ShorthandLookup(letters[i:i+1]) != nil
+	}
+	return isShort && letters != ""
+}
+
+// takesAnyValue reports whether a flag is one of release 0.2.0, where scripts may rely on that.
+func takesAnyValue(c *cobra.Command, flag string) bool {
+	return slices.Contains(strings.Fields(releasedFlags[commandWords(c)]), flag)
+}

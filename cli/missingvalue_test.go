@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"io"
+	"strings"
+	"testing"
+)
+
+func TestMissingValueDoesNotSwallowAFlag(t *testing.T) {
+	for line, flag := range map[string]string{
+		"submit --name --ref main -- make test": "--name", "submit --name --detach true": "--name", "run --name -- true": "--name",
+		"submit --pool p --link --ref=main true": "--link", "submit --service-env --pool p true": "--service-env",
+		"submit --git-credentials --help": "--git-credentials", "job list --search -n 3": "--search", "logs 1 -n -ft": "--tail",
+	} {
+		var said strings.Builder
+		code := Main(t.Context(), strings.Fields(line), strings.NewReader(""), io.Discard, &said)
+		if code != exitUsage || !strings.Contains(said.String(), flag+" needs a value") {
+			t.Errorf("weir %s: exit code %d, said %q", line, code, said.String())
+		}
+	}
+	for _, line := range []string{
+		"submit --name=--ref true", "submit --name --other true", "submit --name - true", "submit -- tool --name --ref", "submit tool --name --ref",
+		"submit --cache-hint --name --detach true", "job cancel 1 --reason --connect", "jobs --connect --pool", "logs --from -5 1",
+	} {
+		if _, err := resolveSynonyms(Commands(), strings.Fields(line)); err != nil {
+			t.Errorf("weir %s: %v", line, err)
+		}
+	}
+}
