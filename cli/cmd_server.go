@@ -6,10 +6,8 @@ import (
 	"errors"
 	"os"
 	"os/signal"
-	"sync"
 	"syscall"
 
-	"github.com/hashicorp/go-hclog"
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/raftnode"
@@ -48,7 +46,9 @@ func newServer(e *env) *cobra.Command {
 			ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 			defer stop()
 			log := cfg.NewLogger(e.stderr)
-			defer ignoreSIGHUP(log)()
+			defer ignoreSIGHUP(func() {
+				log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
+			})()
 			cfg.Unreadable = func(err error) { // at once: the state would differ from the other nodes'
 				printError(e.stderr, err)
 				os.Exit(exitUsage)
@@ -72,22 +72,4 @@ func newServer(e *env) *cobra.Command {
 	)
 	c.AddCommand(newServerRecover(e), newServerReset(e))
 	return c
-}
-
-// ignoreSIGHUP handles SIGHUP, which service managers send for a reload and which would
-// otherwise end the node.
-func ignoreSIGHUP(log hclog.Logger) (stop func()) {
-	hangups := make(chan os.Signal, 1)
-	signal.Notify(hangups, syscall.SIGHUP)
-	var answering sync.WaitGroup
-	answering.Go(func() {
-		for range hangups {
-			log.Info("ignored SIGHUP: the node reads renewed certificates without it, and other settings need a restart")
-		}
-	})
-	return func() {
-		signal.Stop(hangups)
-		close(hangups)
-		answering.Wait()
-	}
 }

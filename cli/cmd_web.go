@@ -115,6 +115,9 @@ func (o *webOptions) run(c *cobra.Command, e *env) error {
 	defer s.Close()
 	ctx, stop := signal.NotifyContext(c.Context(), syscall.SIGINT, syscall.SIGTERM)
 	defer stop()
+	if c.Flags().Changed(configFlag) { // otherwise it ends with its terminal
+		defer ignoreSIGHUP(func() { e.printStatus("ignored SIGHUP: restart weir web to apply changed settings") })()
+	}
 	l, err := net.Listen("tcp", o.listen)
 	if err != nil {
 		return fmt.Errorf("%w: is weir web running already? --listen 127.0.0.1:0 takes any free port", err)

@@ -13,7 +13,9 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -107,5 +109,37 @@ func TestWebReadsConfigurationAndWarns(t *testing.T) {
 	}
 	if kept := webEnvironment([]string{"WEIR_LISTEN=:7000", "WEIR_CONNECT=worker.cap"}, false); len(kept) > 0 {
 		t.Errorf("weir web takes %q from a node or a worker", kept)
+	}
+}
+
+func TestWebSaysThatSIGHUPChangesNothing(t *testing.T) {
+	nowhere, err := capability.New(capability.NewToken(), []string{"127.0.0.1:1"}, []mtls.Pin{{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	config := filepath.Join(t.TempDir(), "web.yaml")
+	if err := os.WriteFile(config, []byte("connect: "+nowhere.Reveal()+"\nlisten: 127.0.0.1:0\nno-browser: yes\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+	defer stop()
+	said, stderr := io.Pipe()
+	go func() {
+		Main(ctx, []string{"web", "--config", config}, strings.NewReader(""), io.Discard, stderr)
+		stderr.Close()
+	}()
+	explained := false
+	for lines := bufio.NewScanner(said); lines.Scan(); {
+		if strings.Contains(lines.Text(), "works once") {
+			if err := syscall.Kill(os.Getpid(), syscall.SIGHUP); err != nil {
+				t.Error(err)
+			}
+		} else if strings.Contains(lines.Text(), "restart weir web") {
+			explained = true
+			stop()
+		}
+	}
+	if !explained {
+		t.Error("weir web said nothing about SIGHUP")
 	}
 }
