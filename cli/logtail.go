@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"regexp"
 
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -70,6 +71,8 @@ type timestamper struct {
 	warn    func() // called for the first line without a time
 	attempt uint32
 	midLine bool
+	erased  bool   // a terminal would write what follows over the time
+	stamp   []byte // of the current line
 	warned  bool
 	out     []byte
 }
@@ -86,17 +89,44 @@ func (s *timestamper) writeData(d *pb.LogData) error {
 	s.attempt = d.Attempt
 	offset := d.Offset
 	for line := range bytes.Lines(d.Data) {
-		switch at, ok := writtenAt(offset); {
-		case s.midLine:
-		case ok:
-			s.out = at.UTC().AppendFormat(s.out, logTimeLayout)
-		case !s.warned:
-			s.warned = true
-			s.warn()
-		}
-		s.out, s.midLine = append(s.out, line...), line[len(line)-1] != '\n'
+		at, hasTime := writtenAt(offset)
 		offset += int64(len(line))
+		if !s.midLine {
+			if line = bytes.TrimLeft(line, "\r"); len(line) == 0 { // these move no cursor
+				continue
+			}
+			if s.stamp, s.erased = s.stamp[:0], false; hasTime {
+				s.stamp = at.UTC().AppendFormat(s.stamp, logTimeLayout)
+			} else if !s.warned {
+				s.warned = true
+				s.warn()
+			}
+			s.out = append(s.out, s.stamp...)
+		}
+		s.appendLine(line)
+		s.midLine = line[len(line)-1] != '\n'
 	}
 	_, err := s.to.Write(s.out)
 	return err
+}
+
+// lineRestart matches what makes a terminal go back to the start of the line, or erase it.
+var lineRestart = regexp.MustCompile(`(\r|\x1b\[[01]?G|\x1b\[[12]K)+`)
+
+// appendLine adds a line or a part of one. It repeats the time wherever a progress display begins the line anew.
+func (s *timestamper) appendLine(line []byte) {
+	for len(line) > 0 {
+		text, restart := line, []byte(nil)
+		if bytes.ContainsAny(line, "\r\x1b") {
+			if at := lineRestart.FindIndex(line); at != nil {
+				text, restart = line[:at[0]], line[at[0]:at[1]]
+			}
+		}
+		if s.erased && len(text) > 0 && text[0] != '\n' {
+			s.out, s.erased = append(s.out, s.stamp...), false
+		}
+		s.out = append(append(s.out, text...), restart...)
+		s.erased = s.erased || len(restart) > 0
+		line = line[len(text)+len(restart):]
+	}
 }

@@ -55,3 +55,21 @@ func TestTimestamperStampsEachLineOnce(t *testing.T) {
 		t.Errorf("have %q, want %q", out.String(), want)
 	}
 }
+
+func TestTimestampsSurviveCarriageReturns(t *testing.T) {
+	const log = "one\n\rtwo\n1\r2\r\r3\ncrlf\r\na\r\x1b[2Kb\n"
+	want := strings.ReplaceAll("@one\n@two\n@1\r@2\r\r@3\n@crlf\r\n@a\r\x1b[2K@b\n", "@", "1970-01-01T00:00:01.000Z ")
+	times := logtime.Marks{{Ms: 1000}}.Encode()
+	for cut := range strings.IndexByte(log, 0x1b) + 1 {
+		var out strings.Builder
+		s := &timestamper{to: &out}
+		for _, d := range []*pb.LogData{{Data: []byte(log[:cut]), Times: times}, {Offset: int64(cut), Data: []byte(log[cut:]), Times: times}} {
+			if err := s.writeData(d); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if out.String() != want {
+			t.Errorf("cut at %d: have %q, want %q", cut, out.String(), want)
+		}
+	}
+}
