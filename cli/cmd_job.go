@@ -1,9 +1,11 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -33,6 +35,7 @@ func newJobShow(e *env) *cobra.Command {
 			e.fillOutput(c.Context(), cl, j)
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
+				e.showWhyWaiting(c.Context(), cl, t, j)
 				e.showFailure(c.Context(), cl, t, j)
 				if page := jobPageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
@@ -43,6 +46,22 @@ func newJobShow(e *env) *cobra.Command {
 	e.addOutputFlag(c, &pb.Job{})
 	e.addStaleFlag(c)
 	return c
+}
+
+// showWhyWaiting adds why a job waits, if the leader says so soon.
+func (e *env) showWhyWaiting(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
+	if !isWaiting(j) {
+		return
+	}
+	t.Line("")
+	if !e.stale {
+		ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
+		if r, err := cl.Jobs().Explain(ctx, &pb.ExplainRequest{Id: j.Id}); err == nil && isWaiting(r.Job) {
+			t.Line("%s", strings.Join(ui.Wrap("waiting: "+r.Why, 80), "\n"))
+		}
+	}
+	t.Line("`weir job explain %d` says in detail why it waits", j.Id)
 }
 
 func newJobExplain(e *env) *cobra.Command {

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -42,7 +43,8 @@ func newJobs(e *env) *cobra.Command {
 	e.addStaleFlag(c)
 	c.Flags().StringVar(&o.pool, "pool", "", "only jobs of this `pool`")
 	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`")
-	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: any that the list shows, finished, failed (neither succeeded nor cancelled), or unrunnable (no worker can run them)")
+	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: "+strings.Join(jobStateNames, ", ")+
+		"; failed means neither succeeded nor cancelled, and unrunnable that no worker can run them")
 	c.Flags().StringVar(&o.search, "search", "", "only jobs that match all of these `words`: each is an id, the beginning of a commit, or part of a name, ref, repository, hint or command")
 	c.Flags().StringVar(&o.name, "name", "", "only jobs with this `name`")
 	c.Flags().StringVar(&o.ref, "ref", "", "only jobs with this `ref`")
@@ -91,6 +93,9 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 		if err != nil {
 			return err
 		}
+		if len(list.Jobs) == 0 && terminalWidth(e.stderr) > 0 {
+			defer e.printStatus("%s", o.describeEmptyList()) // below the heading
+		}
 		return out.Print(list, func(t *ui.Table) {
 			listJobs(t, list.Jobs)
 			if list.NextBefore != 0 {
@@ -98,6 +103,16 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 			}
 		})
 	})
+}
+
+func (o jobsOptions) describeEmptyList() string {
+	if o == (jobsOptions{limit: o.limit}) {
+		return "there are no jobs"
+	}
+	if o.name != "" || o.ref != "" {
+		return "no job matches; --name and --ref must be exact, --search need not be"
+	}
+	return "no job matches"
 }
 
 // findJobs fills a page with several requests, because a node returns an incomplete page

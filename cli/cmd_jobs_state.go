@@ -1,15 +1,15 @@
 package cli
 
 import (
-	"slices"
+	"fmt"
 	"strings"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// jobStateNames are the values of --state that completion offers.
-var jobStateNames = []string{"queued", "back-off", "running", "cancelling", "finished", "succeeded", "failed", "cancelled", "timed-out", "lost", "worker-error"}
+// jobStateNames are the values of --state that help, errors and completion offer.
+var jobStateNames = []string{"queued", "back-off", "running", "cancelling", "finished", "succeeded", "failed", "cancelled", "timed-out", "lost", "worker-error", "unrunnable"}
 
 var stateSynonyms = map[string]string{
 	"waiting": "queued", "pending": "queued", "backoff": "back off", "canceling": "cancelling", "canceled": "cancelled",
@@ -56,10 +56,16 @@ func selectState(req *pb.ListJobsRequest, text string) error {
 				return nil
 			}
 		}
-		more := slices.DeleteFunc(slices.Clone(jobStateNames), func(name string) bool {
-			return slices.Contains([]string{"queued", "running", "finished", "failed"}, name)
-		})
-		return usageError("unknown state %q: use queued, running, settled or failed,\nor one of %s", text, strings.Join(more, ", "))
+		return unknownStateError(text)
 	}
 	return nil
+}
+
+func unknownStateError(text string) error {
+	const width = 80 - len("weir: ")
+	lines := ui.Wrap(fmt.Sprintf("unknown state %q: use one of %s", text, strings.Join(jobStateNames, ", ")), width)
+	if meant := findSimilar(text, jobStateNames); len(meant) > 0 {
+		lines = append(lines, "Did you mean "+strings.Join(meant[:min(len(meant), maxSuggestions)], " or ")+"?")
+	}
+	return usageError("%s", strings.Join(lines, "\n"))
 }

@@ -16,6 +16,8 @@ type Column struct {
 	// DropOrder says when the column is left out for lack of room: 1 goes first. 0: never.
 	DropOrder int
 	KeepEnd   bool // shorten its cells at the start
+	// Spare is how much of its room goes to the next column if most of its cells are empty.
+	Spare int
 }
 
 const (
@@ -38,7 +40,7 @@ func FitColumns(columns []Column, rows [][]string, width int) []string {
 		}
 	}
 	if width > 0 {
-		narrowColumns(columns, widths, width)
+		narrowColumns(passOnSpareRoom(columns, rows), widths, width)
 	}
 	var lines []string
 	for _, row := range slices.Concat([][]string{titles}, rows) {
@@ -52,6 +54,23 @@ func FitColumns(columns []Column, rows [][]string, width int) []string {
 		lines = append(lines, strings.TrimRight(line.String(), " "))
 	}
 	return lines
+}
+
+func passOnSpareRoom(columns []Column, rows [][]string) []Column {
+	columns = slices.Clone(columns)
+	for i := range len(columns) - 1 {
+		empty := 0
+		for _, row := range rows {
+			if row[i] == "" {
+				empty++
+			}
+		}
+		if 2*empty > len(rows) {
+			columns[i].Room -= columns[i].Spare
+			columns[i+1].Room += columns[i].Spare
+		}
+	}
+	return columns
 }
 
 // narrowColumns leaves out columns until the others have their room, and then shortens them to fit.

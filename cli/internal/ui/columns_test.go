@@ -30,3 +30,11 @@ func TestColumnsFitAndKeepWhatMatters(t *testing.T) {
 		t.Errorf("through a pipe:\n%s", text)
 	}
 }
+
+func TestMostlyEmptySourceLeavesRoomForRefs(t *testing.T) {
+	const ref, command = "feature/new-cart", "sh -c 'make -j8 all && make check'"
+	rows := [][]string{{"acme/storefront@4f2c1ab", "main", command}, {"", ref, command}, {"", ref, command}}
+	if text := strings.Join(FitColumns(JobColumns, rows, 52), "\n"); !strings.Contains(text, ref) || !strings.Contains(text, "4f2c1ab") {
+		t.Errorf("in 52 columns:\n%s", text)
+	}
+}
