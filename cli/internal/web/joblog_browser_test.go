@@ -14,11 +14,11 @@ const visibleLines = `[...document.querySelectorAll("#log .l")].filter(e => e.of
 
 // testGroups: groups fold, and a line that the viewer already has is overwritten.
 func testGroups(w *world, ci capability.Capability) {
-	id := w.submit(ci, scriptedJob("::group::Install\nquiet\n::endgroup::\nlayer 10%\nhold groups\n\x1b[2A\x1b[2Kat https://example.org/a.\n\n--- Test\nfine\n"))
+	id := w.submit(ci, scriptedJob("::group::\nquiet\n::endgroup::\nlayer 10%\nhold groups\n\x1b[2A\x1b[2Kat https://example.org/a.\n\n--- Test\nfine\n"))
 	w.open(fmt.Sprint("/job/", id))
-	w.waitForValue(visibleLines, "Building on w1|Install|layer 10%|hold groups")
+	w.waitForValue(visibleLines, "Building on w1|Group|layer 10%|hold groups")
 	w.builds.Release("groups")
-	const want = "Building on w1|Install|at https://example.org/a.|hold groups|Test|fine|Job succeeded"
+	const want = "Building on w1|Group|at https://example.org/a.|hold groups|Test|fine|Job succeeded"
 	w.waitForValue(visibleLines, want)
 	w.waitForCompleteLog(id)
 	w.checkAccessibility(fmt.Sprint("/job/", id))
@@ -37,6 +37,7 @@ func testFailure(w *world, ci capability.Capability) {
 	w.open(fmt.Sprint("/job/", id))
 	w.waitForValue(`document.querySelector("#failure mark")?.textContent`, "a_test.go:7: got <b>1</b>, want 2")
 	w.waitUntilTrue(`(r => r.height > 0 && r.top > 0 && r.bottom < innerHeight)(document.querySelector("#L4.error").getBoundingClientRect())`)
+	w.waitUntilTrue(`scrollY === 0 && getComputedStyle(document.getElementById("head")).overflowY === "visible"`)
 	w.click("#failure a")
 	w.waitUntilTrue(`document.querySelector("#L4.chosen")`)
 }

@@ -64,7 +64,7 @@ func (g *Log) renderLine(known *index, number int, text []byte, style term.Style
 	if hidden && step.Kind == "" || step.Kind == End {
 		return Line{Number: number, Hidden: true}
 	}
-	if hidden { // the step needs its heading
+	if hidden || step.untitled { // the step needs its heading
 		return Line{Number: number, Spans: []term.Span{{Text: step.Title}}}
 	}
 	spans, cut := term.Line(text, style)

@@ -29,8 +29,9 @@ type Step struct {
 	Kind  StepKind
 	At    int64 `json:",omitempty"` // when it began, in milliseconds since the epoch; 0 if unknown
 
-	offset int64
-	marker string // what the line has before the title
+	offset   int64
+	marker   string // what the line has before the title
+	untitled bool   // the line has no title of its own
 }
 
 // markers are those of GitHub Actions and Buildkite.
@@ -45,8 +46,9 @@ var markers = []struct {
 var (
 	// notTitle matches what follows "--- " and its like in other output: Go's results, the names in a
 	// diff, rules with a text in the middle, and YAML's documents.
-	notTitle   = regexp.MustCompile(`^((FAIL|PASS|SKIP|BENCH): |[ab]/|/dev/null|[!#{|>]|[-+~^ ]*$)|\t|(--|\+\+\+|~~)$`)
-	hunkHeader = regexp.MustCompile(`^@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@`)
+	notTitle     = regexp.MustCompile(`^((FAIL|PASS|SKIP|BENCH): |[ab]/|/dev/null|[!#{|>]|[-+~^ ]*$)|\t|(--|\+\+\+|~~)$`)
+	gitLabMarker = regexp.MustCompile(`section_(start|end):\d+:([\w.-]+)(\[[^]]*\])?\r`)
+	hunkHeader   = regexp.MustCompile(`^@@ -\d+(?:,(\d+))? \+\d+(?:,(\d+))? @@`)
 )
 
 // sections finds the steps of a log.
@@ -60,6 +62,9 @@ type sections struct {
 
 // addLine looks at the start of a complete line.
 func (s *sections) addLine(head []byte, number int, offset int64) {
+	if (head[0] == 0x1b || head[0] == 's') && len(s.steps) < maxSteps && s.addGitLabStep(head, Step{Line: number, offset: offset}) {
+		return
+	}
 	if head[0] == 0x1b || head[0] == '\r' {
 		head = append(term.Text(head), '\n')
 	}
@@ -81,9 +86,36 @@ func (s *sections) addLine(head []byte, number int, offset int64) {
 		step.Title = strings.TrimSpace(strings.TrimPrefix(string(term.Text(head)), step.marker))
 	}
 	if step.Title == "" && step.Kind != End {
-		step.Title, step.marker = "Group", ""
+		step.Title, step.marker, step.untitled = "Group", "", true
 	}
 	s.steps = append(s.steps, step)
+}
+
+// addGitLabStep reports whether a line has a marker of GitLab, which the line's own carriage return hides.
+func (s *sections) addGitLabStep(head []byte, step Step) bool {
+	if !bytes.Contains(head, []byte("section_")) {
+		return false
+	}
+	all := gitLabMarker.FindAllSubmatch(head, -1)
+	if all == nil {
+		return false
+	}
+	m := all[len(all)-1] // a line may end one section and begin the next
+	title := head[bytes.LastIndex(head, m[0])+len(m[0]):]
+	step.Title, step.Kind = strings.TrimSpace(string(term.Text(title))), Open
+	switch {
+	case string(m[1]) == "end" && step.Title != "":
+		return false // the line of an end is hidden, and this one has output
+	case string(m[1]) == "end":
+		step.Kind = End
+	case bytes.Contains(m[3], []byte("collapsed=true")):
+		step.Kind = Folded
+	}
+	if step.Title == "" && step.Kind != End {
+		step.Title, step.untitled = string(m[2]), true
+	}
+	s.steps = append(s.steps, step)
+	return true
 }
 
 // parseMarker reports whether a line is a marker, and fills in the step.

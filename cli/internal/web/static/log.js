@@ -94,9 +94,7 @@
       this.errorLine = Number(failure.dataset.line);
       this.isError = "error" in failure.dataset;
       this.decorateRows();
-      const excerpt = failure.querySelector("pre"), mark = failure.querySelector("mark");
-      excerpt.scrollTop = mark ? mark.offsetTop - excerpt.clientHeight / 2 : excerpt.scrollHeight;
-      if (go && this.isError) this.goToLine(this.errorLine).catch((e) => this.showStatus(e.message));
+      if (go && this.isError) this.goToLine(this.errorLine, true).catch((e) => this.showStatus(e.message));
       else if (go) this.pane.scrollTop = this.pane.scrollHeight;
     }
 
@@ -283,7 +281,7 @@
       this.source = null;
     }
 
-    async goToLine(line) {
+    async goToLine(line, onlyInPane) {
       line = Math.min(Math.max(line, 1), Math.max(this.total, 1));
       const at = this.stepOf(line);
       if (this.isFolded(at) && (line !== this.steps[at] || this.selectedRange()?.[0] === line)) {
@@ -299,7 +297,9 @@
       }
       let shown = row();
       while (shown?.classList.contains("gone")) shown = shown.nextElementSibling; // what has overwritten it
-      shown?.scrollIntoView({block: line === 1 ? "start" : "center"});
+      const linesAbove = 3;
+      if (shown && onlyInPane) this.pane.scrollTop += shown.getBoundingClientRect().top - this.pane.getBoundingClientRect().top - linesAbove * shown.offsetHeight;
+      else shown?.scrollIntoView({block: line === 1 ? "start" : "center"});
     }
 
     async goToEnd() {
