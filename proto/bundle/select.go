@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 )
@@ -81,10 +82,12 @@ type selector struct {
 	cursor    *cursor
 	limits    Limits
 	hardLinks map[fileID]int // the first entry of each file with several names; nil to ignore them
+	// lacksModes is set on Windows, whose files are only writable or not, and never executable.
+	lacksModes bool
 }
 
 func newSelector(root *os.Root, limits Limits) *selector {
-	return &selector{selection: &Selection{}, cursor: newCursor(root), limits: limits, hardLinks: map[fileID]int{}}
+	return &selector{selection: &Selection{}, cursor: newCursor(root), limits: limits, hardLinks: map[fileID]int{}, lacksModes: runtime.GOOS == "windows"}
 }
 
 func (s *selector) walkDir(dir string, dirSelected bool, classify func(name string) (selected, search bool)) error {
@@ -163,8 +166,14 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 	switch mode := info.Mode(); {
 	case mode.IsRegular():
 		e.Type, e.Size = File, info.Size()
+		if s.lacksModes {
+			e.Mode &= 0o644
+		}
 	case mode.IsDir():
 		e.Type = Dir
+		if s.lacksModes {
+			e.Mode = 0o755
+		}
 	case mode&fs.ModeSymlink != 0:
 		dir, base, err := s.cursor.enterParent(name)
 		if err != nil {

@@ -19,5 +19,6 @@ func setLinkTime(*os.Root, string, time.Time) error { return nil }
 // isLocalName reports whether name means the same on this system as in a bundle.
 func isLocalName(name string) bool {
 	_, err := filepath.Localize(name)
-	return err == nil && !strings.HasSuffix(name, ".") && !strings.HasSuffix(name, " ")
+	isForbidden := func(r rune) bool { return r < ' ' || strings.ContainsRune(`<>"|?*`, r) }
+	return err == nil && !strings.ContainsFunc(name, isForbidden) && !strings.HasSuffix(name, ".") && !strings.HasSuffix(name, " ")
 }

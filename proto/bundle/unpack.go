@@ -101,21 +101,6 @@ type unfinishedDir struct {
 	existed bool
 }
 
-func (u *unpacker) checkNames() error {
-	for i := range u.entries {
-		name := u.entries[i].Name
-		_, base := splitName(name) // the other components are entries too
-		switch {
-		case !u.selected[i]:
-		case u.options.RefuseGit && IsGitName(base):
-			return fmt.Errorf("refusing to unpack %q: files in .git can make git run commands", name)
-		case !isLocalName(base):
-			return fmt.Errorf("cannot unpack %q: this system does not allow that name", name)
-		}
-	}
-	return nil
-}
-
 func (u *unpacker) applySkip() {
 	if u.options.Skip == nil {
 		return
@@ -257,7 +242,7 @@ func (u *unpacker) makeHardLink(e *Entry) error {
 	}
 	parent, _ := splitName(e.Name)
 	temp := joinName(parent, u.tempName)
-	// If the file system ignores case, the names may be one, and then renaming does nothing.
+	// If both names are already one file, renaming does nothing.
 	defer func() { _ = u.root.Remove(temp) }()
 	return u.replaceName(e.Name, func(*os.Root) error { return u.root.Link(target, temp) })
 }

@@ -42,11 +42,18 @@ func (s *selector) addRepository(ctx context.Context, top, prefix string) error 
 	if err != nil {
 		return err
 	}
-	for _, name := range names {
+	var executables map[string]bool
+	if s.lacksModes {
+		if executables, err = listExecutables(ctx, filepath.Join(top, prefix)); err != nil {
+			return err
+		}
+	}
+	twins := findTwins(names)
+	for _, listed := range names {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		name = joinName(prefix, name)
+		name := joinName(prefix, listed)
 		// A file with a merge conflict is listed several times.
 		if compareNames(name, s.lastName()) <= 0 || !isValidName(name) && len(name) <= maxNameBytes || hasComponent(name, ".git") {
 			continue
@@ -55,8 +62,15 @@ func (s *selector) addRepository(ctx context.Context, top, prefix string) error 
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
 			continue // tracked, but deleted
 		}
+		if twin := twins[listed]; err == nil && twin != "" && s.hasOtherSpelling(name) {
+			s.skipName(name, fmt.Sprintf("git also has %q, and this file system keeps only one file for both names", joinName(prefix, twin)))
+			continue
+		}
 		if err == nil {
 			err = s.addEntry(name, info)
+		}
+		if err == nil && executables[listed] && info.Mode().IsRegular() {
+			s.selection.Entries[len(s.selection.Entries)-1].Mode |= 0o111
 		}
 		if err == nil && info.IsDir() && hasFile(filepath.Join(top, name), ".git") {
 			err = s.addRepository(ctx, top, name)
@@ -100,7 +114,7 @@ func hasFile(dir, base string) bool {
 func listGitFiles(ctx context.Context, dir string) ([]string, error) {
 	place, err := runGit(ctx, dir, "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
-	if err != nil && !strings.Contains(err.Error(), "not a git repository (or any") {
+	if err != nil && !isOutsideRepository(err) {
 		return nil, err
 	}
 	if prefix, inRepository := strings.CutPrefix(place, "true\n"); inRepository {
@@ -129,6 +143,25 @@ func listGitFiles(ctx context.Context, dir string) ([]string, error) {
 		return nil, err
 	}
 	return runLsFiles(ctx, dir, "--git-dir="+gitDir, "--work-tree=.")
+}
+
+func isOutsideRepository(err error) bool {
+	return strings.Contains(err.Error(), "not a git repository (or any")
+}
+
+// listExecutables returns the files in dir that are executable in git's index, if there is one.
+func listExecutables(ctx context.Context, dir string) (map[string]bool, error) {
+	out, err := runGit(ctx, dir, "ls-files", "-z", "--stage")
+	if err != nil && !isOutsideRepository(err) {
+		return nil, err
+	}
+	names := map[string]bool{}
+	for line := range strings.SplitSeq(out, "\x00") {
+		if _, name, _ := strings.Cut(line, "\t"); strings.HasPrefix(line, "100755 ") {
+			names[name] = true
+		}
+	}
+	return names, nil
 }
 
 func runLsFiles(ctx context.Context, dir string, options ...string) ([]string, error) {
