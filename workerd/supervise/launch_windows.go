@@ -24,11 +24,14 @@ func (c Command) buildCommandLine() (program, line string, err error) {
 	if program, err = c.lookPath(); err != nil {
 		return "", "", err
 	}
+	hasLineBreak := slices.ContainsFunc(c.Argv, func(arg string) bool { return strings.ContainsAny(arg, "\r\n") })
 	switch name := strings.ToLower(filepath.Base(program)); {
+	case name == "cmd.exe" && hasLineBreak:
+		return "", "", c.startError(syscall.EINVAL, "its arguments cannot contain line breaks, since it runs only the first line: join the commands with &&, or use a batch file")
 	case name == "cmd.exe":
 		return program, quoteForCmd(program, c.Argv[1:]), nil
 	case strings.HasSuffix(name, ".bat"), strings.HasSuffix(name, ".cmd"):
-		if slices.ContainsFunc(c.Argv, func(arg string) bool { return strings.ContainsAny(arg, "\r\n") }) {
+		if hasLineBreak {
 			return "", "", c.startError(syscall.EINVAL, "the arguments of a batch file cannot contain line breaks")
 		}
 		shell := filepath.Join(RootDir(), "System32", "cmd.exe")
@@ -72,10 +75,39 @@ func quoteForBatch(words []string) string {
 // lookPath finds a program with the command's own PATH and PATHEXT. As on Unix, a program in the working
 // directory needs a path, so that a repository cannot replace git or cmd.
 func (c Command) lookPath() (string, error) {
-	name, dirs, why := c.Argv[0], []string{""}, "no such file"
-	if !strings.ContainsAny(name, `/\:`) {
+	dirs, why := []string{""}, "no such file"
+	if !strings.ContainsAny(c.Argv[0], `/\:`) {
 		dirs, why = slices.DeleteFunc(filepath.SplitList(lookUpEnv(c.Env, "PATH")), func(dir string) bool { return dir == "" }), "command not found"
 	}
+	if path := c.findProgram(c.Argv[0], dirs); path != "" {
+		return filepath.Abs(path) // drops dots and spaces at the end, which would hide a batch file
+	}
+	return "", c.startError(syscall.ENOENT, why+c.adviseOnMissingProgram())
+}
+
+// cmdBuiltins are the commands that exist only inside cmd.exe.
+var cmdBuiltins = strings.Fields(`assoc call cd chdir cls copy date del dir echo erase exit for ftype if md mkdir mklink move
+	path pause popd pushd rd rem ren rename rmdir set start time title type ver vol`)
+
+// adviseOnMissingProgram returns the end of the message about a program that was not found, or "".
+func (c Command) adviseOnMissingProgram() string {
+	name := c.Argv[0]
+	firstWord, _, hasSpace := strings.Cut(name, " ")
+	switch isPath := strings.ContainsAny(name, `/\:`); {
+	case !isPath && c.findProgram(name, []string{""}) != "":
+		return "; a program in the working directory needs a path: write ./" + name
+	case slices.Contains(cmdBuiltins, strings.ToLower(name)):
+		return "; it is built into cmd.exe: put cmd /c before it"
+	case strings.ContainsAny(name, "&|<>") || hasSpace && (!strings.ContainsAny(firstWord, `/\:`) || c.findProgram(firstWord, []string{""}) != ""):
+		return "; to run a command line, put cmd /c before it"
+	case !isPath && strings.Contains(strings.ToUpper(lookUpEnv(c.Env, "PATH")), "%PATH%"):
+		return "; --env PATH replaces the whole path, and %PATH% in it is not expanded"
+	}
+	return ""
+}
+
+// findProgram returns the first file in dirs that has the name, perhaps with an extension, or "".
+func (c Command) findProgram(name string, dirs []string) string {
 	extensions := filepath.SplitList(strings.ToLower(cmp.Or(lookUpEnv(c.Env, "PATHEXT"), ".com;.exe;.bat;.cmd")))
 	if filepath.Ext(name) != "" {
 		extensions = slices.Insert(extensions, 0, "")
@@ -87,11 +119,11 @@ func (c Command) lookPath() (string, error) {
 				path = filepath.Join(c.Dir, path)
 			}
 			if info, err := os.Stat(path); err == nil && !info.IsDir() {
-				return filepath.Abs(path) // drops dots and spaces at the end, which would hide a batch file
+				return path
 			}
 		}
 	}
-	return "", c.startError(syscall.ENOENT, why)
+	return ""
 }
 
 // classifyStartError returns a *StartError, unless the machine is at fault.

@@ -80,3 +80,20 @@ func TestProgramsAreFoundInPathAlone(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestStartErrorsGiveAdvice(t *testing.T) {
+	r, dir := newRunner(t), t.TempDir()
+	writeFile(t, filepath.Join(dir, "getTime.bat"), "@echo noon\r\n")
+	for want, argv := range map[string][]string{
+		"write ./getTime.bat":      {"getTime.bat"},
+		"built into cmd.exe":       {"ECHO", "hi"},
+		"command line, put cmd /c": {"echo hi && dir /b"},
+		"is not expanded":          {"missing"},
+		"line breaks":              {"cmd", "/c", "echo one\nexit 1"},
+	} {
+		c := Command{Argv: argv, Dir: dir, Env: append(MachineVariables(), "PATH=%PATH%;"+filepath.Join(RootDir(), "System32"))}
+		if _, err := r.Run(t.Context(), c, io.Discard); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", argv, err, want)
+		}
+	}
+}

@@ -109,7 +109,7 @@ func (x *Artifacts) noteUnmatched(root *os.Root, group *patternGroup, patterns [
 // explainLink names the link that a pattern leads through, if there is one.
 func explainLink(root *os.Root, pattern string) string {
 	if runtime.GOOS == "windows" && strings.Contains(pattern, `\`) {
-		return ": separate directories with /, also on Windows"
+		return ": " + bundle.SlashAdvice
 	}
 	names := strings.Split(path.Clean(pattern), "/")
 	for i := 1; root != nil && i < len(names); i++ {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"path"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"unicode"
@@ -24,6 +25,13 @@ type Place struct {
 
 	Image     string // the container's root directory on the host; "": the job runs on the host
 	Workspace string // the checkout's path in the container
+}
+
+// ignoresCase reports whether the job's file system finds the checkout under its name in capitals.
+func (p Place) ignoresCase() bool {
+	checkout, _, _ := strings.Cut(p.Tree.Dir, "/")
+	capitals := strings.ToUpper(checkout)
+	return p.Image == "" && capitals != checkout && isDir(filepath.Join(p.Tree.Root, capitals))
 }
 
 // cachePath is one of JobSpec.caches, resolved.
@@ -47,11 +55,11 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 	if p.Image != "" {
 		where = "container"
 	}
-	switch {
+	switch windowsErr := bundle.CheckWindowsCache(text); {
 	case text == "" || strings.ContainsFunc(text, unicode.IsControl):
 		return refuse("is not a path")
-	case runtime.GOOS == "windows" && strings.ContainsAny(text, `\:`):
-		return refuse("has a backslash or a drive: use ~/PATH or a path in the working directory, with / between directories")
+	case runtime.GOOS == "windows" && windowsErr != nil:
+		return refuse(windowsErr.Error())
 	case isInHome && isWithin(inHome, ".."):
 		return refuse("leads out of the job's home: name a directory in it")
 	case isInHome && p.Image == "":

@@ -55,7 +55,7 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 	}
 	c := &Caches{attempt: a, place: place}
 	for i, p := range paths {
-		if outer := findOuterPath(paths, i); outer != "" {
+		if outer := findOuterPath(paths, i, place.ignoresCase()); outer != "" {
 			writeLine(log, "Cache %s: part of the cache %s", p.text, outer)
 			continue
 		}
@@ -73,9 +73,13 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 }
 
 // findOuterPath returns another cache that contains paths[i], or "".
-func findOuterPath(paths []cachePath, i int) string {
+func findOuterPath(paths []cachePath, i int, ignoreCase bool) string {
 	for j, outer := range paths {
-		if isWithin(paths[i].path, outer.path) && (outer.path != paths[i].path || j < i) {
+		inside, around := paths[i].path, outer.path
+		if ignoreCase {
+			inside, around = strings.ToUpper(inside), strings.ToUpper(around)
+		}
+		if isWithin(inside, around) && (around != inside || j < i) {
 			return outer.text
 		}
 	}

@@ -2,6 +2,7 @@ package jobfiles
 
 import (
 	"path"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -17,6 +18,9 @@ func CheckPatterns(spec *pb.JobSpec) error {
 			return newFailure("--artifact %q is an absolute path, which only OBuilder and Dockerfile jobs may have: use a path in the working directory", text)
 		}
 		if err := bundle.CheckPattern(p.withGlob(p.glob)); err != nil {
+			return newFailure("--artifact: %v", err)
+		}
+		if err := bundle.CheckWindowsPattern(text); err != nil && runtime.GOOS == "windows" {
 			return newFailure("--artifact: %v", err)
 		}
 	}
