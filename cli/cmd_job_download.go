@@ -7,8 +7,12 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
+	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -56,6 +60,9 @@ func parsePatterns(args []string) (patterns []string, err error) {
 		if err := bundle.CheckPattern(text); err != nil {
 			return nil, usageError("%w", err)
 		}
+		if err := bundle.CheckWindowsPattern(text); err != nil && runtime.GOOS == "windows" {
+			return nil, usageError("%w", err)
+		}
 		patterns = append(patterns, text)
 	}
 	return patterns, nil
@@ -63,6 +70,7 @@ func parsePatterns(args []string) (patterns []string, err error) {
 
 func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint64, to destination, patterns []string) error {
 	var got *bundle.Unpacked
+	var bad *bundle.NameError
 	err := runTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
@@ -75,10 +83,15 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 			got, err = reader.Unpack(ctx, root, bundle.UnpackOptions{Patterns: patterns, RefuseGit: true, Skip: to.skip, Progress: e.transferReporter("downloading")})
 		}
 		if err != nil {
+			bad, _ = errors.AsType[*bundle.NameError](err)
 			return fmt.Errorf("download the artifacts of job %d to %s: %w", job, to, err)
 		}
 		return nil
 	})
+	if bad != nil {
+		command := slices.Concat([]string{"weir", "job", "download", formatJobID(job), to.String()}, patterns)
+		return &codedError{exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names))}
+	}
 	if err != nil {
 		return err
 	}
@@ -87,11 +100,35 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 	return unmatchedError(job, got.Unmatched)
 }
 
+// errBadNames marks a download that would fail again, unless it leaves some files out.
+var errBadNames = errors.New("nothing was downloaded")
+
+// adviseExclusion says how to make a download command leave out some names.
+func adviseExclusion(command, names []string) string {
+	const maxNames = 10
+	for _, name := range names[:min(len(names), maxNames)] {
+		command = append(command, "!"+strings.Map(func(r rune) rune {
+			if strings.ContainsRune(`*[]{}\"`, r) || r == utf8.RuneError || !strconv.IsPrint(r) {
+				return '?'
+			}
+			return r
+		}, name))
+	}
+	if len(names) > maxNames {
+		return fmt.Sprintf("leave out all %d such names with patterns, as in: %s", len(names), ui.CommandLine(command))
+	}
+	return "to get the rest, run: " + ui.CommandLine(command)
+}
+
 func unmatchedError(job uint64, patterns []string) error {
 	if len(patterns) == 0 {
 		return nil
 	}
-	return refusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, strings.Trim(fmt.Sprintf("%q", patterns), "[]"))
+	list := strings.Trim(fmt.Sprintf("%q", patterns), "[]")
+	if strings.Contains(strings.Join(patterns, ""), `\`) {
+		list += ": " + bundle.SlashAdvice
+	}
+	return refusedError("no artifact of job %d matches %s; `weir job artifacts %[1]d` lists them", job, list)
 }
 
 // destination is the directory of a download.

@@ -2,9 +2,11 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -75,6 +77,11 @@ func (o *fileOptions) addToSpec(e *env, spec *pb.JobSpec) (err error) {
 	}
 	if err := checkExpandedHome(e, spec); err != nil {
 		return err
+	}
+	if runtime.GOOS == "windows" {
+		if err := adaptWindowsPaths(e, spec); err != nil {
+			return err
+		}
 	}
 	check := kinds.CheckFiles
 	if o.upload != "" {
@@ -195,7 +202,9 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 		return result
 	}
 	e.printStatus("%s", errorMessage(err))
-	e.printStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", formatJobID(job.Id), o.download.String()}))
+	if !errors.Is(err, errBadNames) {
+		e.printStatus("to try again, run: %s", ui.CommandLine([]string{"weir", "job", "download", formatJobID(job.Id), o.download.String()}))
+	}
 	if result != nil {
 		return result
 	}

@@ -133,7 +133,7 @@ func readPairs(text string) (pairs []*yaml.Node, err error) {
 		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
 			return pairs, nil
 		} else if err != nil {
-			return nil, err
+			return nil, explainBackslash(err, text)
 		}
 		for _, top := range document.Content {
 			if top.Kind != yaml.MappingNode && !isNull(top) {
@@ -181,6 +181,9 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		}
 		if isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name)) || item.Value == "" && len(items) > 1 && isRepeatable(f.Value) {
 			continue
+		}
+		if err := checkQuotedPath(name, item); err != nil {
+			return err
 		}
 		if err := setFlag(fs, f, item.Value); err != nil {
 			return fmt.Errorf("key %q: %w", name, err)

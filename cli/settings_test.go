@@ -60,6 +60,9 @@ func TestFileErrorsAreAllNamed(t *testing.T) {
 		"map in a list":      {"join:\n  - a: 1\n", []string{"needs a value"}},
 		"include":            {"config: other.yaml\n", []string{"cannot include"}},
 		"huge":               {strings.Repeat("#\n", 1<<20), []string{"weir.yaml is too large"}},
+		"unknown escape":     {`data-dir: "C:\ProgramData\x"`, []string{"single quotes"}},
+		"short escape":       {`data-dir: "\Users"`, []string{"single quotes"}},
+		"valid escapes":      {`data-dir: "C:\temp\new"`, []string{`"C:\temp\new"`, "single quotes"}},
 		"not YAML":           {"name: [\n", []string{"weir.yaml"}},
 	} {
 		t.Run(name, func(t *testing.T) {

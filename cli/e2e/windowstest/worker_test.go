@@ -30,6 +30,7 @@ func TestWindowsWorker(t *testing.T) {
 	w.run("environment", testEnvironment)
 	w.run("custom", testCustomJob)
 	w.run("names", testFileNames)
+	w.run("command line", testCommandLine)
 	w.run("missing features", testMissingFeatures)
 	w.run("refusals", testRefusals)
 	w.run("cancel and time limit", testStops)
@@ -128,7 +129,7 @@ func testCustomJob(w *world) {
 }
 
 func testFileNames(w *world) {
-	for i, name := range []string{"nul", `a\b`, "a:b", "dot."} {
+	for i, name := range []string{"nul", `a\b`, "a:b", "dot.", "a?"} {
 		dir := fmt.Sprint("upload", i)
 		w.write(dir+"/"+name, "x")
 		job, _ := w.await(w.submit("--upload", w.path(dir), "--", "cmd", "/c", "exit 0"), failed)
@@ -138,6 +139,16 @@ func testFileNames(w *world) {
 	w.checkContains(log, "separate directories with /")
 	job, _ := w.await(w.submit("--cache", `..\..\x`, "--", "cmd", "/c", "exit 0"), failed)
 	w.checkContains(job.Outcome.Message, "has a backslash")
+	job, _ = w.await(w.submit("--cache", "%USERPROFILE%/.m2", "--", "cmd", "/c", "exit 0"), failed)
+	w.checkContains(job.Outcome.Message, "~/ stands for")
+	job, _ = w.await(w.submit("--artifact", "out", "--artifact", `!out\*.exe`, "--", "cmd", "/c", "exit 0"), failed)
+	w.checkContains(job.Outcome.Message, "separate directories with /")
+	_, log = w.await(w.submit("--cache", "Obj", "--cache", "obj", "--", "cmd", "/c", "exit 0"), succeeded)
+	w.checkContains(log, "Cache obj: part of the cache Obj")
+	w.write("twins/Makefile", "one")
+	w.write("twins/makefile", "two")
+	job, _ = w.await(w.submit("--upload", w.path("twins"), "--", "cmd", "/c", "exit 0"), failed)
+	w.checkContains(job.Outcome.Message, `both "Makefile" and "makefile"`)
 }
 
 func testMissingFeatures(w *world) {

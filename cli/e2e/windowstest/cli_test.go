@@ -1,0 +1,69 @@
+//go:build linux
+
+package windowstest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// testCommandLine uses weir.exe as a client.
+func testCommandLine(w *world) {
+	run := func(wantCode int, args ...string) string {
+		w.Helper()
+		code, out := w.runWindows(append(args[:2:2], append([]string{"--connect", "ci.cap"}, args[2:]...)...)...)
+		if code != wantCode {
+			w.Errorf("%q: exit code %d, want %d:\n%s", args, code, wantCode, out)
+		}
+		return strings.ReplaceAll(out, "\r", "")
+	}
+	w.write("tree/s/t/b.sh", "true\n")
+	w.write("tree/Makefile", "one")
+	w.write("tree/makefile", "two")
+	w.must(os.MkdirAll(w.path("repo"), 0o700))
+	w.git("init", w.path("tree"))
+	w.git("-C", w.path("tree"), "add", ".")
+	w.git("-C", w.path("tree"), "add", "--chmod=+x", "s/t/b.sh")
+	w.must(os.Remove(w.path("tree/makefile")))
+	out := run(0, "submit", "--pool=win", "--detach", "--upload", "tree", "--dir", `s\t`, "--artifact", "sub", "--", "cmd", "/c", `mkdir sub & copy b.sh sub\b.sh`)
+	w.checkContains(out, `skipped makefile: git also has "Makefile"`)
+	id := jobID.FindString(out)
+	job, _ := w.await(id, succeeded)
+	checkModes := func(reader *bundle.Reader, want string) {
+		entries, err := reader.Entries(w.Context())
+		w.must(err)
+		var got string
+		for _, e := range entries {
+			got += fmt.Sprintf("%s=%o ", e.Name, e.Mode)
+		}
+		if got != want {
+			w.Errorf("got %s, want %s", got, want)
+		}
+	}
+	artifacts, err := w.admin.OpenArtifacts(w.Context(), job.Id)
+	w.must(err)
+	checkModes(artifacts, "sub=755 sub/b.sh=644 ")
+
+	w.checkContains(run(4, "job", "download", id, "got", `sub\*.sh`), bundle.SlashAdvice)
+	w.checkContains(run(2, "job", "download", id, "got", `!sub\*.sh`), bundle.SlashAdvice)
+	w.checkContains(run(2, "submit", "--pool=win", "--artifact", ".", "--artifact", `!sub\*`, "--", "x"), bundle.SlashAdvice)
+	w.checkContains(run(2, "submit", "--pool=win", "--cache", "%USERPROFILE%/.m2", "--", "x"), "~/ stands for")
+
+	work, err := os.MkdirTemp("/tmp", "weir-work-") // where the job user can go
+	w.must(err)
+	defer os.RemoveAll(work)
+	w.must(os.Chmod(work, 0o755))
+	w.weir("pool", "create", "linux", "--worker-cap", w.path("linux.cap"))
+	worker, err := w.cluster.StartWorker("l1", w.path("linux.cap"), "--allow-command", "--job-user", "nobody", "--work-dir", work+"/jobs")
+	w.must(err)
+	defer worker.Kill()
+	code, out := w.runWindows("submit", "--connect", "ci.cap", "--pool=linux", "--upload", "tree", "--dir", `s\t`, "--artifact", "*", "--download", "names", "--",
+		"sh", "-ec", "./b.sh; touch log-12:00.txt Makefile makefile")
+	w.checkContains(out, `"log-12:00.txt"`, `'!log-12:00.txt' '!makefile'`)
+	if code == 0 || strings.Contains(out, "try again") {
+		w.Errorf("exit code %d:\n%s", code, out)
+	}
+}
