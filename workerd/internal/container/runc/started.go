@@ -44,7 +44,8 @@ func (k *container) watchStart(ctx context.Context) (stop func()) {
 // isProgramRunning reports whether the kernel has accepted the command's program.
 func (k *container) isProgramRunning(ctx context.Context) bool {
 	if k.gvisor { // it only lists processes, but one whose exec fails does not last for two calls
-		return k.hasCommandInGVisor(ctx) && k.hasCommandInGVisor(ctx)
+		wasListed := k.hasCommandInGVisor(ctx)
+		return wasListed && k.hasCommandInGVisor(ctx)
 	}
 	first := k.firstProcess()
 	if first == 0 {

@@ -137,7 +137,7 @@ func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 			return fmt.Errorf("find out whether the clone is public: %w", err)
 		}
 		_ = draft.Close() // nothing was written
-		defer os.Remove(draft.Name())
+		defer func() { _ = os.Remove(draft.Name()) }()
 		list.publicMark = draft.Name()
 	}
 	said, ok, err := c.contactServer(ctx, list)
