@@ -71,7 +71,7 @@ func (m Marks) Merge(newer Marks) Marks {
 	}
 	merged := append(m[:n:n], newer...)
 	for step := int64(finestStep); len(merged.Encode()) > MaxBytes; step = coarserStep(step) {
-		merged = merged.thin(step)
+		merged = merged.dropCloseMarks(step)
 	}
 	return merged
 }

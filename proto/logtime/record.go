@@ -19,9 +19,9 @@ const (
 
 func coarserStep(step int64) int64 { return step + step/4 }
 
-// thin returns the marks that are at least step milliseconds after the last one kept, and those
+// dropCloseMarks returns the marks that are at least step milliseconds after the last one kept, and those
 // of sections. No smaller choice has errors below step.
-func (m Marks) thin(step int64) Marks {
+func (m Marks) dropCloseMarks(step int64) Marks {
 	kept, sections := make(Marks, 0, len(m)), 0
 	for i, mark := range m {
 		if mark.section = mark.section && sections < maxSections; mark.section {
@@ -75,7 +75,7 @@ func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
 	r.size += len(appendMark(nil, last, mark))
 	for r.size > MaxBytes || r.size > fineBytes && r.step < 900 {
 		r.step = coarserStep(r.step)
-		r.marks = r.marks.thin(r.step)
+		r.marks = r.marks.dropCloseMarks(r.step)
 		r.size = len(r.marks.Encode())
 	}
 	return true

@@ -21,9 +21,9 @@ type candidate struct {
 	dir      string // that the build tool had entered
 }
 
-// begin starts a candidate at a line that matches the rule. It returns nil if the lines before it
+// startCandidate starts a candidate at a line that matches the rule. It returns nil if the lines before it
 // show that this is no error.
-func (r *rule) begin(f *Finder, line rawLine) *candidate {
+func (r *rule) startCandidate(f *Finder, line rawLine) *candidate {
 	c := &candidate{rule: r, anchor: line.number, proven: r.proven, seeks: r.anchor != nil}
 	before := f.linesBefore(max(r.lookBack, r.before))
 	from := max(len(before)-r.before, 0)
@@ -38,7 +38,7 @@ func (r *rule) begin(f *Finder, line rawLine) *candidate {
 			return nil
 		}
 	}
-	for _, l := range append(before[from:], line.keep()) {
+	for _, l := range append(before[from:], line.copyToLine()) {
 		c.addLine(l)
 	}
 	return c
@@ -63,8 +63,8 @@ func findPlace(pattern *regexp.Regexp, text string) (file string, line int) {
 	return "", 0
 }
 
-// extend adds the next line of the log, or closes the candidate.
-func (c *candidate) extend(f *Finder, line rawLine) {
+// addNextLine adds the next line of the log, or closes the candidate.
+func (c *candidate) addNextLine(f *Finder, line rawLine) {
 	const mostAfterAnchor = 200 // lines in which the source file may still be named
 	switch r := c.rule; {
 	case c.goTest != nil:
@@ -72,17 +72,17 @@ func (c *candidate) extend(f *Finder, line rawLine) {
 	case r.stop != nil && r.stop.Match(line.text), IsWorkersLine(line.text):
 		c.closed = true
 	case r.chain != nil && r.chain.Match(line.text):
-		c.lines, c.anchor, c.seeks, c.file, c.fileLine = append(c.lines[:1], line.keep()), line.number, true, "", 0
+		c.lines, c.anchor, c.seeks, c.file, c.fileLine = append(c.lines[:1], line.copyToLine()), line.number, true, "", 0
 	case c.seeks && r.anchor.Match(line.text): // keep the title, and skip to here
 		title, begun := c.lines[0], c.anchor
 		c.lines, c.anchor, c.seeks, c.file = nil, line.number, false, ""
 		before := slices.DeleteFunc(f.linesBefore(3), func(l Line) bool { return l.Number <= begun })
-		for _, l := range slices.Concat([]Line{title}, before, []Line{line.keep()}) {
+		for _, l := range slices.Concat([]Line{title}, before, []Line{line.copyToLine()}) {
 			c.addLine(l)
 		}
 	case c.seeks && len(c.lines) == maxLines:
 	default:
-		c.addLine(line.keep())
+		c.addLine(line.copyToLine())
 		c.closed = !c.seeks && r.chain == nil && line.number-c.anchor > mostAfterAnchor
 	}
 }

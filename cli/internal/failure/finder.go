@@ -45,7 +45,7 @@ type rawLine struct {
 	text   []byte
 }
 
-func (l rawLine) keep() Line {
+func (l rawLine) copyToLine() Line {
 	return Line{l.number, ui.Clip(string(term.Text(l.text[:min(len(l.text), 4*maxWidth+4)])), maxWidth)}
 }
 
@@ -105,7 +105,7 @@ func (f *Finder) addLine(text []byte) {
 	f.started = f.started || !IsWorkersLine(line.text)
 	f.dirs.addLine(line.text)
 	if c := f.best; c != nil && !c.closed {
-		c.extend(f, line)
+		c.addNextLine(f, line)
 	}
 	if f.best == nil || !f.best.proven {
 		f.judgeLine(line)
@@ -118,7 +118,7 @@ func (f *Finder) addLine(text []byte) {
 // judgeLine looks whether a line begins an error, or decides about the suspect.
 func (f *Finder) judgeLine(line rawLine) {
 	if c := f.goTests.addLine(line); c != nil {
-		f.propose(c)
+		f.considerCandidate(c)
 		return
 	}
 	if f.best != nil && !f.goTests.isRunning() && proof.Match(line.text) {
@@ -132,10 +132,10 @@ func (f *Finder) judgeLine(line rawLine) {
 	if line.text[0] == '=' && bytes.HasPrefix(line.text, []byte("====")) {
 		f.inTests = pytestFailures.Match(line.text)
 	}
-	f.propose(f.beginCandidate(line))
+	f.considerCandidate(f.beginCandidate(line))
 }
 
-func (f *Finder) propose(c *candidate) {
+func (f *Finder) considerCandidate(c *candidate) {
 	if c != nil && (f.best == nil || c.proven) {
 		f.best, c.dir = c, f.dirs.current()
 	}
@@ -144,7 +144,7 @@ func (f *Finder) propose(c *candidate) {
 // linesBefore returns up to n of the lines before the current one, leaving out blank ones.
 func (f *Finder) linesBefore(n int) (lines []Line) {
 	for i := max(f.count-min(n, recentLines), 0); i < f.count; i++ {
-		lines = append(lines, f.recent[i%recentLines].keep())
+		lines = append(lines, f.recent[i%recentLines].copyToLine())
 	}
 	return lines
 }

@@ -41,7 +41,7 @@ type testOutput struct {
 }
 
 func (o *testOutput) addLine(line rawLine) {
-	kept := line.keep()
+	kept := line.copyToLine()
 	o.bytes += len(kept.Text) + goEntryBytes
 	switch {
 	case o.anchor == 0 && isAssertion(line.text):
@@ -157,7 +157,7 @@ type goFailure struct {
 
 func (f *goFailure) addTest(result rawLine, output *testOutput) {
 	if f.current = nil; len(f.results) < maxGoFailures {
-		f.results, f.outputs, f.current = append(f.results, result.keep()), append(f.outputs, output), output
+		f.results, f.outputs, f.current = append(f.results, result.copyToLine()), append(f.outputs, output), output
 	}
 }
 
@@ -169,7 +169,7 @@ func (f *goFailure) addLine(line rawLine, tests *goTests) bool {
 		if hasAnyPrefix(line.text, "FAIL", "exit status ") || len(f.panic) == maxLines {
 			return false
 		}
-		f.panic = append(f.panic, line.keep())
+		f.panic = append(f.panic, line.copyToLine())
 	case line.text[0] != ' ' && line.text[0] != '\t':
 		return false
 	case isResult && failed:

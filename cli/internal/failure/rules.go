@@ -121,7 +121,7 @@ func (f *Finder) beginCandidate(line rawLine) *candidate {
 		if r.pytest && !f.inTests || !r.start.Match(line.text) || harmless.Match(line.text) {
 			continue
 		}
-		if c := r.begin(f, line); c != nil {
+		if c := r.startCandidate(f, line); c != nil {
 			c.proven = c.proven && !f.goTests.isRunning() // a test may run any tool
 			return c
 		}

@@ -35,8 +35,8 @@ var (
 	filePaths = []fieldPath{{2, 1}, {4, 1}}
 )
 
-// visit calls f with each value of the field in a marshalled message.
-func (p fieldPath) visit(message []byte, f func([]byte)) {
+// visitValues calls f with each value of the field in a marshalled message.
+func (p fieldPath) visitValues(message []byte, f func([]byte)) {
 	for len(message) > 0 {
 		number, kind, n := protowire.ConsumeTag(message)
 		if n < 0 {
@@ -50,7 +50,7 @@ func (p fieldPath) visit(message []byte, f func([]byte)) {
 			if value, _ := protowire.ConsumeBytes(message); len(p) == 1 {
 				f(value)
 			} else {
-				p[1:].visit(value, f)
+				p[1:].visitValues(value, f)
 			}
 		}
 		message = message[n:]
@@ -59,7 +59,7 @@ func (p fieldPath) visit(message []byte, f func([]byte)) {
 
 // hasValue reports whether one of the field's values in a marshalled message is wanted.
 func (p fieldPath) hasValue(message []byte, isWanted func([]byte) bool) (found bool) {
-	p.visit(message, func(value []byte) { found = found || isWanted(value) })
+	p.visitValues(message, func(value []byte) { found = found || isWanted(value) })
 	return found
 }
 
@@ -114,10 +114,10 @@ func (s *jobSearch) collectText(j *fsm.Job) []byte {
 		}
 	}
 	for _, path := range textPaths {
-		path.visit(j.Spec, add)
+		path.visitValues(j.Spec, add)
 	}
 	for _, path := range filePaths {
-		path.visit(j.Spec, func(file []byte) {
+		path.visitValues(j.Spec, func(file []byte) {
 			line, _, _ := bytes.Cut(file, []byte("\n"))
 			add(line)
 		})

@@ -34,15 +34,15 @@ func (p Policy) Open(ctx context.Context, note func(line string)) (*Network, err
 	}
 	life, stop := context.WithCancelCause(context.Background())
 	n := &Network{stop: stop}
-	if err := n.connect(ctx, life, program, p.Denied, note); err != nil {
+	if err := n.connectToOutside(ctx, life, program, p.Denied, note); err != nil {
 		n.Close()
 		return nil, fmt.Errorf("make a private network: %w", err)
 	}
 	return n, nil
 }
 
-// connect makes the parts of the network. Those that keep running do so until life ends.
-func (n *Network) connect(ctx, life context.Context, program string, denied []netip.Prefix, note func(string)) (err error) {
+// connectToOutside makes the parts of the network. Those that keep running do so until life ends.
+func (n *Network) connectToOutside(ctx, life context.Context, program string, denied []netip.Prefix, note func(string)) (err error) {
 	if n.router, err = newNamespace(routerSettings); err != nil {
 		return err
 	}

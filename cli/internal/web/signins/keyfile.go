@@ -36,11 +36,11 @@ func FromFile(keyFile, spareDir, site string, warn func(error)) (*Keeper, error)
 	if spare := filepath.Join(spareDir, filepath.Base(list.files[0])); spareDir != "" && spare != list.files[0] {
 		list.files = append(list.files, spare)
 	}
-	if err := list.merge(); err != nil {
+	if err := list.mergeFiles(); err != nil {
 		warn(fmt.Errorf("everybody must sign in again: %w", err))
 		list.BeforeMs = time.Now().UnixMilli()
 	}
-	if err := list.save(); err != nil {
+	if err := list.saveFiles(); err != nil {
 		return nil, err
 	}
 	return k, nil

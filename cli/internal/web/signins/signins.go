@@ -58,14 +58,14 @@ func (k *Keeper) Open(cookie string, now time.Time) (s SignIn, ok bool) {
 		return s, false
 	}
 	plain, err := k.aead.Open(nil, nil, sealed, k.site)
-	if err != nil || json.Unmarshal(plain, &s) != nil || now.Sub(time.UnixMilli(s.SealedMs)) > IdleTimeout || k.signOuts.covers(s) {
+	if err != nil || json.Unmarshal(plain, &s) != nil || now.Sub(time.UnixMilli(s.SealedMs)) > IdleTimeout || k.signOuts.isSignedOut(s) {
 		return SignIn{}, false
 	}
 	return s, true
 }
 
 // SignOut makes all cookies of a sign-in invalid. After an error, this holds only until the process ends.
-func (k *Keeper) SignOut(id string, now time.Time) error { return k.signOuts.add(id, now) }
+func (k *Keeper) SignOut(id string, now time.Time) error { return k.signOuts.recordSignOut(id, now) }
 
 // Reload learns of the sign-outs at other processes that use the same key file.
-func (k *Keeper) Reload() error { return k.signOuts.reload() }
+func (k *Keeper) Reload() error { return k.signOuts.reloadFiles() }

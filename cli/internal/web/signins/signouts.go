@@ -37,17 +37,17 @@ type signOutList struct {
 	signOutRecord
 }
 
-func (l *signOutList) covers(s SignIn) bool {
+func (l *signOutList) isSignedOut(s SignIn) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	_, found := l.At[s.ID]
 	return found || s.SealedMs < l.BeforeMs
 }
 
-func (l *signOutList) add(id string, now time.Time) error {
+func (l *signOutList) recordSignOut(id string, now time.Time) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := l.merge()
+	err := l.mergeFiles()
 	l.At[id] = now.UnixMilli()
 	// Another process may renew a cookie until it reloads the list.
 	maps.DeleteFunc(l.At, func(_ string, at int64) bool { return now.Sub(time.UnixMilli(at)) > IdleTimeout+time.Hour })
@@ -57,17 +57,17 @@ func (l *signOutList) add(id string, now time.Time) error {
 			delete(l.At, old)
 		}
 	}
-	return errors.Join(err, l.save())
+	return errors.Join(err, l.saveFiles())
 }
 
-func (l *signOutList) reload() error {
+func (l *signOutList) reloadFiles() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.merge()
+	return l.mergeFiles()
 }
 
-// merge adds the sign-outs in the files.
-func (l *signOutList) merge() error {
+// mergeFiles adds the sign-outs in the files.
+func (l *signOutList) mergeFiles() error {
 	for _, file := range l.files {
 		data, err := smallfile.Read(file)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
@@ -89,7 +89,7 @@ func (l *signOutList) merge() error {
 	return nil
 }
 
-func (l *signOutList) save() (first error) {
+func (l *signOutList) saveFiles() (first error) {
 	data, _ := json.Marshal(l.signOutRecord) // strings and numbers
 	for _, file := range l.files {
 		err := writePrivateFile(file, data, os.Rename)
