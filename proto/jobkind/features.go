@@ -42,6 +42,9 @@ const (
 	Secrets
 	RequireArtifacts
 	CacheKey
+	ServiceOrder
+	ServiceFiles
+	ContainerUser
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -79,6 +82,17 @@ var features = []struct {
 	{RequireArtifacts, "require-artifacts", 13, "--require-artifacts", (*pb.JobSpec).GetRequireArtifacts},
 	{Secrets, "secrets", 0, "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
 	{CacheKey, "cache-key", 13, "--cache-key", func(s *pb.JobSpec) bool { return s.GetCacheKey() != "" }},
+	{ServiceOrder, "service-after", 13, "--service-after", usesServiceOrder},
+	{ServiceFiles, "service-file", 13, "--service-file", usesServiceFiles},
+	{ContainerUser, "user", 13, "--user", func(s *pb.JobSpec) bool { return s.GetSandbox().GetUser() != "" }},
+}
+
+func usesServiceOrder(s *pb.JobSpec) bool {
+	return slices.ContainsFunc(s.GetServices(), func(v *pb.Service) bool { return len(v.GetAfter()) > 0 })
+}
+
+func usesServiceFiles(s *pb.JobSpec) bool {
+	return slices.ContainsFunc(s.GetServices(), func(v *pb.Service) bool { return len(v.GetFiles()) > 0 })
 }
 
 func usesLimits(s *pb.JobSpec) bool {

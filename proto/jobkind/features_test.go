@@ -20,7 +20,8 @@ var firstFields = map[protoreflect.Name]string{
 	"DockerJob":  "contents path build_args target platform squash include_git push cache_from cache_to",
 	"GitContext": "url commits no_history", "EnvVar": "name value", "Label": "name value", "SealedSecrets": "key ids box",
 	"Concurrency": "key most", "Limits": "cpu_millis memory_bytes pids",
-	"Service": "name image env ports args", // came with JobSpec.services, whose feature covers them
+	"Service":     "name image env ports args", // came with JobSpec.services, whose feature covers them
+	"ServiceFile": "source target",             // likewise with Service.files
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.

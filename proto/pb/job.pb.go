@@ -588,6 +588,8 @@ type Service struct {
 	Env           []*EnvVar              `protobuf:"bytes,3,rep,name=env,proto3" json:"env,omitempty"`
 	Ports         []uint32               `protobuf:"varint,4,rep,packed,name=ports,proto3" json:"ports,omitempty"` // the job starts when these TCP ports answer; empty: those that the image exposes
 	Args          []string               `protobuf:"bytes,5,rep,name=args,proto3" json:"args,omitempty"`           // for the image's entry point, in place of the image's command
+	After         []string               `protobuf:"bytes,6,rep,name=after,proto3" json:"after,omitempty"`         // names of the services that must be ready before this one starts
+	Files         []*ServiceFile         `protobuf:"bytes,7,rep,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -657,6 +659,73 @@ func (x *Service) GetArgs() []string {
 	return nil
 }
 
+func (x *Service) GetAfter() []string {
+	if x != nil {
+		return x.After
+	}
+	return nil
+}
+
+func (x *Service) GetFiles() []*ServiceFile {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+// ServiceFile is a file or directory of the checkout that is copied into a service's container.
+type ServiceFile struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // relative to the checkout
+	Target        string                 `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"` // absolute, in the container
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceFile) Reset() {
+	*x = ServiceFile{}
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceFile) ProtoMessage() {}
+
+func (x *ServiceFile) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceFile.ProtoReflect.Descriptor instead.
+func (*ServiceFile) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ServiceFile) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
+func (x *ServiceFile) GetTarget() string {
+	if x != nil {
+		return x.Target
+	}
+	return ""
+}
+
 // JobAbout tells people what a job is. It is no part of the spec, and workers never see it.
 type JobAbout struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -670,7 +739,7 @@ type JobAbout struct {
 
 func (x *JobAbout) Reset() {
 	*x = JobAbout{}
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +751,7 @@ func (x *JobAbout) String() string {
 func (*JobAbout) ProtoMessage() {}
 
 func (x *JobAbout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +764,7 @@ func (x *JobAbout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
 func (*JobAbout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *JobAbout) GetName() string {
@@ -738,7 +807,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +819,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +832,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -801,7 +870,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -813,7 +882,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -826,7 +895,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -861,7 +930,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -873,7 +942,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -886,7 +955,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -917,7 +986,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -929,7 +998,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -942,7 +1011,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -979,7 +1048,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -991,7 +1060,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1004,7 +1073,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -1045,7 +1114,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1126,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1139,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -1087,13 +1156,14 @@ type SandboxJob struct {
 	Command       *CommandJob            `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
 	Image         string                 `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`     // a reference; pulled once, then kept
 	Network       string                 `protobuf:"bytes,3,opt,name=network,proto3" json:"network,omitempty"` // none (also when empty), private or host
+	User          string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`       // USER[:GROUP] of the image, by name or number; empty: root
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1175,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1188,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -1138,6 +1208,13 @@ func (x *SandboxJob) GetImage() string {
 func (x *SandboxJob) GetNetwork() string {
 	if x != nil {
 		return x.Network
+	}
+	return ""
+}
+
+func (x *SandboxJob) GetUser() string {
+	if x != nil {
+		return x.User
 	}
 	return ""
 }
@@ -1169,7 +1246,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1181,7 +1258,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1194,7 +1271,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -1340,7 +1417,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1352,7 +1429,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1365,7 +1442,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -1392,7 +1469,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1481,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1494,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *EnvVar) GetName() string {
@@ -1444,7 +1521,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1456,7 +1533,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1469,7 +1546,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Label) GetName() string {
@@ -1502,7 +1579,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1514,7 +1591,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1527,7 +1604,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -1574,7 +1651,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1663,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1676,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -1662,7 +1739,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1751,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1764,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Phase) GetName() string {
@@ -1723,7 +1800,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +1812,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +1825,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -1835,7 +1912,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1847,7 +1924,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1860,7 +1937,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -1928,7 +2005,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1940,7 +2017,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1953,7 +2030,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Job) GetId() uint64 {
@@ -2126,7 +2203,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2138,7 +2215,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2151,7 +2228,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Pool) GetName() string {
@@ -2282,7 +2359,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2294,7 +2371,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2307,7 +2384,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -2503,7 +2580,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2515,7 +2592,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2528,7 +2605,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -2574,7 +2651,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2663,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2676,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Worker) GetPool() string {
@@ -2753,7 +2830,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2765,7 +2842,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2778,7 +2855,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -2806,7 +2883,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2895,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2908,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -2859,7 +2936,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2948,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2961,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Revision) GetCommit() string {
@@ -2919,7 +2996,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2931,7 +3008,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2944,7 +3021,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Client) GetName() string {
@@ -3031,7 +3108,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3120,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3133,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3106,7 +3183,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3195,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3208,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3164,7 +3241,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3176,7 +3253,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3189,7 +3266,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Capability) GetId() string {
@@ -3277,13 +3354,18 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\tcache_key\x18  \x01(\tR\bcacheKey\x12,\n" +
 	"\bservices\x18\x1e \x03(\v2\x10.weir.v1.ServiceR\bservices\x12+\n" +
 	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifactsB\x06\n" +
-	"\x04kind\"\x80\x01\n" +
+	"\x04kind\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
 	"\x03env\x18\x03 \x03(\v2\x0f.weir.v1.EnvVarR\x03env\x12\x14\n" +
 	"\x05ports\x18\x04 \x03(\rR\x05ports\x12\x12\n" +
-	"\x04args\x18\x05 \x03(\tR\x04args\"_\n" +
+	"\x04args\x18\x05 \x03(\tR\x04args\x12\x14\n" +
+	"\x05after\x18\x06 \x03(\tR\x05after\x12*\n" +
+	"\x05files\x18\a \x03(\v2\x14.weir.v1.ServiceFileR\x05files\"=\n" +
+	"\vServiceFile\x12\x16\n" +
+	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
+	"\x06target\x18\x02 \x01(\tR\x06target\"_\n" +
 	"\bJobAbout\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03ref\x18\x02 \x01(\tR\x03ref\x12\x12\n" +
@@ -3315,12 +3397,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x03dir\x18\x03 \x01(\tR\x03dir\x12\x18\n" +
 	"\anetwork\x18\x04 \x01(\tR\anetwork\"!\n" +
 	"\vObuilderJob\x12\x12\n" +
-	"\x04spec\x18\x01 \x01(\tR\x04spec\"w\n" +
+	"\x04spec\x18\x01 \x01(\tR\x04spec\"\x8b\x01\n" +
 	"\n" +
 	"SandboxJob\x12-\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobR\acommand\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12\x18\n" +
-	"\anetwork\x18\x03 \x01(\tR\anetworkJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xc9\x03\n" +
+	"\anetwork\x18\x03 \x01(\tR\anetwork\x12\x12\n" +
+	"\x04user\x18\x06 \x01(\tR\x04userJ\x04\b\x04\x10\x05J\x04\b\x05\x10\x06\"\xc9\x03\n" +
 	"\tDockerJob\x12\x1c\n" +
 	"\bcontents\x18\x01 \x01(\tH\x00R\bcontents\x12\x14\n" +
 	"\x04path\x18\x02 \x01(\tH\x00R\x04path\x12.\n" +
@@ -3591,7 +3674,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),          // 0: weir.v1.JobState
 	(OutcomeKind)(0),       // 1: weir.v1.OutcomeKind
@@ -3599,84 +3682,86 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(CapabilityKind)(0),    // 3: weir.v1.CapabilityKind
 	(*JobSpec)(nil),        // 4: weir.v1.JobSpec
 	(*Service)(nil),        // 5: weir.v1.Service
-	(*JobAbout)(nil),       // 6: weir.v1.JobAbout
-	(*JobSummary)(nil),     // 7: weir.v1.JobSummary
-	(*Limits)(nil),         // 8: weir.v1.Limits
-	(*Concurrency)(nil),    // 9: weir.v1.Concurrency
-	(*SealedSecrets)(nil),  // 10: weir.v1.SealedSecrets
-	(*CommandJob)(nil),     // 11: weir.v1.CommandJob
-	(*ObuilderJob)(nil),    // 12: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),     // 13: weir.v1.SandboxJob
-	(*DockerJob)(nil),      // 14: weir.v1.DockerJob
-	(*CustomJob)(nil),      // 15: weir.v1.CustomJob
-	(*EnvVar)(nil),         // 16: weir.v1.EnvVar
-	(*Label)(nil),          // 17: weir.v1.Label
-	(*GitContext)(nil),     // 18: weir.v1.GitContext
-	(*Outcome)(nil),        // 19: weir.v1.Outcome
-	(*Phase)(nil),          // 20: weir.v1.Phase
-	(*Attempt)(nil),        // 21: weir.v1.Attempt
-	(*LogInfo)(nil),        // 22: weir.v1.LogInfo
-	(*Job)(nil),            // 23: weir.v1.Job
-	(*Pool)(nil),           // 24: weir.v1.Pool
-	(*PoolConfig)(nil),     // 25: weir.v1.PoolConfig
-	(*Pause)(nil),          // 26: weir.v1.Pause
-	(*Worker)(nil),         // 27: weir.v1.Worker
-	(*MissingFeature)(nil), // 28: weir.v1.MissingFeature
-	(*Disk)(nil),           // 29: weir.v1.Disk
-	(*Revision)(nil),       // 30: weir.v1.Revision
-	(*Client)(nil),         // 31: weir.v1.Client
-	(*ClientInPool)(nil),   // 32: weir.v1.ClientInPool
-	(*PrunedHint)(nil),     // 33: weir.v1.PrunedHint
-	(*Capability)(nil),     // 34: weir.v1.Capability
-	(*Artifacts)(nil),      // 35: weir.v1.Artifacts
-	(CacheSharing)(0),      // 36: weir.v1.CacheSharing
+	(*ServiceFile)(nil),    // 6: weir.v1.ServiceFile
+	(*JobAbout)(nil),       // 7: weir.v1.JobAbout
+	(*JobSummary)(nil),     // 8: weir.v1.JobSummary
+	(*Limits)(nil),         // 9: weir.v1.Limits
+	(*Concurrency)(nil),    // 10: weir.v1.Concurrency
+	(*SealedSecrets)(nil),  // 11: weir.v1.SealedSecrets
+	(*CommandJob)(nil),     // 12: weir.v1.CommandJob
+	(*ObuilderJob)(nil),    // 13: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),     // 14: weir.v1.SandboxJob
+	(*DockerJob)(nil),      // 15: weir.v1.DockerJob
+	(*CustomJob)(nil),      // 16: weir.v1.CustomJob
+	(*EnvVar)(nil),         // 17: weir.v1.EnvVar
+	(*Label)(nil),          // 18: weir.v1.Label
+	(*GitContext)(nil),     // 19: weir.v1.GitContext
+	(*Outcome)(nil),        // 20: weir.v1.Outcome
+	(*Phase)(nil),          // 21: weir.v1.Phase
+	(*Attempt)(nil),        // 22: weir.v1.Attempt
+	(*LogInfo)(nil),        // 23: weir.v1.LogInfo
+	(*Job)(nil),            // 24: weir.v1.Job
+	(*Pool)(nil),           // 25: weir.v1.Pool
+	(*PoolConfig)(nil),     // 26: weir.v1.PoolConfig
+	(*Pause)(nil),          // 27: weir.v1.Pause
+	(*Worker)(nil),         // 28: weir.v1.Worker
+	(*MissingFeature)(nil), // 29: weir.v1.MissingFeature
+	(*Disk)(nil),           // 30: weir.v1.Disk
+	(*Revision)(nil),       // 31: weir.v1.Revision
+	(*Client)(nil),         // 32: weir.v1.Client
+	(*ClientInPool)(nil),   // 33: weir.v1.ClientInPool
+	(*PrunedHint)(nil),     // 34: weir.v1.PrunedHint
+	(*Capability)(nil),     // 35: weir.v1.Capability
+	(*Artifacts)(nil),      // 36: weir.v1.Artifacts
+	(CacheSharing)(0),      // 37: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	11, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	12, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	13, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	14, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	15, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	18, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	17, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	10, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	9,  // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	8,  // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	12, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	13, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	14, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	15, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	16, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	19, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	18, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	11, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	10, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	9,  // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
 	5,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	16, // 11: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	16, // 12: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	11, // 13: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	16, // 14: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 15: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	20, // 16: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	19, // 17: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	22, // 18: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 19: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 20: weir.v1.Job.state:type_name -> weir.v1.JobState
-	19, // 21: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	21, // 22: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	9,  // 23: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	35, // 24: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	6,  // 25: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	7,  // 26: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	25, // 27: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	26, // 28: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	25, // 29: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 30: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 31: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	36, // 32: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	17, // 33: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	26, // 34: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	30, // 35: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	29, // 36: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	28, // 37: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	32, // 38: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 39: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	40, // [40:40] is the sub-list for method output_type
-	40, // [40:40] is the sub-list for method input_type
-	40, // [40:40] is the sub-list for extension type_name
-	40, // [40:40] is the sub-list for extension extendee
-	0,  // [0:40] is the sub-list for field type_name
+	17, // 11: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	6,  // 12: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	17, // 13: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	12, // 14: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	17, // 15: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	1,  // 16: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	21, // 17: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	20, // 18: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	23, // 19: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	4,  // 20: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 21: weir.v1.Job.state:type_name -> weir.v1.JobState
+	20, // 22: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	22, // 23: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	10, // 24: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	36, // 25: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	7,  // 26: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	8,  // 27: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	26, // 28: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	27, // 29: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	26, // 30: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	2,  // 31: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	2,  // 32: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	37, // 33: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	18, // 34: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	27, // 35: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	31, // 36: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	30, // 37: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	29, // 38: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	33, // 39: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 40: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	41, // [41:41] is the sub-list for method output_type
+	41, // [41:41] is the sub-list for method input_type
+	41, // [41:41] is the sub-list for extension type_name
+	41, // [41:41] is the sub-list for extension extendee
+	0,  // [0:41] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -3692,18 +3777,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[10].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[11].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[15].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[16].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   31,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
