@@ -2632,21 +2632,22 @@ type Worker struct {
 	FirstSeenMs int64                  `protobuf:"varint,6,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`
 	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"` // present while the worker is paused: it gets no new jobs
 	// Known to the leader only, set in replies.
-	Connected      bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
-	State          string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
-	Running        uint32            `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
-	LastHeardMsAgo int64             `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
-	RelayedBy      string            `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
-	BootId         string            `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
-	Updates        bool              `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
-	UpdateError    string            `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
-	Kinds          []string          `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
-	Why            string            `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
-	Revision       *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
-	Disk           *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
-	Missing        []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	Connected       bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
+	State           string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
+	Running         uint32            `protobuf:"varint,12,opt,name=running,proto3" json:"running,omitempty"`
+	LastHeardMsAgo  int64             `protobuf:"varint,13,opt,name=last_heard_ms_ago,json=lastHeardMsAgo,proto3" json:"last_heard_ms_ago,omitempty"`
+	RelayedBy       string            `protobuf:"bytes,14,opt,name=relayed_by,json=relayedBy,proto3" json:"relayed_by,omitempty"`       // the node that relays its session, when it cannot reach the leader
+	BootId          string            `protobuf:"bytes,15,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`                // identifies its process
+	Updates         bool              `protobuf:"varint,16,opt,name=updates,proto3" json:"updates,omitempty"`                           // it has an update command, see UpdateWorker
+	UpdateError     string            `protobuf:"bytes,17,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed
+	Kinds           []string          `protobuf:"bytes,18,rep,name=kinds,proto3" json:"kinds,omitempty"`                                // kinds of job that it runs, by their names in JobSpec; empty: all
+	Why             string            `protobuf:"bytes,19,opt,name=why,proto3" json:"why,omitempty"`                                    // why it takes no new jobs, as reported by the worker
+	Revision        *Revision         `protobuf:"bytes,20,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Disk            *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
+	Missing         []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
+	ClientIsolation *ClientIsolation  `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"` // absent: the worker is not connected, or it or the leader is of an older release
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
@@ -2819,6 +2820,58 @@ func (x *Worker) GetMissing() []*MissingFeature {
 	return nil
 }
 
+func (x *Worker) GetClientIsolation() *ClientIsolation {
+	if x != nil {
+		return x.ClientIsolation
+	}
+	return nil
+}
+
+// ClientIsolation says whether a worker keeps the jobs of different clients apart.
+type ClientIsolation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Gaps          []string               `protobuf:"bytes,1,rep,name=gaps,proto3" json:"gaps,omitempty"` // why it does not; empty: it does
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClientIsolation) Reset() {
+	*x = ClientIsolation{}
+	mi := &file_weir_v1_job_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClientIsolation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClientIsolation) ProtoMessage() {}
+
+func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
+func (*ClientIsolation) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ClientIsolation) GetGaps() []string {
+	if x != nil {
+		return x.Gaps
+	}
+	return nil
+}
+
 // MissingFeature is a feature of jobs that a worker knows but cannot enforce on its machine.
 type MissingFeature struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2830,7 +2883,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +2895,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +2908,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -2883,7 +2936,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2895,7 +2948,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2908,7 +2961,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -2936,7 +2989,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2948,7 +3001,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2961,7 +3014,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Revision) GetCommit() string {
@@ -2996,7 +3049,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3008,7 +3061,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3021,7 +3074,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Client) GetName() string {
@@ -3108,7 +3161,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3120,7 +3173,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3133,7 +3186,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3183,7 +3236,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3195,7 +3248,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3208,7 +3261,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3241,7 +3294,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3253,7 +3306,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3266,7 +3319,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Capability) GetId() string {
@@ -3554,7 +3607,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xed\x04\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb2\x05\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -3577,7 +3630,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x03why\x18\x13 \x01(\tR\x03why\x12-\n" +
 	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12!\n" +
 	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\x121\n" +
-	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\"6\n" +
+	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
+	"\x10client_isolation\x18\x17 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\"%\n" +
+	"\x0fClientIsolation\x12\x12\n" +
+	"\x04gaps\x18\x01 \x03(\tR\x04gaps\"6\n" +
 	"\x0eMissingFeature\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03why\x18\x02 \x01(\tR\x03why\"D\n" +
@@ -3674,46 +3730,47 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_weir_v1_job_proto_goTypes = []any{
-	(JobState)(0),          // 0: weir.v1.JobState
-	(OutcomeKind)(0),       // 1: weir.v1.OutcomeKind
-	(Switch)(0),            // 2: weir.v1.Switch
-	(CapabilityKind)(0),    // 3: weir.v1.CapabilityKind
-	(*JobSpec)(nil),        // 4: weir.v1.JobSpec
-	(*Service)(nil),        // 5: weir.v1.Service
-	(*ServiceFile)(nil),    // 6: weir.v1.ServiceFile
-	(*JobAbout)(nil),       // 7: weir.v1.JobAbout
-	(*JobSummary)(nil),     // 8: weir.v1.JobSummary
-	(*Limits)(nil),         // 9: weir.v1.Limits
-	(*Concurrency)(nil),    // 10: weir.v1.Concurrency
-	(*SealedSecrets)(nil),  // 11: weir.v1.SealedSecrets
-	(*CommandJob)(nil),     // 12: weir.v1.CommandJob
-	(*ObuilderJob)(nil),    // 13: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),     // 14: weir.v1.SandboxJob
-	(*DockerJob)(nil),      // 15: weir.v1.DockerJob
-	(*CustomJob)(nil),      // 16: weir.v1.CustomJob
-	(*EnvVar)(nil),         // 17: weir.v1.EnvVar
-	(*Label)(nil),          // 18: weir.v1.Label
-	(*GitContext)(nil),     // 19: weir.v1.GitContext
-	(*Outcome)(nil),        // 20: weir.v1.Outcome
-	(*Phase)(nil),          // 21: weir.v1.Phase
-	(*Attempt)(nil),        // 22: weir.v1.Attempt
-	(*LogInfo)(nil),        // 23: weir.v1.LogInfo
-	(*Job)(nil),            // 24: weir.v1.Job
-	(*Pool)(nil),           // 25: weir.v1.Pool
-	(*PoolConfig)(nil),     // 26: weir.v1.PoolConfig
-	(*Pause)(nil),          // 27: weir.v1.Pause
-	(*Worker)(nil),         // 28: weir.v1.Worker
-	(*MissingFeature)(nil), // 29: weir.v1.MissingFeature
-	(*Disk)(nil),           // 30: weir.v1.Disk
-	(*Revision)(nil),       // 31: weir.v1.Revision
-	(*Client)(nil),         // 32: weir.v1.Client
-	(*ClientInPool)(nil),   // 33: weir.v1.ClientInPool
-	(*PrunedHint)(nil),     // 34: weir.v1.PrunedHint
-	(*Capability)(nil),     // 35: weir.v1.Capability
-	(*Artifacts)(nil),      // 36: weir.v1.Artifacts
-	(CacheSharing)(0),      // 37: weir.v1.CacheSharing
+	(JobState)(0),           // 0: weir.v1.JobState
+	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
+	(Switch)(0),             // 2: weir.v1.Switch
+	(CapabilityKind)(0),     // 3: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 4: weir.v1.JobSpec
+	(*Service)(nil),         // 5: weir.v1.Service
+	(*ServiceFile)(nil),     // 6: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 7: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 8: weir.v1.JobSummary
+	(*Limits)(nil),          // 9: weir.v1.Limits
+	(*Concurrency)(nil),     // 10: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 11: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 12: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 13: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 14: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 15: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 16: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 17: weir.v1.EnvVar
+	(*Label)(nil),           // 18: weir.v1.Label
+	(*GitContext)(nil),      // 19: weir.v1.GitContext
+	(*Outcome)(nil),         // 20: weir.v1.Outcome
+	(*Phase)(nil),           // 21: weir.v1.Phase
+	(*Attempt)(nil),         // 22: weir.v1.Attempt
+	(*LogInfo)(nil),         // 23: weir.v1.LogInfo
+	(*Job)(nil),             // 24: weir.v1.Job
+	(*Pool)(nil),            // 25: weir.v1.Pool
+	(*PoolConfig)(nil),      // 26: weir.v1.PoolConfig
+	(*Pause)(nil),           // 27: weir.v1.Pause
+	(*Worker)(nil),          // 28: weir.v1.Worker
+	(*ClientIsolation)(nil), // 29: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 30: weir.v1.MissingFeature
+	(*Disk)(nil),            // 31: weir.v1.Disk
+	(*Revision)(nil),        // 32: weir.v1.Revision
+	(*Client)(nil),          // 33: weir.v1.Client
+	(*ClientInPool)(nil),    // 34: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 35: weir.v1.PrunedHint
+	(*Capability)(nil),      // 36: weir.v1.Capability
+	(*Artifacts)(nil),       // 37: weir.v1.Artifacts
+	(CacheSharing)(0),       // 38: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	12, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -3741,7 +3798,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	20, // 22: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	22, // 23: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	10, // 24: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	36, // 25: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	37, // 25: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	7,  // 26: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	8,  // 27: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	26, // 28: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
@@ -3749,19 +3806,20 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	26, // 30: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	2,  // 31: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	2,  // 32: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	37, // 33: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	38, // 33: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	18, // 34: weir.v1.Worker.labels:type_name -> weir.v1.Label
 	27, // 35: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	31, // 36: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	30, // 37: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	29, // 38: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	33, // 39: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 40: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	41, // [41:41] is the sub-list for method output_type
-	41, // [41:41] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	32, // 36: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	31, // 37: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	30, // 38: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	29, // 39: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	34, // 40: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 41: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	42, // [42:42] is the sub-list for method output_type
+	42, // [42:42] is the sub-list for method input_type
+	42, // [42:42] is the sub-list for extension type_name
+	42, // [42:42] is the sub-list for extension extendee
+	0,  // [0:42] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -3788,7 +3846,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   32,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

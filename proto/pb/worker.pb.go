@@ -198,15 +198,16 @@ type WorkerHello struct {
 	Status       *WorkerStatus          `protobuf:"bytes,12,opt,name=status,proto3" json:"status,omitempty"`
 	// The kinds of job that it runs, by the names of the fields in JobSpec. Empty: all kinds
 	// (workers of old releases).
-	Kinds         []string          `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
-	Keys          []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
-	Updates       bool              `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
-	UpdateError   string            `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
-	Revision      *Revision         `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
-	Features      []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
-	Missing       []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Kinds           []string          `protobuf:"bytes,13,rep,name=kinds,proto3" json:"kinds,omitempty"`
+	Keys            []string          `protobuf:"bytes,14,rep,name=keys,proto3" json:"keys,omitempty"`                                  // ids of the pool's keys that it holds
+	Updates         bool              `protobuf:"varint,15,opt,name=updates,proto3" json:"updates,omitempty"`                           // its operator has configured an update command
+	UpdateError     string            `protobuf:"bytes,16,opt,name=update_error,json=updateError,proto3" json:"update_error,omitempty"` // why its latest update failed; empty: it did not
+	Revision        *Revision         `protobuf:"bytes,17,opt,name=revision,proto3" json:"revision,omitempty"`                          // the commit that its program was built from
+	Features        []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
+	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
+	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *WorkerHello) Reset() {
@@ -368,6 +369,13 @@ func (x *WorkerHello) GetFeatures() []string {
 func (x *WorkerHello) GetMissing() []*MissingFeature {
 	if x != nil {
 		return x.Missing
+	}
+	return nil
+}
+
+func (x *WorkerHello) GetClientIsolation() *ClientIsolation {
+	if x != nil {
+		return x.ClientIsolation
 	}
 	return nil
 }
@@ -2136,7 +2144,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\xf0\x04\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\xb5\x05\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2157,7 +2165,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\fupdate_error\x18\x10 \x01(\tR\vupdateError\x12-\n" +
 	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12\x1a\n" +
 	"\bfeatures\x18\x12 \x03(\tR\bfeatures\x121\n" +
-	"\amissing\x18\x13 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\"C\n" +
+	"\amissing\x18\x13 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
+	"\x10client_isolation\x18\x14 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
@@ -2356,9 +2365,10 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Label)(nil),           // 29: weir.v1.Label
 	(*Revision)(nil),        // 30: weir.v1.Revision
 	(*MissingFeature)(nil),  // 31: weir.v1.MissingFeature
-	(*Disk)(nil),            // 32: weir.v1.Disk
-	(*Outcome)(nil),         // 33: weir.v1.Outcome
-	(CacheSharing)(0),       // 34: weir.v1.CacheSharing
+	(*ClientIsolation)(nil), // 32: weir.v1.ClientIsolation
+	(*Disk)(nil),            // 33: weir.v1.Disk
+	(*Outcome)(nil),         // 34: weir.v1.Outcome
+	(CacheSharing)(0),       // 35: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2373,38 +2383,39 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
 	30, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
 	31, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
-	32, // 12: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	33, // 13: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 14: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 15: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 16: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	17, // 17: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	18, // 18: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	19, // 19: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	20, // 20: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 21: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 22: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	28, // 23: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	15, // 24: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	34, // 25: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	16, // 26: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	0,  // 27: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	33, // 28: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	22, // 29: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	23, // 30: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	24, // 31: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	25, // 32: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 33: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	27, // 34: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 35: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	21, // 36: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 37: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	26, // 38: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	37, // [37:39] is the sub-list for method output_type
-	35, // [35:37] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	32, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
+	33, // 13: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	34, // 14: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	12, // 15: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	13, // 16: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	14, // 17: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	17, // 18: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	18, // 19: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	19, // 20: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	20, // 21: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	11, // 22: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	10, // 23: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	28, // 24: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	15, // 25: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	35, // 26: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	16, // 27: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	0,  // 28: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	34, // 29: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	22, // 30: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	23, // 31: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	24, // 32: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	25, // 33: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 34: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	27, // 35: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 36: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	21, // 37: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 38: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	26, // 39: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	38, // [38:40] is the sub-list for method output_type
+	36, // [36:38] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }
