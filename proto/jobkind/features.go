@@ -45,6 +45,8 @@ const (
 	ServiceOrder
 	ServiceFiles
 	ContainerUser
+	KeepFailed
+	Reopen
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -85,6 +87,8 @@ var features = []struct {
 	{ServiceOrder, "service-after", 13, "--service-after", usesServiceOrder},
 	{ServiceFiles, "service-file", 13, "--service-file", usesServiceFiles},
 	{ContainerUser, "user", 13, "--user", func(s *pb.JobSpec) bool { return s.GetSandbox().GetUser() != "" }},
+	{KeepFailed, "keep-failed", 13, "--keep-failed", func(s *pb.JobSpec) bool { return s.GetKeepFailedMs() != 0 }},
+	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 
 func usesServiceOrder(s *pb.JobSpec) bool {

@@ -299,6 +299,9 @@ type JobSpec struct {
 	CacheKey           string         `protobuf:"bytes,32,opt,name=cache_key,json=cacheKey,proto3" json:"cache_key,omitempty"`                                  // only jobs with the same key share caches; from level 13
 	Services           []*Service     `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                                  // containers that run beside the job, in its private network
 	RequireArtifacts   bool           `protobuf:"varint,31,opt,name=require_artifacts,json=requireArtifacts,proto3" json:"require_artifacts,omitempty"`         // a build that succeeds fails if a pattern of artifacts matches nothing
+	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
+	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
+	KeptOn             string         `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`                                        // the worker that has kept the directory of that job; empty: start from the source
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -544,6 +547,27 @@ func (x *JobSpec) GetRequireArtifacts() bool {
 		return x.RequireArtifacts
 	}
 	return false
+}
+
+func (x *JobSpec) GetKeepFailedMs() int64 {
+	if x != nil {
+		return x.KeepFailedMs
+	}
+	return 0
+}
+
+func (x *JobSpec) GetReopens() uint64 {
+	if x != nil {
+		return x.Reopens
+	}
+	return 0
+}
+
+func (x *JobSpec) GetKeptOn() string {
+	if x != nil {
+		return x.KeptOn
+	}
+	return ""
 }
 
 type isJobSpec_Kind interface {
@@ -3375,7 +3399,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xa7\b\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x80\t\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -3406,7 +3430,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06caches\x18\x1d \x03(\tR\x06caches\x12\x1b\n" +
 	"\tcache_key\x18  \x01(\tR\bcacheKey\x12,\n" +
 	"\bservices\x18\x1e \x03(\v2\x10.weir.v1.ServiceR\bservices\x12+\n" +
-	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifactsB\x06\n" +
+	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifacts\x12$\n" +
+	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +
+	"\areopens\x18( \x01(\x04R\areopens\x12\x17\n" +
+	"\akept_on\x18) \x01(\tR\x06keptOnB\x06\n" +
 	"\x04kind\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +

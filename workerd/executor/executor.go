@@ -36,6 +36,14 @@ type Task struct {
 	// at once. It matters only after the context is done; nil never does.
 	Kill <-chan struct{}
 
+	// Console connects the command to its user. Nil: the command has no input, and its output goes
+	// to the log. Otherwise its streams go only to the console; weir's own lines still go to the log.
+	Console *Console
+	// Guests brings second processes to start beside the command; nil: there are none. The executor
+	// receives from it only while the command runs, and some kinds of job never do, so a sender must
+	// also watch for the end of the attempt.
+	Guests <-chan Guest
+
 	CacheLeft func(name string) // called by LeaveCache; may be nil
 
 	collect func(jobfiles.Tree) // see CollectArtifacts

@@ -1,0 +1,66 @@
+package executor
+
+import (
+	"io"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Console connects a process to its user: by three pipes, or by a terminal.
+//
+// Bytes pass unchanged and unmasked. A Write that blocks slows the process, and a Write that fails
+// kills it. All output has been written when the process is reported as ended, so whoever provides a
+// console must make a blocked Write return when the user is gone or the attempt is stopped.
+type Console struct {
+	// Stdin is the input; nil: there is none. With pipes, its end or an error is the end of the
+	// process's input. A terminal stays open then, as with ssh -tt.
+	//
+	// A Read may still be blocked when the process has ended. The provider must make it return
+	// afterwards; what it returns then is dropped.
+	Stdin io.Reader
+	// Stdout and Stderr may be written at the same time. A terminal writes only to Stdout.
+	Stdout, Stderr io.Writer
+	Terminal       *Terminal // nil: pipes
+
+	// Started is called just before the command starts, with the checkout's path as the command
+	// sees it. It may be nil.
+	Started func(checkout string)
+	// Notice shows one line of weir's own to the user. The line has no line end. It may be nil.
+	Notice func(line string)
+}
+
+// Terminal describes the user's terminal.
+type Terminal struct {
+	Term    string            // the value of TERM
+	Size    WindowSize        // at the start
+	Resized <-chan WindowSize // later sizes; may be nil. It is read only while the process runs.
+}
+
+// WindowSize is the size of a terminal, in characters.
+type WindowSize struct{ Rows, Columns uint16 }
+
+// Guest is a second process in a running job. It has the job's user, variables, working directory,
+// namespaces and limits, and ends with the job at the latest.
+type Guest struct {
+	Argv    []string // empty: a shell
+	Console *Console
+	// Hangup, once closed, ends the process; nil never does.
+	Hangup <-chan struct{}
+	// Ended is called exactly once for a guest that the executor has received: after all of its
+	// output, and before Run returns. As with Run, an error means that the worker could not run it.
+	Ended func(*pb.Outcome, error)
+}
+
+// ReportStart calls Started, if there is one. The console may be nil.
+func (c *Console) ReportStart(checkout string) {
+	if c != nil && c.Started != nil {
+		c.Started(checkout)
+	}
+}
+
+// ShowNotice calls Notice, if there is one. The console may be nil.
+func (c *Console) ShowNotice(line string) {
+	if c != nil && c.Notice != nil {
+		c.Notice(line)
+	}
+}
