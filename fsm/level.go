@@ -60,6 +60,7 @@ const (
 	UndoBundlesLevel     = 13 // a restore records which bundles its undo needs
 	UploadDetailsLevel   = 13 // a job names the times of its uploaded files
 	ClearCacheLevel      = 13 // one cache can be cleared by itself
+	TerminalsLevel       = 13 // a pool can forbid terminals
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -69,6 +69,10 @@ var Settings = []Setting{
 		Help: "largest log `size` of a job, e.g. 1GiB; without this setting, jobs may ask for up to 16GiB",
 	},
 	{
+		Field: "terminals", Section: "Limits of a job", Default: on, Max: off, Level: TerminalsLevel,
+		Help: "let clients have a terminal or a second process in their jobs",
+	},
+	{
 		Field: "lease_ttl_ms", Section: "Lost workers", Min: MinLeaseTTL, Max: MaxDuration, DefaultIs: "4s, 15s or 30s, by the nodes' --profile",
 		Help: "`time` without contact after which a worker's jobs go to others",
 	},

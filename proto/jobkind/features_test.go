@@ -22,6 +22,8 @@ var firstFields = map[protoreflect.Name]string{
 	"Concurrency": "key most", "Limits": "cpu_millis memory_bytes pids",
 	"Service":     "name image env ports args", // came with JobSpec.services, whose feature covers them
 	"ServiceFile": "source target",             // likewise with Service.files
+
+	"Terminal": "term size", "WindowSize": "rows columns", // likewise with JobSpec.terminal
 }
 
 // eachMessage calls visit for each message that a spec can contain, with a spec that contains it.

@@ -299,6 +299,9 @@ type JobSpec struct {
 	CacheKey           string         `protobuf:"bytes,32,opt,name=cache_key,json=cacheKey,proto3" json:"cache_key,omitempty"`                                  // only jobs with the same key share caches; from level 13
 	Services           []*Service     `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                                  // containers that run beside the job, in its private network
 	RequireArtifacts   bool           `protobuf:"varint,31,opt,name=require_artifacts,json=requireArtifacts,proto3" json:"require_artifacts,omitempty"`         // a build that succeeds fails if a pattern of artifacts matches nothing
+	Streams            bool           `protobuf:"varint,36,opt,name=streams,proto3" json:"streams,omitempty"`                                                   // the command starts when its client has attached (ConsoleService), and uses that client's input and output
+	Terminal           *Terminal      `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                                                  // with streams: the command gets a terminal instead of pipes
+	AllowShell         bool           `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`                           // its client may start a second process in it, and send it input although it has secrets
 	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
 	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
 	KeptOn             string         `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`                                        // the worker that has kept the directory of that job; empty: start from the source
@@ -549,6 +552,27 @@ func (x *JobSpec) GetRequireArtifacts() bool {
 	return false
 }
 
+func (x *JobSpec) GetStreams() bool {
+	if x != nil {
+		return x.Streams
+	}
+	return false
+}
+
+func (x *JobSpec) GetTerminal() *Terminal {
+	if x != nil {
+		return x.Terminal
+	}
+	return nil
+}
+
+func (x *JobSpec) GetAllowShell() bool {
+	if x != nil {
+		return x.AllowShell
+	}
+	return false
+}
+
 func (x *JobSpec) GetKeepFailedMs() int64 {
 	if x != nil {
 		return x.KeepFailedMs
@@ -604,6 +628,111 @@ func (*JobSpec_Docker) isJobSpec_Kind() {}
 
 func (*JobSpec_Custom) isJobSpec_Kind() {}
 
+// Terminal describes the client's terminal.
+type Terminal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          string                 `protobuf:"bytes,1,opt,name=term,proto3" json:"term,omitempty"` // the value of TERM
+	Size          *WindowSize            `protobuf:"bytes,2,opt,name=size,proto3" json:"size,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Terminal) Reset() {
+	*x = Terminal{}
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Terminal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Terminal) ProtoMessage() {}
+
+func (x *Terminal) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Terminal.ProtoReflect.Descriptor instead.
+func (*Terminal) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Terminal) GetTerm() string {
+	if x != nil {
+		return x.Term
+	}
+	return ""
+}
+
+func (x *Terminal) GetSize() *WindowSize {
+	if x != nil {
+		return x.Size
+	}
+	return nil
+}
+
+type WindowSize struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          uint32                 `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
+	Columns       uint32                 `protobuf:"varint,2,opt,name=columns,proto3" json:"columns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WindowSize) Reset() {
+	*x = WindowSize{}
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WindowSize) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WindowSize) ProtoMessage() {}
+
+func (x *WindowSize) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WindowSize.ProtoReflect.Descriptor instead.
+func (*WindowSize) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *WindowSize) GetRows() uint32 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *WindowSize) GetColumns() uint32 {
+	if x != nil {
+		return x.Columns
+	}
+	return 0
+}
+
 // Service is a container that runs as long as a job does. The job reaches it by its name.
 type Service struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -620,7 +749,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -632,7 +761,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[1]
+	mi := &file_weir_v1_job_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -645,7 +774,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Service) GetName() string {
@@ -708,7 +837,7 @@ type ServiceFile struct {
 
 func (x *ServiceFile) Reset() {
 	*x = ServiceFile{}
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -720,7 +849,7 @@ func (x *ServiceFile) String() string {
 func (*ServiceFile) ProtoMessage() {}
 
 func (x *ServiceFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[2]
+	mi := &file_weir_v1_job_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -733,7 +862,7 @@ func (x *ServiceFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceFile.ProtoReflect.Descriptor instead.
 func (*ServiceFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ServiceFile) GetSource() string {
@@ -763,7 +892,7 @@ type JobAbout struct {
 
 func (x *JobAbout) Reset() {
 	*x = JobAbout{}
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -775,7 +904,7 @@ func (x *JobAbout) String() string {
 func (*JobAbout) ProtoMessage() {}
 
 func (x *JobAbout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -788,7 +917,7 @@ func (x *JobAbout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
 func (*JobAbout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *JobAbout) GetName() string {
@@ -831,7 +960,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +972,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +985,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -894,7 +1023,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -906,7 +1035,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -919,7 +1048,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -954,7 +1083,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -966,7 +1095,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -979,7 +1108,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -1010,7 +1139,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1022,7 +1151,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1035,7 +1164,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -1072,7 +1201,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1084,7 +1213,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1097,7 +1226,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -1138,7 +1267,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1150,7 +1279,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1163,7 +1292,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -1187,7 +1316,7 @@ type SandboxJob struct {
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1199,7 +1328,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1212,7 +1341,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -1270,7 +1399,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1411,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1424,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -1441,7 +1570,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1582,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1595,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -1493,7 +1622,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1634,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1647,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *EnvVar) GetName() string {
@@ -1545,7 +1674,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1557,7 +1686,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1570,7 +1699,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Label) GetName() string {
@@ -1603,7 +1732,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1615,7 +1744,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1628,7 +1757,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -1675,7 +1804,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1816,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1829,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -1763,7 +1892,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1775,7 +1904,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1788,7 +1917,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Phase) GetName() string {
@@ -1824,7 +1953,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1836,7 +1965,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1849,7 +1978,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -1936,7 +2065,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1948,7 +2077,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1961,7 +2090,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -2029,7 +2158,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2170,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2183,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Job) GetId() uint64 {
@@ -2227,7 +2356,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2239,7 +2368,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2252,7 +2381,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Pool) GetName() string {
@@ -2376,6 +2505,7 @@ type PoolConfig struct {
 	MaxStoredPerClientBytes int64                  `protobuf:"varint,24,opt,name=max_stored_per_client_bytes,json=maxStoredPerClientBytes,proto3" json:"max_stored_per_client_bytes,omitempty"` // of all artifacts, sources and caches of one client, compressed; default 200 GiB
 	KeepFilesForMs          int64                  `protobuf:"varint,25,opt,name=keep_files_for_ms,json=keepFilesForMs,proto3" json:"keep_files_for_ms,omitempty"`                              // how long artifacts and unused caches are kept; default 14 days
 	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
+	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
 	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
@@ -2383,7 +2513,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2525,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2538,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -2586,6 +2716,13 @@ func (x *PoolConfig) GetShareCaches() CacheSharing {
 	return CacheSharing_CACHE_SHARING_UNSPECIFIED
 }
 
+func (x *PoolConfig) GetTerminals() Switch {
+	if x != nil {
+		return x.Terminals
+	}
+	return Switch_SWITCH_UNSPECIFIED
+}
+
 func (x *PoolConfig) GetRecipient() string {
 	if x != nil {
 		return x.Recipient
@@ -2604,7 +2741,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2616,7 +2753,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2629,7 +2766,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -2676,7 +2813,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2688,7 +2825,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2701,7 +2838,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Worker) GetPool() string {
@@ -2861,7 +2998,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2873,7 +3010,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2886,7 +3023,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -2907,7 +3044,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2919,7 +3056,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2932,7 +3069,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -2960,7 +3097,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2972,7 +3109,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2985,7 +3122,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3013,7 +3150,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3025,7 +3162,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3038,7 +3175,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3073,7 +3210,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3085,7 +3222,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3098,7 +3235,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Client) GetName() string {
@@ -3185,7 +3322,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3197,7 +3334,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3210,7 +3347,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3260,7 +3397,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3409,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3422,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3318,7 +3455,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3467,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3480,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Capability) GetId() string {
@@ -3399,7 +3536,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x80\t\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xea\t\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -3430,11 +3567,22 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06caches\x18\x1d \x03(\tR\x06caches\x12\x1b\n" +
 	"\tcache_key\x18  \x01(\tR\bcacheKey\x12,\n" +
 	"\bservices\x18\x1e \x03(\v2\x10.weir.v1.ServiceR\bservices\x12+\n" +
-	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifacts\x12$\n" +
+	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifacts\x12\x18\n" +
+	"\astreams\x18$ \x01(\bR\astreams\x12-\n" +
+	"\bterminal\x18% \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12\x1f\n" +
+	"\vallow_shell\x18& \x01(\bR\n" +
+	"allowShell\x12$\n" +
 	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +
 	"\areopens\x18( \x01(\x04R\areopens\x12\x17\n" +
 	"\akept_on\x18) \x01(\tR\x06keptOnB\x06\n" +
-	"\x04kind\"\xc2\x01\n" +
+	"\x04kind\"G\n" +
+	"\bTerminal\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\tR\x04term\x12'\n" +
+	"\x04size\x18\x02 \x01(\v2\x13.weir.v1.WindowSizeR\x04size\":\n" +
+	"\n" +
+	"WindowSize\x12\x12\n" +
+	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
+	"\acolumns\x18\x02 \x01(\rR\acolumns\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
@@ -3598,7 +3746,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05slots\x18\x11 \x01(\x03R\x05slots\x12\x1e\n" +
 	"\n" +
 	"unrunnable\x18\x12 \x01(\x03R\n" +
-	"unrunnable\"\xa4\b\n" +
+	"unrunnable\"\xd3\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -3630,7 +3778,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x10max_upload_files\x18\x17 \x01(\x03R\x0emaxUploadFiles\x12<\n" +
 	"\x1bmax_stored_per_client_bytes\x18\x18 \x01(\x03R\x17maxStoredPerClientBytes\x12)\n" +
 	"\x11keep_files_for_ms\x18\x19 \x01(\x03R\x0ekeepFilesForMs\x128\n" +
-	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12\x1c\n" +
+	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12-\n" +
+	"\tterminals\x18\x1b \x01(\x0e2\x0f.weir.v1.SwitchR\tterminals\x12\x1c\n" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
@@ -3757,96 +3906,101 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
 	(Switch)(0),             // 2: weir.v1.Switch
 	(CapabilityKind)(0),     // 3: weir.v1.CapabilityKind
 	(*JobSpec)(nil),         // 4: weir.v1.JobSpec
-	(*Service)(nil),         // 5: weir.v1.Service
-	(*ServiceFile)(nil),     // 6: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 7: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 8: weir.v1.JobSummary
-	(*Limits)(nil),          // 9: weir.v1.Limits
-	(*Concurrency)(nil),     // 10: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 11: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 12: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 13: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 14: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 15: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 16: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 17: weir.v1.EnvVar
-	(*Label)(nil),           // 18: weir.v1.Label
-	(*GitContext)(nil),      // 19: weir.v1.GitContext
-	(*Outcome)(nil),         // 20: weir.v1.Outcome
-	(*Phase)(nil),           // 21: weir.v1.Phase
-	(*Attempt)(nil),         // 22: weir.v1.Attempt
-	(*LogInfo)(nil),         // 23: weir.v1.LogInfo
-	(*Job)(nil),             // 24: weir.v1.Job
-	(*Pool)(nil),            // 25: weir.v1.Pool
-	(*PoolConfig)(nil),      // 26: weir.v1.PoolConfig
-	(*Pause)(nil),           // 27: weir.v1.Pause
-	(*Worker)(nil),          // 28: weir.v1.Worker
-	(*ClientIsolation)(nil), // 29: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 30: weir.v1.MissingFeature
-	(*Disk)(nil),            // 31: weir.v1.Disk
-	(*Revision)(nil),        // 32: weir.v1.Revision
-	(*Client)(nil),          // 33: weir.v1.Client
-	(*ClientInPool)(nil),    // 34: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 35: weir.v1.PrunedHint
-	(*Capability)(nil),      // 36: weir.v1.Capability
-	(*Artifacts)(nil),       // 37: weir.v1.Artifacts
-	(CacheSharing)(0),       // 38: weir.v1.CacheSharing
+	(*Terminal)(nil),        // 5: weir.v1.Terminal
+	(*WindowSize)(nil),      // 6: weir.v1.WindowSize
+	(*Service)(nil),         // 7: weir.v1.Service
+	(*ServiceFile)(nil),     // 8: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 9: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 10: weir.v1.JobSummary
+	(*Limits)(nil),          // 11: weir.v1.Limits
+	(*Concurrency)(nil),     // 12: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 13: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 14: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 15: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 16: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 17: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 18: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 19: weir.v1.EnvVar
+	(*Label)(nil),           // 20: weir.v1.Label
+	(*GitContext)(nil),      // 21: weir.v1.GitContext
+	(*Outcome)(nil),         // 22: weir.v1.Outcome
+	(*Phase)(nil),           // 23: weir.v1.Phase
+	(*Attempt)(nil),         // 24: weir.v1.Attempt
+	(*LogInfo)(nil),         // 25: weir.v1.LogInfo
+	(*Job)(nil),             // 26: weir.v1.Job
+	(*Pool)(nil),            // 27: weir.v1.Pool
+	(*PoolConfig)(nil),      // 28: weir.v1.PoolConfig
+	(*Pause)(nil),           // 29: weir.v1.Pause
+	(*Worker)(nil),          // 30: weir.v1.Worker
+	(*ClientIsolation)(nil), // 31: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 32: weir.v1.MissingFeature
+	(*Disk)(nil),            // 33: weir.v1.Disk
+	(*Revision)(nil),        // 34: weir.v1.Revision
+	(*Client)(nil),          // 35: weir.v1.Client
+	(*ClientInPool)(nil),    // 36: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 37: weir.v1.PrunedHint
+	(*Capability)(nil),      // 38: weir.v1.Capability
+	(*Artifacts)(nil),       // 39: weir.v1.Artifacts
+	(CacheSharing)(0),       // 40: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	12, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	13, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	14, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	15, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	16, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	19, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	18, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	11, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	10, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	9,  // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	5,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	17, // 11: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	6,  // 12: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	17, // 13: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	12, // 14: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	17, // 15: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 16: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	21, // 17: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	20, // 18: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	23, // 19: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 20: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 21: weir.v1.Job.state:type_name -> weir.v1.JobState
-	20, // 22: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	22, // 23: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	10, // 24: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	37, // 25: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	7,  // 26: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	8,  // 27: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	26, // 28: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	27, // 29: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	26, // 30: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 31: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 32: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	38, // 33: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	18, // 34: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	27, // 35: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	32, // 36: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	31, // 37: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	30, // 38: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	29, // 39: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	34, // 40: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 41: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	42, // [42:42] is the sub-list for method output_type
-	42, // [42:42] is the sub-list for method input_type
-	42, // [42:42] is the sub-list for extension type_name
-	42, // [42:42] is the sub-list for extension extendee
-	0,  // [0:42] is the sub-list for field type_name
+	14, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	15, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	16, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	17, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	18, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	21, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	20, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	13, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	12, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	11, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	7,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	5,  // 11: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	6,  // 12: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	19, // 13: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	8,  // 14: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	19, // 15: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	14, // 16: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	19, // 17: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	1,  // 18: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	23, // 19: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	22, // 20: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	25, // 21: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	4,  // 22: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 23: weir.v1.Job.state:type_name -> weir.v1.JobState
+	22, // 24: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	24, // 25: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	12, // 26: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	39, // 27: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	9,  // 28: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	10, // 29: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	28, // 30: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	29, // 31: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	28, // 32: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	2,  // 33: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	2,  // 34: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	40, // 35: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	2,  // 36: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	20, // 37: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	29, // 38: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	34, // 39: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	33, // 40: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	32, // 41: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	31, // 42: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	36, // 43: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 44: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -3862,18 +4016,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[11].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[13].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[16].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   33,
+			NumMessages:   35,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -730,6 +730,7 @@ type NodeMessage struct {
 	Update        *UpdateOrder           `protobuf:"bytes,9,opt,name=update,proto3" json:"update,omitempty"`
 	PrunedAcks    []*PrunedHint          `protobuf:"bytes,10,rep,name=pruned_acks,json=prunedAcks,proto3" json:"pruned_acks,omitempty"` // hints that the cluster has dropped
 	Forgotten     bool                   `protobuf:"varint,11,opt,name=forgotten,proto3" json:"forgotten,omitempty"`                    // answers WorkerMessage.leave
+	Consoles      []string               `protobuf:"bytes,12,rep,name=consoles,proto3" json:"consoles,omitempty"`                       // tickets of clients that wait for ConsoleService.Answer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -839,6 +840,13 @@ func (x *NodeMessage) GetForgotten() bool {
 		return x.Forgotten
 	}
 	return false
+}
+
+func (x *NodeMessage) GetConsoles() []string {
+	if x != nil {
+		return x.Consoles
+	}
+	return nil
 }
 
 // UpdateOrder makes a worker finish its jobs, run its own update command and restart.
@@ -2189,7 +2197,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x04Page\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\x04R\x05nonce\x12\x12\n" +
 	"\x04gzip\x18\x02 \x01(\fR\x04gzip\x12\x14\n" +
-	"\x05error\x18\x03 \x01(\tR\x05error\"\xfa\x03\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\"\x96\x04\n" +
 	"\vNodeMessage\x12*\n" +
 	"\awelcome\x18\x01 \x01(\v2\x10.weir.v1.WelcomeR\awelcome\x12-\n" +
 	"\bredirect\x18\x02 \x01(\v2\x11.weir.v1.RedirectR\bredirect\x12&\n" +
@@ -2204,7 +2212,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\vpruned_acks\x18\n" +
 	" \x03(\v2\x13.weir.v1.PrunedHintR\n" +
 	"prunedAcks\x12\x1c\n" +
-	"\tforgotten\x18\v \x01(\bR\tforgotten\"&\n" +
+	"\tforgotten\x18\v \x01(\bR\tforgotten\x12\x1a\n" +
+	"\bconsoles\x18\f \x03(\tR\bconsoles\"&\n" +
 	"\vUpdateOrder\x12\x17\n" +
 	"\aboot_id\x18\x01 \x01(\tR\x06bootId\"7\n" +
 	"\vPageRequest\x12\x14\n" +
