@@ -43,6 +43,7 @@ type submitOptions struct {
 	logLimit    int64
 	detach      bool
 	disconnect  bool
+	allowShell  bool
 	retryFor    time.Duration
 	requestKey  string
 	ciStep      string
@@ -99,7 +100,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
-		"Secrets", "secret pool-key",
+		"Secrets", "secret pool-key allow-shell",
 		"Following the build", "detach cancel-on-disconnect request-key ci-step ci output",
 		"The cluster", "connect http-proxy client retry-for",
 	})...)
@@ -116,6 +117,7 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	o.about.addFlags(f, "from --ci")
 	o.kindOptions = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
+	f.BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
 	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
 	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
@@ -139,7 +141,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	spec := &pb.JobSpec{
 		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
-		CancelOnDisconnect: o.disconnect,
+		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell,
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
 	if err := o.kindOptions.Describe(job, argv); err != nil {

@@ -31,6 +31,7 @@ type fileOptions struct {
 	cacheKey         string
 	download         destination
 	tree             *workingTree // of weir run; nil for weir submit
+	quiet            bool         // say only what is unusual
 }
 
 func (o *fileOptions) addFlags(f *pflag.FlagSet) {
@@ -180,6 +181,10 @@ func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 		if entry.Size > largest.Size {
 			largest = entry
 		}
+	}
+	if o.quiet {
+		e.printSkipped(s.Skipped)
+		return nil
 	}
 	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
 	if largest.Size >= largeFileBytes && files > 1 {

@@ -58,10 +58,10 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	if err != nil {
 		printError(stderr, err)
 	}
-	if exitCode(err) == exitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
+	if exitCodeOf(c, err) == exitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
 		e.printStatus("the command was taken as `%s`", c.CommandPath())
 	}
-	return exitCode(err)
+	return exitCodeOf(c, err)
 }
 
 // wrongCommandLine is the error for an invalid command line.
@@ -122,7 +122,7 @@ func newRoot(e *env) *cobra.Command {
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
 	addToGroup(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
-	addToGroup(root, "build", newRun(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
+	addToGroup(root, "build", newRun(e), newExec(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
 	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
 	addToGroup(root, "set up", newSetup(e), newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))

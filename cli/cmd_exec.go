@@ -1,0 +1,128 @@
+package cli
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+type execOptions struct {
+	submitOptions
+	console consoleOptions
+}
+
+func newExec(e *env) *cobra.Command {
+	var o execOptions
+	c := &cobra.Command{
+		Use:   "exec [flags] -- COMMAND [ARG...]",
+		Short: "Run a command on your working tree, as if it ran here",
+		Long: "Upload the working tree of the current git repository, and run a command in the directory that matches the " +
+			"current one. The command gets your standard input, output and error, or your terminal. It is never repeated " +
+			"once it has started. Defaults come from $" + poolEnv + " and " + projectFile + ", as for `weir run`.\n\n" +
+			escapeHelp + "\n\n" + attachedExitHelp,
+		Example: "  weir exec -- make test\n" +
+			"  weir exec --image python:3.14 -- python3 <script.py >result.json",
+		RunE: func(c *cobra.Command, args []string) error { return runExec(c, e, &o, args) },
+	}
+	e.addClientFlags(c)
+	o.addCommandFlags(c)
+	o.console.addFlags(c)
+	common, ofKinds := o.kindOptions.Sections()
+	setFlagSections(c,
+		"What to run", keepKnownFlags(c, common),
+		ofKinds[0], ofKinds[1], // the network and services
+		"Input and output", consoleFlags,
+		"Files", "artifact require-artifacts download input cache cache-key",
+		"What people see", "name ref link",
+		"Where and when", "pool label slots cache-hint urgent priority concurrency",
+		"Limits", "timeout wait-limit log-limit cpu memory pids",
+		"Secrets", "secret pool-key allow-shell",
+		"The cluster", "connect http-proxy retry-for",
+	)
+	c.Flag("ref").Usage = "`branch` or tag that lists show (default: the current branch)"
+	c.Flag("name").Usage = "`name` that lists show in place of the command"
+	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
+	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
+	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
+	c.Flags().SetInterspersed(false)
+	return c
+}
+
+// unattachedFlags are those flags of weir run that make no sense for a command with the user's streams.
+const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes"
+
+// addCommandFlags adds the flags of weir run that are left for a command that runs once, attached to this process.
+func (o *submitOptions) addCommandFlags(c *cobra.Command) {
+	all := &cobra.Command{}
+	all.Flags().SortFlags = false
+	o.addFlags(all)
+	_, ofKinds := o.kindOptions.Sections()
+	leftOut := strings.Fields(unattachedFlags + " " + strings.Join(ofKinds[2:], " "))
+	all.Flags().VisitAll(func(f *pflag.Flag) {
+		if !slices.Contains(leftOut, f.Name) {
+			c.Flags().AddFlag(f)
+		}
+	})
+}
+
+// keepKnownFlags returns those of the space-separated names that are flags of the command.
+func keepKnownFlags(c *cobra.Command, names string) string {
+	return strings.Join(slices.DeleteFunc(strings.Fields(names), func(name string) bool { return c.Flag(name) == nil }), " ")
+}
+
+func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
+	if len(argv) == 0 {
+		return usageError("nothing to run: give a command after --")
+	}
+	run, err := o.describeJob(c, e, argv)
+	if err != nil {
+		return err
+	}
+	cl, err := e.newAttachingClient(o.retryFor)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if err := o.completeRequest(c.Context(), e, cl, run.request); err != nil {
+		return err
+	}
+	job, err := e.runAttached(c.Context(), cl, run)
+	return o.collectResults(c.Context(), e, cl, job, err)
+}
+
+// describeJob turns the command line into a job, which still lacks its source.
+func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*attachedJob, error) {
+	if err := o.useWorkingTree(e, c.Flags()); err != nil {
+		return nil, err
+	}
+	o.files.quiet = true
+	if err := o.files.checkFlags(c.Flags(), false); err != nil {
+		return nil, err
+	}
+	req, err := o.buildRequest(e, argv)
+	if err != nil {
+		return nil, err
+	}
+	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.tree)
+	if err := o.files.chooseDestination(false); err != nil {
+		return nil, err
+	}
+	secrets, err := o.secrets.readSecrets(e)
+	if err != nil {
+		return nil, err
+	}
+	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.files.tree.top}
+	return run, run.chooseStreams(e)
+}
+
+// collectResults brings back what the job has left for the user. job is nil unless it has finished. It
+// returns the error that weir exits with, which is result unless something new has failed.
+func (o *execOptions) collectResults(ctx context.Context, e *env, cl *client.Client, job *pb.Job, result error) error {
+	return o.files.downloadResult(ctx, e, cl, job, result)
+}
