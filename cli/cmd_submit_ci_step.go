@@ -16,7 +16,9 @@ import (
 // stepKey returns the request key of a CI step's build. It depends on the build, because the entries
 // of a matrix and the commands of a script often share the step's id.
 func stepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, error) {
-	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(req.Spec)
+	bare := proto.CloneOf(req.Spec)
+	bare.Layers = nil // the same files may have been uploaded in others
+	spec, err := proto.MarshalOptions{Deterministic: true}.Marshal(bare)
 	if err != nil {
 		return "", fmt.Errorf("encode the job's spec: %w", err)
 	}

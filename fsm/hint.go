@@ -2,6 +2,7 @@ package fsm
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -40,7 +41,7 @@ func (s *State) settleHint(j *Job, a *Attempt) {
 		return
 	}
 	h, known := s.hints.get(&Hint{Pool: j.Pool, Hint: j.Hint, Worker: a.Worker})
-	switch made := a.MadeCache(); {
+	switch made := a.MadeCache() || s.keptWorkspace(j, a); {
 	case made && !known:
 		s.recordHint(j.Pool, j.Hint, a.Worker, a.Lease)
 	case !made && known && !a.Cached:
@@ -49,6 +50,13 @@ func (s *State) settleHint(j *Job, a *Attempt) {
 			s.countHints(j.Pool, -1)
 		}
 	}
+}
+
+// keptWorkspace reports whether an attempt that was cut short has left a workspace on its worker.
+func (s *State) keptWorkspace(j *Job, a *Attempt) bool {
+	kind := a.Outcome.GetKind()
+	return s.level >= WorkspaceLevel && strings.HasPrefix(j.Hint, "weir-workspace/") &&
+		(kind == pb.OutcomeKind_OUTCOME_CANCELLED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT)
 }
 
 // MadeCache reports whether the attempt's build ran to its own end, and so left a cache.

@@ -12,8 +12,20 @@ import (
 type JobFiles struct {
 	Source    string        // until the job is finished
 	Details   string        // likewise: the UploadDetails of Source, if it has any
+	Layers    []string      // likewise: those that follow Source
 	Inputs    []string      // likewise
 	Artifacts *pb.Artifacts // once it is finished
+}
+
+// MaxLayers is how many uploads may make up a job's source.
+const MaxLayers = 32
+
+func validateLayers(c *pb.SubmitJob) error {
+	layers := c.GetMoreLayers()
+	if len(layers) > 0 && c.GetUpload() == "" || len(layers) >= MaxLayers || slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
+		return fmt.Errorf("the layers of an uploaded directory must be the digests of at most %d uploads", MaxLayers)
+	}
+	return nil
 }
 
 // Artifacts describes the job's artifacts, or is nil if it has none.
@@ -32,9 +44,9 @@ func (j *Job) Needs() []string {
 	case j.Files.Source == "":
 		return j.Files.Inputs
 	case j.Files.Details != "":
-		return append(slices.Clip(j.Files.Inputs), j.Files.Source, j.Files.Details)
+		return slices.Concat(j.Files.Inputs, []string{j.Files.Source, j.Files.Details}, j.Files.Layers)
 	}
-	return append(slices.Clip(j.Files.Inputs), j.Files.Source)
+	return slices.Concat(j.Files.Inputs, []string{j.Files.Source}, j.Files.Layers)
 }
 
 // findJobFiles returns the bundles that a submit names, or nil if it names none.
@@ -52,6 +64,13 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 	}
 	if files.Details, r = s.findUpload(c, c.GetUploadDetails()); r != nil {
 		return nil, r
+	}
+	for _, digest := range c.GetMoreLayers() {
+		id, r := s.findUpload(c, digest)
+		if r != nil {
+			return nil, r
+		}
+		files.Layers = append(files.Layers, id)
 	}
 	for _, id := range c.GetInputs() {
 		b, r := s.ArtifactsOf(JobID(id))
@@ -188,7 +207,7 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	limits := p.Limits()
 	m := &pb.GrantFiles{MaxUploadBytes: limits.MaxUploadBytes, MaxUploadFiles: limits.MaxUploadFiles, ShareCaches: limits.ShareCaches}
 	if j.Files != nil {
-		m.Source, m.UploadDetails, m.Inputs = j.Files.Source, j.Files.Details, j.Files.Inputs
+		m.Source, m.UploadDetails, m.MoreLayers, m.Inputs = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 	}
 	if m.ReadScope = s.ReadScope(j); m.ReadScope != "" {
 		m.ReadClearedAtLease = uint64(s.clearedAt(j.Pool, m.ReadScope))
@@ -207,7 +226,7 @@ func jobFilesOf(m *pb.JobRecord) *JobFiles {
 	if m.GetSourceBundle() == "" && len(m.GetInputBundles()) == 0 && m.GetJob().GetArtifacts() == nil {
 		return nil
 	}
-	return &JobFiles{Source: m.GetSourceBundle(), Details: m.GetDetailsBundle(), Inputs: m.GetInputBundles(), Artifacts: m.GetJob().GetArtifacts()}
+	return &JobFiles{Source: m.GetSourceBundle(), Details: m.GetDetailsBundle(), Layers: m.GetLayerBundles(), Inputs: m.GetInputBundles(), Artifacts: m.GetJob().GetArtifacts()}
 }
 
 // checkJobFiles verifies that the bundles that jobs name exist, and that artifacts belong to their jobs.

@@ -59,6 +59,7 @@ const (
 	SpentUploadLevel     = 13 // an upload whose jobs have finished gives way at once
 	UndoBundlesLevel     = 13 // a restore records which bundles its undo needs
 	UploadDetailsLevel   = 13 // a job names the times of its uploaded files
+	WorkspaceLevel       = 13 // an upload may have layers, and a cancelled job leaves its workspace
 	ClearCacheLevel      = 13 // one cache can be cleared by itself
 	TerminalsLevel       = 13 // a pool can forbid terminals
 )

@@ -114,7 +114,7 @@ func (s *State) writeJobs(e *encoder) {
 		m.WaitLimitMs, m.RetryExitCodes, m.ChargedToMs = j.WaitLimit, j.RetryExits, j.ChargedTo
 		m.SourceBundle, m.DetailsBundle, m.InputBundles = "", "", nil
 		if j.Files != nil {
-			m.SourceBundle, m.DetailsBundle, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Inputs
+			m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 		}
 		m.CancelReason = ""
 		if j.Cancel != nil {

@@ -50,6 +50,8 @@ const (
 	ContainerUser
 	KeepFailed
 	Reopen
+	Layers
+	Workspace
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -77,7 +79,7 @@ var features = []struct {
 	{NoCache, "no-cache", 10, "--no-cache", func(s *pb.JobSpec) bool { return s.GetDocker().GetNoCache() }},
 	{BuildKit, "buildkit", 10, "jobs that ask for BuildKit", func(s *pb.JobSpec) bool { return s.GetDocker().GetBuildkit() }},
 	{AnyBuildArgName, "any-build-arg-name", 10, "build argument names with characters other than letters, digits and '_'", usesUnusualBuildArgName},
-	{Artifacts, "artifacts", 11, "--artifact", func(s *pb.JobSpec) bool { return len(s.GetArtifacts()) > 0 }},
+	{Artifacts, "artifacts", 11, "--artifact", func(s *pb.JobSpec) bool { return len(s.GetArtifacts()) > 0 || s.GetWorkspace() != nil }},
 	{Inputs, "inputs", 11, "--input", func(s *pb.JobSpec) bool { return len(s.GetInputs()) > 0 }},
 	{Upload, "upload", 11, "--upload", func(s *pb.JobSpec) bool { return s.GetUpload() != "" }},
 	{Caches, "caches", 11, "--cache", func(s *pb.JobSpec) bool { return len(s.GetCaches()) > 0 }},
@@ -94,6 +96,8 @@ var features = []struct {
 	{ServiceFiles, "service-file", 13, "--service-file", usesServiceFiles},
 	{ContainerUser, "user", 13, "--user", func(s *pb.JobSpec) bool { return s.GetSandbox().GetUser() != "" }},
 	{KeepFailed, "keep-failed", 13, "--keep-failed", func(s *pb.JobSpec) bool { return s.GetKeepFailedMs() != 0 }},
+	{Layers, "layers", 13, "uploads in layers, or with --include-git", func(s *pb.JobSpec) bool { return s.GetLayers() != nil }},
+	{Workspace, "workspace", 13, "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

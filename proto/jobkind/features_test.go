@@ -23,6 +23,8 @@ var firstFields = map[protoreflect.Name]string{
 	"Service":     "name image env ports args", // came with JobSpec.services, whose feature covers them
 	"ServiceFile": "source target",             // likewise with Service.files
 
+	"UploadLayers": "files git tree project", "Workspace": "id command fresh write_back last_worker written_back written_back_ns",
+
 	"Terminal": "term size", "WindowSize": "rows columns", // likewise with JobSpec.terminal
 }
 

@@ -1,6 +1,8 @@
 package jobkind
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"strings"
 	"unicode"
 
@@ -11,9 +13,18 @@ import (
 // maxHintBytes is the longest cache hint that a cluster accepts.
 const maxHintBytes = 256
 
+// workspaceHintPrefix is also known to package fsm.
+const workspaceHintPrefix = "weir-workspace/"
+
+// IsWorkspaceHint reports whether a hint from CacheHint stands for a workspace.
+func IsWorkspaceHint(hint string) bool { return strings.HasPrefix(hint, workspaceHintPrefix) }
+
 // CacheHint returns the hint by which a job is scheduled. A job that has caches and no hint of its
-// own gets that of its repository.
+// own gets that of its repository. A job with a workspace has that as its hint.
 func CacheHint(spec *pb.JobSpec) string {
+	if w := spec.GetWorkspace(); w != nil { // each image has a directory of its own
+		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+spec.GetSandbox().GetImage())))
+	}
 	if spec.GetCacheHint() != "" || len(spec.GetCaches()) == 0 {
 		return spec.GetCacheHint()
 	}

@@ -471,6 +471,112 @@ func (x *UploadDetails) GetProject() string {
 	return ""
 }
 
+// LayerListing says what one of a job's UploadLayers changes besides its files.
+type LayerListing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`                                // names that earlier layers have
+	Dated         [][]byte               `protobuf:"bytes,2,rep,name=dated,proto3" json:"dated,omitempty"`                                    // names that get a time
+	TimeSteps     []int64                `protobuf:"zigzag64,3,rep,packed,name=time_steps,json=timeSteps,proto3" json:"time_steps,omitempty"` // of those: each in nanoseconds after the one before
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LayerListing) Reset() {
+	*x = LayerListing{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LayerListing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LayerListing) ProtoMessage() {}
+
+func (x *LayerListing) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LayerListing.ProtoReflect.Descriptor instead.
+func (*LayerListing) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *LayerListing) GetRemoved() [][]byte {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
+func (x *LayerListing) GetDated() [][]byte {
+	if x != nil {
+		return x.Dated
+	}
+	return nil
+}
+
+func (x *LayerListing) GetTimeSteps() []int64 {
+	if x != nil {
+		return x.TimeSteps
+	}
+	return nil
+}
+
+// WorkspaceChanges lists what a job has done to its workspace, beside the files that it has written.
+type WorkspaceChanges struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Removed       [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkspaceChanges) Reset() {
+	*x = WorkspaceChanges{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkspaceChanges) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkspaceChanges) ProtoMessage() {}
+
+func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
+func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *WorkspaceChanges) GetRemoved() [][]byte {
+	if x != nil {
+		return x.Removed
+	}
+	return nil
+}
+
 // Artifacts describes the files that a finished job has produced.
 type Artifacts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -484,7 +590,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -496,7 +602,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[4]
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -509,7 +615,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -578,7 +684,14 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\rUploadDetails\x12\x1d\n" +
 	"\n" +
 	"time_steps\x18\x01 \x03(\x12R\ttimeSteps\x12\x18\n" +
-	"\aproject\x18\x02 \x01(\tR\aproject\"i\n" +
+	"\aproject\x18\x02 \x01(\tR\aproject\"]\n" +
+	"\fLayerListing\x12\x18\n" +
+	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
+	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
+	"\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\",\n" +
+	"\x10WorkspaceChanges\x12\x18\n" +
+	"\aremoved\x18\x01 \x03(\fR\aremoved\"i\n" +
 	"\tArtifacts\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
@@ -609,15 +722,17 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_weir_v1_bundle_proto_goTypes = []any{
-	(BundleKind)(0),       // 0: weir.v1.BundleKind
-	(CacheSharing)(0),     // 1: weir.v1.CacheSharing
-	(*Manifest)(nil),      // 2: weir.v1.Manifest
-	(*Piece)(nil),         // 3: weir.v1.Piece
-	(*Bundle)(nil),        // 4: weir.v1.Bundle
-	(*UploadDetails)(nil), // 5: weir.v1.UploadDetails
-	(*Artifacts)(nil),     // 6: weir.v1.Artifacts
+	(BundleKind)(0),          // 0: weir.v1.BundleKind
+	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
+	(*Manifest)(nil),         // 2: weir.v1.Manifest
+	(*Piece)(nil),            // 3: weir.v1.Piece
+	(*Bundle)(nil),           // 4: weir.v1.Bundle
+	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
+	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
+	(*WorkspaceChanges)(nil), // 7: weir.v1.WorkspaceChanges
+	(*Artifacts)(nil),        // 8: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3, // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
@@ -641,7 +756,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

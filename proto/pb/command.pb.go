@@ -994,6 +994,7 @@ type SubmitJob struct {
 	Inputs         []uint64     `protobuf:"varint,19,rep,packed,name=inputs,proto3" json:"inputs,omitempty"`
 	About          *JobAbout    `protobuf:"bytes,20,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
 	UploadDetails  string       `protobuf:"bytes,21,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest; from level 13
+	MoreLayers     []string     `protobuf:"bytes,23,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`          // of a spec with layers, upload is the first, and these are the others; from level 13
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1173,6 +1174,13 @@ func (x *SubmitJob) GetUploadDetails() string {
 		return x.UploadDetails
 	}
 	return ""
+}
+
+func (x *SubmitJob) GetMoreLayers() []string {
+	if x != nil {
+		return x.MoreLayers
+	}
+	return nil
 }
 
 type GrantLease struct {
@@ -3724,7 +3732,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\x9b\x05\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xbc\x05\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3749,7 +3757,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x06upload\x18\x12 \x01(\tR\x06upload\x12\x16\n" +
 	"\x06inputs\x18\x13 \x03(\x04R\x06inputs\x12'\n" +
 	"\x05about\x18\x14 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12%\n" +
-	"\x0eupload_details\x18\x15 \x01(\tR\ruploadDetails\"q\n" +
+	"\x0eupload_details\x18\x15 \x01(\tR\ruploadDetails\x12\x1f\n" +
+	"\vmore_layers\x18\x17 \x03(\tR\n" +
+	"moreLayers\"q\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +

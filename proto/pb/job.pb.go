@@ -299,6 +299,8 @@ type JobSpec struct {
 	CacheKey           string         `protobuf:"bytes,32,opt,name=cache_key,json=cacheKey,proto3" json:"cache_key,omitempty"`                                  // only jobs with the same key share caches; from level 13
 	Services           []*Service     `protobuf:"bytes,30,rep,name=services,proto3" json:"services,omitempty"`                                                  // containers that run beside the job, in its private network
 	RequireArtifacts   bool           `protobuf:"varint,31,opt,name=require_artifacts,json=requireArtifacts,proto3" json:"require_artifacts,omitempty"`         // a build that succeeds fails if a pattern of artifacts matches nothing
+	Layers             *UploadLayers  `protobuf:"bytes,33,opt,name=layers,proto3" json:"layers,omitempty"`                                                      // the bundles that make up the uploaded directory; upload then only identifies it; from level 13
+	Workspace          *Workspace     `protobuf:"bytes,34,opt,name=workspace,proto3" json:"workspace,omitempty"`                                                // the job runs in a directory that its worker keeps; needs layers; from level 13
 	Streams            bool           `protobuf:"varint,36,opt,name=streams,proto3" json:"streams,omitempty"`                                                   // the command starts when its client has attached (ConsoleService), and uses that client's input and output
 	Terminal           *Terminal      `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                                                  // with streams: the command gets a terminal instead of pipes
 	AllowShell         bool           `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`                           // its client may start a second process in it, and send it input although it has secrets
@@ -552,6 +554,20 @@ func (x *JobSpec) GetRequireArtifacts() bool {
 	return false
 }
 
+func (x *JobSpec) GetLayers() *UploadLayers {
+	if x != nil {
+		return x.Layers
+	}
+	return nil
+}
+
+func (x *JobSpec) GetWorkspace() *Workspace {
+	if x != nil {
+		return x.Workspace
+	}
+	return nil
+}
+
 func (x *JobSpec) GetStreams() bool {
 	if x != nil {
 		return x.Streams
@@ -733,6 +749,169 @@ func (x *WindowSize) GetColumns() uint32 {
 	return 0
 }
 
+// UploadLayers are the uploads that together make a directory. Each has a part of the files, and may have
+// a LayerListing. A later one overrides an earlier one.
+type UploadLayers struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Files         []string               `protobuf:"bytes,1,rep,name=files,proto3" json:"files,omitempty"`     // their digests
+	Git           []string               `protobuf:"bytes,2,rep,name=git,proto3" json:"git,omitempty"`         // those with the .git directories, if the job gets them
+	Tree          string                 `protobuf:"bytes,3,opt,name=tree,proto3" json:"tree,omitempty"`       // the digest of the result, which the worker checks
+	Project       string                 `protobuf:"bytes,4,opt,name=project,proto3" json:"project,omitempty"` // as in UploadDetails
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UploadLayers) Reset() {
+	*x = UploadLayers{}
+	mi := &file_weir_v1_job_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UploadLayers) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UploadLayers) ProtoMessage() {}
+
+func (x *UploadLayers) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UploadLayers.ProtoReflect.Descriptor instead.
+func (*UploadLayers) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *UploadLayers) GetFiles() []string {
+	if x != nil {
+		return x.Files
+	}
+	return nil
+}
+
+func (x *UploadLayers) GetGit() []string {
+	if x != nil {
+		return x.Git
+	}
+	return nil
+}
+
+func (x *UploadLayers) GetTree() string {
+	if x != nil {
+		return x.Tree
+	}
+	return ""
+}
+
+func (x *UploadLayers) GetProject() string {
+	if x != nil {
+		return x.Project
+	}
+	return ""
+}
+
+// Workspace names the kept directory of one working tree. Only the jobs of the same client get it.
+type Workspace struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                                               // 32 random hexadecimal digits
+	Command       uint64                 `protobuf:"varint,2,opt,name=command,proto3" json:"command,omitempty"`                                    // counts the working tree's jobs from 1
+	Fresh         bool                   `protobuf:"varint,3,opt,name=fresh,proto3" json:"fresh,omitempty"`                                        // start with an empty one
+	WriteBack     bool                   `protobuf:"varint,4,opt,name=write_back,json=writeBack,proto3" json:"write_back,omitempty"`               // store the files that the job changes with its artifacts
+	LastWorker    string                 `protobuf:"bytes,5,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"`             // where the tree's last job ran, for messages
+	WrittenBack   uint64                 `protobuf:"varint,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`         // the last command whose changes have reached the working tree
+	WrittenBackNs int64                  `protobuf:"varint,7,opt,name=written_back_ns,json=writtenBackNs,proto3" json:"written_back_ns,omitempty"` // the latest time that one of those files got there
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Workspace) Reset() {
+	*x = Workspace{}
+	mi := &file_weir_v1_job_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Workspace) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Workspace) ProtoMessage() {}
+
+func (x *Workspace) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Workspace.ProtoReflect.Descriptor instead.
+func (*Workspace) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Workspace) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *Workspace) GetCommand() uint64 {
+	if x != nil {
+		return x.Command
+	}
+	return 0
+}
+
+func (x *Workspace) GetFresh() bool {
+	if x != nil {
+		return x.Fresh
+	}
+	return false
+}
+
+func (x *Workspace) GetWriteBack() bool {
+	if x != nil {
+		return x.WriteBack
+	}
+	return false
+}
+
+func (x *Workspace) GetLastWorker() string {
+	if x != nil {
+		return x.LastWorker
+	}
+	return ""
+}
+
+func (x *Workspace) GetWrittenBack() uint64 {
+	if x != nil {
+		return x.WrittenBack
+	}
+	return 0
+}
+
+func (x *Workspace) GetWrittenBackNs() int64 {
+	if x != nil {
+		return x.WrittenBackNs
+	}
+	return 0
+}
+
 // Service is a container that runs as long as a job does. The job reaches it by its name.
 type Service struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -749,7 +928,7 @@ type Service struct {
 
 func (x *Service) Reset() {
 	*x = Service{}
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -761,7 +940,7 @@ func (x *Service) String() string {
 func (*Service) ProtoMessage() {}
 
 func (x *Service) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[3]
+	mi := &file_weir_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -774,7 +953,7 @@ func (x *Service) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Service.ProtoReflect.Descriptor instead.
 func (*Service) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Service) GetName() string {
@@ -837,7 +1016,7 @@ type ServiceFile struct {
 
 func (x *ServiceFile) Reset() {
 	*x = ServiceFile{}
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +1028,7 @@ func (x *ServiceFile) String() string {
 func (*ServiceFile) ProtoMessage() {}
 
 func (x *ServiceFile) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[4]
+	mi := &file_weir_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +1041,7 @@ func (x *ServiceFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceFile.ProtoReflect.Descriptor instead.
 func (*ServiceFile) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ServiceFile) GetSource() string {
@@ -892,7 +1071,7 @@ type JobAbout struct {
 
 func (x *JobAbout) Reset() {
 	*x = JobAbout{}
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -904,7 +1083,7 @@ func (x *JobAbout) String() string {
 func (*JobAbout) ProtoMessage() {}
 
 func (x *JobAbout) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[5]
+	mi := &file_weir_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -917,7 +1096,7 @@ func (x *JobAbout) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobAbout.ProtoReflect.Descriptor instead.
 func (*JobAbout) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JobAbout) GetName() string {
@@ -960,7 +1139,7 @@ type JobSummary struct {
 
 func (x *JobSummary) Reset() {
 	*x = JobSummary{}
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1151,7 @@ func (x *JobSummary) String() string {
 func (*JobSummary) ProtoMessage() {}
 
 func (x *JobSummary) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[6]
+	mi := &file_weir_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1164,7 @@ func (x *JobSummary) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSummary.ProtoReflect.Descriptor instead.
 func (*JobSummary) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *JobSummary) GetCommand() string {
@@ -1023,7 +1202,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1214,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[7]
+	mi := &file_weir_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1227,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Limits) GetCpuMillis() int64 {
@@ -1083,7 +1262,7 @@ type Concurrency struct {
 
 func (x *Concurrency) Reset() {
 	*x = Concurrency{}
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1274,7 @@ func (x *Concurrency) String() string {
 func (*Concurrency) ProtoMessage() {}
 
 func (x *Concurrency) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[8]
+	mi := &file_weir_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1287,7 @@ func (x *Concurrency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Concurrency.ProtoReflect.Descriptor instead.
 func (*Concurrency) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Concurrency) GetKey() string {
@@ -1139,7 +1318,7 @@ type SealedSecrets struct {
 
 func (x *SealedSecrets) Reset() {
 	*x = SealedSecrets{}
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1330,7 @@ func (x *SealedSecrets) String() string {
 func (*SealedSecrets) ProtoMessage() {}
 
 func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[9]
+	mi := &file_weir_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1343,7 @@ func (x *SealedSecrets) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealedSecrets.ProtoReflect.Descriptor instead.
 func (*SealedSecrets) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SealedSecrets) GetKey() string {
@@ -1201,7 +1380,7 @@ type CommandJob struct {
 
 func (x *CommandJob) Reset() {
 	*x = CommandJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1213,7 +1392,7 @@ func (x *CommandJob) String() string {
 func (*CommandJob) ProtoMessage() {}
 
 func (x *CommandJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[10]
+	mi := &file_weir_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1226,7 +1405,7 @@ func (x *CommandJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommandJob.ProtoReflect.Descriptor instead.
 func (*CommandJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CommandJob) GetArgv() []string {
@@ -1267,7 +1446,7 @@ type ObuilderJob struct {
 
 func (x *ObuilderJob) Reset() {
 	*x = ObuilderJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1458,7 @@ func (x *ObuilderJob) String() string {
 func (*ObuilderJob) ProtoMessage() {}
 
 func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[11]
+	mi := &file_weir_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1471,7 @@ func (x *ObuilderJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ObuilderJob.ProtoReflect.Descriptor instead.
 func (*ObuilderJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ObuilderJob) GetSpec() string {
@@ -1316,7 +1495,7 @@ type SandboxJob struct {
 
 func (x *SandboxJob) Reset() {
 	*x = SandboxJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1328,7 +1507,7 @@ func (x *SandboxJob) String() string {
 func (*SandboxJob) ProtoMessage() {}
 
 func (x *SandboxJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[12]
+	mi := &file_weir_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1341,7 +1520,7 @@ func (x *SandboxJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SandboxJob.ProtoReflect.Descriptor instead.
 func (*SandboxJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SandboxJob) GetCommand() *CommandJob {
@@ -1399,7 +1578,7 @@ type DockerJob struct {
 
 func (x *DockerJob) Reset() {
 	*x = DockerJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1411,7 +1590,7 @@ func (x *DockerJob) String() string {
 func (*DockerJob) ProtoMessage() {}
 
 func (x *DockerJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[13]
+	mi := &file_weir_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1424,7 +1603,7 @@ func (x *DockerJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DockerJob.ProtoReflect.Descriptor instead.
 func (*DockerJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DockerJob) GetDockerfile() isDockerJob_Dockerfile {
@@ -1570,7 +1749,7 @@ type CustomJob struct {
 
 func (x *CustomJob) Reset() {
 	*x = CustomJob{}
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1582,7 +1761,7 @@ func (x *CustomJob) String() string {
 func (*CustomJob) ProtoMessage() {}
 
 func (x *CustomJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[14]
+	mi := &file_weir_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1595,7 +1774,7 @@ func (x *CustomJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CustomJob.ProtoReflect.Descriptor instead.
 func (*CustomJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CustomJob) GetKind() string {
@@ -1622,7 +1801,7 @@ type EnvVar struct {
 
 func (x *EnvVar) Reset() {
 	*x = EnvVar{}
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1634,7 +1813,7 @@ func (x *EnvVar) String() string {
 func (*EnvVar) ProtoMessage() {}
 
 func (x *EnvVar) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[15]
+	mi := &file_weir_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1647,7 +1826,7 @@ func (x *EnvVar) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EnvVar.ProtoReflect.Descriptor instead.
 func (*EnvVar) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *EnvVar) GetName() string {
@@ -1674,7 +1853,7 @@ type Label struct {
 
 func (x *Label) Reset() {
 	*x = Label{}
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1686,7 +1865,7 @@ func (x *Label) String() string {
 func (*Label) ProtoMessage() {}
 
 func (x *Label) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[16]
+	mi := &file_weir_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1699,7 +1878,7 @@ func (x *Label) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Label.ProtoReflect.Descriptor instead.
 func (*Label) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Label) GetName() string {
@@ -1732,7 +1911,7 @@ type GitContext struct {
 
 func (x *GitContext) Reset() {
 	*x = GitContext{}
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1923,7 @@ func (x *GitContext) String() string {
 func (*GitContext) ProtoMessage() {}
 
 func (x *GitContext) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[17]
+	mi := &file_weir_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1936,7 @@ func (x *GitContext) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GitContext.ProtoReflect.Descriptor instead.
 func (*GitContext) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *GitContext) GetUrl() string {
@@ -1804,7 +1983,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1816,7 +1995,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[18]
+	mi := &file_weir_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1829,7 +2008,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Outcome) GetKind() OutcomeKind {
@@ -1892,7 +2071,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2083,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[19]
+	mi := &file_weir_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2096,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Phase) GetName() string {
@@ -1953,7 +2132,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2144,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[20]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2157,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -2065,7 +2244,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2077,7 +2256,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2090,7 +2269,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -2158,7 +2337,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2170,7 +2349,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2183,7 +2362,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Job) GetId() uint64 {
@@ -2347,16 +2526,17 @@ type Pool struct {
 	WorkersConnected int32       `protobuf:"varint,13,opt,name=workers_connected,json=workersConnected,proto3" json:"workers_connected,omitempty"`
 	WorkersKnown     int32       `protobuf:"varint,14,opt,name=workers_known,json=workersKnown,proto3" json:"workers_known,omitempty"`
 	FreeSlots        int64       `protobuf:"varint,15,opt,name=free_slots,json=freeSlots,proto3" json:"free_slots,omitempty"`
-	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`    // the configuration with every default filled in
-	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`           // of the connected workers
-	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"` // waiting jobs that no worker known to the pool could run
+	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                         // the configuration with every default filled in
+	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                // of the connected workers
+	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                      // waiting jobs that no worker known to the pool could run
+	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"` // it has connected workers, and all of them understand JobSpec.layers
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2548,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2561,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Pool) GetName() string {
@@ -2475,6 +2655,13 @@ func (x *Pool) GetUnrunnable() int64 {
 	return 0
 }
 
+func (x *Pool) GetTakesLayers() bool {
+	if x != nil {
+		return x.TakesLayers
+	}
+	return false
+}
+
 // PoolConfig holds a pool's settings; zero means the default. time_limit_ms, log_limit_bytes
 // and wait_limit_ms apply to jobs that do not set their own. If the pool sets one, no job
 // may ask for more.
@@ -2513,7 +2700,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2525,7 +2712,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2538,7 +2725,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -2741,7 +2928,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2753,7 +2940,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2766,7 +2953,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -2813,7 +3000,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2825,7 +3012,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2838,7 +3025,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Worker) GetPool() string {
@@ -2998,7 +3185,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3010,7 +3197,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3023,7 +3210,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3044,7 +3231,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3056,7 +3243,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3069,7 +3256,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3097,7 +3284,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3109,7 +3296,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3122,7 +3309,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3150,7 +3337,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3162,7 +3349,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3175,7 +3362,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3210,7 +3397,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3222,7 +3409,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3235,7 +3422,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Client) GetName() string {
@@ -3322,7 +3509,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3334,7 +3521,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3347,7 +3534,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3397,7 +3584,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3409,7 +3596,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3422,7 +3609,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3455,7 +3642,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3467,7 +3654,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3480,7 +3667,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Capability) GetId() string {
@@ -3536,7 +3723,8 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xea\t\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xcb\n" +
+	"\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -3567,7 +3755,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06caches\x18\x1d \x03(\tR\x06caches\x12\x1b\n" +
 	"\tcache_key\x18  \x01(\tR\bcacheKey\x12,\n" +
 	"\bservices\x18\x1e \x03(\v2\x10.weir.v1.ServiceR\bservices\x12+\n" +
-	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifacts\x12\x18\n" +
+	"\x11require_artifacts\x18\x1f \x01(\bR\x10requireArtifacts\x12-\n" +
+	"\x06layers\x18! \x01(\v2\x15.weir.v1.UploadLayersR\x06layers\x120\n" +
+	"\tworkspace\x18\" \x01(\v2\x12.weir.v1.WorkspaceR\tworkspace\x12\x18\n" +
 	"\astreams\x18$ \x01(\bR\astreams\x12-\n" +
 	"\bterminal\x18% \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12\x1f\n" +
 	"\vallow_shell\x18& \x01(\bR\n" +
@@ -3582,7 +3772,22 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"WindowSize\x12\x12\n" +
 	"\x04rows\x18\x01 \x01(\rR\x04rows\x12\x18\n" +
-	"\acolumns\x18\x02 \x01(\rR\acolumns\"\xc2\x01\n" +
+	"\acolumns\x18\x02 \x01(\rR\acolumns\"d\n" +
+	"\fUploadLayers\x12\x14\n" +
+	"\x05files\x18\x01 \x03(\tR\x05files\x12\x10\n" +
+	"\x03git\x18\x02 \x03(\tR\x03git\x12\x12\n" +
+	"\x04tree\x18\x03 \x01(\tR\x04tree\x12\x18\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"\xd6\x01\n" +
+	"\tWorkspace\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
+	"\acommand\x18\x02 \x01(\x04R\acommand\x12\x14\n" +
+	"\x05fresh\x18\x03 \x01(\bR\x05fresh\x12\x1d\n" +
+	"\n" +
+	"write_back\x18\x04 \x01(\bR\twriteBack\x12\x1f\n" +
+	"\vlast_worker\x18\x05 \x01(\tR\n" +
+	"lastWorker\x12!\n" +
+	"\fwritten_back\x18\x06 \x01(\x04R\vwrittenBack\x12&\n" +
+	"\x0fwritten_back_ns\x18\a \x01(\x03R\rwrittenBackNs\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
@@ -3727,7 +3932,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\tartifacts\x18\x12 \x01(\v2\x12.weir.v1.ArtifactsR\tartifacts\x12'\n" +
 	"\x05about\x18\x13 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12-\n" +
 	"\asummary\x18\x14 \x01(\v2\x13.weir.v1.JobSummaryR\asummary\x12%\n" +
-	"\x0eupload_details\x18\x16 \x01(\tR\ruploadDetails\"\xb2\x03\n" +
+	"\x0eupload_details\x18\x16 \x01(\tR\ruploadDetails\"\xd5\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -3746,7 +3951,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05slots\x18\x11 \x01(\x03R\x05slots\x12\x1e\n" +
 	"\n" +
 	"unrunnable\x18\x12 \x01(\x03R\n" +
-	"unrunnable\"\xd3\b\n" +
+	"unrunnable\x12!\n" +
+	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\"\xd3\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -3906,7 +4112,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 35)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -3915,92 +4121,96 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*JobSpec)(nil),         // 4: weir.v1.JobSpec
 	(*Terminal)(nil),        // 5: weir.v1.Terminal
 	(*WindowSize)(nil),      // 6: weir.v1.WindowSize
-	(*Service)(nil),         // 7: weir.v1.Service
-	(*ServiceFile)(nil),     // 8: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 9: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 10: weir.v1.JobSummary
-	(*Limits)(nil),          // 11: weir.v1.Limits
-	(*Concurrency)(nil),     // 12: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 13: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 14: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 15: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 16: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 17: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 18: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 19: weir.v1.EnvVar
-	(*Label)(nil),           // 20: weir.v1.Label
-	(*GitContext)(nil),      // 21: weir.v1.GitContext
-	(*Outcome)(nil),         // 22: weir.v1.Outcome
-	(*Phase)(nil),           // 23: weir.v1.Phase
-	(*Attempt)(nil),         // 24: weir.v1.Attempt
-	(*LogInfo)(nil),         // 25: weir.v1.LogInfo
-	(*Job)(nil),             // 26: weir.v1.Job
-	(*Pool)(nil),            // 27: weir.v1.Pool
-	(*PoolConfig)(nil),      // 28: weir.v1.PoolConfig
-	(*Pause)(nil),           // 29: weir.v1.Pause
-	(*Worker)(nil),          // 30: weir.v1.Worker
-	(*ClientIsolation)(nil), // 31: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 32: weir.v1.MissingFeature
-	(*Disk)(nil),            // 33: weir.v1.Disk
-	(*Revision)(nil),        // 34: weir.v1.Revision
-	(*Client)(nil),          // 35: weir.v1.Client
-	(*ClientInPool)(nil),    // 36: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 37: weir.v1.PrunedHint
-	(*Capability)(nil),      // 38: weir.v1.Capability
-	(*Artifacts)(nil),       // 39: weir.v1.Artifacts
-	(CacheSharing)(0),       // 40: weir.v1.CacheSharing
+	(*UploadLayers)(nil),    // 7: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 8: weir.v1.Workspace
+	(*Service)(nil),         // 9: weir.v1.Service
+	(*ServiceFile)(nil),     // 10: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 11: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 12: weir.v1.JobSummary
+	(*Limits)(nil),          // 13: weir.v1.Limits
+	(*Concurrency)(nil),     // 14: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 15: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 16: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 17: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 18: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 19: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 20: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 21: weir.v1.EnvVar
+	(*Label)(nil),           // 22: weir.v1.Label
+	(*GitContext)(nil),      // 23: weir.v1.GitContext
+	(*Outcome)(nil),         // 24: weir.v1.Outcome
+	(*Phase)(nil),           // 25: weir.v1.Phase
+	(*Attempt)(nil),         // 26: weir.v1.Attempt
+	(*LogInfo)(nil),         // 27: weir.v1.LogInfo
+	(*Job)(nil),             // 28: weir.v1.Job
+	(*Pool)(nil),            // 29: weir.v1.Pool
+	(*PoolConfig)(nil),      // 30: weir.v1.PoolConfig
+	(*Pause)(nil),           // 31: weir.v1.Pause
+	(*Worker)(nil),          // 32: weir.v1.Worker
+	(*ClientIsolation)(nil), // 33: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 34: weir.v1.MissingFeature
+	(*Disk)(nil),            // 35: weir.v1.Disk
+	(*Revision)(nil),        // 36: weir.v1.Revision
+	(*Client)(nil),          // 37: weir.v1.Client
+	(*ClientInPool)(nil),    // 38: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 39: weir.v1.PrunedHint
+	(*Capability)(nil),      // 40: weir.v1.Capability
+	(*Artifacts)(nil),       // 41: weir.v1.Artifacts
+	(CacheSharing)(0),       // 42: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	14, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	15, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	16, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	17, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	18, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	21, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	20, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	13, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	12, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	11, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	7,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	5,  // 11: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	6,  // 12: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	19, // 13: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	8,  // 14: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	19, // 15: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	14, // 16: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	19, // 17: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
-	1,  // 18: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	23, // 19: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	22, // 20: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	25, // 21: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 22: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 23: weir.v1.Job.state:type_name -> weir.v1.JobState
-	22, // 24: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	24, // 25: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	12, // 26: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	39, // 27: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	9,  // 28: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	10, // 29: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	28, // 30: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	29, // 31: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	28, // 32: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 33: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 34: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	40, // 35: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	2,  // 36: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	20, // 37: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	29, // 38: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	34, // 39: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	33, // 40: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	32, // 41: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	31, // 42: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	36, // 43: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 44: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	16, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	17, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	18, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	19, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	20, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	23, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	22, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	15, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	14, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	13, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	9,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	7,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	8,  // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	5,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	6,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	21, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	10, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	21, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	16, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	21, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
+	25, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	24, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	27, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	4,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 25: weir.v1.Job.state:type_name -> weir.v1.JobState
+	24, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	26, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	14, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	41, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	11, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	12, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	30, // 32: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	31, // 33: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	30, // 34: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	2,  // 35: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	2,  // 36: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	42, // 37: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	2,  // 38: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	22, // 39: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	31, // 40: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	36, // 41: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	35, // 42: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	34, // 43: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	33, // 44: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	38, // 45: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	3,  // 46: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4016,18 +4226,18 @@ func file_weir_v1_job_proto_init() {
 		(*JobSpec_Docker)(nil),
 		(*JobSpec_Custom)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[13].OneofWrappers = []any{
+	file_weir_v1_job_proto_msgTypes[15].OneofWrappers = []any{
 		(*DockerJob_Contents)(nil),
 		(*DockerJob_Path)(nil),
 	}
-	file_weir_v1_job_proto_msgTypes[18].OneofWrappers = []any{}
+	file_weir_v1_job_proto_msgTypes[20].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   35,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

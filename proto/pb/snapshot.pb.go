@@ -1043,6 +1043,7 @@ type JobRecord struct {
 	SourceBundle   string                 `protobuf:"bytes,15,opt,name=source_bundle,json=sourceBundle,proto3" json:"source_bundle,omitempty"` // until it settles, as are the next
 	InputBundles   []string               `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
 	DetailsBundle  string                 `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
+	LayerBundles   []string               `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1194,6 +1195,13 @@ func (x *JobRecord) GetDetailsBundle() string {
 		return x.DetailsBundle
 	}
 	return ""
+}
+
+func (x *JobRecord) GetLayerBundles() []string {
+	if x != nil {
+		return x.LayerBundles
+	}
+	return nil
 }
 
 type KeyRecord struct {
@@ -1594,7 +1602,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x04hint\x18\x02 \x01(\tR\x04hint\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
-	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\xb7\x04\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\xdc\x04\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +
@@ -1615,7 +1623,8 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\rcharged_to_ms\x18\x0e \x01(\x03R\vchargedToMs\x12#\n" +
 	"\rsource_bundle\x18\x0f \x01(\tR\fsourceBundle\x12#\n" +
 	"\rinput_bundles\x18\x10 \x03(\tR\finputBundles\x12%\n" +
-	"\x0edetails_bundle\x18\x11 \x01(\tR\rdetailsBundle\"\x93\x01\n" +
+	"\x0edetails_bundle\x18\x11 \x01(\tR\rdetailsBundle\x12#\n" +
+	"\rlayer_bundles\x18\x13 \x03(\tR\flayerBundles\"\x93\x01\n" +
 	"\tKeyRecord\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +

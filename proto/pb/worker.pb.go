@@ -1276,6 +1276,7 @@ type GrantFiles struct {
 	ReadClearedAtLease uint64                 `protobuf:"varint,8,opt,name=read_cleared_at_lease,json=readClearedAtLease,proto3" json:"read_cleared_at_lease,omitempty"` // as cleared_at_lease, for read_scope
 	UploadDetails      string                 `protobuf:"bytes,9,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`                     // id of the bundle with the source's UploadDetails; empty: there is none
 	Cleared            []*ClearedCache        `protobuf:"bytes,10,rep,name=cleared,proto3" json:"cleared,omitempty"`                                                     // single caches of both scopes that were cleared since all were
+	MoreLayers         []string               `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`                             // ids of the bundles of JobSpec.layers after the first, which is source
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1376,6 +1377,13 @@ func (x *GrantFiles) GetUploadDetails() string {
 func (x *GrantFiles) GetCleared() []*ClearedCache {
 	if x != nil {
 		return x.Cleared
+	}
+	return nil
+}
+
+func (x *GrantFiles) GetMoreLayers() []string {
+	if x != nil {
+		return x.MoreLayers
 	}
 	return nil
 }
@@ -2251,7 +2259,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	" \x01(\x03R\aleashMs\x12)\n" +
 	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\x12\x1b\n" +
 	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\x12\x16\n" +
-	"\x06client\x18\x0e \x01(\tR\x06client\"\x9e\x03\n" +
+	"\x06client\x18\x0e \x01(\tR\x06client\"\xbf\x03\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2265,7 +2273,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\x15read_cleared_at_lease\x18\b \x01(\x04R\x12readClearedAtLease\x12%\n" +
 	"\x0eupload_details\x18\t \x01(\tR\ruploadDetails\x12/\n" +
 	"\acleared\x18\n" +
-	" \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\"N\n" +
+	" \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\x12\x1f\n" +
+	"\vmore_layers\x18\v \x03(\tR\n" +
+	"moreLayers\"N\n" +
 	"\fClearedCache\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\tR\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

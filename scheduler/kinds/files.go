@@ -44,7 +44,40 @@ func CheckFiles(s *pb.JobSpec) error {
 		return errors.New("--require-artifacts needs --artifact: say which files the build must make")
 	}
 	k := Of(s)
-	return cmp.Or(checkInputs(s.Inputs), checkArtifacts(k, s.Artifacts), checkCaches(k, s))
+	return cmp.Or(checkLayers(s), checkWorkspace(k, s), checkInputs(s.Inputs), checkArtifacts(k, s.Artifacts), checkCaches(k, s))
+}
+
+func checkLayers(s *pb.JobSpec) error {
+	layers := s.Layers
+	if layers == nil {
+		return nil
+	}
+	digests := slices.Concat(layers.Files, layers.Git, []string{layers.Tree})
+	if s.Upload == "" || len(layers.Files) == 0 || slices.ContainsFunc(digests, func(text string) bool { return !digest.MatchString(text) }) {
+		return errors.New("a job with layers needs an upload, a layer of files, and digests of 64 hexadecimal digits")
+	}
+	if len(layers.Project) > MaxCacheKey || strings.ContainsFunc(layers.Project, unicode.IsControl) {
+		return fmt.Errorf("the project of an upload has at most %d bytes, and no control character", MaxCacheKey)
+	}
+	return nil
+}
+
+var workspaceID = lazyregexp.New(`^[0-9a-f]{32}$`)
+
+func checkWorkspace(k *Kind, s *pb.JobSpec) error {
+	switch w := s.Workspace; {
+	case w == nil:
+		return nil
+	case k.Command == nil:
+		return errors.New("only a command has a workspace, on the host or with --image: use weir run for other builds")
+	case len(s.Inputs) > 0:
+		return errors.New("--input cannot be unpacked into a workspace: fetch the files with weir job download, or use weir run")
+	case s.Layers == nil || !workspaceID.MatchString(w.Id):
+		return errors.New("a workspace needs an upload in layers, and an id of 32 hexadecimal digits")
+	case w.LastWorker != "":
+		return fsm.ValidateName("worker", w.LastWorker)
+	}
+	return nil
 }
 
 // hasSource reports whether a job starts with any files.

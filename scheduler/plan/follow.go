@@ -177,6 +177,7 @@ func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 func CostsOf(s *fsm.State, pool, client, hint string) (c Costs) {
 	if p, ok := s.Pool(pool); ok {
 		c.Cached, c.Uncached = s.Estimate(p, client, hint)
+		c.IsWorkspace = jobkind.IsWorkspaceHint(hint)
 		c.Measured = hint != "" && s.IsSavingMeasured(pool, hint)
 	}
 	return c

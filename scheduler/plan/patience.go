@@ -13,6 +13,8 @@ import (
 const (
 	// unmeasuredWaitLimit is how long a job may wait for a cache of unknown worth, in ms.
 	unmeasuredWaitLimit = 10_000
+	// workspaceWaitLimit is how long a job waits for the worker that has its workspace, in ms.
+	workspaceWaitLimit = 30_000
 	// deadlineMargin is how long idle workers may take to notice a deadline, in ms: a search is due
 	// after searchInterval, and begins at the next call of Advance.
 	deadlineMargin = 2 * searchInterval
@@ -22,6 +24,9 @@ func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 
 // patience returns how long a job is left to a busy worker with its cache while another is idle.
 func (c Costs) patience() int64 {
+	if c.IsWorkspace {
+		return workspaceWaitLimit - deadlineMargin
+	}
 	if !c.Measured {
 		return unmeasuredWaitLimit - deadlineMargin
 	}
@@ -33,6 +38,9 @@ func (p *Pool) isWorthWaiting(j *job, wait int64) bool {
 	costs := p.history.Costs(j.client, j.hint)
 	if !p.policy.limitsCacheWaits() {
 		return wait <= costs.maxCacheWait()
+	}
+	if costs.IsWorkspace {
+		return p.now < j.deadline
 	}
 	return wait <= costs.patience() && p.now+wait < j.deadline
 }
@@ -113,6 +121,9 @@ func (p *Pool) explainPatience(j *job) []string {
 		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it", formatMillis(j.deadline+deadlineMargin-p.now))
 	}
 	costs := p.history.Costs(j.client, j.hint)
+	if costs.IsWorkspace {
+		return []string{limit, "that worker has the job's workspace"}
+	}
 	if !costs.Measured {
 		return []string{limit, fmt.Sprintf("what the cache saves has not been measured yet, so it is worth a wait of %v at most", formatMillis(unmeasuredWaitLimit))}
 	}

@@ -16,6 +16,8 @@ type Costs struct {
 	Cached   int64
 	Uncached int64
 	Measured bool // both come from builds with the job's own hint
+	// IsWorkspace means that the hint stands for a workspace. Its commands differ too much for estimates.
+	IsWorkspace bool
 }
 
 // History provides the pool's record of earlier builds: where caches are, and how long jobs take.

@@ -34,6 +34,9 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 		return nil, 0
 	}
 	costs := p.history.Costs(client, hint)
+	if costs.IsWorkspace && p.policy.limitsCacheWaits() {
+		return p.findWorkspace(hint, c, lost), costs.Cached
+	}
 	if p.policy.limitsCacheWaits() && c.idleReady.Len() > 0 {
 		return p.soonestWithCache(hint, c, lost, costs.patience(), costs.Measured), costs.Cached
 	}
@@ -41,6 +44,21 @@ func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (be
 		return p.soonestWithCache(hint, c, lost, costs.maxCacheWait(), true), costs.Cached
 	}
 	return p.leastLoadedWithCache(hint, c, lost, costs.Uncached), costs.Cached
+}
+
+// findWorkspace returns the worker on which a workspace was last used, however busy it is. But a job does not
+// wait behind another one of the same workspace, which may be a shell.
+func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
+	for _, name := range p.history.Workers(hint, maxRecentWorkers) {
+		w, ok := p.workers[name]
+		if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
+			continue
+		}
+		if w.freeSlots() >= c.slots || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
+			return w
+		}
+	}
+	return nil
 }
 
 // soonestWithCache returns the worker with the cache where a job would wait least, if that wait is at

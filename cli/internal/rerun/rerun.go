@@ -43,6 +43,7 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 		return nil, ErrSecrets
 	}
 	j.Spec.CancelOnDisconnect = false // nobody follows it now
+	j.Spec.Workspace = nil            // nor would its changes reach the working tree
 	req := &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: key(j), UploadDetails: j.UploadDetails}
 	if req.About, err = describeRerun(ctx, cl, j, changes); err != nil {
 		return nil, fmt.Errorf("submit job %d again: %w", id, err)

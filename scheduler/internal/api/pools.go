@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/proto/seal"
@@ -222,6 +223,7 @@ func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
 		return
 	}
+	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers)
 	ready := map[string]bool{}
 	for _, w := range s.Leader.Workers(p.Name) {
 		if w.Connected {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -75,6 +76,13 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if req.UploadDetails != "" {
 		level = max(level, fsm.UploadDetailsLevel)
 	}
+	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
+		return submission{}, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
+	}
+	uploads := []string{req.Spec.Upload}
+	if layers := req.Spec.Layers; layers != nil {
+		uploads = slices.Concat(layers.Files, layers.Git)
+	}
 	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
@@ -87,7 +95,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			CacheHint: jobkind.CacheHint(req.Spec), Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
-			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: req.Spec.Upload, Inputs: req.Spec.Inputs,
+			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
 			About: about, UploadDetails: req.UploadDetails,
 		}}},
 	}, nil
@@ -126,11 +134,13 @@ func submitLevel(spec *pb.JobSpec) uint32 {
 
 // digestOf returns the digest by which a repeated submit is recognised. It leaves out the
 // encrypted secrets, which differ each time, and their key, which may have been rotated
-// meanwhile.
+// meanwhile. It also leaves out the layers in which the same files were uploaded.
 func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err error) {
-	if spec.Sealed != nil {
+	if spec.Sealed != nil || spec.Layers != nil {
 		bare := proto.CloneOf(spec)
-		bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
+		if bare.Layers = nil; spec.Sealed != nil {
+			bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
+		}
 		if marshalled, err = marshal.Marshal(bare); err != nil {
 			return sum, invalidError("cannot store the job's spec: %v", err)
 		}

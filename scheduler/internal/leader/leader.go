@@ -11,6 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/state"
@@ -168,6 +169,29 @@ func (l *Leader) Workers(pool string) []*pb.Worker {
 		t.addLiveStatus(list)
 	}
 	return list
+}
+
+// AllSupport reports whether a pool has connected workers, and all of them have some features.
+func (l *Leader) AllSupport(pool string, features jobkind.Features) (all bool) {
+	t, err := l.currentTerm()
+	if err != nil {
+		return false
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p, ok := t.pools[pool]
+	if !ok {
+		return false
+	}
+	for _, w := range p.roster.workers {
+		if w.session == nil {
+			continue
+		}
+		if all = w.session.features.Has(features); !all {
+			break
+		}
+	}
+	return all
 }
 
 // Worker returns one entry of Workers, or nil.

@@ -86,7 +86,7 @@ func describeSources(spec *pb.JobSpec) string {
 	parts := []string{spec.GetGit().GetUrl()}
 	parts = append(parts, spec.GetGit().GetCommits()...)
 	if upload := spec.GetUpload(); upload != "" {
-		parts = append(parts, "upload "+upload)
+		parts = append(parts, "upload "+upload+spec.GetLayers().GetTree())
 	}
 	for _, job := range spec.GetInputs() {
 		parts = append(parts, fmt.Sprint("input ", job))
