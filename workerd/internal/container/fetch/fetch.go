@@ -41,6 +41,8 @@ type Config struct {
 	Outages outage.Waiter
 	// StallTimeout is how long a registry may send nothing; 0: a default.
 	StallTimeout time.Duration
+	// Layers keeps downloaded layers for other images. It may be nil.
+	Layers *LayerCache
 	// Local allows oci:PATH and docker-archive:PATH, which can read any file.
 	Local bool
 }

@@ -52,7 +52,11 @@ func (l resumableLayer) Compressed() (io.ReadCloser, error) {
 	if digest.Algorithm != "sha256" {
 		return nil, fmt.Errorf("layer %s: unsupported digest algorithm", digest)
 	}
-	return &download{ctx: l.of.ctx, from: l.of.from, digest: digest, size: size, sum: sha256.New()}, nil
+	d := &download{ctx: l.of.ctx, from: l.of.from, digest: digest, size: size, sum: sha256.New()}
+	if d.from.layers == nil {
+		return d, nil
+	}
+	return d.from.layers.openLayer(d)
 }
 
 // download reads a layer, with as many requests as necessary.
@@ -129,11 +133,29 @@ func (d *download) Close() error {
 	return nil
 }
 
-// openBlob requests a blob from an offset on.
-func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int64) (io.ReadCloser, error) {
+func (r *registry) blobURL(digest v1.Hash) string {
 	repo := r.ref.Context()
 	page := url.URL{Scheme: repo.Scheme(), Host: repo.RegistryStr(), Path: "/v2/" + repo.RepositoryStr() + "/blobs/" + digest.String()}
-	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, page.String(), nil)
+	return page.String()
+}
+
+// grantsBlob reports whether the repository has a blob, and would send it with this login.
+func (r *registry) grantsBlob(ctx context.Context, digest v1.Hash) bool {
+	ask, err := http.NewRequestWithContext(ctx, http.MethodHead, r.blobURL(digest), nil)
+	if err != nil {
+		return false
+	}
+	answer, err := (&http.Client{Transport: r.transport, CheckRedirect: checkRedirect}).Do(ask)
+	if err != nil {
+		return false
+	}
+	_ = answer.Body.Close() // it is empty
+	return answer.StatusCode == http.StatusOK
+}
+
+// openBlob requests a blob from an offset on.
+func (r *registry) openBlob(ctx context.Context, digest v1.Hash, from, size int64) (io.ReadCloser, error) {
+	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, r.blobURL(digest), nil)
 	if err != nil {
 		return nil, err
 	}

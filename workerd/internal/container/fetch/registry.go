@@ -27,13 +27,14 @@ type registry struct {
 	logins    *logins.Set
 	wait      outage.Waiter
 	log       io.Writer
+	layers    *LayerCache // may be nil
 	// origin connects to the registry that this one mirrors; nil: it is not a mirror.
 	origin func(context.Context) (*registry, error)
 }
 
 // connectRegistry logs in to a registry. It tries the job's own logins first.
 func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *logins.Set, way http.RoundTripper, log io.Writer) (*registry, error) {
-	r := &registry{ref: ref, logins: l, log: log}
+	r := &registry{ref: ref, logins: l, log: log, layers: f.cfg.Layers}
 	keys, err := f.findLogin(ctx, ref.Context(), l)
 	if err != nil {
 		return nil, err

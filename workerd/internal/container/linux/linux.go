@@ -9,6 +9,7 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/prometheus/client_golang/prometheus"
@@ -29,6 +30,9 @@ const (
 	Overlay = "overlay"
 	Copy    = "copy"
 )
+
+// maxKeptLayers limits the bytes of downloaded layers, which are kept besides the unpacked images.
+const maxKeptLayers = 10 << 30
 
 // Config configures an engine.
 type Config struct {
@@ -56,6 +60,7 @@ type Engine struct {
 	lock    *os.File
 	store   container.Store
 	sandbox *runc.Sandbox
+	layers  *fetch.LayerCache
 }
 
 // Open opens the engine in a directory, and removes what a crash left there. If Docker's
@@ -86,15 +91,25 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 		err = e.store.DropUnscoped()
 	}
 	if err == nil {
+		e.layers, err = fetch.OpenLayerCache(filepath.Join(c.Dir, "downloads"), maxKeptLayers)
+	}
+	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
 			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics,
-			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, RedirectTargets: c.Redirects, Keychain: authn.DefaultKeychain, Local: c.Local}),
+			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, RedirectTargets: c.Redirects, Keychain: authn.DefaultKeychain, Local: c.Local, Layers: e.layers}),
 		})
 	}
 	if err != nil {
 		return nil, errors.Join(err, e.sandbox.Close(), e.store.Close(), e.lock.Close())
 	}
 	return e, nil
+}
+
+// PruneUntil is that of engine.Engine, but first removes downloaded layers, which no stored image needs.
+func (e *Engine) PruneUntil(ctx context.Context, enough func() bool, before time.Time) (removed int, err error) {
+	err = e.layers.PruneUntil(enough, before)
+	removed, fault := e.Engine.PruneUntil(ctx, enough, before)
+	return removed, errors.Join(err, fault)
 }
 
 // Overlay reports whether results are kept with overlayfs.

@@ -1,0 +1,182 @@
+//go:build linux
+
+package fetch
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+)
+
+// partialSuffix ends the name of a layer that is being downloaded.
+const partialSuffix = ".partial"
+
+// LayerCache keeps downloaded layers, so that images which share one need not download it again.
+//
+// A digest is no secret, and anybody can write a manifest that names one. So a layer is kept under the host that
+// sent it, and is used only if that host would send it again, from the job's repository and for the job's login.
+type LayerCache struct {
+	dir   string
+	limit int64
+
+	mu   sync.Mutex
+	busy map[string]chan struct{} // by file: closed when its download has ended
+}
+
+// OpenLayerCache opens a directory for at most limit bytes of layers, and removes unfinished ones.
+func OpenLayerCache(dir string, limit int64) (*LayerCache, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, fmt.Errorf("open the directory of layers: %w", err)
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), partialSuffix) {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		}
+	}
+	return &LayerCache{dir: dir, limit: limit, busy: map[string]chan struct{}{}}, err
+}
+
+// openLayer returns the kept copy of what d would download, or else d, whose content it then keeps.
+func (c *LayerCache) openLayer(d *download) (io.ReadCloser, error) {
+	if d.size > c.limit {
+		return d, nil
+	}
+	host := sha256.Sum256([]byte(d.from.ref.Context().RegistryStr()))
+	file := filepath.Join(c.dir, fmt.Sprintf("%x-%s", host[:16], d.digest.Hex))
+	release, err := c.claimFile(d.ctx, file)
+	if err != nil {
+		return nil, err
+	}
+	if kept := openIntact(file, d.digest.Hex); kept != nil {
+		if release(); !d.from.grantsBlob(d.ctx, d.digest) {
+			_ = kept.Close() // it was only read
+			return d, nil    // which fails with the registry's reason, unless only HEAD does not work
+		}
+		_ = os.Chtimes(file, time.Time{}, time.Now()) // at worst, it is pruned early
+		return kept, nil
+	}
+	partial, err := os.OpenFile(file+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil { // the image does not need the copy
+		release()
+		return d, nil
+	}
+	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}, nil
+}
+
+// claimFile waits until nobody else downloads to a file.
+func (c *LayerCache) claimFile(ctx context.Context, file string) (release func(), err error) {
+	for {
+		c.mu.Lock()
+		done := c.busy[file]
+		if done == nil {
+			done = make(chan struct{})
+			c.busy[file] = done
+			c.mu.Unlock()
+			return sync.OnceFunc(func() {
+				c.mu.Lock()
+				defer c.mu.Unlock()
+				delete(c.busy, file)
+				close(done)
+			}), nil
+		}
+		c.mu.Unlock()
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// openIntact opens a file that has a digest, or returns nil. Files are not synced, so a crash can damage them.
+func openIntact(name, digest string) *os.File {
+	file, err := os.Open(name)
+	if err != nil {
+		return nil
+	}
+	sum := sha256.New()
+	if _, err = io.Copy(sum, file); err == nil {
+		_, err = file.Seek(0, io.SeekStart)
+	}
+	if err != nil || hex.EncodeToString(sum.Sum(nil)) != digest {
+		_ = file.Close() // it was only read
+		return nil
+	}
+	return file
+}
+
+// keptDownload is a download that goes into the cache too.
+type keptDownload struct {
+	*download
+	cache    *LayerCache
+	file     string
+	partial  *os.File
+	writeErr error
+	release  func()
+}
+
+func (k *keptDownload) Read(p []byte) (int, error) {
+	n, err := k.download.Read(p)
+	if k.writeErr == nil {
+		_, k.writeErr = k.partial.Write(p[:n])
+	}
+	return n, err
+}
+
+// Close keeps the layer if it is complete. A failure to keep it only costs another download.
+func (k *keptDownload) Close() error {
+	if k.partial == nil {
+		return nil
+	}
+	defer k.release()
+	isComplete := errors.Join(k.writeErr, k.partial.Close()) == nil && k.offset == k.size && errors.Is(k.verifyDigest(), io.EOF)
+	if k.partial = nil; isComplete && os.Rename(k.file+partialSuffix, k.file) == nil {
+		_ = k.cache.removeOldest(func(_ fs.FileInfo, total int64) bool { return total > k.cache.limit })
+	} else {
+		_ = os.Remove(k.file + partialSuffix)
+	}
+	return k.download.Close()
+}
+
+// PruneUntil removes layers that were last used before a time, the oldest first, until enough returns true.
+func (c *LayerCache) PruneUntil(enough func() bool, before time.Time) error {
+	return c.removeOldest(func(oldest fs.FileInfo, _ int64) bool { return oldest.ModTime().Before(before) && !enough() })
+}
+
+// removeOldest removes the least recently used layer for as long as shouldRemove says so, given the bytes of all.
+// A job that is reading one can finish.
+func (c *LayerCache) removeOldest(shouldRemove func(oldest fs.FileInfo, total int64) bool) error {
+	entries, err := os.ReadDir(c.dir)
+	if err != nil {
+		return err
+	}
+	var layers []fs.FileInfo
+	var total int64
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && !strings.HasSuffix(e.Name(), partialSuffix) {
+			layers, total = append(layers, info), total+info.Size()
+		}
+	}
+	slices.SortFunc(layers, func(a, b fs.FileInfo) int { return a.ModTime().Compare(b.ModTime()) })
+	for _, layer := range layers {
+		if !shouldRemove(layer, total) {
+			break
+		}
+		if err := os.Remove(filepath.Join(c.dir, layer.Name())); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+		total -= layer.Size()
+	}
+	return nil
+}

@@ -1,0 +1,95 @@
+//go:build linux
+
+package fetch_test
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/internal/container/fetch"
+	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+)
+
+func TestLayerCache(t *testing.T) {
+	testenv.NeedRoot(t)
+	img := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("secret", "of one team", 0o644)})
+	layers, _ := img.Layers()
+	digest, _ := layers[0].Digest()
+	size, _ := layers[0].Size()
+	var downloads atomic.Int32
+	var isDenied atomic.Bool
+	watch := func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, digest.Hex) {
+				if isDenied.Load() {
+					http.Error(w, "", http.StatusForbidden)
+					return
+				}
+				if r.Method == http.MethodGet {
+					downloads.Add(1)
+				}
+			}
+			next.ServeHTTP(w, r)
+		})
+	}
+	first, second := serve(t, "a:v1", img, watch)+"/a:v1", serve(t, "a:v1", img, watch)+"/a:v1"
+	dir := t.TempDir()
+	cache, err := fetch.OpenLayerCache(dir, size) // room for one
+	if err != nil {
+		t.Fatal(err)
+	}
+	f := fetch.New(fetch.Config{Layers: cache})
+	pull := func(ref string) {
+		into := t.TempDir()
+		_, err := f.Fetch(t.Context(), ref, nil, into, io.Discard)
+		if text, _ := os.ReadFile(filepath.Join(into, "secret")); (string(text) == "of one team") == isDenied.Load() || (err != nil) != isDenied.Load() {
+			t.Errorf("with denied=%v: the image has %q, %v", isDenied.Load(), text, err)
+		}
+	}
+	expect := func(when string, wantDownloads int32, wantFiles int) []string {
+		t.Helper()
+		files, _ := filepath.Glob(dir + "/*")
+		if got := downloads.Swap(0); got != wantDownloads || len(files) != wantFiles {
+			t.Fatalf("%s: %d downloads and the files %v, want %d and %d", when, got, files, wantDownloads, wantFiles)
+		}
+		return files
+	}
+
+	var jobs sync.WaitGroup
+	for range 4 {
+		jobs.Go(func() { pull(first) })
+	}
+	jobs.Wait()
+	kept := expect("four jobs at once", 1, 1)
+
+	isDenied.Store(true)
+	pull(first)
+	isDenied.Store(false)
+
+	if err := os.WriteFile(kept[0], make([]byte, size), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	pull(first)
+	pull(first)
+	expect("after a crash has damaged it", 1, 1)
+
+	pull(second)
+	expect("from another registry, which may only claim to have it", 1, 1)
+
+	for files, before := range []time.Time{time.Now().Add(time.Hour), time.Now().Add(-time.Hour)} {
+		pull(second)
+		downloads.Store(0)
+		if err := cache.PruneUntil(func() bool { return false }, before); err != nil {
+			t.Fatal(err)
+		}
+		expect("after pruning", 0, files)
+	}
+}
