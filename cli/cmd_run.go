@@ -25,7 +25,7 @@ func newRun(e *env) *cobra.Command {
 			"directory that matches the current one. The artifacts are downloaded to where a local command would have " +
 			"left them, and replace files with the same names, except those that you have edited or created meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + projectFile + ", which may set pool, image, " +
-			"network, env, cache, cache-key, artifact, download, timeout, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
+			"user, network, env, cache, cache-key, artifact, download, timeout, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
 			"An empty --image, --cache or --artifact switches off the file's value. Everything else is as in `weir submit`.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +

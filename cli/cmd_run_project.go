@@ -27,20 +27,21 @@ const projectFile = ".weir.yaml"
 // names a cluster or reads something of the user's, and nothing in its values is expanded.
 type project struct {
 	pool, image, network   string
-	cacheKey               string
+	user, cacheKey         string
 	env, caches, artifacts []string
 	download               string // relative to the top of the tree
 	timeout                time.Duration
 	services               [len(serviceFlags)][]string
 }
 
-var serviceFlags = [...]string{"service", "service-env", "service-port", "service-arg"}
+var serviceFlags = [...]string{"service", "service-env", "service-port", "service-arg", "service-after", "service-file"}
 
 // newFlags returns the file's keys.
 func (p *project) newFlags() *pflag.FlagSet {
 	f := newFlagSet()
 	f.StringVar(&p.pool, "pool", "", "")
 	f.StringVar(&p.image, "image", "", "")
+	f.StringVar(&p.user, "user", "", "")
 	f.StringVar(&p.network, "network", "", "")
 	f.StringArrayVar(&p.env, "env", nil, "")
 	f.StringArrayVar(&p.caches, "cache", nil, "")
@@ -185,6 +186,8 @@ func (p *project) applyToCommand(f *pflag.FlagSet) error {
 	isOnHost, hasOwnServices := image.Value.String() == "", f.Changed("service")
 	if isOnHost {
 		image.Changed = false
+	} else if image.Value.String() == p.image || p.image == "" { // another image has other users
+		setDefault("user", p.user)
 	}
 	if p.network == "private" || !isOnHost && !hasOwnServices {
 		setDefault("network", p.network)

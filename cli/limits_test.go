@@ -27,7 +27,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"spec of a job, encoded", sizeOf(fsm.MaxSpecBytes), ""},
 		{"a job's command", fmt.Sprintf("%s arguments, %s", number(kinds.MaxArgs), sizeOf(kinds.MaxArgBytes)), ""},
 		{"a job's environment", fmt.Sprintf("%s variables, %s", number(kinds.MaxEnv), sizeOf(kinds.MaxEnvBytes)), ""},
-		{"a job's services; ports of one service", fmt.Sprintf("%d; %d", kinds.MaxServices, kinds.MaxServicePorts), ""},
+		{"a job's services; ports and files of one service", fmt.Sprintf("%d; %d; %d", kinds.MaxServices, kinds.MaxServicePorts, kinds.MaxServiceFiles), ""},
 		{"a job's secrets, encrypted", fmt.Sprintf("%d, %s", seal.MaxSecrets, sizeOf(seal.MaxBytes)), ""},
 		{"a job's directory; its repository's URL", fmt.Sprintf("%s bytes, %s bytes", number(kinds.MaxDir), number(gitaddress.MaxLength)), ""},
 		{"a Dockerfile's build arguments; names to push; platforms; caches to import",

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -26,10 +28,11 @@ const (
 const (
 	MaxServices     = 8
 	MaxServicePorts = 16 // of one service
+	MaxServiceFiles = 16 // of one service
 )
 
 // serviceOptions are the flags that describe services.
-type serviceOptions struct{ images, env, ports, args *[]string }
+type serviceOptions struct{ images, env, ports, args, after, files *[]string }
 
 func addServiceFlags(f *pflag.FlagSet) serviceOptions {
 	return serviceOptions{
@@ -37,6 +40,8 @@ func addServiceFlags(f *pflag.FlagSet) serviceOptions {
 		f.StringArray("service-env", nil, "variable for a service, as `NAME:VARIABLE=VALUE`; not for secrets: everyone who sees the job can read it"),
 		f.StringArray("service-port", nil, "TCP port that must answer before the job starts, as `NAME:PORT`; may be repeated (default: those that the image exposes)"),
 		f.StringArray("service-arg", nil, "argument for a service's entry point, in place of its image's command, as `NAME:ARGUMENT`; may be repeated"),
+		f.StringArray("service-after", nil, "start a service only when another is ready, as `NAME:OTHER`; may be repeated"),
+		f.StringArray("service-file", nil, "copy a file or directory of the checkout into a service, as `NAME:SOURCE:/TARGET`; may be repeated"),
 	}
 }
 
@@ -77,6 +82,15 @@ func (o serviceOptions) parseServices() (services []*pb.Service, err error) {
 		apply("--service-arg", "NAME:ARGUMENT, such as cache:--port=6380", *o.args, func(s *pb.Service, text string) bool {
 			s.Args = append(s.Args, text)
 			return true
+		}),
+		apply("--service-after", "NAME:OTHER, such as app:db", *o.after, func(s *pb.Service, text string) bool {
+			s.After = append(s.After, text)
+			return text != ""
+		}),
+		apply("--service-file", "NAME:SOURCE:/TARGET, such as db:sql:/docker-entrypoint-initdb.d", *o.files, func(s *pb.Service, text string) bool {
+			source, target, ok := strings.Cut(text, ":/")
+			s.Files = append(s.Files, &pb.ServiceFile{Source: source, Target: "/" + target})
+			return ok
 		}))
 }
 
@@ -132,7 +146,8 @@ func checkServices(s *pb.JobSpec) error {
 			owners[port] = name
 		}
 	}
-	return nil
+	_, err := jobkind.OrderServices(s.Services)
+	return err
 }
 
 func checkService(s *pb.Service) error {
@@ -146,7 +161,29 @@ func checkService(s *pb.Service) error {
 	case slices.ContainsFunc(s.Ports, func(p uint32) bool { return p == 0 || p > math.MaxUint16 }):
 		return errors.New("a port is a number from 1 to 65535")
 	}
-	return cmp.Or(checkReference("image for it", s.Image), checkArguments(s.Args), checkServiceEnv(s.Env))
+	return cmp.Or(checkReference("image for it", s.Image), checkArguments(s.Args), checkServiceEnv(s.Env), checkServiceFiles(s.Files))
+}
+
+// mountedInServices are the paths at which a container's own mounts would hide a copy.
+var mountedInServices = []string{"/dev", "/proc", "/sys", "/etc/hosts", "/etc/resolv.conf"}
+
+func checkServiceFiles(files []*pb.ServiceFile) error {
+	if len(files) > MaxServiceFiles {
+		return fmt.Errorf("it has %d files, at most %d are allowed: name their directory", len(files), MaxServiceFiles)
+	}
+	for _, f := range files {
+		switch source, target := f.GetSource(), f.GetTarget(); {
+		case len(source) > MaxDir || len(target) > MaxDir:
+			return fmt.Errorf("--service-file: a path has more than %d bytes", MaxDir)
+		case source == "" || escapesDir(source):
+			return fmt.Errorf("--service-file: give the source %s relative to the checkout, without '..'", Quote(source))
+		case !path.IsAbs(target) || strings.ContainsRune(target, 0):
+			return fmt.Errorf("--service-file: give the target %s as an absolute path", Quote(target))
+		case slices.ContainsFunc(mountedInServices, func(dir string) bool { return isWithin(path.Clean(target), dir) }):
+			return fmt.Errorf("--service-file: the container has its own %s: choose another target", Quote(target))
+		}
+	}
+	return nil
 }
 
 // serviceEnvName allows more than a shell does, since images such as Elasticsearch's take settings like
@@ -172,6 +209,9 @@ func showNetwork(network string, services []*pb.Service) (rows []Row) {
 		if len(s.GetPorts()) > 0 {
 			text += ", ports " + strings.Trim(fmt.Sprint(s.Ports), "[]")
 		}
+		if len(s.GetAfter()) > 0 {
+			text += ", after " + strings.Join(s.After, " ")
+		}
 		if len(s.GetEnv()) > 0 {
 			text += ", variables"
 		}
@@ -181,6 +221,9 @@ func showNetwork(network string, services []*pb.Service) (rows []Row) {
 		rows = append(rows, Row{Title: "service", Text: text, Whole: true})
 		if len(s.GetArgs()) > 0 {
 			rows = append(rows, Row{Text: "arguments " + strings.Join(s.Args, " ")})
+		}
+		for _, f := range s.GetFiles() {
+			rows = append(rows, Row{Text: "file " + f.GetSource() + " at " + f.GetTarget()})
 		}
 	}
 	return rows

@@ -18,12 +18,13 @@ var sandbox = Kind{
 	HasImages: true,
 	Flags: func(f *pflag.FlagSet) func(*Submission) error {
 		image := f.String("image", "", "run the command in a container from this base `image`, with the checkout mounted")
+		user := f.String("user", "", "with --image: run the command as this `USER[:GROUP]` of the image, by name or number (default: root)")
 		services := addServiceFlags(f)
 		return func(s *Submission) (err error) {
 			if s.Spec.Services, err = services.parseServices(); err != nil {
 				return err
 			}
-			job := &pb.SandboxJob{Command: s.Command, Image: *image, Network: cmp.Or(s.Network, noNetwork)}
+			job := &pb.SandboxJob{Command: s.Command, Image: *image, User: *user, Network: cmp.Or(s.Network, noNetwork)}
 			if len(s.Spec.Services) > 0 {
 				job.Network = cmp.Or(s.Network, privateNetwork)
 			}
@@ -34,14 +35,27 @@ var sandbox = Kind{
 	Command: func(s *pb.JobSpec) *pb.CommandJob { return s.GetSandbox().GetCommand() },
 	Check:   func(s *pb.JobSpec) error { return checkSandbox(s.GetSandbox()) },
 	Show: func(s *pb.JobSpec) []Row {
-		return append([]Row{{Title: "image", Text: s.GetSandbox().GetImage()}}, showNetwork(s.GetSandbox().GetNetwork(), s.GetServices())...)
+		rows := []Row{{Title: "image", Text: s.GetSandbox().GetImage()}}
+		if user := s.GetSandbox().GetUser(); user != "" {
+			rows = append(rows, Row{Title: "user", Text: user})
+		}
+		return append(rows, showNetwork(s.GetSandbox().GetNetwork(), s.GetServices())...)
 	},
 }
 
 const maxReference = 512 // bytes of an image's name
 
 func checkSandbox(b *pb.SandboxJob) error {
-	return cmp.Or(checkReference("base image", b.GetImage()), checkContainerNetwork(b), checkCommand(b.GetCommand()))
+	return cmp.Or(checkReference("base image", b.GetImage()), checkUser(b.GetUser()), checkContainerNetwork(b), checkCommand(b.GetCommand()))
+}
+
+var userAndGroup = lazyregexp.New(`^\w[\w.-]{0,63}(:\w[\w.-]{0,63})?$`)
+
+func checkUser(text string) error {
+	if text != "" && !userAndGroup.MatchString(text) {
+		return fmt.Errorf("--user %s: want USER or USER:GROUP, by name or number, such as node or 1000:1000", Quote(text))
+	}
+	return nil
 }
 
 // reference matches the characters of an image's name. Registries check the rest.

@@ -62,6 +62,14 @@ type Sandbox interface {
 	Close() error
 }
 
+// Isolating is a Sandbox that can restrict commands further than Docker does by default.
+type Isolating interface {
+	Isolation() Isolation
+}
+
+// Isolation lists the protections that are on.
+type Isolation struct{ UserNamespace, Seccomp, ForbidNesting, GVisor bool }
+
 // Hostname is the name of every container.
 const Hostname = "builder"
 
@@ -71,6 +79,7 @@ type Command struct {
 	Env     []string // NAME=VALUE
 	Dir     string   // created if missing
 	User    spec.User
+	Groups  []uint32       // the user's supplementary groups
 	Network string         // "": only the loopback interface; or spec.HostNetwork
 	Join    *JoinedNetwork // if not nil, it replaces Network
 	Binds   []Bind
@@ -84,8 +93,9 @@ type Command struct {
 	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
 	// OnStart is called once, from another goroutine, when the program is seen running. That never happens if it
-	// cannot be started, and may not if it ends at once. It may be nil.
-	OnStart func()
+	// cannot be started, and may not if it ends at once. It may be nil. listProcesses returns the machine's ids
+	// of the container's processes.
+	OnStart func(listProcesses func() []int)
 }
 
 // JoinedNetwork is a network namespace that the caller has made, and that several commands can share. The

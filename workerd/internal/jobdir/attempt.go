@@ -139,6 +139,7 @@ type View struct {
 	Root        string // the container's root directory on the host
 	ImageDigest string
 	Home        string
+	User        *bundle.Owner // who runs the program; nil: root
 }
 
 // Start is the last step before a program runs in the directory. It puts the job's caches in their places,
@@ -148,6 +149,12 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 		Image: view.Root, ImageDigest: view.ImageDigest, Checkout: view.Checkout, Sources: &a.sources}
 	if place.Owner != nil {
 		place.JobUID = int(a.area.JobUser.UID)
+	}
+	if a.area.use == Container {
+		place.Owner = view.User
+		if err := reownCheckout(a.Checkout(), view.User); err != nil {
+			return nil, fmt.Errorf("give the checkout to the container's user: %w", err)
+		}
 	}
 	if a.caches, err = a.Task.Files.OpenCaches(ctx, place, out); err != nil {
 		return nil, err

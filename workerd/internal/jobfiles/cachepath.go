@@ -112,6 +112,9 @@ func (a *Attempt) listNames(where, what string, p Place, mayForkByProject bool) 
 	if key := a.grant.Spec.GetCacheKey(); key != "" {
 		what += fmt.Sprintf(" key %q", key)
 	}
+	if user := a.grant.Spec.GetSandbox().GetUser(); user != "" { // who could not change the files of another
+		what += " as " + user
+	}
 	names := []string{nameCache(where, what+" for command "+a.hashCommand())}
 	if project := a.describeBuild(p); mayForkByProject && project != "" {
 		names = append(names, nameCache(where, what+" for jobs"+project))

@@ -1,6 +1,7 @@
 package jobfiles
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"path/filepath"
@@ -13,7 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/tree"
 )
 
-// findInImage returns the directory that the image has at a cache's path, or "". Its owner becomes the cache's.
+// findInImage returns the directory that the image has at a cache's path, or "". Its owner becomes the cache's,
+// unless the job has a user.
 func (c *Caches) findInImage(o *openCache) (string, error) {
 	inImage, err := inroot.Resolve(c.place.Image, o.path)
 	if errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) {
@@ -24,7 +26,7 @@ func (c *Caches) findInImage(o *openCache) (string, error) {
 	if err != nil || syscall.Lstat(existing, &stat) != nil {
 		return "", nil
 	}
-	o.owner = &bundle.Owner{UID: int(stat.Uid), GID: int(stat.Gid)}
+	o.owner = cmp.Or(c.place.Owner, &bundle.Owner{UID: int(stat.Uid), GID: int(stat.Gid)})
 	return existing, nil
 }
 

@@ -103,6 +103,14 @@ func (n *Network) IsListeningOnAll(ctx context.Context, port uint16) bool {
 	return n.acceptsConnection(ctx, "127.0.0.2", port)
 }
 
+// IsListeningAtInterface is like IsListening, for InterfaceAddress.
+func (n *Network) IsListeningAtInterface(ctx context.Context, port uint16) bool {
+	return n.acceptsConnection(ctx, InterfaceAddress(), port)
+}
+
+// InterfaceAddress returns the address of eth0 in every private network.
+func InterfaceAddress() string { return jobAddress.Addr().String() }
+
 func (n *Network) acceptsConnection(ctx context.Context, address string, port uint16) bool {
 	return nil == RunIn(n.job, func() error {
 		conn, err := new(net.Dialer).DialContext(ctx, "tcp4", fmt.Sprintf("%s:%d", address, port))

@@ -74,7 +74,13 @@ func (t *Tail) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.text = append(t.text, p...)
-	t.text = t.text[max(0, len(t.text)-maxTail):]
+	if excess := len(t.text) - maxTail; excess > 0 {
+		// Begin at a line if possible: the rest of one could hold a part of a secret, which is not masked.
+		_, rest, _ := bytes.Cut(t.text[excess-1:], []byte("\n"))
+		if t.text = t.text[excess:]; len(rest) > 0 {
+			t.text = rest
+		}
+	}
 	return len(p), nil
 }
 

@@ -76,7 +76,7 @@ func (k *instance) prepareConfig() ([]byte, error) {
 		Hostname: container.Hostname,
 		Root:     &specs.Root{Path: k.root},
 		Process: &specs.Process{
-			User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID)},
+			User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.Groups},
 			Args:         k.processArgs(),
 			Env:          k.Env,
 			Cwd:          k.Dir,

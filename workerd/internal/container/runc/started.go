@@ -36,7 +36,10 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 			case <-time.After(backoff.Next()):
 			}
 		}
-		k.OnStart()
+		k.OnStart(func() []int {
+			pids, _ := k.groups.Processes(k.group) // none: it has ended
+			return pids
+		})
 	})
 	return func() { cancel(); watching.Wait() }
 }

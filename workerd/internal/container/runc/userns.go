@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
@@ -21,6 +23,12 @@ type Remapper interface {
 // UseRemapper names the store of the trees that commands run in. Call it before Run.
 func (s *Sandbox) UseRemapper(r Remapper) { s.remapper = r }
 
+// Isolation implements container.Isolating.
+func (s *Sandbox) Isolation() container.Isolation {
+	p := s.cfg.Protections
+	return container.Isolation{UserNamespace: p.UserNamespace, Seccomp: p.Seccomp, ForbidNesting: p.Seccomp && p.ForbidNesting, GVisor: s.gvisor}
+}
+
 // addUserNamespace gives the container ids of its own, and replaces its directories and files by mounts for
 // these ids. releaseIDs undoes it, even after a failure.
 func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
@@ -28,6 +36,8 @@ func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 		return jobfault.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",
 			k.User.UID, k.User.GID, userns.Size-1)
 	}
+	// A higher group would give no rights: its files belong to nobody here.
+	config.Process.User.AdditionalGids = slices.DeleteFunc(slices.Clone(k.Groups), func(gid uint32) bool { return gid >= userns.Size })
 	if k.ids, err = userns.Claim(); err != nil {
 		return err
 	}

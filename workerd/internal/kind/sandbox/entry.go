@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -38,44 +37,13 @@ func applyEntry(tree string, entry *container.Entry, c *container.Command) error
 			return jobfault.Failed("the volume %q of its image cannot be made: %v", dir, err)
 		}
 	}
-	var home string
-	if c.User, home, err = resolveUser(root, entry.User); err != nil {
-		return err
+	user, ok := findUser(root, entry.User)
+	if !ok {
+		return jobfault.Failed("its image runs as %q, which is not in the image's /etc/passwd and /etc/group", entry.User)
 	}
+	c.User, c.Groups = user.User, user.groups
 	if !slices.ContainsFunc(c.Env, func(v string) bool { return strings.HasPrefix(v, "HOME=") }) {
-		c.Env = append(c.Env, "HOME="+home)
-	}
-	return nil
-}
-
-// resolveUser finds an image's USER[:GROUP] in its own files. Numbers need no entry there.
-func resolveUser(root *inroot.Root, text string) (_ spec.User, home string, err error) {
-	user, group, _ := strings.Cut(text, ":")
-	uid, gid := cmp.Or(user, "0"), "0"
-	if fields := findAccount(root, "/etc/passwd", uid); len(fields) > 5 {
-		uid, gid, home = fields[2], fields[3], fields[5]
-	}
-	if group != "" {
-		gid = group
-		if fields := findAccount(root, "/etc/group", group); fields != nil {
-			gid = fields[2]
-		}
-	}
-	u, badUser := strconv.ParseUint(uid, 10, 31)
-	g, badGroup := strconv.ParseUint(gid, 10, 31)
-	if badUser != nil || badGroup != nil {
-		return spec.User{}, "", jobfault.Failed("its image runs as %q, which is not in the image's /etc/passwd and /etc/group", text)
-	}
-	return spec.User{UID: uint32(u), GID: uint32(g)}, cmp.Or(home, "/"), nil
-}
-
-// findAccount returns the fields of the line with a name or number in /etc/passwd or /etc/group, or nil.
-func findAccount(root *inroot.Root, file, key string) []string {
-	text, _ := root.ReadHead(file, 1<<20) // an image need not have the file
-	for line := range strings.Lines(string(text)) {
-		if fields := strings.Split(strings.TrimSpace(line), ":"); len(fields) > 2 && (fields[0] == key || fields[2] == key) {
-			return fields
-		}
+		c.Env = append(c.Env, "HOME="+cmp.Or(user.home, "/"))
 	}
 	return nil
 }

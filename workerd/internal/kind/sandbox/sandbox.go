@@ -86,7 +86,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 }
 
 // defaultVariables are set unless the job, its image or the worker's --pass-env sets them.
-var defaultVariables = []string{"HOME=/root", "LANG=C.UTF-8", "CI=true", "HOSTNAME=" + container.Hostname}
+var defaultVariables = []string{"LANG=C.UTF-8", "CI=true", "HOSTNAME=" + container.Hostname}
 
 func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *logins.Set, out io.Writer) (outcome *pb.Outcome, err error) {
 	t, job := a.Task, a.Task.Spec.GetSandbox()
@@ -98,8 +98,11 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
-	around, err := e.openSurroundings(ctx, t, network, own, out)
-	defer around.close()
+	around, err := e.openSurroundings(ctx, a, network, own, out)
+	defer func() {
+		around.jobHasFailed = outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
+		around.close()
+	}()
 	if err != nil {
 		return nil, err
 	}
@@ -110,6 +113,10 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
+	user, err := prepareUser(c.Root(), job.GetUser())
+	if err != nil {
+		return nil, err
+	}
 	if err := around.awaitServices(ctx, cmp.Or(e.cfg.ServiceTimeout, DefaultServiceTimeout)); err != nil {
 		return nil, err
 	}
@@ -117,9 +124,13 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if len(secrets) > 0 {
 		secretDir = SecretMount
 	}
-	env := c.Environment(a.Variables(job.GetCommand().GetEnv(), Mount, secretDir), slices.Concat(e.area.Passed, defaultVariables))
-	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env)}, out)
+	env := c.Environment(a.Variables(job.GetCommand().GetEnv(), Mount, secretDir), slices.Concat(e.area.Passed, []string{"HOME=" + user.home}, defaultVariables))
+	env = bypassProxy(env, around.names)
+	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.owner()}, out)
 	if err != nil {
+		return nil, err
+	}
+	if err := user.makeMountParents(c.Root(), mounts); err != nil {
 		return nil, err
 	}
 	binds := []container.Bind{{Source: a.Checkout(), Target: Mount, Setuid: true}}
@@ -131,7 +142,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		Env:     env,
 		Dir:     path.Join(Mount, dir),
 		Network: network,
-		Join:    around.join,
+		User:    user.User,
+		Groups:  user.groups,
+		Join:    around.joinNetwork(around.services),
 		Binds:   binds,
 		Secrets: secrets,
 		Options: options,

@@ -11,12 +11,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -30,21 +31,18 @@ import (
 const DefaultServiceTimeout = 2 * time.Minute
 
 const (
-	portPollInterval = 50 * time.Millisecond
-	lostServiceWait  = 3 * time.Second
-	shownLines       = 50 // of the output of a service that fails
+	lostServiceWait = 3 * time.Second
+	shownLines      = 50 // of the output of a service, when it or the job fails
 )
-
-// setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one. Images
-// such as MongoDB's run one on their usual port while they create users, since Docker hides it from clients.
-var setupServerWait = 15 * time.Second
 
 // surroundings are an attempt's private network and the services in it. Other attempts have only a log.
 type surroundings struct {
-	log      *sidelog.Log
-	network  *privatenet.Network
-	join     *container.JoinedNetwork
-	services []*service
+	log          *sidelog.Log
+	network      *privatenet.Network
+	names        []string   // of the services
+	services     []*service // each comes after those that it waits for
+	checkout     string     // on the host
+	jobHasFailed bool       // so close shows the services' output
 
 	// life outlasts the attempt's context, since a job that is stopped may need its services to clean up.
 	life    context.Context
@@ -54,20 +52,42 @@ type surroundings struct {
 
 // service is a running service.
 type service struct {
-	name     string
-	output   *sidelog.Tail
+	name    string
+	after   []*service // they are ready before it starts
+	output  *sidelog.Tail
+	isShown atomic.Bool // the log has its output
+
 	prepared chan struct{} // closed when its image is there
 	image    string        // once prepared: NAME@DIGEST
 	ports    []uint32      // once prepared
-	started  chan struct{} // closed when its program runs
-	ended    chan struct{}
-	err      error // once ended: why
+
+	started       chan struct{} // closed when its program runs
+	listProcesses func() []int  // once started
+
+	ready         chan struct{} // closed when all its ports have answered
+	awaited       atomic.Uint32 // until then: the port that has not
+	isAtInterface bool          // once ready: a port answers only at the address of eth0
+	loopbackPorts []uint32      // once ready: those that answer only at 127.0.0.1
+	late          chan struct{} // closed at the timeout, for a last probe
+	silent        chan struct{} // closed if that fails
+
+	ended chan struct{}
+	err   error // once ended: why
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
 }
 
 // openSurroundings makes the network that an attempt gets, and starts its services. The caller must
 // close them, even after an error.
-func (e *Executor) openSurroundings(ctx context.Context, t executor.Task, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
-	s = &surroundings{log: sidelog.New(out)}
+func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
+	s = &surroundings{log: sidelog.New(out), checkout: a.Checkout()}
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	if !e.cfg.Networks.IsPrivate(network) {
 		return s, nil
@@ -78,32 +98,61 @@ func (e *Executor) openSurroundings(ctx context.Context, t executor.Task, networ
 	if s.network, err = e.cfg.Networks.Open(ctx, s.log.Note); err != nil {
 		return s, err
 	}
-	var names []string
-	for _, wanted := range t.Spec.GetServices() {
-		names = append(names, wanted.GetName())
+	ordered, err := jobkind.OrderServices(a.Task.Spec.GetServices())
+	if err != nil {
+		return s, jobfault.Failed("%s", err)
 	}
-	s.join = container.JoinPrivate(s.network, names...)
-	for _, wanted := range t.Spec.GetServices() { // one after another, so that the messages about their images do not mix
-		if err := s.startService(ctx, e.cfg.Engine, wanted, t.Spec, own); err != nil {
+	for _, wanted := range ordered {
+		s.names = append(s.names, wanted.GetName())
+	}
+	for _, wanted := range ordered { // one after another, so that the messages about their images do not mix
+		if err := s.startService(ctx, e.cfg.Engine, wanted, a.Task.Spec, own); err != nil {
 			return s, err
 		}
 	}
 	return s, nil
 }
 
+// joinNetwork describes the network to a container that starts when the given services are ready. It returns nil
+// if the attempt has no private network.
+func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
+	if s.network == nil {
+		return nil
+	}
+	join := container.JoinPrivate(s.network, s.names...)
+	for _, v := range ready {
+		if v.isAtInterface {
+			join.Hosts = strings.Replace(join.Hosts, "127.0.0.1 "+v.name+"\n", privatenet.InterfaceAddress()+" "+v.name+"\n", 1)
+		}
+	}
+	return join
+}
+
 // close kills the services, whose files nobody keeps, and removes the network.
 func (s *surroundings) close() {
 	s.stop()
 	s.running.Wait()
+	for _, v := range s.services {
+		if s.jobHasFailed && isClosed(v.started) && !v.isShown.Load() {
+			s.log.Note(v.describeWithOutput("service " + v.name + " ran until the job ended"))
+		}
+	}
 	if s.network != nil {
 		s.network.Close()
 	}
 	s.log.Flush()
 }
 
-// startService returns when the service's container is about to start.
+// startService returns when the service's container can start, or only waits for other services.
 func (s *surroundings) startService(ctx context.Context, containers Engine, wanted *pb.Service, job *pb.JobSpec, own *logins.Set) error {
-	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines), prepared: make(chan struct{}), started: make(chan struct{}), ended: make(chan struct{})}
+	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines),
+		prepared: make(chan struct{}), started: make(chan struct{}), ready: make(chan struct{}),
+		late: make(chan struct{}), silent: make(chan struct{}), ended: make(chan struct{})}
+	for _, other := range s.services {
+		if slices.Contains(wanted.GetAfter(), other.name) {
+			v.after = append(append(v.after, other), other.after...)
+		}
+	}
 	r := engine.ImageRequest{Ref: wanted.GetImage(), Logins: own, Options: container.OptionsOf(job)}
 	s.log.Note(fmt.Sprintf("[starting service %s]", v.name))
 	s.running.Go(func() {
@@ -118,6 +167,7 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 	select {
 	case <-v.prepared:
 		s.services = append(s.services, v)
+		s.running.Go(func() { s.probeService(v) })
 		return nil
 	case <-v.ended:
 		return v.err
@@ -137,15 +187,32 @@ func (s *surroundings) runService(containers Engine, r engine.ImageRequest, want
 	if err != nil {
 		return exit, err
 	}
-	command := container.Command{Argv: wanted.GetArgs(), Env: c.Environment(jobdir.FormatVariables(wanted.GetEnv()), []string{"HOSTNAME=" + container.Hostname}),
-		Join: s.join, Options: r.Options, OnStart: sync.OnceFunc(func() { close(v.started) })}
+	env := c.Environment(jobdir.FormatVariables(wanted.GetEnv()), []string{"HOSTNAME=" + container.Hostname})
+	var once sync.Once
+	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
+		once.Do(func() { v.listProcesses = listProcesses; close(v.started) })
+	}}
 	if v.image, v.ports = c.Name, wanted.GetPorts(); len(v.ports) == 0 {
 		v.ports, err = listExposedPorts(entry)
 	}
 	if err = cmp.Or(err, s.checkPortsAreFree(v), applyEntry(c.Root(), entry, &command)); err != nil {
 		return exit, err
 	}
+	if err := copyServiceFiles(s.life, s.checkout, c.Root(), wanted.GetFiles(), command.User); err != nil {
+		return exit, err
+	}
+	if len(v.ports) > 0 {
+		v.awaited.Store(v.ports[0])
+	}
 	close(v.prepared)
+	for _, other := range v.after {
+		select {
+		case <-other.ready:
+		case <-s.life.Done(): // which follows if the other one fails
+			return exit, context.Cause(s.life)
+		}
+	}
+	command.Join = s.joinNetwork(v.after)
 	return c.Run(s.life, command, v.output)
 }
 
@@ -179,6 +246,7 @@ func (v *service) explainEnd(exit container.Exit, err error) error {
 
 // describeWithOutput returns lines for the job's log: what has happened to the service, and its last output.
 func (v *service) describeWithOutput(what any) string {
+	v.isShown.Store(true)
 	output := v.output.String()
 	if output == "" {
 		return fmt.Sprintf("[%v; it has printed nothing]", what)
@@ -189,10 +257,8 @@ func (v *service) describeWithOutput(what any) string {
 // findEnded returns why a service has ended, or nil if all run.
 func (s *surroundings) findEnded() error {
 	for _, v := range s.services {
-		select {
-		case <-v.ended:
+		if isClosed(v.ended) {
 			return v.err
-		default:
 		}
 	}
 	return nil
@@ -204,7 +270,7 @@ func (s *surroundings) describeLostService(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, lostServiceWait)
 	defer cancel()
 	for _, v := range s.services {
-		if len(v.ports) > 0 && !s.network.IsListening(ctx, uint16(v.ports[0])) {
+		if len(v.ports) > 0 && !s.isListening(ctx, v.ports[0]) {
 			select {
 			case <-v.ended:
 			case <-ctx.Done():
@@ -225,81 +291,4 @@ func (s *surroundings) listImages() (images []string) {
 		}
 	}
 	return images
-}
-
-// awaitServices waits until the programs of all services run and their ports answer.
-func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
-	waiting, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	for _, v := range s.services {
-		for _, port := range v.ports {
-			err := s.awaitPort(waiting, v, uint16(port))
-			if err != nil && waiting.Err() != nil && ctx.Err() == nil {
-				if s.network.IsListening(ctx, uint16(port)) {
-					continue // the timeout is shorter than setupServerWait
-				}
-				late := fmt.Sprintf("service %s did not answer on port %d within %v", v.name, port, timeout)
-				s.log.Note(v.describeWithOutput(late))
-				return jobfault.Failed("%s: if it uses other ports, name them with --service-port %s:PORT", late, v.name)
-			} else if err != nil {
-				if ctx.Err() != nil {
-					s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to answer on port %d", v.name, port)))
-				}
-				return err
-			}
-		}
-		if err := s.awaitProgram(ctx, v, timeout); err != nil {
-			return err
-		}
-		if len(v.ports) == 0 {
-			s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: name one with --service-port]", v.name))
-		} else {
-			s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
-		}
-	}
-	return s.findEnded()
-}
-
-// awaitProgram waits until a service's program runs.
-func (s *surroundings) awaitProgram(ctx context.Context, v *service, timeout time.Duration) error {
-	select {
-	case <-v.started:
-		return nil
-	case <-v.ended:
-		return v.err
-	case <-time.After(timeout):
-		late := fmt.Sprintf("service %s did not start within %v", v.name, timeout)
-		s.log.Note(v.describeWithOutput(late))
-		return jobfault.Failed("%s", late)
-	case <-ctx.Done():
-		s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to start", v.name)))
-		return context.Cause(ctx)
-	}
-}
-
-// awaitPort waits until a port answers at all addresses, or has answered at 127.0.0.1 for setupServerWait.
-func (s *surroundings) awaitPort(ctx context.Context, v *service, port uint16) error {
-	tick := time.NewTicker(portPollInterval)
-	defer tick.Stop()
-	var firstAnswer time.Time
-	for !s.network.IsListeningOnAll(ctx, port) {
-		if firstAnswer.IsZero() {
-			if s.network.IsListening(ctx, port) {
-				firstAnswer = time.Now()
-			}
-		} else if time.Since(firstAnswer) >= setupServerWait && s.network.IsListening(ctx, port) {
-			s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited %v for its set-up: let it listen at all addresses]",
-				v.name, port, setupServerWait))
-			return nil
-		}
-		if err := s.findEnded(); err != nil {
-			return err
-		}
-		select {
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		case <-tick.C:
-		}
-	}
-	return nil
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
+	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
@@ -85,6 +86,11 @@ if [ $(id -u) = 0 ]; then
 fi
 echo "$POSTGRES_PASSWORD" >/tmp/password
 initdb --no-sync --auth=md5 --pwfile=/tmp/password
+if [ -d /docker-entrypoint-initdb.d ]; then
+	pg_ctl -w -o "-c listen_addresses=''" start
+	for file in /docker-entrypoint-initdb.d/*.sql; do PGPASSWORD=$POSTGRES_PASSWORD psql -v ON_ERROR_STOP=1 -f $file; done
+	pg_ctl -w stop
+fi
 exec "$@"
 `
 
@@ -97,7 +103,7 @@ func (b *fixture) publishDatabases() {
 	}
 	bin := filepath.Dir(found[0])
 	lib, share := filepath.Join(bin, "../lib"), filepath.Join("/usr/share/postgresql", filepath.Base(filepath.Dir(bin)))
-	files := enginetest.HostPrograms(b.T, bin+"/initdb", bin+"/postgres", bin+"/psql", lib+"/plpgsql.so", lib+"/dict_snowball.so")
+	files := enginetest.HostPrograms(b.T, bin+"/initdb", bin+"/postgres", bin+"/psql", bin+"/pg_ctl", lib+"/plpgsql.so", lib+"/dict_snowball.so")
 	check(b.T, filepath.WalkDir(share, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || !d.Type().IsRegular() || strings.Contains(file, "/man/") {
 			return err
@@ -150,6 +156,22 @@ func TestServicesOfTwoJobs(t *testing.T) {
 			})
 		}
 		jobs.Wait()
+	})
+}
+
+func TestServiceFilesInitializePostgreSQL(t *testing.T) {
+	world.Run(t, func(t *testing.T, _ *world.World) {
+		b, cluster := newFixture(t, container.Limits{}), new(files.Cluster)
+		b.reopenEngine(linux.Config{FastSync: true})
+		b.publishDatabases()
+		job := shell(`export PGPASSWORD=test PGHOST=db PGUSER=postgres
+			while psql -c "" 2>&1 | grep -q "starting up"; do sleep 0.05; done; psql -Atc 'select who from t' >out`)
+		job.Image = "postgres"
+		cluster.NewWorker(t, b.executor, t.TempDir()).Run(&pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: job}, Artifacts: []string{"out"},
+			Upload: cluster.Upload(t, map[string]string{"sql/1.sql": "create table t (who text);", "seed": "insert into t values ('ann');"}),
+			Services: []*pb.Service{{Name: "db", Image: "postgres", Env: []*pb.EnvVar{{Name: "POSTGRES_PASSWORD", Value: "test"}},
+				Files: []*pb.ServiceFile{{Source: "sql", Target: "/docker-entrypoint-initdb.d"}, {Source: "seed", Target: "/docker-entrypoint-initdb.d/2.sql"}}}},
+		}).Want(files.Succeeded, "out=ann")
 	})
 }
 
@@ -253,8 +275,8 @@ func TestServicesBeforeTheJobStarts(t *testing.T) {
 		defer stop(nil)
 		log := &watchedLog{want: "[service a answers on port 80]\n", then: func() { stop(executor.ErrCancelled) }}
 		o, err = b.executor.Run(ctx, b.taskWith("true",
-			&pb.Service{Name: "a", Image: "busybox", Ports: []uint32{80}, Args: []string{"sleep", "600"}},
-			&pb.Service{Name: "db", Image: "busybox", Ports: []uint32{81}, Args: []string{"sh", "-c", "yes loading | head -n 200000; exec nc -ll -p 80 -e true"}}), log)
+			scriptService("a", "until nc db 82 </dev/null; do sleep 0.05; done; exec nc -ll -p 80 -e true", 80),
+			scriptService("db", "yes loading | head -n 200000; exec nc -ll -p 82 -e true", 81)), log)
 		const want = "waited for service db to answer on port 81; its last output follows]\ndb | loading\n"
 		if err != nil || o.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || !strings.Contains(log.text.String(), want) {
 			t.Errorf("%v, %v\n%s", o, err, &log.text)
@@ -267,7 +289,8 @@ func TestServicesInGVisor(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		b := newFixture(t, container.Limits{})
 		b.reopenEngine(linux.Config{Runtime: runtime})
-		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "db", Image: "busybox", Args: []string{"sleep", "600"}}))
+		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "db", Image: "busybox", Args: []string{"sleep", "600"}},
+			scriptService("web", "exec httpd -f -p 80", 80)))
 		var out bytes.Buffer
 		o, err := b.executor.Run(t.Context(), b.taskWith("true", &pb.Service{Name: "db", Image: "busybox", Args: []string{"nosuch"}}), &out)
 		if err != nil || !strings.HasPrefix(o.Message, "service db cannot start") {

@@ -1,0 +1,118 @@
+//go:build linux
+
+package sandbox
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path"
+	"strings"
+	"syscall"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container/inroot"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+)
+
+// maxServiceEntries limits the files and directories that are copied into a service. Links can multiply them.
+const maxServiceEntries = 100_000
+
+// serviceCopier copies from the checkout into a service's container.
+type serviceCopier struct {
+	from    *os.Root // which follows links only within the checkout
+	to      *inroot.Root
+	owner   spec.User
+	entries int
+}
+
+// copyServiceFiles copies files of the checkout into the container at tree. They belong to the service's user,
+// and all may read them, since entry points often change to another user.
+func copyServiceFiles(ctx context.Context, checkout, tree string, files []*pb.ServiceFile, owner spec.User) (err error) {
+	c := &serviceCopier{owner: owner}
+	if c.from, err = os.OpenRoot(checkout); err != nil {
+		return err
+	}
+	defer c.from.Close()
+	if c.to, err = inroot.Open(tree); err != nil {
+		return err
+	}
+	defer c.to.Close()
+	for _, f := range files {
+		source, target := path.Clean(f.GetSource()), path.Clean(f.GetTarget())
+		if info, err := c.from.Stat(source); err == nil && !info.IsDir() && (strings.HasSuffix(f.GetTarget(), "/") || c.to.IsDir(target)) {
+			target = path.Join(target, path.Base(source))
+		}
+		if err := c.to.MkdirAll(path.Dir(target), inroot.Attributes{Mode: 0o755}); err != nil {
+			return explainTarget(target, err)
+		}
+		if err := c.copyEntry(ctx, source, target); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *serviceCopier) copyEntry(ctx context.Context, source, target string) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if c.entries++; c.entries > maxServiceEntries {
+		return jobfault.Failed("--service-file names more than %d files: name fewer", maxServiceEntries)
+	}
+	info, err := c.from.Stat(source)
+	if err != nil {
+		return explainSource(source, err)
+	}
+	if !info.IsDir() && !info.Mode().IsRegular() {
+		return jobfault.Failed("--service-file: %q is neither a file nor a directory", source)
+	}
+	file, err := c.from.Open(source)
+	if err != nil {
+		return explainSource(source, err)
+	}
+	defer file.Close()
+	attributes := inroot.Attributes{Mode: 0o755, UID: int(c.owner.UID), GID: int(c.owner.GID)}
+	if !info.IsDir() {
+		if info.Mode()&0o100 == 0 {
+			attributes.Mode = 0o644
+		}
+		return explainTarget(target, c.to.File(target, file, attributes))
+	}
+	if err := c.to.MkdirAll(target, attributes); err != nil {
+		return explainTarget(target, err)
+	}
+	names, err := file.Readdirnames(0)
+	for _, name := range names {
+		if err == nil {
+			err = c.copyEntry(ctx, path.Join(source, name), path.Join(target, name))
+		}
+	}
+	return err
+}
+
+// explainSource blames the job for a path that leads to no file of the checkout.
+func explainSource(source string, err error) error {
+	_, isFromKernel := errors.AsType[syscall.Errno](err)
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
+		return jobfault.Failed("--service-file: %q does not exist in the checkout", source)
+	case errors.Is(err, syscall.ELOOP), errors.Is(err, syscall.ENAMETOOLONG):
+		return jobfault.Failed("--service-file: %.200q is in a loop of symbolic links, or too long", source)
+	case !isFromKernel: // os.Root has refused it
+		return jobfault.Failed("--service-file: %q is a link that is absolute or leads out of the checkout: put the file itself there", source)
+	}
+	return err
+}
+
+// explainTarget blames the job if the image has something in the way.
+func explainTarget(target string, err error) error {
+	for _, cause := range []error{inroot.ErrDirectory, inroot.ErrNoDirectory, syscall.ENOTDIR, syscall.ELOOP, syscall.ENAMETOOLONG} {
+		if errors.Is(err, cause) {
+			return jobfault.Failed("--service-file: %q cannot be made in its image: %v", target, cause)
+		}
+	}
+	return err
+}

@@ -1,0 +1,53 @@
+//go:build linux
+
+package privatenet
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+)
+
+// HasListener reports whether one of the processes has a socket that listens on a TCP port of the network.
+// It also returns true if the worker may not look.
+func (n *Network) HasListener(pids []int, port uint16) bool {
+	sockets, err := n.findListeners(port)
+	if err != nil || len(sockets) == 0 {
+		return err != nil
+	}
+	for _, pid := range pids {
+		dir := fmt.Sprintf("/proc/%d/fd/", pid)
+		files, err := os.ReadDir(dir)
+		if errors.Is(err, fs.ErrPermission) {
+			return true
+		}
+		for _, file := range files {
+			if target, err := os.Readlink(dir + file.Name()); slices.Contains(sockets, target) || errors.Is(err, fs.ErrPermission) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// findListeners returns the sockets that listen on a TCP port, as the links in /proc/PID/fd name them.
+func (n *Network) findListeners(port uint16) (sockets []string, err error) {
+	const addressField, stateField, inodeField, listening = 1, 3, 9, "0A"
+	var table []byte
+	err = RunIn(n.job, func() (err error) {
+		table, err = os.ReadFile("/proc/thread-self/net/tcp")
+		more, _ := os.ReadFile("/proc/thread-self/net/tcp6") // the kernel may lack IPv6
+		table = append(table, more...)
+		return err
+	})
+	suffix := fmt.Sprintf(":%04X", port)
+	for line := range strings.Lines(string(table)) {
+		if f := strings.Fields(line); len(f) > inodeField && f[stateField] == listening && strings.HasSuffix(f[addressField], suffix) {
+			sockets = append(sockets, "socket:["+f[inodeField]+"]")
+		}
+	}
+	return sockets, err
+}
