@@ -9,22 +9,27 @@ import (
 
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
 
 // Log is a build's log. Notes always begin on a new line, whatever a command has printed.
 type Log struct {
 	to       io.Writer
 	atStart  bool
-	writeErr error // first error of the underlying writer
+	tail     *sidelog.Tail // for hints about a failure
+	writeErr error         // first error of the underlying writer
 }
 
 // NewLog returns a log that writes to out.
-func NewLog(out io.Writer) *Log { return &Log{to: out, atStart: true} }
+func NewLog(out io.Writer) *Log {
+	return &Log{to: out, atStart: true, tail: sidelog.NewTail(hintLines)}
+}
 
 func (l *Log) Write(p []byte) (int, error) {
 	n, err := l.to.Write(p)
 	if n > 0 {
 		l.atStart = p[n-1] == '\n'
+		_, _ = l.tail.Write(p[:n]) // it never fails
 	}
 	l.writeErr = cmp.Or(l.writeErr, err)
 	return n, err
@@ -48,12 +53,4 @@ func (l *Log) ReportKilledProcess(exit container.Exit) error {
 		return nil
 	}
 	return l.WriteNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
-}
-
-// SuggestNetwork explains how to give a network to a command that has failed without one.
-func (l *Log) SuggestNetwork(c container.Command, exit container.Exit, how string) error {
-	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" || c.Network != "" || c.Join != nil {
-		return nil
-	}
-	return l.WriteNote("[the command ran without a network; if it needs one, %s]", how)
 }

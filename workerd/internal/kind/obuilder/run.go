@@ -82,7 +82,7 @@ func (b *build) runInDraft(ctx context.Context, dir string, c container.Command,
 	exit, err := b.runInNetwork(ctx, dir, c, out)
 	if err == nil {
 		err = out.ReportKilledProcess(exit)
-		_ = out.SuggestNetwork(c, exit, "add (network private) to it") // the step's log keeps its own errors
+		_ = b.ExplainFailure(out, c, exit, "add (network private) to it") // the step's log keeps its own errors
 	}
 	if f, ok := errors.AsType[*jobfault.Failure](err); ok && f.NotStarted && f.ExitCode == 127 {
 		f.Text += ": check (shell ...)"

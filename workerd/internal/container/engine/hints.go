@@ -1,0 +1,75 @@
+//go:build linux
+
+package engine
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/workerd/internal/container"
+)
+
+// hintLines is how many of a failed command's last lines are searched for a cause.
+const hintLines = 200
+
+// What programs print, in lower case, when they fail for one of the causes that weir knows.
+var (
+	noNetworkSigns = lazyregexp.New(`(could not|couldn't|cannot|can't|unable to|failed to) (resolve (host|proxy|address|')|lookup address|download|fetch|reach|retrieve)|` +
+		`(failure|error) (in name resolution|resolving)|name or service not known|name does not resolve|no such host|bad address '|unknown ?host|` +
+		`getaddrinfo|eai_again|enotfound|enetunreach|network (is )?unreachable|dns (error|lookup)|dial (tcp|udp):? lookup|` +
+		`temporary error \(try again|could not (transfer artifact|get resource)|(internet|network) connection|curl(:| failed| error)`)
+
+	highIDSigns = lazyregexp.New(`(chown|chgrp|owner|[ug]id\b|setgroups).*(invalid argument|einval)|(invalid argument|einval).*chown`)
+	deviceSigns = lazyregexp.New(`(mknod|device (file|node)).*not permitted|mounted with noexec or nodev`)
+	rawSigns    = lazyregexp.New(`ping: (permission denied|socket: operation not permitted)|(raw socket|sock_raw|tcpdump).*(not permitted|permission)`)
+
+	filteredSigns = lazyregexp.New(`(io_uring|perf_event|\bbpf|userfaultfd|keyctl|add_key|mempolicy|mbind|personality|address space randomization|setns|sethostname|set hostname)` +
+		`.*(not permitted|not implemented|eperm|enosys)`)
+	nestingSigns = lazyregexp.New(`(unshare|namespace|\bclone).*not permitted|no permissions to creat\w* (a )?new namespace`)
+	gvisorSigns  = lazyregexp.New(`function not implemented|enosys`)
+)
+
+// ExplainFailure adds hints to the log of a command that has failed, if its last output points to the worker's
+// isolation or to a missing network. getNetwork says how to give it one.
+func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Exit, getNetwork string) (err error) {
+	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" {
+		return nil
+	}
+	var isolation container.Isolation
+	if s, ok := e.sandbox.(container.Isolating); ok {
+		isolation = s.Isolation()
+	}
+	output := strings.ToLower(log.tail.String())
+	for _, hint := range listIsolationHints(isolation, c, output) {
+		err = errors.Join(err, log.WriteNote("[this worker's isolation may be the cause: %s]", hint))
+	}
+	if c.Network == "" && c.Join == nil && noNetworkSigns.MatchString(output) {
+		err = errors.Join(err, log.WriteNote("[the command ran without a network; if it needs one, %s]", getNetwork))
+	}
+	return err
+}
+
+func listIsolationHints(on container.Isolation, c container.Command, output string) (hints []string) {
+	const withoutUserns = "a worker with --isolate-except userns"
+	isRoot := c.User.UID == 0 // others lack these rights on any worker
+	if on.UserNamespace && highIDSigns.MatchString(output) {
+		hints = append(hints, "its containers have no user or group ids above 65535; use lower ones, tar --no-same-owner, or "+withoutUserns)
+	}
+	if on.UserNamespace && isRoot && deviceSigns.MatchString(output) {
+		hints = append(hints, "its containers cannot make device files; leave them out, or use "+withoutUserns)
+	}
+	if on.UserNamespace && isRoot && c.Join != nil && rawSigns.MatchString(output) {
+		hints = append(hints, "its containers cannot open raw sockets on a private network; use ping from iputils, or "+withoutUserns)
+	}
+	if on.Seccomp && filteredSigns.MatchString(output) {
+		hints = append(hints, "it filters system calls as Docker does; use a worker with --isolate-except seccomp")
+	}
+	if on.ForbidNesting && nestingSigns.MatchString(output) {
+		hints = append(hints, "its containers cannot make namespaces; use a worker without --nested-namespaces=false")
+	}
+	if on.GVisor && gvisorSigns.MatchString(output) {
+		hints = append(hints, "its containers run on gVisor, which lacks parts of Linux; use a worker without --runtime runsc")
+	}
+	return hints
+}

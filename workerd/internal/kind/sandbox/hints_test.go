@@ -1,0 +1,42 @@
+//go:build linux
+
+package sandbox_test
+
+import (
+	"strings"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/linux"
+	"github.com/weirbuild/weir/workerd/internal/container/runc"
+)
+
+func TestHintsFitTheFailure(t *testing.T) {
+	enginetest.NeedUserNamespaces(t)
+	b := newFixture(t, container.Limits{})
+	if _, said := b.run(shell("echo chown: Invalid argument; false")); strings.Contains(said, "[") {
+		t.Errorf("without isolation, the log is\n%s", said)
+	}
+	b.publishService("tools", v1.Config{}, enginetest.HostPrograms(t, testenv.Need(t, "setarch", "util-linux"))...)
+	b.reopenEngine(linux.Config{Protections: runc.Protections{UserNamespace: true, Seccomp: true, ForbidNesting: true}})
+	for script, want := range map[string]string{
+		"ls /nosuch":                "",
+		"chown 95607 /tmp; true":    "",
+		"chown 95607 /tmp":          "ids above 65535",
+		"mknod /tmp/null c 1 3":     "cannot make device files",
+		"setarch linux64 -R true":   "--isolate-except seccomp",
+		"unshare -U true":           "--nested-namespaces",
+		"wget http://weir.invalid/": "--network private",
+	} {
+		job := shell(script)
+		job.Image = "tools"
+		_, said := b.run(job)
+		if hints := strings.Count("\n"+said, "\n["); hints != min(len(want), 1) || !strings.Contains(said, want) {
+			t.Errorf("%s: the log is\n%s\nwant a hint with %q", script, said, want)
+		}
+	}
+}
