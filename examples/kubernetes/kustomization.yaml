@@ -4,6 +4,7 @@ resources:
   - namespace.yaml
   - nodes.yaml
   - workers.yaml
+# patches: [{path: several-slots.yaml, target: {name: worker}}]
 images: # change these to your registry
   - name: weir
     newName: registry.example.org/weir

@@ -27,11 +27,11 @@ spec:
             - --connect=/etc/weir/worker.cap
             - --state-dir=/var/lib/weir/state
             - --work-dir=/var/lib/weir/work
-            - --slots=4
+            - --slots=1 # without namespaces, builds that run at once can read each other's secrets
             - --allow-command
             - --job-user=nobody
-            - --isolate # as far as the pod allows
             - --git-cache-limit=20GiB
+            - --cache-limit=15GiB
             - --log-json
           # Kill only a worker that hangs. One that cannot build takes no jobs and recovers by itself.
           startupProbe:
@@ -40,11 +40,13 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 15
             failureThreshold: 60
+            terminationGracePeriodSeconds: 30
           livenessProbe:
             exec: *live
             periodSeconds: 60
             timeoutSeconds: 30
             failureThreshold: 10
+            terminationGracePeriodSeconds: 30 # in place of the pod's two hours
           readinessProbe:
             exec:
               command: [weir, health]
@@ -52,8 +54,8 @@ spec:
             timeoutSeconds: 15
           resources:
             requests:
-              cpu: "4"
-              memory: 8Gi
+              cpu: "2"
+              memory: 4Gi
           # The worker is root, but runs builds as nobody, who cannot read the worker's secrets.
           securityContext:
             allowPrivilegeEscalation: false

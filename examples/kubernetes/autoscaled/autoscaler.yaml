@@ -19,7 +19,7 @@ spec:
               pool: linux
         target:
           type: AverageValue
-          averageValue: "4" # the --slots of one worker
+          averageValue: "1" # the --slots of one worker
   behavior:
     scaleDown:
       stabilizationWindowSeconds: 600
