@@ -15,10 +15,10 @@ TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null 
 LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
 
-.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-windows-deps test-windows api-check clean
+.PHONY: help build install tag release platforms demo test test-slow test-deps race chaos fuzz check lint fmt proto proto-check examples bench test-release vm-test test-processors test-kubernetes-deps test-kubernetes test-windows-deps test-windows api-check clean
 
 help: ## list the targets
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 build: ## bin/weir, the whole product
 	@$(GO) build -ldflags '$(LDFLAGS)' -o bin/weir ./cli/weir
@@ -124,6 +124,12 @@ vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of
 PROCESSORS ?= arm64 ppc64le riscv64 s390x
 test-processors: ## as root: a node, a worker and builds on other PROCESSORS, under QEMU
 	@.ci/processors $(PROCESSORS)
+
+test-kubernetes-deps: ## INSTALLS containerd, and Kubernetes with micromamba
+	@.ci/kubernetes/deps
+
+test-kubernetes: build ## as root: examples/kubernetes on a real Kubernetes, with restarts and an eviction
+	@WEIR=bin/weir .ci/kubernetes/run
 
 test-windows-deps: ## INSTALLS Wine and a cross compiler, and builds a git for Windows
 	@.ci/windows/deps
