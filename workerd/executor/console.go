@@ -4,6 +4,7 @@ import (
 	"io"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // Console connects a process to its user: by three pipes, or by a terminal.
@@ -29,15 +30,11 @@ type Console struct {
 	Notice func(line string)
 }
 
-// Terminal describes the user's terminal.
-type Terminal struct {
-	Term    string            // the value of TERM
-	Size    WindowSize        // at the start
-	Resized <-chan WindowSize // later sizes; may be nil. It is read only while the process runs.
-}
+// Terminal describes the user's terminal: TERM, the size at the start, and later sizes.
+type Terminal = supervise.Terminal
 
 // WindowSize is the size of a terminal, in characters.
-type WindowSize struct{ Rows, Columns uint16 }
+type WindowSize = supervise.WindowSize
 
 // Guest is a second process in a running job. It has the job's user, variables, working directory,
 // namespaces and limits, and ends with the job at the latest.
@@ -63,4 +60,20 @@ func (c *Console) ShowNotice(line string) {
 	if c != nil && c.Notice != nil {
 		c.Notice(line)
 	}
+}
+
+// Streams returns the console as a supervised command takes it; nil if the console is nil.
+func (c *Console) Streams() *supervise.Streams {
+	if c == nil {
+		return nil
+	}
+	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal}
+}
+
+// Variables returns the variables that describe the console's terminal, if it has one. The console may be nil.
+func (c *Console) Variables() []string {
+	if c == nil || c.Terminal == nil || c.Terminal.Term == "" {
+		return nil
+	}
+	return []string{"TERM=" + c.Terminal.Term}
 }

@@ -8,10 +8,12 @@ import (
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // Timed stops an attempt when its time limit is over. The log gets a line at
-// that moment, and the outcome is TIMED_OUT unless the build had already ended.
+// that moment and a list of the processes, and the outcome is
+// TIMED_OUT unless the build had already ended.
 func Timed(next Executor) Executor { return timed{next} }
 
 type timed struct{ next Executor }
@@ -25,12 +27,20 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 	defer cancel()
 
 	log := &sharedWriter{to: out}
+	// A log that cannot be written fails the attempt at its next write.
+	announce := sync.OnceFunc(func() { _, _ = fmt.Fprintf(log, "\nTime limit of %s reached: stopping the job\n", t.TimeLimit) })
 	said := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(said)
 		if context.Cause(ctx) == limit {
-			// A log that cannot be written fails the attempt at its next write.
-			_, _ = fmt.Fprintf(log, "\nTime limit of %s reached: stopping the job\n", t.TimeLimit)
+			announce()
+		}
+	})
+	processes := &processLog{to: log, secrets: t.listMaskedValues(), announce: announce}
+	defer processes.close()
+	observed := proclist.WithObserver(ctx, func(list func() []proclist.Process) {
+		if context.Cause(ctx) == limit {
+			processes.writeList(list)
 		}
 	})
 	stopClock := sync.OnceFunc(func() {
@@ -45,8 +55,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 			collect(from)
 		}
 	}
-	outcome, err := e.next.Run(ctx, t, log)
-	return outcome, err
+	return e.next.Run(observed, t, log)
 }
 
 // sharedWriter serializes the build's output and the worker's own lines into one log.

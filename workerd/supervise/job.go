@@ -3,10 +3,10 @@
 package supervise
 
 import (
-	"errors"
 	"os"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -16,16 +16,23 @@ import (
 // job is one command, as its supervisor sees it.
 type job struct {
 	*supervisor
+	command   startOrder
 	pid       int                     // of its first process
+	session   int                     // in the mode ProcessGroup, its processes are the others of this session
 	pidFile   string                  // see Command
 	exits     chan syscall.WaitStatus // gets the first process's status
 	allExited chan struct{}           // closed when no process is left
+	guests    sync.WaitGroup
+
+	mu          sync.Mutex
+	firstExited chan struct{}                   // closed before exits gets its status
+	guestExits  map[int]chan syscall.WaitStatus // by the guests' first processes
 }
 
 // runCommand starts a command, waits for its end, kills what is left, and returns the report.
 func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 	switch {
-	case !c.View.isZero():
+	case !c.View.isZero(), c.mayUseTerminals() && s.mode.HasNamespaces():
 		return s.runInView(c, files)
 	case c.Probe:
 		return report{}
@@ -41,24 +48,29 @@ func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 
 // superviseCommand runs a command in the mounts of the calling thread.
 func (s *supervisor) superviseCommand(c startOrder, files []int) report {
-	pid, err := launchCommand(s.mode, c, files)
+	hasOwnSession := s.mode != ProcessGroup || c.HasTerminal
+	pid, err := launchCommand(c, files, hasOwnSession)
 	closeAll(files) // the output ends with the command
-	var fault *StartError
-	switch {
-	case errors.As(err, &fault):
-		return report{Start: fault}
-	case err != nil:
-		return report{Broken: err.Error()}
+	if err != nil {
+		return reportStartError(err)
 	}
-	j := &job{supervisor: s, pid: pid, pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1), allExited: make(chan struct{})}
+	j := &job{supervisor: s, command: c, pid: pid, session: os.Getpid(), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
+		allExited: make(chan struct{}), firstExited: make(chan struct{}), guestExits: map[int]chan syscall.WaitStatus{}}
+	if hasOwnSession {
+		j.session = pid
+	}
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
 	j.killAll()
-	exit := Exit{Code: status.ExitStatus(), Stopped: stopped}
+	j.guests.Wait()
+	return report{Exit: exitOf(status, stopped)}
+}
+
+func exitOf(status syscall.WaitStatus, stopped bool) Exit {
 	if status.Signaled() {
-		exit.Code, exit.Signal = -1, status.Signal()
+		return Exit{Code: -1, Signal: status.Signal(), Stopped: stopped}
 	}
-	return report{Exit: exit}
+	return Exit{Code: status.ExitStatus(), Stopped: stopped}
 }
 
 func closeAll(files []int) {
@@ -88,6 +100,10 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 		case <-none:
 			return status, stopped
 		case o, alive := <-orders:
+			if o.Guest != nil {
+				j.startGuest(o)
+				continue
+			}
 			stopped = true
 			if alive && o.Stop != nil && o.Stop.Grace > 0 {
 				j.terminateGroup(j.pid)
@@ -115,6 +131,9 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 // terminateGroup asks a process group to end, even if it is suspended.
 func (j *job) terminateGroup(group int) {
 	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just exited
+	if j.command.HasTerminal {
+		_ = unix.Kill(-group, unix.SIGHUP) // interactive shells ignore SIGTERM
+	}
 	_ = unix.Kill(-group, unix.SIGCONT)
 }
 
@@ -145,7 +164,7 @@ func readPIDFile(file string) int {
 func (j *job) reapChildren() {
 	defer close(j.allExited)
 	if j.mode == ProcessGroup { // orphans go to init
-		defer awaitEmptySession()
+		defer awaitEmptySession(j.session)
 	}
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
@@ -155,10 +174,7 @@ func (j *job) reapChildren() {
 		case err == syscall.EINTR:
 			continue
 		case err != nil: // ECHILD
-			select {
-			case j.exits <- unknownStatus:
-			default: // a status has already been sent
-			}
+			j.reportExit(unknownStatus)
 			return
 		}
 		if j.pidFile != "" {
@@ -172,7 +188,31 @@ func (j *job) reapChildren() {
 			pid, status = first, ended[first]
 		}
 		if pid == first {
-			j.exits <- status
+			j.reportExit(status)
+		} else {
+			j.reportGuestExit(pid, status)
 		}
+	}
+}
+
+// reportExit passes on the status of the first process, once.
+func (j *job) reportExit(status syscall.WaitStatus) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	select {
+	case <-j.firstExited:
+	default:
+		close(j.firstExited)
+		j.exits <- status
+	}
+}
+
+// reportGuestExit passes on the status of a process if it is the first of a guest.
+func (j *job) reportGuestExit(pid int, status syscall.WaitStatus) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if exits, isGuest := j.guestExits[pid]; isGuest {
+		delete(j.guestExits, pid)
+		exits <- status
 	}
 }

@@ -55,26 +55,26 @@ func (j *job) signalAll() {
 // listOrphans returns the processes of the command that need not have a parent in it.
 func (j *job) listOrphans() []int {
 	if j.mode == ProcessGroup {
-		return listSession()
+		return listSession(j.session)
 	}
 	return listChildren(os.Getpid())
 }
 
-// listSession returns the other processes of this process's session that it may kill.
-func listSession() []int {
+// listSession returns the processes of a session that this process may kill, except for itself.
+func listSession(session int) []int {
 	self := os.Getpid()
 	return slices.DeleteFunc(listProcesses(), func(pid int) bool {
-		session, err := unix.Getsid(pid)
-		return err != nil || session != self || pid == self || unix.Kill(pid, 0) != nil || isZombie(pid)
+		its, err := unix.Getsid(pid)
+		return err != nil || its != session || pid == self || unix.Kill(pid, 0) != nil || isZombie(pid)
 	})
 }
 
-// awaitEmptySession returns when this process is alone in its session. It looks twice, because a process
+// awaitEmptySession returns when no other process is in a session. It looks twice, because a process
 // may fork and exit during one look.
-func awaitEmptySession() {
+func awaitEmptySession(session int) {
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
 	for empty := 0; empty < 2; empty++ {
-		if len(listSession()) > 0 {
+		if len(listSession(session)) > 0 {
 			empty = -1
 			time.Sleep(backoff.Next())
 		}

@@ -12,28 +12,49 @@ import (
 	"syscall"
 )
 
-// launchCommand starts the command in its own process group, with its input, output and result files.
-func launchCommand(m Mode, c startOrder, files []int) (pid int, err error) {
+// launchCommand starts the command in its own process group, with the files of its order.
+func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
 	}
-	out, in := uintptr(files[0]), uintptr(0) // ours is /dev/null
-	more := files[1:]
-	if c.Stdin {
-		in, more = uintptr(more[0]), more[1:]
-	}
-	all := []uintptr{in, out, out}
-	if c.Result {
-		all = append(all, uintptr(more[0]))
+	all := c.arrangeFiles(files)
+	if c.HasTerminal {
+		terminal, err := openTerminal(c, files[0])
+		if err != nil {
+			return 0, fmt.Errorf("make a terminal: %w", err)
+		}
+		defer terminal.Close()
+		all[0], all[1], all[2] = terminal.Fd(), terminal.Fd(), terminal.Fd()
 	}
 	return c.startFirstRunnable(func(path string) (int, error) {
 		return c.forkInCgroup(path, &syscall.ProcAttr{
 			Dir:   c.Dir,
 			Env:   c.Env,
 			Files: all,
-			Sys:   killWithParent(&syscall.SysProcAttr{Setsid: m != ProcessGroup, Setpgid: m == ProcessGroup, Credential: c.User}),
+			Sys:   killWithParent(&syscall.SysProcAttr{Setsid: hasOwnSession, Setpgid: !hasOwnSession, Setctty: c.HasTerminal, Credential: c.User}),
 		})
 	})
+}
+
+// arrangeFiles returns the command's file descriptors, from 0.
+func (c startOrder) arrangeFiles(files []int) []uintptr {
+	next := func() uintptr {
+		fd := files[0]
+		files = files[1:]
+		return uintptr(fd)
+	}
+	out := next()
+	all := []uintptr{0, out, out} // our own input is /dev/null
+	if c.Stdin {
+		all[0] = next()
+	}
+	if c.Stderr {
+		all[2] = next()
+	}
+	if c.Result {
+		all = append(all, next())
+	}
+	return all
 }
 
 // startFirstRunnable starts the first program in PATH that the command's user can run. One that only

@@ -47,7 +47,8 @@ func supervisorMain(mode string) error {
 	reports := gob.NewEncoder(os.NewFile(fdControl, "control"))
 	for o := range s.orders {
 		if o.Start == nil {
-			continue // a stop for a command that has just ended
+			closeAll(o.files)
+			continue // a stop or a guest for a command that has just ended
 		}
 		rep := report{}
 		if unfit != nil {

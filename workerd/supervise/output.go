@@ -12,10 +12,12 @@ import (
 // keeps the pipe open.
 const drainTimeout = 500 * time.Millisecond
 
-// pipeSize is the most that a pipe can hold.
-const pipeSize = 64 << 10
+const (
+	readSize    = 64 << 10 // what a pipe usually holds
+	maxPipeSize = 1 << 20  // what it holds after a program has enlarged it
+)
 
-// OutputPipe returns a pipe that a command of any user can open again, as /dev/stderr or
+// OutputPipe returns a pipe that a command of any user can open again, as /dev/stdin, /dev/stderr or
 // /dev/fd/N. The kernel checks the pipe's mode then. Other processes gain nothing, because only
 // those that may trace the command can reach its descriptors.
 func OutputPipe() (read, write *os.File, err error) {
@@ -31,23 +33,24 @@ func OutputPipe() (read, write *os.File, err error) {
 	return read, write, nil
 }
 
-// copyOutput copies output until every process has closed the pipe, or until the command
-// is dead (then the read deadline passes) and the pipe is empty. If writing fails, it
-// kills the command and keeps reading, so that no process blocks.
-func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
-	buf := make([]byte, pipeSize)
-	for left := -1; left != 0; {
+// copyOutput copies output until every process has closed the file, or until the process has ended and
+// the file is empty. If writing fails, it kills the process and keeps reading, so that nothing blocks.
+func (r *relay) copyOutput(from *os.File, out io.Writer) {
+	defer r.afterEnd(func(copied <-chan struct{}) { limitReads(from, copied) })()
+	buf := make([]byte, readSize)
+	var failed error
+	for left := -1; left != 0 && (failed == nil || !r.hasEnded()); {
 		n, err := from.Read(buf)
 		if n > 0 && failed == nil {
 			if _, failed = out.Write(buf[:n]); failed != nil {
-				p.stopCommand(0)
+				r.fail(failed)
 			}
 		}
 		switch {
 		case errors.Is(err, os.ErrDeadlineExceeded) && left < 0:
-			left = pipeSize // out may have been slow: drain what is left in the pipe
+			left = maxPipeSize // out may have been slow: drain what is left in the pipe
 		case err != nil:
-			return failed
+			return
 		case left > 0:
 			left = max(0, left-n)
 		}
@@ -55,5 +58,4 @@ func (p *process) copyOutput(from *os.File, out io.Writer) (failed error) {
 			_ = from.SetReadDeadline(time.Now().Add(drainTimeout))
 		}
 	}
-	return failed
 }

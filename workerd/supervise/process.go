@@ -17,6 +17,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // processTitle is argv[0] of a supervisor, which Main checks. The mode follows.
@@ -24,6 +26,10 @@ const processTitle = "weir-job-supervisor"
 
 // process is the caller's side of a supervisor.
 type process struct {
+	mode       Mode
+	supervisor *os.Process
+	hadGuests  atomic.Bool
+
 	conn    *net.UnixConn
 	orders  *orderSender
 	reports *gob.Decoder
@@ -43,7 +49,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 		return nil, fmt.Errorf("make control socket: %w", err)
 	}
 	defer theirs.Close()
-	p := &process{conn: conn, orders: newOrderSender(conn), reports: gob.NewDecoder(conn), dead: make(chan struct{})}
+	p := &process{mode: m, conn: conn, orders: newOrderSender(conn), reports: gob.NewDecoder(conn), dead: make(chan struct{})}
 	cmd := &exec.Cmd{
 		Path:        executable,
 		Args:        []string{processTitle, strconv.Itoa(int(m))},
@@ -71,6 +77,7 @@ func spawnSupervisor(m Mode, gone func()) (*process, error) {
 		conn.Close()
 		return nil, fmt.Errorf("start supervisor: %w", err)
 	}
+	p.supervisor = cmd.Process
 	return p, nil
 }
 
@@ -113,36 +120,24 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 		}
 		defer network.Close()
 	}
-	read, write, err := OutputPipe()
+	streams, err := startRelay(c.Streams, out, func() { p.stopCommand(0) })
 	if err != nil {
-		return Exit{}, fmt.Errorf("make output pipe: %w", err)
+		return Exit{}, err
 	}
-	defer read.Close()
-	files := []*os.File{write}
-	for _, f := range []*os.File{c.Stdin, c.Result, network} {
-		if f != nil {
-			files = append(files, f)
-		}
-	}
-	err = p.orders.send(order{Start: &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(),
-		Stdin: c.Stdin != nil, Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep, Alias: c.Alias, View: c.View, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe}}, files...)
-	write.Close()
+	start := &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(), Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep,
+		Alias: c.Alias, View: c.View, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
+	err = p.orders.send(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), c.Result, network)...)
+	streams.closeFarEnds()
 	if err != nil {
-		return Exit{}, p.reapAfterFailure(err)
+		return Exit{}, errors.Join(p.reapAfterFailure(err), streams.finish())
 	}
-	var work sync.WaitGroup
-	var outErr error
-	ended := make(chan struct{})
-	work.Go(func() { outErr = p.copyOutput(read, out) })
-	work.Go(func() { p.stopOnCancel(ctx, c, ended) })
+	defer c.serveGuests(p.runGuest)()
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(func() { p.stopOnCancel(ctx, c, streams.ended) })
 	rep, err := p.awaitReport()
-	close(ended)
-	// All processes are dead, so the pipe holds the rest of the output. A process outside
-	// the command may have received the pipe and keep it open, hence the deadline.
-	_ = read.SetReadDeadline(time.Now().Add(drainTimeout))
-	work.Wait()
-	if outErr != nil {
-		return Exit{}, fmt.Errorf("copy output: %w", outErr)
+	if outErr := streams.finish(); outErr != nil {
+		return Exit{}, outErr
 	}
 	return rep.Exit, err
 }
@@ -153,18 +148,14 @@ func (p *process) awaitReport() (report, error) {
 	if err := p.reports.Decode(&rep); err != nil {
 		return rep, p.reapAfterFailure(err)
 	}
-	if rep.Unfit {
+	if rep.Unfit || rep.Broken != "" {
 		p.tainted.Store(true)
 	}
-	switch {
-	case rep.Broken != "":
-		p.tainted.Store(true)
-		return rep, errors.New(rep.Broken)
-	case rep.Start != nil:
-		return rep, rep.Start
-	}
-	return rep, nil
+	return rep, rep.err()
 }
+
+// stuckTimeout is how long a supervisor that had guests may take to kill its command.
+const stuckTimeout = 5 * time.Second
 
 // stopOnCancel stops the command when ctx ends.
 func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan struct{}) {
@@ -173,11 +164,25 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 		return
 	case <-ctx.Done():
 	}
-	p.stopCommand(c.gracePeriod(context.Cause(ctx)))
+	if c.BeforeStop != nil {
+		c.BeforeStop(func() []proclist.Process { return proclist.ListBelow(p.supervisor.Pid) })
+	}
+	grace := c.gracePeriod(context.Cause(ctx))
+	p.stopCommand(grace)
 	select {
 	case <-ended:
+		return
+	case <-time.After(grace):
 	case <-c.Kill:
 		p.stopCommand(0)
+	}
+	select {
+	case <-ended:
+	case <-time.After(stuckTimeout):
+		// A command can suspend a guest between fork and exec, and the supervisor then waits for it.
+		if p.hadGuests.Load() && p.mode.HasNamespaces() {
+			_ = p.supervisor.Kill() // and with it the namespace
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"golang.org/x/sys/windows"
 
 	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // process is a job object for one command. Only this process has a handle to it, so the kernel kills
@@ -25,6 +27,9 @@ type process struct {
 	gone    func()
 	tainted atomic.Bool // always true: job objects are cheap
 	expiry  *time.Timer
+
+	starting sync.Mutex  // held while a process is started
+	hasEnded atomic.Bool // the command's first process; no guest may start afterwards
 }
 
 // killedCode is the exit code of killed processes, the one that a shell of Unix reports.
@@ -70,34 +75,60 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	if c.probe {
 		return Exit{}, nil
 	}
-	read, write, err := OutputPipe()
-	if err != nil {
-		return Exit{}, fmt.Errorf("make output pipe: %w", err)
-	}
-	defer read.Close()
-	cmd, err := p.startCommand(c, write)
-	write.Close()
+	streams, err := startRelay(c.Streams, out, func() { p.stopCommand(0) })
 	if err != nil {
 		return Exit{}, err
 	}
-	copied := make(chan error, 1)
-	go func() { copied <- p.copyOutput(read, out) }()
-	stopped := make(chan struct{})
-	keep := context.AfterFunc(ctx, func() { defer close(stopped); p.stopCommand(0) })
-	err = cmd.Wait()
+	cmd, err := p.startCommand(c, streams)
+	if err != nil {
+		return Exit{}, errors.Join(err, streams.finish())
+	}
+	defer c.serveGuests(func(ctx context.Context, g Guest) (Exit, error) { return p.runGuest(ctx, g, c.Dir) })()
+	exit, err := awaitProcess(ctx, cmd, func() {
+		if c.BeforeStop != nil {
+			c.BeforeStop(func() []proclist.Process { return proclist.ListJobObject(p.job) })
+		}
+		p.stopCommand(0)
+	})
+	p.starting.Lock()
+	p.hasEnded.Store(true)
+	p.starting.Unlock()
+	return exit, errors.Join(err, p.killAll(), streams.finish())
+}
+
+// runGuest runs a second process in the job object. What that process starts ends only with the command.
+func (p *process) runGuest(ctx context.Context, g Guest, dir string) (Exit, error) {
+	ctx, kill := context.WithCancel(ctx)
+	defer kill()
+	streams, err := startRelay(g.Streams, io.Discard, kill)
+	if err != nil {
+		return Exit{}, err
+	}
+	cmd, err := p.startCommand(Command{Argv: g.Argv, Env: g.Env, Dir: dir}, streams)
+	if err != nil {
+		return Exit{}, errors.Join(err, streams.finish())
+	}
+	exit, err := awaitProcess(ctx, cmd, func() { _ = cmd.Process.Kill() }) // it may just have ended
+	if exit.Code == killedCode && p.hasEnded.Load() {
+		err = ErrCommandEnded
+	}
+	return exit, errors.Join(err, streams.finish())
+}
+
+// awaitProcess waits for a process to end, and calls kill when ctx ends first.
+func awaitProcess(ctx context.Context, cmd *exec.Cmd, kill func()) (Exit, error) {
+	killed := make(chan struct{})
+	keep := context.AfterFunc(ctx, func() { defer close(killed); kill() })
+	err := cmd.Wait()
 	exit := Exit{Stopped: !keep()}
 	if exit.Stopped {
-		<-stopped
-	}
-	killErr := p.killAll()
-	if err := awaitOutput(read, copied); err != nil {
-		return Exit{}, fmt.Errorf("copy output: %w", err)
+		<-killed
 	}
 	if cmd.ProcessState == nil {
 		return Exit{}, err
 	}
 	exit.Code = cmd.ProcessState.ExitCode()
-	return exit, killErr
+	return exit, nil
 }
 
 // Package windows lacks the first function, and passes the others a pointer as a number, which does not
@@ -109,7 +140,13 @@ var (
 )
 
 // startCommand starts the command suspended, so that it is in the job object before it can start others.
-func (p *process) startCommand(c Command, out *os.File) (*exec.Cmd, error) {
+func (p *process) startCommand(c Command, streams *relay) (*exec.Cmd, error) {
+	defer streams.closeFarEnds()
+	p.starting.Lock()
+	defer p.starting.Unlock()
+	if p.hasEnded.Load() {
+		return nil, ErrCommandEnded
+	}
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return nil, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, errors.New("not a directory")))
 	}
@@ -118,10 +155,11 @@ func (p *process) startCommand(c Command, out *os.File) (*exec.Cmd, error) {
 		return nil, err
 	}
 	// With a console of its own, the command does not get the Ctrl-C that drains the worker.
-	cmd := &exec.Cmd{Path: program, Args: c.Argv, Env: append([]string{}, c.Env...), Dir: c.Dir, Stdout: out, Stderr: out,
+	cmd := &exec.Cmd{Path: program, Args: c.Argv, Env: append([]string{}, c.Env...), Dir: c.Dir,
+		Stdout: streams.stdout, Stderr: cmp.Or(streams.stderr, streams.stdout),
 		SysProcAttr: &syscall.SysProcAttr{CmdLine: line, CreationFlags: windows.CREATE_SUSPENDED | windows.CREATE_NO_WINDOW}}
-	if c.Stdin != nil {
-		cmd.Stdin = c.Stdin
+	if stdin := cmp.Or(streams.stdin, c.Stdin); stdin != nil {
+		cmd.Stdin = stdin
 	}
 	if err := cmd.Start(); err != nil {
 		return nil, c.classifyStartError(err)
@@ -166,19 +204,21 @@ func (p *process) killAll() error {
 	}
 }
 
-// awaitOutput waits for the output of a dead command. A process outside it may keep the pipe open, and
+// limitReads makes reads of a dead command's output end. A process outside it may keep the pipe open, and
 // pipes have no deadlines here: a read that still waits is cancelled.
-func awaitOutput(pipe *os.File, copied <-chan error) error {
+func limitReads(pipe *os.File, copied <-chan struct{}) {
 	raw, err := pipe.SyscallConn()
-	if err != nil {
-		return <-copied
-	}
-	for {
+	for err == nil {
 		select {
-		case err := <-copied:
-			return err
+		case <-copied:
+			return
 		case <-time.After(drainTimeout):
-			_ = raw.Control(func(handle uintptr) { _ = windows.CancelIoEx(windows.Handle(handle), nil) }) // no read may be waiting
+			err = raw.Control(func(handle uintptr) { _ = windows.CancelIoEx(windows.Handle(handle), nil) }) // no read may be waiting
 		}
 	}
 }
+
+// CheckTerminals says why commands cannot have a terminal on this machine.
+func CheckTerminals() error { return errors.New("workers on Windows have only pipes") }
+
+func (*relay) awaitTerminal(*Streams, io.Writer) error { return CheckTerminals() }

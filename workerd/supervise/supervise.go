@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // DefaultGrace is the default time between SIGTERM and SIGKILL.
@@ -26,10 +29,18 @@ type Command struct {
 	// Result becomes the command's file descriptor 3, for writing; nil: it has none. The
 	// caller makes it with OutputPipe, and closes it. Windows has no such thing.
 	Result *os.File
+	// Streams replaces Stdin and Run's writer; nil: the command uses those.
+	Streams *Streams
+	// ServeGuests is called in another goroutine, and may start second processes with run. Its context
+	// ends with the command, and Run waits for it to return. It may be nil.
+	ServeGuests func(ctx context.Context, run RunGuest)
 
 	// Grace returns the time between SIGTERM and SIGKILL, depending on the cause of the
 	// context's end; 0 kills at once. Nil means DefaultGrace.
 	Grace func(cause error) time.Duration
+	// BeforeStop is called when the context has ended, before the command is told. list returns the
+	// command's processes. It may be nil.
+	BeforeStop func(list func() []proclist.Process)
 	// Kill ends a grace period early when it is closed. May be nil.
 	Kill <-chan struct{}
 

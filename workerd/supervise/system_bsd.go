@@ -85,3 +85,6 @@ func listPossibleProcesses() (pids []int) {
 func (*supervisor) runInView(startOrder, []int) report {
 	return report{Broken: "only Linux can give a command its own mounts or network"}
 }
+
+// enableUTF8 does nothing: not all of these systems have such a mode.
+func enableUTF8(int) error { return nil }

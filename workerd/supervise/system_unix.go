@@ -3,8 +3,10 @@
 package supervise
 
 import (
+	"os"
 	"runtime"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -23,6 +25,12 @@ func DefaultPath() string {
 
 // MachineVariables returns the variables that every program needs to run at all. Unix has none.
 func MachineVariables() []string { return nil }
+
+// limitReads makes reads of a dead command's output end. A process outside the command may have received
+// the file and keep it open.
+func limitReads(output *os.File, _ <-chan struct{}) {
+	_ = output.SetReadDeadline(time.Now().Add(drainTimeout))
+}
 
 func signalName(s syscall.Signal) string { return unix.SignalName(s) }
 

@@ -60,6 +60,11 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 	if c.View.ClearKeys && c.User != nil {
 		clearUserKeys(c.User.Uid)
 	}
+	if c.mayUseTerminals() {
+		if err := mountOwnTerminals(); err != nil {
+			return err
+		}
+	}
 	return mountView(c)
 }
 

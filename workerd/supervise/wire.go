@@ -4,11 +4,14 @@ package supervise
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/gob"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -17,12 +20,17 @@ import (
 )
 
 // order is a message to a supervisor. For each command, the control socket carries one start order
-// with its files, any number of stop orders, and one report back. Gob is used because it preserves
+// with its files, any number of guest and stop orders, and one report back. Gob is used because it preserves
 // strings that are not UTF-8.
 type order struct {
 	Start *startOrder
+	Guest *startOrder // only its program, variables and streams count
 	Stop  *stopOrder
-	files []int // received with a start: output, then input, result and network if used
+	Files int // how many are attached
+
+	// Those of a start are its output or the socket for its terminal, then input, errors, result and
+	// network if used. A guest has its own socket before them.
+	files []int
 }
 
 type startOrder struct {
@@ -31,6 +39,7 @@ type startOrder struct {
 	Dir     string
 	User    *syscall.Credential
 	Stdin   bool
+	Stderr  bool
 	Result  bool
 	Hide    []string
 	Keep    []string
@@ -39,7 +48,26 @@ type startOrder struct {
 	Group   string
 	PIDFile string
 	Probe   bool
+
+	HasTerminal bool
+	Size        WindowSize
+	TakesGuests bool
 }
+
+// addStreams notes which standard files a process has, and returns them. stdin is its input unless the
+// relay has one; it may be nil.
+func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File {
+	if s.hasTerminal() {
+		c.HasTerminal, c.Size = true, s.Terminal.Size
+		return []*os.File{r.terminalSocket}
+	}
+	stdin = cmp.Or(r.stdin, stdin)
+	c.Stdin, c.Stderr = stdin != nil, r.stderr != nil
+	return []*os.File{r.stdout, stdin, r.stderr}
+}
+
+// mayUseTerminals reports whether the command or one of its guests may get a terminal.
+func (c startOrder) mayUseTerminals() bool { return c.HasTerminal || c.TakesGuests }
 
 type stopOrder struct {
 	Grace time.Duration // 0: kill now
@@ -52,8 +80,32 @@ type report struct {
 	Unfit  bool // the supervisor must not run another command
 }
 
+// reportStartError returns the report of a process that could not be started; an empty one for nil.
+func reportStartError(err error) report {
+	if fault, ok := errors.AsType[*StartError](err); ok {
+		return report{Start: fault}
+	} else if err != nil {
+		return report{Broken: err.Error()}
+	}
+	return report{}
+}
+
+// err returns the error that a report describes, or nil.
+func (r report) err() error {
+	switch {
+	case r.Broken != "":
+		return errors.New(r.Broken)
+	case r.Start != nil:
+		return r.Start
+	}
+	return nil
+}
+
 // fdControl is the supervisor's end of the control socket.
 const fdControl = 3
+
+// maxFiles is the most that an order has.
+const maxFiles = 5
 
 // orderSender sends orders, from several goroutines.
 type orderSender struct {
@@ -69,11 +121,13 @@ func newOrderSender(conn *net.UnixConn) *orderSender {
 	return s
 }
 
-// send sends one order. Files are attached to its first byte.
+// send sends one order. Files are attached to its first byte; nil ones are left out.
 func (s *orderSender) send(o order, files ...*os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.buf.Reset()
+	files = slices.DeleteFunc(files, func(f *os.File) bool { return f == nil })
+	o.Files = len(files)
 	if err := s.enc.Encode(o); err != nil {
 		return fmt.Errorf("encode order: %w", err)
 	}
@@ -107,14 +161,15 @@ func (r *orderReceiver) receiveOrder() (o order, err error) {
 	if err := r.dec.Decode(&o); err != nil {
 		return order{}, err
 	}
-	if o.Start != nil {
-		o.files, r.files = r.files, nil
+	if o.Files > len(r.files) {
+		return order{}, errors.New("an order has lost its files")
 	}
+	o.files, r.files = r.files[:o.Files:o.Files], r.files[o.Files:] // the rest belongs to the next order
 	return o, nil
 }
 
 func (r *orderReceiver) Read(p []byte) (int, error) {
-	oob := make([]byte, unix.CmsgSpace(4*4))
+	oob := make([]byte, unix.CmsgSpace(4*maxFiles))
 	for {
 		n, oobn, _, _, err := unix.Recvmsg(fdControl, p, oob, receiveFlags)
 		switch {
@@ -125,26 +180,29 @@ func (r *orderReceiver) Read(p []byte) (int, error) {
 		case n == 0:
 			return 0, io.EOF
 		case oobn > 0:
-			return n, r.collectFiles(oob[:oobn])
+			fds, err := parseFiles(oob[:oobn])
+			r.files = append(r.files, fds...)
+			return n, err
 		}
 		return n, nil
 	}
 }
 
-func (r *orderReceiver) collectFiles(oob []byte) error {
+// parseFiles returns the descriptors that have come with a message.
+func parseFiles(oob []byte) (files []int, err error) {
 	messages, err := unix.ParseSocketControlMessage(oob)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, m := range messages {
 		fds, err := unix.ParseUnixRights(&m)
 		if err != nil {
-			return err
+			return files, err
 		}
 		for _, fd := range fds {
 			unix.CloseOnExec(fd) // not every system can do that while it receives them
 		}
-		r.files = append(r.files, fds...)
+		files = append(files, fds...)
 	}
-	return nil
+	return files, nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -47,6 +48,7 @@ type Executor struct {
 	uids      *uidPool // nil: all jobs run as user
 
 	whyNoSecrets        error
+	whyNoTerminals      error
 	paths               Paths
 	engineSockets       []string
 	canLinkForeignFiles bool // see findLinkHazard
@@ -74,7 +76,8 @@ func New(c Config) (*Executor, error) {
 		uid = int(c.JobUser.UID)
 	}
 	e := &Executor{area: area, runner: c.Runner, grace: cmp.Or(c.Grace, supervise.DefaultGrace), networks: c.Networks, isolation: c.Isolation,
-		uids: newUIDPool(c.Isolation.UIDs), whyNoSecrets: c.WhyNoSecrets, paths: c.Paths, engineSockets: listEngineSockets(uid)}
+		uids: newUIDPool(c.Isolation.UIDs), whyNoSecrets: c.WhyNoSecrets, whyNoTerminals: supervise.CheckTerminals(),
+		paths: c.Paths, engineSockets: listEngineSockets(uid)}
 	if e.canLinkForeignFiles = findLinkHazard(c, "/proc/sys/fs/protected_hardlinks"); e.canLinkForeignFiles {
 		e.area.Log.Warn("this worker gets no jobs with --artifact or --cache, since they could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1")
 	}
@@ -156,11 +159,11 @@ func (a *attempt) visibleDirs() []string {
 
 // runInDir runs the program in its working directory.
 func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.Outcome, error) {
-	env := a.buildEnvironment()
+	env := a.buildEnvironment(a.Task.Console)
 	if err := a.isolateView(&a.view, env); err != nil {
 		return nil, err
 	}
-	exit, outOfMemory, err := a.runProgram(ctx, supervise.Command{
+	command := supervise.Command{
 		Argv:   a.program.Argv,
 		Env:    env,
 		Dir:    a.jobPath(dir),
@@ -173,13 +176,19 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		Keep:   a.visibleDirs(),
 		Alias:  supervise.Alias{Dir: a.Dir, Path: a.seenAs},
 		View:   a.view,
-	}, out)
+
+		Streams:    a.Task.Console.Streams(),
+		BeforeStop: func(list func() []proclist.Process) { a.reportProcesses(ctx, list) },
+	}
+	if a.Task.Guests != nil {
+		command.ServeGuests = a.serveGuests
+	}
+	a.Task.Console.ReportStart(a.jobPath(a.Checkout()))
+	exit, outOfMemory, err := a.runProgram(ctx, command, out)
 	var fault *supervise.StartError
 	switch {
 	case errors.As(err, &fault):
-		failed := executor.Failed("%s", fault)
-		failed.ExitCode = int32(fault.Code())
-		return failed, nil
+		return outcomeOfFault(fault), nil
 	case err != nil:
 		return nil, err
 	case exit.Stopped && ctx.Err() != nil:
@@ -190,6 +199,26 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		return failed, nil
 	}
 	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.Dir)), nil
+}
+
+// reportProcesses reports the processes of a program that is about to be stopped. Those of a custom kind
+// are the operator's, so the job does not learn their arguments.
+func (a *attempt) reportProcesses(ctx context.Context, list func() []proclist.Process) {
+	proclist.Report(ctx, func() []proclist.Process {
+		processes := list()
+		if a.Task.Spec.GetCommand() == nil {
+			for i := range processes {
+				processes[i].Command = ""
+			}
+		}
+		return processes
+	})
+}
+
+func outcomeOfFault(fault *supervise.StartError) *pb.Outcome {
+	failed := executor.Failed("%s", fault)
+	failed.ExitCode = int32(fault.Code())
+	return failed
 }
 
 func outcomeOf(exit supervise.Exit) *pb.Outcome {

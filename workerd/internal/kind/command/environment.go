@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -23,8 +24,9 @@ import (
 //	SHELL         /bin/sh
 //	LANG          C.UTF-8
 //	TERM          dumb
-//	CI            true
+//	CI            true, unless the job has a console
 //	...           the worker's variables named by --pass-env
+//	TERM          that of the console, if it has a terminal
 //	...           the variables of the job itself
 //	WEIR_JOB_ID WEIR_ATTEMPT WEIR_POOL   which attempt this is
 //	WEIR_CHECKOUT                        the checkout's directory
@@ -32,7 +34,7 @@ import (
 //	                                     any: a file for each, named by its id
 //	WEIR_REPO WEIR_COMMIT WEIR_COMMITS   its source, if it has one: the address,
 //	                                     the first commit, and all commits separated by spaces
-func (a *attempt) buildEnvironment() []string {
+func (a *attempt) buildEnvironment(console *executor.Console) []string {
 	var env variables
 	a.setSystemVariables(&env)
 	env.set("HOME", a.jobPath(a.Home()))
@@ -40,8 +42,10 @@ func (a *attempt) buildEnvironment() []string {
 	env.set("USER", accountName(a.User))
 	env.set("LOGNAME", accountName(a.User))
 	env.set("TERM", "dumb")
-	env.set("CI", "true")
-	for _, kv := range slices.Concat(a.area.Passed, a.Variables(a.program.Env, a.jobPath(a.Checkout()), a.SecretDir)) {
+	if a.Task.Console == nil {
+		env.set("CI", "true")
+	}
+	for _, kv := range slices.Concat(a.area.Passed, console.Variables(), a.Variables(a.program.Env, a.jobPath(a.Checkout()), a.SecretDir)) {
 		name, value, _ := strings.Cut(kv, "=")
 		env.set(name, value)
 	}

@@ -22,6 +22,7 @@ func (e *Executor) MissingFeatures() executor.Missing {
 		missing.Add(jobkind.Artifacts|jobkind.Caches, errors.New("jobs could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1"))
 	}
 	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.networks.Unavailable)
+	missing.Add(jobkind.Terminal, e.whyNoTerminals)
 	return missing
 }
 

@@ -7,6 +7,7 @@ import (
 	"io"
 	"runtime"
 
+	"github.com/weirbuild/weir/internal/shellcmd"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -18,6 +19,8 @@ func (a *attempt) setSystemVariables(env *variables) {
 		env.set("LANG", "en_US.UTF-8")
 	}
 }
+
+func defaultShell() []string { return shellcmd.Unix() }
 
 // runProgram runs a command within the attempt's limits; see runWithLimits.
 func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {

@@ -35,6 +35,8 @@ func (a *attempt) setSystemVariables(env *variables) {
 	env.set("_MSPDBSRV_ENDPOINT_", rand.Text()) // the server that writes PDB files
 }
 
+func defaultShell() []string { return []string{"cmd"} }
+
 // runProgram runs a command within the attempt's limits; see runWithLimits. Windows has no file
 // descriptor 3, so a program writes its result to the file that WEIR_OUTPUT names.
 func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {

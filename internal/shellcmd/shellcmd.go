@@ -1,0 +1,8 @@
+// Package shellcmd says how to start a shell for a person, on a machine or in an image about which nothing
+// is known.
+package shellcmd
+
+// Unix returns the command that starts bash, or sh if there is no bash.
+func Unix() []string {
+	return []string{"/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec /bin/sh"}
+}

@@ -1,0 +1,51 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// ServeGuests runs each of the task's guests with run, until ctx is done, and then waits for them. run's
+// context ends at the guest's hangup. It returns supervise.ErrCommandEnded if the job has ended first.
+func (t Task) ServeGuests(ctx context.Context, run func(context.Context, Guest) (*pb.Outcome, error)) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for guests := t.Guests; ; {
+		select {
+		case g, isOpen := <-guests:
+			if !isOpen {
+				guests = nil
+				continue
+			}
+			running.Go(func() { g.Ended(runGuest(ctx, g, run)) })
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func runGuest(ctx context.Context, g Guest, run func(context.Context, Guest) (*pb.Outcome, error)) (*pb.Outcome, error) {
+	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	defer cancel(nil)
+	watching.Go(func() {
+		select {
+		case <-g.Hangup:
+			cancel(&CancelledError{Reason: "its user has hung up"})
+		case <-ctx.Done():
+		}
+	})
+	outcome, err := run(ctx, g)
+	switch {
+	case ctx.Err() != nil:
+		return Ended(ctx)
+	case errors.Is(err, supervise.ErrCommandEnded):
+		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: "the job has ended"}, nil
+	}
+	return BlameJob(outcome, err)
+}

@@ -1,0 +1,172 @@
+package consoletest
+
+import (
+	"bytes"
+	"crypto/rand"
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// CheckAll runs all checks as subtests.
+func (k Kind) CheckAll(t *testing.T) {
+	k.CheckPipes(t)
+	t.Run("terminal", k.checkTerminal)
+	t.Run("job control", k.checkJobControl)
+	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
+	t.Run("guest with a terminal", k.checkGuestTerminal)
+}
+
+// CheckPipes runs the checks that need no terminal.
+func (k Kind) CheckPipes(t *testing.T) {
+	t.Run("exact streams", k.checkExactStreams)
+	t.Run("slow reader", func(t *testing.T) { k.checkSlowReader(t, false) })
+	t.Run("guests", k.checkGuests)
+	t.Run("processes at the time limit", k.checkTimeLimit)
+}
+
+func (k Kind) startScript(u *User, script string) *User {
+	return u.Start(k.Executor, k.NewTask("/bin/sh", "-c", script))
+}
+
+func (k Kind) checkExactStreams(t *testing.T) {
+	data := make([]byte, 3<<20)
+	_, _ = rand.Read(data) // it never fails
+	u, checkout := NewUser(t, false), ""
+	u.Console.Stdin, u.Console.Started = bytes.NewReader(data), func(path string) { checkout = path }
+	k.startScript(u, `cat /dev/stdin >/dev/stdout; printf '%s\r' "$WEIR_CHECKOUT ${CI-unset}" >/dev/stderr; test -t 1 || exit 3`).WantExit(3)
+	if u.Stdout.String() != string(data) || u.Stderr.String() != checkout+" unset\r" || strings.Contains(u.Log.String(), "unset") {
+		t.Errorf("%d bytes of output, want the %d of the input; errors %q, checkout %q, log %q", len(u.Stdout.String()), len(data), &u.Stderr, checkout, &u.Log)
+	}
+}
+
+// pausingWriter takes longer for its first write than weir waits for a dead command's pipe.
+type pausingWriter struct {
+	io.Writer
+	hasPaused bool
+}
+
+func (w *pausingWriter) Write(p []byte) (int, error) {
+	if !w.hasPaused {
+		w.hasPaused = true
+		time.Sleep(700 * time.Millisecond)
+	}
+	return w.Writer.Write(p)
+}
+
+func (k Kind) checkSlowReader(t *testing.T, hasTerminal bool) {
+	t.Parallel()
+	u := NewUser(t, hasTerminal)
+	u.Console.Stdout = &pausingWriter{Writer: &u.Stdout}
+	k.startScript(u, `printf a; head -c 6000 /dev/zero; printf z`).WantExit(0)
+	if got := u.Stdout.String(); got != "a"+strings.Repeat("\x00", 6000)+"z" {
+		t.Errorf("%d bytes of output, want 6002", len(got))
+	}
+}
+
+func (k Kind) checkTerminal(t *testing.T) {
+	u := k.startScript(NewUser(t, true), `test -O "$(tty)" && echo "mine $TERM $(stty size)" >/dev/stdout
+		read line </dev/stdin; echo "got $line" >/dev/tty
+		trap 'stty size >&2' WINCH; trap 'exit 7' INT; echo ready; while :; do sleep 0.05; done`)
+	u.Await("mine vt100 24 80\r\n")
+	u.Type("aé\x7fb\r")
+	u.Await("got ab\r\nready")
+	u.Type("\x1a") // as with ssh, Ctrl-Z stops nothing that no shell could continue
+	u.sizes <- executor.WindowSize{Rows: 50, Columns: 132}
+	u.Await("50 132")
+	u.Type("\x03")
+	u.WantExit(7)
+}
+
+func (k Kind) checkJobControl(t *testing.T) {
+	u := NewUser(t, true).Start(k.Executor, k.NewTask("/bin/sh", "-i"))
+	useJobControl(u)
+	u.stop()
+	u.wantCancelled()
+}
+
+// useJobControl suspends, continues and interrupts a program in an interactive shell.
+func useJobControl(u *User) {
+	u.t.Helper()
+	u.Type("PS1=my-'prompt '\n")
+	u.Await("my-prompt ")
+	u.Type("sh -c 'echo is $((6*7)); exec cat'\n")
+	u.Await("is 42")
+	u.Type("\x1a")
+	u.Await("Stopped")
+	u.Await("my-prompt ")
+	u.Type("fg\n")
+	u.Await("fg")
+	u.Await("\n")
+	u.Type("again\n")
+	u.Await("again")
+	u.Await("again") // after the terminal's echo, that of cat
+	u.Type("\x03")
+	u.Await("my-prompt ")
+	u.Type("echo code $?\n")
+	u.Await("code 130")
+}
+
+// describeSelf prints what a guest must have in common with its job.
+const describeSelf = `id; pwd; umask; ulimit -n; ulimit -c; echo "$HOME $WEIR_JOB_ID $PATH"; cat /proc/self/cgroup
+	grep -E '^(Cap|NoNewPrivs|Seccomp:)' /proc/self/status; for ns in /proc/self/ns/*; do readlink $ns; done; ls /proc/self/fd; echo described`
+
+func (k Kind) checkGuests(t *testing.T) {
+	job := k.startScript(NewUser(t, false), describeSelf+"; read line")
+	job.Await("described\n")
+	twin := NewUser(t, false).Join(job, "/bin/sh", "-c", describeSelf+"; echo e >&2; exit 4")
+	if twin.WantExit(4); twin.Stdout.String() != job.Stdout.String() || twin.Stderr.String() != job.Stderr.String()+"e\n" {
+		t.Errorf("the job has\n%s%s\nand its guest\n%s%s", &job.Stdout, &job.Stderr, &twin.Stdout, &twin.Stderr)
+	}
+	NewUser(t, false).Join(job, "no-such-program").WantExit(127)
+
+	leaving, staying := NewUser(t, false).Join(job), NewUser(t, false).Join(job)
+	leaving.Type("sleep 1000 & echo $! >pid; echo ready\n")
+	leaving.Await("ready")
+	leaving.stop()
+	leaving.wantCancelled()
+	staying.Type("while grep -qs 'State:.[RS]' /proc/$(cat pid)/status; do sleep 0.05; done; echo gone\n")
+	staying.Await("gone")
+	job.Type("\n")
+	job.WantExit(0)
+	select {
+	case <-staying.ended:
+		staying.wantCancelled()
+	default:
+		t.Error("a guest has outlived its job")
+	}
+}
+
+func (k Kind) checkGuestTerminal(t *testing.T) {
+	job := k.startScript(NewUser(t, false), "read line")
+	u := NewUser(t, true).Join(job)
+	u.Type(`test -O $(tty) && echo "$TERM $(stty size)" >/dev/stdout` + "\n")
+	u.Await("vt100 24 80")
+	useJobControl(u)
+	u.Type("exit 5\n")
+	u.WantExit(5)
+	job.Type("\n")
+	job.WantExit(0)
+}
+
+func (k Kind) checkTimeLimit(t *testing.T) {
+	t.Parallel()
+	want := regexp.MustCompile(`stopping the job\nProcesses that were still running:\n +\d+  /bin/sh -c .*\n +\d+    /bin/sh -c sleep 1000; : \*\*\* \?\[2J x\n +\d+      sleep 1000\n`)
+	var log bytes.Buffer
+	for limit := 500 * time.Millisecond; limit < 20*time.Second && !want.Match(log.Bytes()); limit *= 3 { // a busy machine needs longer
+		log.Reset()
+		task := k.NewTask("/bin/sh", "-c", `/bin/sh -c 'sleep 1000; :' "$(printf '%s-%s \033[2J\nx' top secret)"; :`)
+		task.TimeLimit, task.GitCredentials = limit, []byte("top-secret") // masked like any secret
+		if o, err := executor.Standard(k.Executor, "w").Run(t.Context(), task, &log); o.GetKind() != pb.OutcomeKind_OUTCOME_TIMED_OUT {
+			t.Fatalf("outcome %v, %v; log %q", o, err, &log)
+		}
+	}
+	if !want.Match(log.Bytes()) {
+		t.Errorf("log:\n%s", &log)
+	}
+}

@@ -1,0 +1,27 @@
+//go:build unix && !linux
+
+package proclist
+
+import (
+	"os/exec"
+	"strconv"
+	"strings"
+)
+
+// listEntries asks ps, since the kernel's tables change between releases. It leaves out arguments: ps
+// escapes some of their characters, and a secret among them would no longer be recognised.
+func listEntries() (entries []Entry) {
+	table, _ := exec.Command("/bin/ps", "-A", "-o", "pid=", "-o", "ppid=", "-o", "state=", "-o", "ucomm=").Output() // then nothing is listed
+	for line := range strings.Lines(string(table)) {
+		fields := strings.Fields(line)
+		if len(fields) < 4 {
+			continue
+		}
+		pid, _ := strconv.Atoi(fields[0])
+		parent, _ := strconv.Atoi(fields[1])
+		entries = append(entries, Entry{ID: pid, Parent: parent, Process: Process{PID: pid, State: fields[2][:1], Name: strings.Join(fields[3:], " ")}})
+	}
+	return entries
+}
+
+func describeEntries(entries []Entry) []Process { return Arrange(entries) }

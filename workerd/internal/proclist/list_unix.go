@@ -1,0 +1,26 @@
+//go:build unix
+
+package proclist
+
+import "golang.org/x/sys/unix"
+
+// ListBelow returns the descendants of a process, and the other members of the session that it leads.
+func ListBelow(leader int) []Process {
+	all := listEntries()
+	children, isFound := map[int][]Entry{}, map[int]bool{leader: true}
+	var found []Entry
+	for _, e := range all {
+		children[e.Parent] = append(children[e.Parent], e)
+		if session, _ := unix.Getsid(e.ID); e.ID != leader && (e.Parent == leader || session == leader) {
+			found, isFound[e.ID] = append(found, e), true
+		}
+	}
+	for i := 0; i < len(found); i++ {
+		for _, child := range children[found[i].ID] {
+			if !isFound[child.ID] {
+				found, isFound[child.ID] = append(found, child), true
+			}
+		}
+	}
+	return describeEntries(found)
+}

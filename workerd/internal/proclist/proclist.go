@@ -1,0 +1,66 @@
+// Package proclist tells which processes a job had when it was stopped.
+//
+// Code that is about to stop a job's processes calls Report. Whoever wants to know has put an observer
+// into the job's context. The texts are the job's own: they may contain secrets and control characters.
+package proclist
+
+import (
+	"context"
+	"slices"
+)
+
+// Process is one running process.
+type Process struct {
+	PID     int    // as the job sees it
+	Depth   int    // how many of its ancestors are in the list
+	State   string // a letter, as ps shows it; may be empty
+	Name    string // of its program
+	Command string // its arguments, joined by spaces; may be cut off or empty
+}
+
+// Observer is told that processes are about to be stopped, which waits for it. list may take long: a
+// process can delay the reading of its arguments until it is killed.
+type Observer func(list func() []Process)
+
+type observerKey struct{}
+
+// WithObserver returns a context in which Report calls observe.
+func WithObserver(ctx context.Context, observe Observer) context.Context {
+	return context.WithValue(ctx, observerKey{}, observe)
+}
+
+// Report calls the context's observer, if it has one.
+func Report(ctx context.Context, list func() []Process) {
+	if observe, ok := ctx.Value(observerKey{}).(Observer); ok {
+		observe(list)
+	}
+}
+
+// Entry is a process with the numbers that place it in a tree.
+type Entry struct {
+	Process
+	ID, Parent int
+}
+
+// Arrange returns the processes as a tree, each before its children.
+func Arrange(entries []Entry) (list []Process) {
+	slices.SortFunc(entries, func(a, b Entry) int { return a.ID - b.ID })
+	children, isListed := map[int][]Entry{}, map[int]bool{}
+	for _, e := range entries {
+		children[e.Parent], isListed[e.ID] = append(children[e.Parent], e), true
+	}
+	var add func(e Entry, depth int)
+	add = func(e Entry, depth int) {
+		e.Depth = depth
+		list = append(list, e.Process)
+		for _, child := range children[e.ID] {
+			add(child, depth+1)
+		}
+	}
+	for _, e := range entries {
+		if !isListed[e.Parent] {
+			add(e, 0)
+		}
+	}
+	return list
+}

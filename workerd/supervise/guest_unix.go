@@ -1,0 +1,144 @@
+//go:build unix
+
+package supervise
+
+import (
+	"context"
+	"encoding/gob"
+	"errors"
+	"io"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/retry"
+)
+
+// Each guest has a socket of its own. The caller closes its direction to hang up. The supervisor sends a
+// report, or closes the socket without one if the command has ended.
+
+// runGuest is the caller's side of a guest.
+func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
+	p.tainted.Store(true)
+	p.hadGuests.Store(true)
+	conn, theirs, err := controlSocket()
+	if err != nil {
+		return Exit{}, err
+	}
+	defer conn.Close()
+	hangUp := func() { _ = conn.CloseWrite() } // it fails if the guest has ended
+	streams, err := startRelay(g.Streams, io.Discard, hangUp)
+	if err != nil {
+		theirs.Close()
+		return Exit{}, err
+	}
+	start := &startOrder{Argv: g.Argv, Env: g.Env}
+	err = p.orders.send(order{Guest: start}, append([]*os.File{theirs}, start.addStreams(g.Streams, streams, nil)...)...)
+	theirs.Close()
+	streams.closeFarEnds()
+	defer context.AfterFunc(ctx, hangUp)()
+	var rep report
+	if err == nil {
+		err = gob.NewDecoder(conn).Decode(&rep)
+	}
+	switch outErr := streams.finish(); {
+	case outErr != nil:
+		return Exit{}, outErr
+	case err != nil:
+		return Exit{}, ErrCommandEnded
+	}
+	return rep.Exit, rep.err()
+}
+
+// startGuest is the supervisor's side. It must run on the thread that has started the command, whose
+// namespaces and restrictions the guest inherits.
+func (j *job) startGuest(o order) {
+	defer closeAll(o.files[1:])
+	socket := os.NewFile(uintptr(o.files[0]), "guest")
+	conn, err := net.FileConn(socket)
+	socket.Close()
+	if err != nil {
+		return
+	}
+	c := *o.Guest
+	c.Dir, c.User, c.Group = j.command.Dir, j.command.User, j.command.Group
+	pid, exits, err := j.launchGuest(c, o.files[1:])
+	j.guests.Go(func() {
+		defer conn.Close()
+		rep := reportStartError(err)
+		if err == nil {
+			rep.Exit, err = j.awaitGuest(pid, exits, conn)
+		}
+		if !errors.Is(err, ErrCommandEnded) {
+			_ = gob.NewEncoder(conn).Encode(rep) // it fails if the caller is gone
+		}
+	})
+}
+
+// launchGuest starts a guest, unless reapChildren may already have found that no process is left.
+func (j *job) launchGuest(c startOrder, files []int) (pid int, exits chan syscall.WaitStatus, err error) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	select {
+	case <-j.firstExited:
+		return 0, nil, ErrCommandEnded
+	default:
+	}
+	if pid, err = launchCommand(c, files, true); err != nil {
+		return 0, nil, err
+	}
+	exits = make(chan syscall.WaitStatus, 1)
+	j.guestExits[pid] = exits
+	return pid, exits, nil
+}
+
+// awaitGuest returns when no process of a guest's session is left.
+func (j *job) awaitGuest(pid int, exits <-chan syscall.WaitStatus, caller net.Conn) (Exit, error) {
+	defer KillSession(pid)
+	hangup := make(chan struct{})
+	j.guests.Go(func() { // ends when the connection is closed
+		defer close(hangup)
+		_, _ = caller.Read(make([]byte, 1))
+	})
+	var graceOver <-chan time.Time
+	for hangup := hangup; ; {
+		select {
+		case status := <-exits:
+			select {
+			case <-j.firstExited: // which has killed the guest
+				if status.Signal() == unix.SIGKILL {
+					return Exit{}, ErrCommandEnded
+				}
+			default:
+			}
+			return exitOf(status, hangup == nil), nil
+		case <-j.firstExited:
+			return Exit{}, ErrCommandEnded
+		case <-hangup:
+			HangUp(pid)
+			hangup, graceOver = nil, time.After(HangupGrace)
+		case <-graceOver:
+			KillSession(pid)
+		}
+	}
+}
+
+// HangUp signals a process group as a terminal does when it is closed.
+func HangUp(group int) {
+	_ = unix.Kill(-group, unix.SIGHUP) // ESRCH: it has just exited
+	_ = unix.Kill(-group, unix.SIGCONT)
+}
+
+// KillSession kills the processes of a session until none is left.
+func KillSession(session int) {
+	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
+	for pids := listSession(session); len(pids) > 0; pids = listSession(session) {
+		for _, pid := range pids {
+			_ = unix.Kill(pid, unix.SIGKILL)
+		}
+		time.Sleep(backoff.Next())
+	}
+}

@@ -1,0 +1,165 @@
+package supervise
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+)
+
+// Streams connects a command to a user, by three pipes or by a terminal. A Write that blocks slows the
+// command, and one that fails kills it.
+type Streams struct {
+	// Stdin may be nil. Its end closes the command's pipe, but not a terminal. A Read may still be
+	// blocked when the command has ended: the caller must make it return.
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer // a terminal writes only to Stdout
+	Terminal       *Terminal // nil: pipes
+
+	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
+	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.
+	TerminalSocket *net.UnixListener
+}
+
+// Terminal describes the user's terminal.
+type Terminal struct {
+	Term    string            // the value of TERM, which the caller adds to the environment
+	Size    WindowSize        // at the start
+	Resized <-chan WindowSize // later sizes; may be nil. It is read only while the command runs.
+}
+
+// WindowSize is the size of a terminal, in characters.
+type WindowSize struct{ Rows, Columns uint16 }
+
+// hasTerminal reports whether the supervisor makes a terminal for the command. s may be nil.
+func (s *Streams) hasTerminal() bool {
+	return s != nil && s.Terminal != nil && s.TerminalSocket == nil
+}
+
+// relay copies the input and output of one process.
+type relay struct {
+	// The process's ends. Those that it does not have are nil. Instead of the others, it may have a
+	// socket through which its supervisor sends a terminal.
+	stdin, stdout, stderr, terminalSocket *os.File
+
+	kill     func()        // called when output cannot be written
+	ended    chan struct{} // closed when the process has ended
+	work     sync.WaitGroup
+	cleanups []io.Closer // closed after work
+
+	mu     sync.Mutex
+	failed error
+}
+
+// startRelay makes the files for a process, and begins to copy. Without streams, all output goes to out.
+// The caller passes the files on, calls closeFarEnds, and calls finish when the process has ended.
+func startRelay(s *Streams, out io.Writer, kill func()) (r *relay, err error) {
+	r = &relay{kill: kill, ended: make(chan struct{})}
+	switch {
+	case s == nil:
+		r.stdout, err = r.pipeOutput(out)
+	case s.Terminal != nil:
+		err = r.awaitTerminal(s, out)
+	default:
+		if r.stdout, err = r.pipeOutput(s.Stdout); err == nil {
+			r.stderr, err = r.pipeOutput(s.Stderr)
+		}
+		if err == nil && s.Stdin != nil {
+			r.stdin, err = r.pipeInput(s.Stdin)
+		}
+	}
+	if err != nil {
+		r.closeFarEnds()
+		return nil, errors.Join(fmt.Errorf("connect input and output: %w", err), r.finish())
+	}
+	return r, nil
+}
+
+// pipeOutput returns a pipe whose content is copied to a writer.
+func (r *relay) pipeOutput(to io.Writer) (*os.File, error) {
+	read, write, err := OutputPipe()
+	if err != nil {
+		return nil, err
+	}
+	r.work.Go(func() {
+		defer read.Close()
+		r.copyOutput(read, to)
+	})
+	return write, nil
+}
+
+// pipeInput returns a pipe that is filled from a reader.
+func (r *relay) pipeInput(from io.Reader) (*os.File, error) {
+	read, write, err := OutputPipe()
+	if err != nil {
+		return nil, err
+	}
+	r.cleanups = append(r.cleanups, write)
+	go func() { // see Streams.Stdin
+		defer write.Close()
+		copyInput(write, from)
+	}()
+	return read, nil
+}
+
+// copyInput copies until the input ends, or the process takes no more. Neither is an error.
+func copyInput(to io.Writer, from io.Reader) { _, _ = io.Copy(to, from) }
+
+// closeFarEnds closes our copies of the process's files.
+func (r *relay) closeFarEnds() {
+	for _, f := range []*os.File{r.stdin, r.stdout, r.stderr, r.terminalSocket} {
+		if f != nil {
+			f.Close()
+		}
+	}
+}
+
+// fail notes why output is lost, and kills the process.
+func (r *relay) fail(err error) {
+	r.mu.Lock()
+	if r.failed == nil {
+		r.failed = err
+	}
+	r.mu.Unlock()
+	r.kill()
+}
+
+// finish returns when all output of the ended process has been written.
+func (r *relay) finish() error {
+	close(r.ended)
+	r.work.Wait()
+	for _, c := range r.cleanups {
+		c.Close()
+	}
+	if r.failed != nil {
+		return fmt.Errorf("copy output: %w", r.failed)
+	}
+	return nil
+}
+
+// hasEnded reports whether finish was called.
+func (r *relay) hasEnded() bool {
+	select {
+	case <-r.ended:
+		return true
+	default:
+		return false
+	}
+}
+
+// afterEnd calls f in another goroutine when the process has ended, unless stop is called first. stop
+// closes f's channel, and waits for it.
+func (r *relay) afterEnd(f func(stopped <-chan struct{})) (stop func()) {
+	stopped := make(chan struct{})
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		select {
+		case <-r.ended:
+			f(stopped)
+		case <-stopped:
+		}
+	})
+	return func() { close(stopped); waiting.Wait() }
+}

@@ -1,0 +1,150 @@
+//go:build unix
+
+package supervise
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/creack/pty"
+	"golang.org/x/sys/unix"
+)
+
+// CheckTerminals says why commands cannot have a terminal on this machine; nil if they can.
+func CheckTerminals() error {
+	master, slave, err := pty.Open()
+	if err != nil {
+		return fmt.Errorf("it cannot make a pseudo-terminal: %w", err)
+	}
+	return errors.Join(slave.Close(), master.Close())
+}
+
+// openTerminal makes a command's terminal, in the supervisor and among the command's mounts. It sends the
+// master side through a socket, and returns the other side.
+func openTerminal(c startOrder, socket int) (slave *os.File, err error) {
+	master, slave, err := pty.Open()
+	if err != nil {
+		return nil, err
+	}
+	defer master.Close()
+	err = errors.Join(resizeTerminal(slave, c.Size), slave.Chmod(0o600))
+	if err == nil && c.User != nil {
+		err = slave.Chown(int(c.User.Uid), int(c.User.Gid))
+	}
+	if err == nil {
+		err = unix.Sendmsg(socket, []byte{0}, unix.UnixRights(int(master.Fd())), nil, 0)
+	}
+	if err != nil {
+		slave.Close()
+		return nil, err
+	}
+	return slave, nil
+}
+
+func resizeTerminal(terminal *os.File, size WindowSize) error {
+	return controlFile(terminal, func(fd int) error {
+		return unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Row: size.Rows, Col: size.Columns})
+	})
+}
+
+// controlFile calls f with a file's descriptor. Unlike Fd, it leaves the file's deadlines working.
+func controlFile(file *os.File, f func(fd int) error) error {
+	raw, err := file.SyscallConn()
+	if err != nil {
+		return err
+	}
+	closed := raw.Control(func(fd uintptr) { err = f(int(fd)) })
+	return errors.Join(closed, err)
+}
+
+// awaitTerminal serves the process's terminal once it arrives. It never does if the process cannot start.
+func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
+	if s.TerminalSocket == nil {
+		var conn *net.UnixConn
+		if conn, r.terminalSocket, err = controlSocket(); err == nil {
+			r.work.Go(func() { r.serveTerminal(conn, s) })
+		}
+		return err
+	}
+	r.cleanups = append(r.cleanups, s.TerminalSocket)
+	r.work.Go(func() {
+		if conn, err := r.acceptTerminal(s.TerminalSocket); err == nil {
+			r.serveTerminal(conn, s)
+		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
+			r.fail(fmt.Errorf("receive the terminal: %w", err))
+		}
+	})
+	r.stdout, err = r.pipeOutput(out)
+	return err
+}
+
+func (r *relay) acceptTerminal(socket *net.UnixListener) (*net.UnixConn, error) {
+	stop := r.afterEnd(func(<-chan struct{}) { _ = socket.SetDeadline(time.Now()) })
+	conn, err := socket.AcceptUnix()
+	stop()
+	if errors.Is(err, os.ErrDeadlineExceeded) { // a short command may have ended before we looked
+		_ = socket.SetDeadline(time.Now().Add(drainTimeout))
+		return socket.AcceptUnix()
+	}
+	return conn, err
+}
+
+// serveTerminal receives a terminal's master side, and copies its input, output and sizes.
+func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
+	master, err := receiveFile(from)
+	from.Close()
+	if err != nil {
+		if !errors.Is(err, io.EOF) {
+			r.fail(fmt.Errorf("receive the terminal: %w", err))
+		}
+		return
+	}
+	defer master.Close()
+	_ = controlFile(master, enableUTF8) // it only improves the erasing of characters
+	if s.Stdin != nil {
+		go copyInput(master, s.Stdin) // see Streams.Stdin
+	}
+	var resizing sync.WaitGroup
+	resizing.Go(func() { r.followSizes(master, s.Terminal.Resized) })
+	r.copyOutput(master, s.Stdout)
+	resizing.Wait() // until the end: closing the master side would hang up a process that has only closed its files
+}
+
+func (r *relay) followSizes(master *os.File, sizes <-chan WindowSize) {
+	for {
+		select {
+		case size, isOpen := <-sizes:
+			if !isOpen {
+				sizes = nil
+				continue
+			}
+			_ = resizeTerminal(master, size) // it fails only if nobody uses the terminal any more
+		case <-r.ended:
+			return
+		}
+	}
+}
+
+// receiveFile returns the file that comes with the next message. It supports deadlines.
+func receiveFile(from *net.UnixConn) (*os.File, error) {
+	oob := make([]byte, unix.CmsgSpace(4))
+	_, oobn, _, _, err := from.ReadMsgUnix(make([]byte, 4096), oob)
+	if err != nil {
+		return nil, err
+	}
+	fds, err := parseFiles(oob[:oobn])
+	if err != nil || len(fds) != 1 {
+		closeAll(fds)
+		return nil, errors.Join(errors.New("the message has no file"), err)
+	}
+	if err := unix.SetNonblock(fds[0], true); err != nil {
+		closeAll(fds)
+		return nil, err
+	}
+	return os.NewFile(uintptr(fds[0]), "terminal"), nil
+}
