@@ -18,7 +18,7 @@ var (
 	noNetworkSigns = lazyregexp.New(`(could not|couldn't|cannot|can't|unable to|failed to) (resolve (host|proxy|address|')|lookup address|download|fetch|reach|retrieve)|` +
 		`(failure|error) (in name resolution|resolving)|name or service not known|name does not resolve|no such host|bad address '|unknown ?host|` +
 		`getaddrinfo|eai_again|enotfound|enetunreach|network (is )?unreachable|dns (error|lookup)|dial (tcp|udp):? lookup|` +
-		`temporary error \(try again|could not (transfer artifact|get resource)|(internet|network) connection|curl(:| failed| error)`)
+		`temporary error \(try again|could not (transfer artifact|get resource)|(internet|network) connection|curl failed`)
 
 	highIDSigns = lazyregexp.New(`(chown|chgrp|owner|[ug]id\b|setgroups).*(invalid argument|einval)|(invalid argument|einval).*chown`)
 	deviceSigns = lazyregexp.New(`(mknod|device (file|node)).*not permitted|mounted with noexec or nodev`)

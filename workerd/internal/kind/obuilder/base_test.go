@@ -118,7 +118,7 @@ func TestStepOptionsAndFailure(t *testing.T) {
 	b.mustFail(b.request(`(run (shell "exit 4"))`), `(run (shell "exit 4")): the command exited with code 4`)
 	for network, hinted := range map[string]bool{"": true, "(network host)": false} {
 		var log strings.Builder
-		_, err := b.Build(t.Context(), b.request(`(run `+network+` (shell false))`), &log)
+		_, err := b.Build(t.Context(), b.request(`(run `+network+` (shell "echo Could not resolve host; false"))`), &log)
 		if err == nil || strings.Contains(log.String(), "add (network private)") != hinted {
 			t.Errorf("%v; log:\n%s", err, &log)
 		}

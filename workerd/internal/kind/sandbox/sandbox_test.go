@@ -151,7 +151,7 @@ func TestVariablePrecedence(t *testing.T) {
 func TestNetworkHint(t *testing.T) {
 	b := newFixture(t, container.Limits{})
 	for network, hinted := range map[string]bool{"": true, "none": true, "host": false} {
-		j := shell("false")
+		j := shell("echo curl: Could not resolve host; false")
 		j.Network = network
 		if _, said := b.run(j); strings.Contains(said, "--network private") != hinted {
 			t.Errorf("network %q: %s", network, said)
