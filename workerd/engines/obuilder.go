@@ -141,8 +141,12 @@ func (x *Engines) openSandbox(env workerd.Env) (Executors, error) {
 	if err := x.openContainers(env); err != nil {
 		return nil, err
 	}
+	var whyNoTerminals error
+	if runc.IsGVisor(x.obuilder.runtime) {
+		whyNoTerminals = runc.ErrNoTerminals
+	}
 	e, err := sandbox.New(sandbox.Config{Settings: x.jobDirs(env, filepath.Join(env.WorkDir, "sandbox"), env.Logger.Named("sandbox")),
-		Engine: x.obuilder.engine, Grace: x.cfg.Grace, Networks: x.networks.policy, ServiceTimeout: x.networks.serviceTimeout})
+		Engine: x.obuilder.engine, Grace: x.cfg.Grace, Networks: x.networks.policy, ServiceTimeout: x.networks.serviceTimeout, WhyNoTerminals: whyNoTerminals})
 	return Executors{"sandbox": e}, err
 }
 

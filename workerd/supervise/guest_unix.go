@@ -97,7 +97,7 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, exits chan syscal
 
 // awaitGuest returns when no process of a guest's session is left.
 func (j *job) awaitGuest(pid int, exits <-chan syscall.WaitStatus, caller net.Conn) (Exit, error) {
-	defer KillSession(pid)
+	defer killSession(pid)
 	hangup := make(chan struct{})
 	j.guests.Go(func() { // ends when the connection is closed
 		defer close(hangup)
@@ -118,22 +118,17 @@ func (j *job) awaitGuest(pid int, exits <-chan syscall.WaitStatus, caller net.Co
 		case <-j.firstExited:
 			return Exit{}, ErrCommandEnded
 		case <-hangup:
-			HangUp(pid)
+			_ = unix.Kill(-pid, unix.SIGHUP) // ESRCH: it has just exited
+			_ = unix.Kill(-pid, unix.SIGCONT)
 			hangup, graceOver = nil, time.After(HangupGrace)
 		case <-graceOver:
-			KillSession(pid)
+			killSession(pid)
 		}
 	}
 }
 
-// HangUp signals a process group as a terminal does when it is closed.
-func HangUp(group int) {
-	_ = unix.Kill(-group, unix.SIGHUP) // ESRCH: it has just exited
-	_ = unix.Kill(-group, unix.SIGCONT)
-}
-
-// KillSession kills the processes of a session until none is left.
-func KillSession(session int) {
+// killSession kills the processes of a session until none is left.
+func killSession(session int) {
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
 	for pids := listSession(session); len(pids) > 0; pids = listSession(session) {
 		for _, pid := range pids {

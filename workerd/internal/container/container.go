@@ -10,6 +10,7 @@ import (
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // Store stores file trees by id, and caches by name. It does not know what they are for, or
@@ -90,6 +91,11 @@ type Command struct {
 	// context's end. Processes that ignore SIGTERM are killed at once. If Grace is nil, all
 	// are.
 	Grace func(cause error) time.Duration
+	// Streams replaces the empty input and Run's writer; nil: the command uses those.
+	Streams *supervise.Streams
+	// ServeGuests is called in another goroutine once the program runs, and may start second processes
+	// with run. Its context ends with the command, and Run waits for it to return. It may be nil.
+	ServeGuests func(ctx context.Context, run RunGuest)
 	// Kill ends a running grace period when it is closed. It may be nil.
 	Kill <-chan struct{}
 	// OnStart is called once, from another goroutine, when the program is seen running. That never happens if it
@@ -97,6 +103,11 @@ type Command struct {
 	// of the container's processes.
 	OnStart func(listProcesses func() []int)
 }
+
+// RunGuest runs a second process in a container, with the command's user, working directory and limits.
+// When ctx ends, the process gets SIGHUP, and is then killed. The error is a *jobfault.Failure if its
+// program cannot be started, and supervise.ErrCommandEnded if the container has ended first.
+type RunGuest func(ctx context.Context, g supervise.Guest) (Exit, error)
 
 // JoinedNetwork is a network namespace that the caller has made, and that several commands can share. The
 // caller also sets its sysctls, such as ip_unprivileged_port_start.

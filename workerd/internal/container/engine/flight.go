@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.
@@ -49,7 +50,7 @@ func (e *Engine) ensureResult(ctx context.Context, s Step, out *Log) error {
 		switch {
 		case began:
 			var err error
-			if f, err = e.startFlight(s); err != nil {
+			if f, err = e.startFlight(ctx, s); err != nil {
 				e.mu.Unlock()
 				return err
 			}
@@ -120,7 +121,7 @@ func (e *Engine) replayLog(s Step, out *Log) error {
 }
 
 // startFlight starts a step. The caller holds the lock.
-func (e *Engine) startFlight(s Step) (*flight, error) {
+func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 	if e.closed {
 		return nil, errClosed
 	}
@@ -128,7 +129,9 @@ func (e *Engine) startFlight(s Step) (*flight, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create a step's log: %w", err)
 	}
-	ctx, cancel := context.WithCancelCause(context.Background())
+	// Only the build that has started the step knows the secrets that its processes may show.
+	observed := proclist.WithObserver(context.Background(), func(list func() []proclist.Process) { proclist.Report(starter, list) })
+	ctx, cancel := context.WithCancelCause(observed)
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
 	e.flights[s.ID] = f
 	e.metrics.misses.Inc()

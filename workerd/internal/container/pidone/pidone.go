@@ -6,6 +6,9 @@
 // copies them into an executable. It thus needs nothing from the image or the machine, and takes
 // no threads and hardly any memory from the job's limits, as a Go program would.
 //
+// If its input is its controlling terminal, it hands that to the command, which then leads a session as it
+// would under ssh: Ctrl-C reaches it once, and Ctrl-Z does not suspend it with nobody to continue it.
+//
 // Its arguments are the command's. Its file descriptor 3 is for ReadFailure.
 package pidone
 
@@ -18,7 +21,7 @@ import (
 // Addresses in the program. The code comes first, then a list of pointers that ends with 0, and
 // then the paths that they point to.
 const (
-	codeSize     = 896 // at most
+	codeSize     = 1152 // at most
 	pathsAddress = tinyelf.CodeAddress + codeSize
 )
 

@@ -12,11 +12,15 @@
 #define SYS_setpgid 109
 #define SYS_rt_sigtimedwait 128
 #define SYS_exit_group 231
+#define SYS_ioctl 16
+#define SYS_setsid 112
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
+#define TIOCSCTTY 0x540e
+#define TIOCNOTTY 0x5422
 #define WNOHANG 1
 #define ENOEXEC 8
 
@@ -34,6 +38,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVQ (BX), AX
 	LEAQ 16(BX), R12       // the command's arguments
 	LEAQ (R12)(AX*8), R13  // the environment
+	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
+	MOVQ AX, R14           // 0: there is a terminal, for the command to take
 	MOVQ $-1, (BX)         // process 1 only receives signals that it blocks or handles
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, BX, $0, $8)
 	CALL4(SYS_fork, $0, $0, $0, $0)
@@ -73,7 +79,13 @@ reap:
 	JMP     exit
 
 child:
-	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CMPQ R14, $0
+	JNE  group
+	CALL4(SYS_setsid, $0, $0, $0, $0)
+	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
+
+group:
+	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVQ $0, (BX)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, BX, $0, $8)

@@ -12,11 +12,15 @@
 #define SYS_clone 220
 #define SYS_execve 221
 #define SYS_wait4 260
+#define SYS_ioctl 29
+#define SYS_setsid 157
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
+#define TIOCSCTTY 0x540e
+#define TIOCNOTTY 0x5422
 #define WNOHANG 1
 #define ENOEXEC 8
 
@@ -34,6 +38,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVD (R19), R0
 	ADD  $16, R19, R20     // the command's arguments
 	ADD  R0<<3, R20, R21   // the environment
+	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
+	MOVD R0, R25           // 0: there is a terminal, for the command to take
 	MOVD $-1, R22          // process 1 only receives signals that it blocks or handles
 	MOVD R22, (R19)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R19, $0, $8)
@@ -74,7 +80,12 @@ reap:
 	B     exit
 
 child:
-	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CBNZ R25, group
+	CALL4(SYS_setsid, $0, $0, $0, $0)
+	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
+
+group:
+	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVD ZR, (R19)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R19, $0, $8)

@@ -12,11 +12,15 @@
 #define SYS_rt_sigprocmask 174
 #define SYS_rt_sigtimedwait 176
 #define SYS_exit_group 234
+#define SYS_ioctl 54
+#define SYS_setsid 66
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
+#define TIOCSCTTY 0x540e
+#define TIOCNOTTY 0x5422
 #define WNOHANG 1
 #define ENOEXEC 8
 
@@ -38,6 +42,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	ADD  $16, R1, R14      // the command's arguments
 	SLD  $3, R15
 	ADD  R14, R15          // the environment
+	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
+	MOVD R3, R19           // 0: there is a terminal, for the command to take
 	MOVD $-1, R16          // process 1 only receives signals that it blocks or handles
 	MOVD R16, (R1)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R1, $0, $8)
@@ -78,7 +84,13 @@ reap:
 	BR    exit
 
 child:
-	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CMP  R19, $0
+	BNE  group
+	CALL4(SYS_setsid, $0, $0, $0, $0)
+	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
+
+group:
+	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVD R0, (R1)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R1, $0, $8)

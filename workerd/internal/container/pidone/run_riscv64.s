@@ -12,11 +12,15 @@
 #define SYS_clone 220
 #define SYS_execve 221
 #define SYS_wait4 260
+#define SYS_ioctl 29
+#define SYS_setsid 157
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
+#define TIOCSCTTY 0x540e
+#define TIOCNOTTY 0x5422
 #define WNOHANG 1
 #define ENOEXEC 8
 
@@ -35,6 +39,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	ADD  $16, S2, S3       // the command's arguments
 	SLL  $3, T0
 	ADD  T0, S3, S4        // the environment
+	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
+	MOV  A0, S8            // 0: there is a terminal, for the command to take
 	MOV  $-1, S5           // process 1 only receives signals that it blocks or handles
 	MOV  S5, (S2)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, S2, $0, $8)
@@ -71,7 +77,12 @@ reap:
 	JMP   exit
 
 child:
-	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	BNEZ S8, group
+	CALL4(SYS_setsid, $0, $0, $0, $0)
+	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
+
+group:
+	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOV ZERO, (S2)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, S2, $0, $8)

@@ -70,22 +70,15 @@ func (k *instance) prepareConfig() ([]byte, error) {
 	if k.makesNetwork() && !k.gvisor {
 		linux.Sysctl = networkSysctls()
 	}
-	capabilities := k.allowedCapabilities()
 	config := &specs.Spec{
 		Version:  "1.0.2",
 		Hostname: container.Hostname,
 		Root:     &specs.Root{Path: k.root},
-		Process: &specs.Process{
-			User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.Groups},
-			Args:         k.processArgs(),
-			Env:          k.Env,
-			Cwd:          k.Dir,
-			Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
-			Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // core dumps: see package supervise
-		},
-		Mounts: k.mountConfig(),
-		Linux:  linux,
+		Process:  k.processConfig(),
+		Mounts:   k.mountConfig(),
+		Linux:    linux,
 	}
+	addTerminal(config.Process, k.Streams)
 	var err error
 	if linux.Seccomp, err = k.cfg.seccompConfig(config); err != nil {
 		return nil, err
@@ -96,6 +89,19 @@ func (k *instance) prepareConfig() ([]byte, error) {
 		}
 	}
 	return json.Marshal(config)
+}
+
+// processConfig describes the container's first process. Its guests get the same rights.
+func (k *instance) processConfig() *specs.Process {
+	capabilities := k.allowedCapabilities()
+	return &specs.Process{
+		User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.Groups},
+		Args:         k.processArgs(),
+		Env:          k.Env,
+		Cwd:          k.Dir,
+		Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
+		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // core dumps: see package supervise
+	}
 }
 
 // usesHostNetwork reports whether the container is on the machine's network.

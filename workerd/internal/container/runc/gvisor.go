@@ -19,12 +19,17 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/workerd/internal/container/pidone"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // IsGVisor reports whether a runtime's name or path is that of gVisor's.
 func IsGVisor(program string) bool { return strings.HasPrefix(filepath.Base(program), "runsc") }
+
+// ErrNoTerminals says why containers have no terminals in gVisor.
+var ErrNoTerminals = errors.New("containers have no terminals with --runtime runsc")
 
 // gvisorState is the directory in which gVisor keeps its containers. runc cannot read them.
 const gvisorState = "gvisor"
@@ -59,12 +64,30 @@ func (k *instance) runInGVisor(ctx context.Context, out io.Writer) (supervise.Ex
 		network = "--network=none"
 	}
 	status, err := k.superviseRunc(ctx, out, supervise.Command{},
-		slices.Concat(k.gvisorFlags, []string{network, "--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle, k.id})...)
+		slices.Concat(k.gvisorFlags, []string{network, "--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle})...)
 	// Process 1 has no way to report here.
 	if err == nil && status.Code == 127 && !slices.ContainsFunc(k.programPaths(), func(file string) bool { return k.readHead(file) != nil }) {
 		err = &execError{errno: syscall.ENOENT}
 	}
 	return status, err
+}
+
+// listInGVisor is listProcesses for gVisor, which tells only the names of programs.
+func (k *instance) listInGVisor() []proclist.Process {
+	var table bytes.Buffer
+	c := exec.Command(k.cfg.Program, k.runcArguments("ps", k.id)...)
+	c.Env, c.Stdout = runcEnv, &table
+	_ = outage.RunWithin(context.Background(), outage.AnswerTimeout, c) // then nothing is listed
+	var entries []proclist.Entry
+	for line := range strings.Lines(table.String()) {
+		var e proclist.Entry
+		if _, err := fmt.Sscan(line, new(int), &e.ID, &e.Parent); err == nil && (e.ID != 1 || !pidone.Available()) { // UID PID PPID ... CMD
+			fields := strings.Fields(line)
+			e.PID, e.Name = e.ID, fields[len(fields)-1]
+			entries = append(entries, e)
+		}
+	}
+	return proclist.Arrange(entries)
 }
 
 // terminateInGVisor is terminateProcesses for gVisor. It waits for the command alone.

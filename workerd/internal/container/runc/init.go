@@ -62,14 +62,14 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	// With --detach, runc gives the command its own output, instead of copying from two pipes.
 	args := []string{"--log", k.logFile(), "--log-format", "json", "run", "--bundle", k.bundle, "--detach", "--pid-file", k.pidFile()}
 	if !pidone.Available() {
-		return k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile()}, append(args, k.id)...)
+		return k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile()}, args...)
 	}
 	read, write, err := supervise.OutputPipe()
 	if err != nil {
 		return supervise.Exit{}, err
 	}
 	defer read.Close()
-	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1", k.id)...)
+	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
 	if err = errors.Join(err, write.Close()); err != nil || status.Code != 127 {
 		return status, err
 	}

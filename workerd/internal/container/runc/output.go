@@ -2,10 +2,33 @@
 
 package runc
 
-import "io"
+import (
+	"cmp"
+	"io"
+)
 
-// output receives a container's output. If writing fails, it stops the container and drops the
+// outputs receives a container's output. If writing fails, it stops the container and drops the
 // rest, so that the container's exit status is still known.
+type outputs struct {
+	cancel func(cause error)
+	all    []*output
+}
+
+// watch returns a writer that never fails.
+func (o *outputs) watch(to io.Writer) io.Writer {
+	w := &output{to: to, cancel: o.cancel}
+	o.all = append(o.all, w)
+	return w
+}
+
+// firstError returns why writing has failed, or nil. Call it when all is written.
+func (o *outputs) firstError() (err error) {
+	for _, w := range o.all {
+		err = cmp.Or(err, w.writeErr)
+	}
+	return err
+}
+
 type output struct {
 	to       io.Writer
 	cancel   func(cause error)

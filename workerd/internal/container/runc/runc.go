@@ -15,8 +15,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 
@@ -26,6 +28,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -213,6 +216,9 @@ type instance struct {
 	secrets string        // a directory in memory
 	files   []specs.Mount // mounts of files in the bundle
 
+	started chan struct{} // closed when its program is seen running; see watchStart
+	ended   chan struct{} // closed when its processes are gone
+
 	ids      *userns.Range  // nil: the machine's
 	restores []func() error // see Remapper
 }
@@ -221,7 +227,7 @@ func (s *Sandbox) newContainer(root string, c container.Command) *instance {
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
 	return &instance{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
-		secrets: filepath.Join(s.secrets.dir, id)}
+		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{})}
 }
 
 func (k *instance) writeBundle() error {
@@ -245,8 +251,14 @@ func (k *instance) writeBundle() error {
 
 func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, error) {
 	stopWatching := k.watchStart(ctx)
+	var guests sync.WaitGroup
+	if k.ServeGuests != nil {
+		guests.Go(k.serveGuests)
+	}
 	status, err := k.startAndWait(ctx, out)
 	stopWatching()
+	close(k.ended)
+	guests.Wait()
 	if ctx.Err() != nil {
 		return container.Exit{}, context.Cause(ctx)
 	}
@@ -259,10 +271,7 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 		}
 		return container.Exit{}, err
 	}
-	exit := container.Exit{Code: status.Code}
-	if status.Signal != 0 {
-		exit.Code = 128 + int(status.Signal) // as shells report it
-	}
+	exit := container.Exit{Code: exitCode(status)}
 	if k.Limits.Memory == 0 {
 		return exit, nil
 	}
@@ -273,7 +282,16 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	return exit, err
 }
 
-// superviseRunc runs the container until it ends, and stops it when ctx is done. It completes c.
+// exitCode returns the code that a shell would report.
+func exitCode(status supervise.Exit) int {
+	if status.Signal != 0 {
+		return 128 + int(status.Signal)
+	}
+	return status.Code
+}
+
+// superviseRunc runs the container until it ends, and stops it when ctx is done. It completes c,
+// and adds the container's id to args.
 func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise.Command, args ...string) (supervise.Exit, error) {
 	program, err := exec.LookPath(k.cfg.Program)
 	if err != nil {
@@ -281,24 +299,30 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	log := &output{to: out, cancel: cancel}
+	outputs := &outputs{cancel: cancel}
+	c.Env, c.Dir = runcEnv, "/"
+	more, err := k.connectCommand(&c, outputs.watch)
+	if err != nil {
+		return supervise.Exit{}, err
+	}
 	ended := make(chan struct{})
 	killed := make(chan struct{})
 	go func() { // ends with the command
 		defer close(killed)
 		select {
 		case <-ctx.Done():
+			proclist.Report(ctx, k.listProcesses)
 			k.stopContainer(context.Cause(ctx), ended)
 		case <-ended:
 		}
 	}()
 	// The command ends with the container. Only stopContainer ends it, unless this process dies.
-	c.Argv, c.Env, c.Dir = append([]string{program}, k.runcArguments(args...)...), runcEnv, "/"
-	exit, err := k.runner.Run(context.WithoutCancel(ctx), c, log)
+	c.Argv = slices.Concat([]string{program}, k.runcArguments(args...), more, []string{k.id})
+	exit, err := k.runner.Run(context.WithoutCancel(ctx), c, outputs.watch(out))
 	close(ended)
 	<-killed
 	if err == nil && exit.Ok() {
-		err = log.writeErr
+		err = outputs.firstError()
 	}
 	return exit, err
 }

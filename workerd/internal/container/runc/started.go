@@ -20,9 +20,9 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
-// watchStart calls OnStart when the command's program runs, unless stop is called first.
+// watchStart closes started and calls OnStart when the command's program runs, unless stop is called first.
 func (k *instance) watchStart(ctx context.Context) (stop func()) {
-	if k.OnStart == nil {
+	if k.OnStart == nil && k.Streams == nil && k.ServeGuests == nil {
 		return func() {}
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -35,6 +35,10 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 				return
 			case <-time.After(backoff.Next()):
 			}
+		}
+		close(k.started)
+		if k.OnStart == nil {
+			return
 		}
 		k.OnStart(func() []int {
 			pids, _ := k.groups.Processes(k.group) // none: it has ended
@@ -60,14 +64,26 @@ func (k *instance) isProgramRunning(ctx context.Context) bool {
 
 // hasExecuted reports whether a process has run a program since it was forked.
 func hasExecuted(pid int) bool {
-	const forkNoExec, flagsField = 0x40, 6 // PF_FORKNOEXEC; counted from the field after the name
-	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	const forkNoExec = 0x40 // PF_FORKNOEXEC
+	flags, exists := readProcessFlags(pid)
+	return exists && flags&forkNoExec == 0
+}
+
+// readProcessFlags returns the kernel's flags of a process.
+func readProcessFlags(pid int) (flags uint64, exists bool) {
+	const flagsField = 6
+	fields := readStatFields(pid)
 	if len(fields) <= flagsField {
-		return false
+		return 0, false
 	}
 	flags, err := strconv.ParseUint(fields[flagsField], 10, 64)
-	return err == nil && flags&forkNoExec == 0
+	return flags, err == nil
+}
+
+// readStatFields returns the fields of /proc/PID/stat that follow the name; none if the process has ended.
+func readStatFields(pid int) []string {
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	return strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 }
 
 // hasCommandInGVisor reports whether gVisor lists a process for the command.

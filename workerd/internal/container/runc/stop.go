@@ -15,6 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/container/pidone"
+	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
 // stopContainer ends the container, after a grace period if the cause allows one.
@@ -27,6 +28,19 @@ func (k *instance) stopContainer(cause error, ended <-chan struct{}) {
 		}
 	}
 	k.killUntilEnded(ended)
+}
+
+// listProcesses returns the container's processes, without weir's own process 1.
+func (k *instance) listProcesses() []proclist.Process {
+	if k.gvisor {
+		return k.listInGVisor()
+	}
+	first := k.firstProcess()
+	if first == 0 {
+		return nil // runc is still making the container
+	}
+	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	return proclist.Describe(slices.DeleteFunc(pids, func(pid int) bool { return pid == first && pidone.Available() }))
 }
 
 // exitPollInterval is how often a container that got SIGTERM is checked.
@@ -56,6 +70,9 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 			left = left || signal == unix.SIGTERM
 			if !told { // later processes may belong to the clean-up
 				_ = unix.Kill(pid, signal) // it may just have ended
+				if signal == unix.SIGTERM && (k.Streams != nil || k.ServeGuests != nil) && leadsTerminal(pid) {
+					_ = unix.Kill(pid, unix.SIGHUP) // interactive shells catch SIGTERM, and go on
+				}
 			}
 		}
 		if !left {
@@ -71,6 +88,13 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 		case <-time.After(exitPollInterval):
 		}
 	}
+}
+
+// leadsTerminal reports whether a process leads a session that has a terminal.
+func leadsTerminal(pid int) bool {
+	const sessionField, terminalField = 3, 4
+	fields := readStatFields(pid)
+	return len(fields) > terminalField && fields[sessionField] == strconv.Itoa(pid) && fields[terminalField] != "0"
 }
 
 // firstProcess returns the pid of the container's process 1; 0: it has not started yet.

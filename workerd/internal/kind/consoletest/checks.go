@@ -95,7 +95,7 @@ func useJobControl(u *User) {
 	u.t.Helper()
 	u.Type("PS1=my-'prompt '\n")
 	u.Await("my-prompt ")
-	u.Type("sh -c 'echo is $((6*7)); exec cat'\n")
+	u.Type("sh -c 'echo is $((6*7)); exec cat -n'\n")
 	u.Await("is 42")
 	u.Type("\x1a")
 	u.Await("Stopped")
@@ -104,8 +104,7 @@ func useJobControl(u *User) {
 	u.Await("fg")
 	u.Await("\n")
 	u.Type("again\n")
-	u.Await("again")
-	u.Await("again") // after the terminal's echo, that of cat
+	u.Await("1\tagain")
 	u.Type("\x03")
 	u.Await("my-prompt ")
 	u.Type("echo code $?\n")
@@ -134,12 +133,10 @@ func (k Kind) checkGuests(t *testing.T) {
 	staying.Await("gone")
 	job.Type("\n")
 	job.WantExit(0)
-	select {
-	case <-staying.ended:
-		staying.wantCancelled()
-	default:
-		t.Error("a guest has outlived its job")
+	if !staying.hasEnded() {
+		t.Fatal("a guest has outlived its job")
 	}
+	staying.wantCancelled()
 }
 
 func (k Kind) checkGuestTerminal(t *testing.T) {

@@ -103,6 +103,9 @@ func (u *User) Type(text string) {
 	}
 }
 
+// CloseInput ends the input.
+func (u *User) CloseInput() { u.keys.Close() }
+
 // Await waits for output after that which it has seen before.
 func (u *User) Await(text string) {
 	u.t.Helper()
@@ -113,10 +116,23 @@ func (u *User) Await(text string) {
 		}
 	}()
 	testenv.WaitUntil(u.t, "the output has "+text, func() bool {
+		hasEnded := u.hasEnded()
 		at = strings.Index(u.Stdout.String()[u.seen:], text)
-		return at >= 0
+		return at >= 0 || hasEnded
 	})
+	if at < 0 {
+		u.t.Fatalf("the process has ended without the output %q: %v, %v", text, u.outcome, u.err)
+	}
 	u.seen += at + len(text)
+}
+
+func (u *User) hasEnded() bool {
+	select {
+	case <-u.ended:
+		return true
+	default:
+		return false
+	}
 }
 
 // Wait returns the outcome of the user's process.

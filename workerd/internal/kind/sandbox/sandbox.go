@@ -44,6 +44,7 @@ type Config struct {
 	Grace          time.Duration // between SIGTERM and SIGKILL
 	Networks       privatenet.Policy
 	ServiceTimeout time.Duration // 0: DefaultServiceTimeout
+	WhyNoTerminals error         // nil: containers can have terminals
 }
 
 // Executor runs sandbox jobs.
@@ -67,6 +68,7 @@ func (e *Executor) HasCache(clone string) bool { return e.area.HasClone(clone) }
 func (e *Executor) MissingFeatures() executor.Missing {
 	missing := executor.Missing{}
 	missing.Add(jobkind.PrivateNetwork|jobkind.Services, e.cfg.Networks.Unavailable)
+	missing.Add(jobkind.Terminal, e.cfg.WhyNoTerminals)
 	return missing
 }
 
@@ -86,7 +88,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 }
 
 // defaultVariables are set unless the job, its image or the worker's --pass-env sets them.
-var defaultVariables = []string{"LANG=C.UTF-8", "CI=true", "HOSTNAME=" + container.Hostname}
+var defaultVariables = []string{"LANG=C.UTF-8", "HOSTNAME=" + container.Hostname}
 
 func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *logins.Set, out io.Writer) (outcome *pb.Outcome, err error) {
 	t, job := a.Task, a.Task.Spec.GetSandbox()
@@ -124,7 +126,11 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if len(secrets) > 0 {
 		secretDir = SecretMount
 	}
-	env := c.Environment(a.Variables(job.GetCommand().GetEnv(), Mount, secretDir), slices.Concat(e.area.Passed, []string{"HOME=" + user.home}, defaultVariables))
+	defaults := slices.Concat(e.area.Passed, []string{"HOME=" + user.home}, defaultVariables)
+	if t.Console == nil {
+		defaults = append(defaults, "CI=true")
+	}
+	env := c.Environment(append(t.Console.Variables(), a.Variables(job.GetCommand().GetEnv(), Mount, secretDir)...), defaults)
 	env = bypassProxy(env, around.names)
 	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.owner()}, out)
 	if err != nil {
@@ -137,6 +143,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	for _, m := range mounts {
 		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
 	}
+	t.Console.ReportStart(Mount)
 	exit, err := c.Run(ctx, container.Command{
 		Argv:    job.GetCommand().GetArgv(),
 		Env:     env,
@@ -150,6 +157,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		Options: options,
 		Grace:   func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
 		Kill:    t.Kill,
+
+		Streams:     t.Console.Streams(),
+		ServeGuests: serveGuests(t, env),
 	}, out)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,73 @@
+//go:build linux
+
+package runc
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+
+	"github.com/opencontainers/runtime-spec/specs-go"
+
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// addTerminal asks for a terminal in a process's configuration, if its streams have one. They may be nil.
+func addTerminal(p *specs.Process, s *supervise.Streams) {
+	if s != nil && s.Terminal != nil {
+		p.Terminal, p.ConsoleSize = true, &specs.Box{Height: uint(s.Terminal.Size.Rows), Width: uint(s.Terminal.Size.Columns)}
+	}
+}
+
+// connectStreams gives a call of runc a process's streams, and returns the arguments that runc needs for
+// them. runc makes a terminal inside the container, and sends it to a socket in the bundle with this name.
+func (k *instance) connectStreams(c *supervise.Command, streams supervise.Streams, socket string) (args []string, err error) {
+	c.Streams = &streams
+	if streams.Terminal == nil {
+		return nil, nil
+	}
+	// The path of a socket has at most 107 bytes, so neither side uses that of the bundle.
+	dir, err := os.Open(k.bundle)
+	if err != nil {
+		return nil, err
+	}
+	defer dir.Close()
+	address := &net.UnixAddr{Name: filepath.Join("/proc/self/fd", fmt.Sprint(dir.Fd()), socket)}
+	if streams.TerminalSocket, err = net.ListenUnix("unix", address); err != nil {
+		return nil, fmt.Errorf("make a socket for the terminal: %w", err)
+	}
+	streams.TerminalSocket.SetUnlinkOnClose(false) // it goes with the bundle
+	c.Dir = k.bundle
+	return []string{"--console-socket", socket}, nil
+}
+
+// heldInput gives no input before the container's program runs. A script without "#!" needs a second
+// container, and the first must not have taken any.
+type heldInput struct {
+	io.Reader
+	started, ended <-chan struct{}
+}
+
+func (in heldInput) Read(p []byte) (int, error) {
+	select {
+	case <-in.started:
+		return in.Reader.Read(p)
+	case <-in.ended:
+		return 0, io.EOF
+	}
+}
+
+// connectCommand is connectStreams for the container's own command. Its output passes through watch.
+func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io.Writer) (args []string, err error) {
+	if k.Streams == nil {
+		return nil, nil
+	}
+	streams := *k.Streams
+	streams.Stdout, streams.Stderr = watch(streams.Stdout), watch(streams.Stderr)
+	if streams.Stdin != nil {
+		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, ended: k.ended}
+	}
+	return k.connectStreams(c, streams, "terminal")
+}

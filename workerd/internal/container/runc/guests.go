@@ -1,0 +1,149 @@
+//go:build linux
+
+package runc
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// serveGuests calls the command's ServeGuests once its program runs, and returns when the container and
+// its guests have ended.
+func (k *instance) serveGuests() {
+	select {
+	case <-k.started:
+	case <-k.ended:
+		return
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	var serving sync.WaitGroup
+	serving.Go(func() { k.ServeGuests(ctx, k.runGuest) })
+	<-k.ended
+	cancel()
+	serving.Wait()
+}
+
+// guest is a second process in a container. The runtime gives it the container's namespaces, cgroup and
+// filter of system calls.
+type guest struct {
+	*instance
+	dir string // its files, relative to the bundle
+}
+
+func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, name) }
+
+// runGuest implements container.RunGuest.
+func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
+	g := guest{instance: k, dir: fmt.Sprint("guest-", k.next.Add(1))}
+	defer os.RemoveAll(g.file("")) // or it goes with the bundle
+	c, err := g.prepareCommand(wanted)
+	if err != nil {
+		return container.Exit{}, fmt.Errorf("prepare a second process: %w", err)
+	}
+	killCtx, kill := context.WithCancel(context.Background())
+	var hangingUp sync.WaitGroup
+	hangingUp.Go(func() { g.hangUpOnCancel(ctx, killCtx.Done()); kill() })
+	status, err := k.runner.Run(killCtx, c, io.Discard) // runc's log has its errors too
+	kill()
+	hangingUp.Wait()
+	if err == nil {
+		err = startError(g.file("log"))
+	}
+	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && failure.NotStarted {
+		failure.ExitCode = 127
+		if strings.Contains(failure.Text, "permission denied") {
+			failure.ExitCode = 126
+		}
+	} else if (err != nil || !status.Ok()) && k.isEnding() {
+		err = supervise.ErrCommandEnded
+	}
+	return container.Exit{Code: exitCode(status)}, err
+}
+
+// prepareCommand returns the call of the runtime that starts the guest.
+func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err error) {
+	program, err := exec.LookPath(g.cfg.Program)
+	if err != nil {
+		return c, err
+	}
+	if g.gvisor && wanted.Streams.Terminal != nil {
+		return c, jobfault.Failed("%s", ErrNoTerminals)
+	}
+	process := g.processConfig()
+	process.Args, process.Env = wanted.Argv, wanted.Env
+	addTerminal(process, wanted.Streams)
+	config, err := json.Marshal(process)
+	if err = errors.Join(err, os.Mkdir(g.file(""), 0o700), os.WriteFile(g.file("process.json"), config, 0o600)); err != nil {
+		return c, err
+	}
+	c = supervise.Command{Env: runcEnv, Dir: "/", Grace: func(error) time.Duration { return 0 }}
+	args, err := g.connectStreams(&c, *wanted.Streams, filepath.Join(g.dir, "terminal"))
+	if g.gvisor { // runsc itself waits for the process
+		args = append(args, "--internal-pid-file", g.file("pid"))
+	} else {
+		c.PIDFile = g.file("pid")
+		args = append(args, "--detach", "--pid-file", c.PIDFile)
+	}
+	c.Argv = slices.Concat([]string{program}, g.runcArguments("--log", g.file("log"), "--log-format", "json", "exec", "--process", g.file("process.json")), args, []string{g.id})
+	return c, err
+}
+
+// hangUpOnCancel sends SIGHUP to the guest when ctx ends, and returns when it is time to kill the guest.
+func (g guest) hangUpOnCancel(ctx context.Context, ended <-chan struct{}) {
+	select {
+	case <-ended:
+		return
+	case <-ctx.Done():
+	}
+	g.signalGuest(syscall.SIGHUP)
+	select {
+	case <-ended:
+	case <-time.After(supervise.HangupGrace):
+		if g.gvisor { // whose processes are not the supervisor's
+			g.signalGuest(syscall.SIGKILL)
+		}
+	}
+}
+
+func (g guest) signalGuest(signal syscall.Signal) {
+	text, _ := os.ReadFile(g.file("pid"))
+	switch pid, _ := strconv.Atoi(string(text)); {
+	case pid <= 1: // it has not started yet
+	case g.gvisor:
+		_ = g.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(pid), g.id, strconv.Itoa(int(signal))) // it may just have ended
+	default:
+		_ = syscall.Kill(-pid, signal)
+	}
+}
+
+// isEnding reports whether the container's command has ended, which kills the guests. They may be seen to
+// end before the container does.
+func (k *instance) isEnding() bool {
+	select {
+	case <-k.ended:
+		return true
+	default:
+	}
+	if k.gvisor {
+		return !k.hasCommandInGVisor(context.Background())
+	}
+	const exiting = 0x4 // PF_EXITING
+	flags, exists := readProcessFlags(k.firstProcess())
+	return !exists || flags&exiting != 0
+}
