@@ -1,0 +1,228 @@
+// Package console carries the input and output of a process over streams that may break: every frame
+// arrives once and in order, and neither side holds more than a window of them. The client and the worker
+// each have an Endpoint. The package does not dial, and does not interpret frames. See docs/design/streams.md.
+package console
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// AwayLimit is how long a process waits for its client, and a client for its process: two minutes,
+// and the time to reconnect.
+const AwayLimit = 2*time.Minute + 5*time.Second
+
+const (
+	// Window is how many bytes may be sent and not yet consumed.
+	Window = 2 << 20
+	// ackBytes are consumed before an acknowledgement gets a message of its own. So a key and its echo
+	// cost one message each.
+	ackBytes = Window / 4
+	// frameOverhead counts for each frame, so that tiny ones cannot fill the memory.
+	frameOverhead = 128
+	maxFrameBytes = 64 << 10
+	messageBytes  = 256 << 10
+)
+
+// ErrClosed is the error of an endpoint after Close.
+var ErrClosed = errors.New("the console is closed")
+
+// Stream is one side of a call of the ConsoleService.
+type Stream interface {
+	Send(*pb.ConsoleMessage) error
+	Recv() (*pb.ConsoleMessage, error)
+}
+
+// Control is what a client tells its process outside the order of the frames.
+type Control struct {
+	Start, HangUp bool
+	Size          *pb.WindowSize
+}
+
+// Endpoint is one end of a console. It is safe for concurrent use.
+type Endpoint struct {
+	delivered chan struct{} // closed when the other side has our last frame
+
+	mu      sync.Mutex
+	changed sync.Cond
+	closed  bool
+
+	kept        []*pb.ConsoleFrame // sent or to be sent, and not consumed
+	firstKept   uint64
+	keptBytes   int
+	isDelivered bool
+	mayDrop     bool // data is dropped when the window is full
+	isCut       bool // some was
+	control     Control
+
+	inbox         []*pb.ConsoleFrame // received, and not consumed
+	inboxBytes    int
+	consumed      uint64
+	consumedBytes int64
+	hasEnd        bool
+}
+
+// New returns an endpoint without a stream.
+func New() *Endpoint {
+	e := &Endpoint{delivered: make(chan struct{})}
+	e.changed.L = &e.mu
+	return e
+}
+
+// update changes the endpoint, and wakes all who wait for a change.
+func (e *Endpoint) update(change func()) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	change()
+	e.changed.Broadcast()
+}
+
+func frameCost(f *pb.ConsoleFrame) int {
+	return frameOverhead + len(f.GetData()) + len(f.GetErrorData()) + len(f.GetNotice()) + len(f.GetReady())
+}
+
+// Send queues a frame of weir's own. It never waits: there are only a few of them.
+func (e *Endpoint) Send(f *pb.ConsoleFrame) { e.update(func() { e.keepFrame(f) }) }
+
+// SendEnd queues the last frame.
+func (e *Endpoint) SendEnd(outcome *pb.Outcome) {
+	e.update(func() {
+		e.keepFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_End{End: &pb.ConsoleEnd{Outcome: outcome, Cut: e.isCut}}})
+	})
+}
+
+func (e *Endpoint) keepFrame(f *pb.ConsoleFrame) {
+	e.kept = append(e.kept, f)
+	e.keptBytes += frameCost(f)
+}
+
+// Data returns a writer for standard input or standard output. It blocks while the window is full.
+func (e *Endpoint) Data() io.Writer { return dataWriter{e, false} }
+
+// ErrorData is like Data, for standard error.
+func (e *Endpoint) ErrorData() io.Writer { return dataWriter{e, true} }
+
+type dataWriter struct {
+	to      *Endpoint
+	isError bool
+}
+
+func (w dataWriter) Write(p []byte) (n int, err error) {
+	for part := range slices.Chunk(p, maxFrameBytes) {
+		f := &pb.ConsoleFrame{}
+		if data := bytes.Clone(part); w.isError {
+			f.Content = &pb.ConsoleFrame_ErrorData{ErrorData: data}
+		} else {
+			f.Content = &pb.ConsoleFrame_Data{Data: data}
+		}
+		if err := w.to.sendData(f); err != nil {
+			return n, err
+		}
+		n += len(part)
+	}
+	return n, nil
+}
+
+func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for e.keptBytes >= Window && !e.closed && !e.mayDrop {
+		e.changed.Wait()
+	}
+	switch {
+	case e.closed:
+		return ErrClosed
+	case e.isCut || e.keptBytes >= Window: // nothing may follow a gap
+		e.isCut = true
+	default:
+		e.keepFrame(f)
+		e.changed.Broadcast()
+	}
+	return nil
+}
+
+// StopWaiting makes writers drop the rest of their data once the window is full. The last frame says
+// whether they have.
+func (e *Endpoint) StopWaiting() { e.update(func() { e.mayDrop = true }) }
+
+// SetControl changes what the other side is told on this and every later stream.
+func (e *Endpoint) SetControl(change func(*Control)) { e.update(func() { change(&e.control) }) }
+
+// Next waits for the next frame from the other side. After Close it returns the frames that have
+// arrived, and then ErrClosed.
+func (e *Endpoint) Next() (*pb.ConsoleFrame, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for len(e.inbox) == 0 && !e.closed {
+		e.changed.Wait()
+	}
+	if len(e.inbox) == 0 {
+		return nil, ErrClosed
+	}
+	f := e.inbox[0]
+	e.inbox[0], e.inbox = nil, e.inbox[1:]
+	e.inboxBytes -= frameCost(f)
+	e.consumed++
+	e.consumedBytes += int64(frameCost(f))
+	e.changed.Broadcast()
+	return f, nil
+}
+
+// Delivered is closed when the other side has received the last frame.
+func (e *Endpoint) Delivered() <-chan struct{} { return e.delivered }
+
+// HasEnd reports whether the other side's last frame has arrived.
+func (e *Endpoint) HasEnd() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.hasEnd
+}
+
+// Close ends every call of the endpoint.
+func (e *Endpoint) Close() { e.update(func() { e.closed, e.kept, e.keptBytes = true, nil, 0 }) }
+
+// acceptMessage takes in a message from the other side, which may repeat frames.
+func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	defer e.changed.Broadcast()
+	received := e.consumed + uint64(len(e.inbox))
+	switch {
+	case e.closed:
+		return ErrClosed
+	case m.Consumed > e.firstKept+uint64(len(e.kept)):
+		return fmt.Errorf("%w: it has acknowledged frames that were never sent", ErrProtocol)
+	case m.Offset > received:
+		return fmt.Errorf("%w: it has skipped from frame %d to %d", ErrProtocol, received, m.Offset)
+	}
+	for ; e.firstKept < m.Consumed; e.firstKept++ {
+		e.keptBytes -= frameCost(e.kept[0])
+		e.kept[0], e.kept = nil, e.kept[1:]
+	}
+	if m.HasEnd && !e.isDelivered {
+		e.isDelivered = true
+		close(e.delivered)
+	}
+	for _, f := range m.Frames[min(received-m.Offset, uint64(len(m.Frames))):] {
+		if e.hasEnd || e.inboxBytes+frameCost(f) > 2*Window {
+			return fmt.Errorf("%w: it has sent more than it may", ErrProtocol)
+		}
+		f = withoutExtras(f)
+		e.inbox = append(e.inbox, f)
+		e.inboxBytes += frameCost(f)
+		e.hasEnd = f.GetEnd() != nil
+	}
+	return nil
+}
+
+// withoutExtras drops unknown fields, which frameCost does not count.
+func withoutExtras(f *pb.ConsoleFrame) *pb.ConsoleFrame {
+	return &pb.ConsoleFrame{Content: f.GetContent()}
+}

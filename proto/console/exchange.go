@@ -1,0 +1,82 @@
+package console
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// ErrProtocol means that the other side does not follow the rules, so that another stream would not help.
+var ErrProtocol = errors.New("the other side of the console is broken")
+
+// exchange is what one stream has told the other side. The endpoint's lock guards it.
+type exchange struct {
+	over       bool
+	hasSent    bool
+	nextFrame  uint64
+	ackedBytes int64
+	toldEnd    bool
+	control    Control
+}
+
+// Exchange sends and receives over a stream until that breaks, and returns why. It begins with the first frame
+// that the other side has not consumed. inspect sees each message first, and may end the exchange with an
+// error. endStream must make the stream's calls return.
+func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.ConsoleMessage) error) error {
+	x := &exchange{}
+	var sender sync.WaitGroup
+	sender.Go(func() {
+		for m := e.awaitMessage(x); m != nil; m = e.awaitMessage(x) {
+			if s.Send(m) != nil {
+				return // Recv gets the reason
+			}
+		}
+		endStream()
+	})
+	defer sender.Wait()
+	defer endStream()
+	defer e.update(func() { x.over = true })
+	for {
+		m, err := s.Recv()
+		if err == nil {
+			err = inspect(m)
+		}
+		if err == nil {
+			err = e.acceptMessage(m)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// awaitMessage waits until there is news for the other side. It returns nil when the exchange is over.
+func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for !x.over && !e.closed && !e.hasNews(x) {
+		e.changed.Wait()
+	}
+	if x.over || e.closed {
+		return nil
+	}
+	m := &pb.ConsoleMessage{Offset: max(x.nextFrame, e.firstKept), Consumed: e.consumed, HasEnd: e.hasEnd}
+	if x.control != e.control {
+		m.Start, m.HangUp, m.Size = e.control.Start, e.control.HangUp, e.control.Size
+	}
+	room := messageBytes
+	for _, f := range e.kept[m.Offset-e.firstKept:] {
+		m.Frames = append(m.Frames, f)
+		if room -= frameCost(f); room <= 0 {
+			break
+		}
+	}
+	*x = exchange{hasSent: true, nextFrame: m.Offset + uint64(len(m.Frames)), ackedBytes: e.consumedBytes, toldEnd: e.hasEnd, control: e.control}
+	return m
+}
+
+func (e *Endpoint) hasNews(x *exchange) bool {
+	hasFrames := max(x.nextFrame, e.firstKept) < e.firstKept+uint64(len(e.kept))
+	return !x.hasSent || hasFrames || e.consumedBytes-x.ackedBytes >= ackBytes || x.toldEnd != e.hasEnd || x.control != e.control
+}
