@@ -70,8 +70,10 @@ func (a *absences) markAllAway(ids []fsm.JobID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	from := a.now().Add(reconnectTimeout - defaultDisconnectGrace)
-	for id := range a.since {
-		a.since[id] = from
+	for id, since := range a.since {
+		if since.Before(from) { // a client may have asked for more time
+			a.since[id] = from
+		}
 	}
 	for _, id := range ids {
 		a.since[id] = from

@@ -28,6 +28,7 @@ type Leader interface {
 	ShowPool(name string, limit int) (*pb.PoolView, error)
 	ShowWorker(pool, name string, limit int) (*pb.WorkerView, error)
 	Page(ctx context.Context, pool, worker, page string) ([]byte, error)
+	RequestConsole(ctx context.Context, pool, worker, ticket string) (session context.Context, err error)
 	Update(pool, worker, boot string) (fresh, over bool, err error)
 	AwaitPlanner(ctx context.Context) error
 	Explain(id fsm.JobID) (ahead int, why string, details []string, err error)
@@ -79,10 +80,12 @@ type Server struct {
 	pb.UnimplementedJobServiceServer
 	pb.UnimplementedAdminServiceServer
 	pb.UnimplementedWorkerServiceServer
+	pb.UnimplementedConsoleServiceServer
 
 	Config
 	watches  *watches
 	absences *absences
+	tickets  consoleTickets
 	hellos   *rate.Limiter // of workers
 }
 
@@ -128,6 +131,7 @@ func (s *Server) Register(g *grpc.Server) {
 	pb.RegisterJobServiceServer(g, s)
 	pb.RegisterAdminServiceServer(g, s)
 	pb.RegisterWorkerServiceServer(g, s)
+	pb.RegisterConsoleServiceServer(g, s)
 	pb.RegisterMembershipServer(g, s.Membership)
 	pb.RegisterBackupServiceServer(g, backups{server: s})
 	pb.RegisterFileServiceServer(g, s.Files)

@@ -65,6 +65,9 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkPoolLimits(client, req); err != nil {
 		return submission{}, err
 	}
+	if err := s.checkConsoleRights(id, req); err != nil {
+		return submission{}, err
+	}
 	if err := s.checkMaySeeInputs(id, req.Spec.Inputs); err != nil {
 		return submission{}, err
 	}

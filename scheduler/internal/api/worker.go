@@ -85,7 +85,7 @@ func (s *Server) ShipLogs(stream pb.WorkerService_ShipLogsServer) error {
 // awaitHello receives the first message. It ends a stream that sends none.
 func awaitHello[M any](ctx context.Context, receive func() (*M, error)) (*M, error) {
 	timer := time.AfterFunc(helloTimeout, func() {
-		auth.End(ctx, invalidError("the worker sent nothing for %v", helloTimeout))
+		auth.End(ctx, invalidError("the caller sent nothing for %v", helloTimeout))
 	})
 	defer timer.Stop()
 	return receive()

@@ -75,6 +75,12 @@ func (g *Guard) AuditStream(srv any, ss grpc.ServerStream, info *grpc.StreamServ
 	return err
 }
 
+// AuditAttach records that the caller has opened a terminal or a second process in a job.
+func (g *Guard) AuditAttach(ctx context.Context, c *pb.RecordChange) {
+	id := From(ctx)
+	g.audit.Info("attached", "who", id.Name(), "remote", id.Remote, "action", c.Action, "job", c.Target, "detail", c.Detail)
+}
+
 // isJoinPending reports whether a node that asks to join is not a member yet. It repeats the call
 // until it is.
 func isJoinPending(reply any) bool {

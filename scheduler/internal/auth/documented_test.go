@@ -20,6 +20,8 @@ var accessRows = map[string][]string{
 		pb.JobService_Watch_FullMethodName, pb.JobService_ReadLog_FullMethodName, pb.JobService_WatchSettled_FullMethodName,
 		pb.JobService_WatchEvents_FullMethodName,
 	},
+	"get into jobs: input, terminals, shells": {pb.ConsoleService_Attach_FullMethodName},
+
 	"upload files":      {pb.FileService_BeginUpload_FullMethodName, pb.FileService_PutPiece_FullMethodName, pb.FileService_CommitUpload_FullMethodName},
 	"download files":    {pb.FileService_FindBundle_FullMethodName, pb.FileService_GetPiece_FullMethodName, pb.FileService_SignPiece_FullMethodName},
 	"list saved caches": {pb.FileService_ListCaches_FullMethodName},
@@ -54,7 +56,7 @@ var accessRows = map[string][]string{
 	},
 	"save snapshots":              {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName},
 	"restore snapshots":           {pb.BackupService_Restore_FullMethodName},
-	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName},
+	"run builds, send their logs": {pb.WorkerService_Session_FullMethodName, pb.WorkerService_ShipLogs_FullMethodName, pb.ConsoleService_Answer_FullMethodName},
 	"status of nodes":             {pb.Membership_Status_FullMethodName, pb.Membership_ListMembers_FullMethodName, pb.Membership_GetAutopilot_FullMethodName, pb.AdminService_GetSettings_FullMethodName},
 }
 

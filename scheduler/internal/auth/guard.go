@@ -96,7 +96,7 @@ func (g *Guard) Confirm(ctx context.Context, method string) (context.Context, er
 	}
 	if s, ok := ctx.Value(streamKey{}).(*stream); ok && err == nil {
 		g.streams.moveStream(s, id.Capability)
-		if g.isRevoked(id.Capability) { // revoked since it was looked up
+		if g.IsRevoked(id.Capability) { // revoked since it was looked up
 			err = revokedError(id.Capability)
 		}
 	}

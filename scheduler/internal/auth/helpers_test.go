@@ -163,6 +163,7 @@ func (f *fixture) serve(t *testing.T) {
 	pb.RegisterJobServiceServer(server, &blockingJobService{sent: f.sent})
 	pb.RegisterAdminServiceServer(server, pb.UnimplementedAdminServiceServer{})
 	pb.RegisterWorkerServiceServer(server, pb.UnimplementedWorkerServiceServer{})
+	pb.RegisterConsoleServiceServer(server, pb.UnimplementedConsoleServiceServer{})
 	pb.RegisterMembershipServer(server, pb.UnimplementedMembershipServer{})
 	pb.RegisterNodeServiceServer(server, pb.UnimplementedNodeServiceServer{})
 	pb.RegisterBackupServiceServer(server, pb.UnimplementedBackupServiceServer{})

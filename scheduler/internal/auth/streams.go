@@ -185,7 +185,8 @@ func (g *Guard) EndRevokedStreams() {
 // Wait returns once no stream handler is running.
 func (g *Guard) Wait() { g.streams.handlers.Wait() }
 
-func (g *Guard) isRevoked(capability string) bool {
+// IsRevoked reports whether a capability no longer counts.
+func (g *Guard) IsRevoked(capability string) bool {
 	if capability == "" {
 		return false
 	}

@@ -68,11 +68,11 @@ func TestRevocationEndsStreams(t *testing.T) {
 func TestRevokedWhileOpening(t *testing.T) {
 	f := newFixture(t)
 	_, id := f.state.grant(t, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	if f.guard.isRevoked(id) {
+	if f.guard.IsRevoked(id) {
 		t.Error("a good capability is revoked")
 	}
 	f.state.revoke(t, id)
-	if !f.guard.isRevoked(id) || !f.guard.isRevoked("cap-99") || f.guard.isRevoked("") {
+	if !f.guard.IsRevoked(id) || !f.guard.IsRevoked("cap-99") || f.guard.IsRevoked("") {
 		t.Error("isRevoked is wrong")
 	}
 }

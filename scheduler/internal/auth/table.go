@@ -79,6 +79,9 @@ var methodRules = map[string]rule{
 	pb.WorkerService_Session_FullMethodName:  {may: Worker},
 	pb.WorkerService_ShipLogs_FullMethodName: {may: Worker},
 
+	pb.ConsoleService_Attach_FullMethodName: {may: Submit},
+	pb.ConsoleService_Answer_FullMethodName: {may: Worker},
+
 	pb.Membership_Hello_FullMethodName:              {may: Node},
 	pb.Membership_Join_FullMethodName:               {may: Node, change: true},
 	pb.Membership_Status_FullMethodName:             {may: anyone},

@@ -27,6 +27,7 @@ func everyMethod() map[string]protoreflect.MethodDescriptor {
 	for _, file := range []protoreflect.FileDescriptor{
 		pb.File_weir_v1_client_proto, pb.File_weir_v1_admin_proto, pb.File_weir_v1_worker_proto, pb.File_weir_v1_backup_proto,
 		pb.File_weir_v1_files_proto, pb.File_weir_v1_node_proto, pb.File_weir_v1_job_proto, pb.File_weir_v1_command_proto, pb.File_weir_v1_snapshot_proto,
+		pb.File_weir_v1_console_proto,
 	} {
 		for i := range file.Services().Len() {
 			s := file.Services().Get(i)

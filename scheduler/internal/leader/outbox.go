@@ -33,6 +33,7 @@ type outbox struct {
 	acks         []*pb.FinishAck
 	pruned       []*pb.PrunedHint
 	pages        []*pb.PageRequest
+	tickets      []string // of consoles
 	update       *pb.UpdateOrder
 	forgotten    bool
 	redirect     *pb.Redirect // names the new leader; sent last
@@ -109,12 +110,13 @@ func (o *outbox) nextMessage() *pb.NodeMessage {
 		o.probe = nil
 		return &pb.NodeMessage{Probe: p}
 	}
-	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages) == 0 {
+	if o.heartbeatAck == nil && o.update == nil && !o.forgotten && len(o.grants)+len(o.stops)+len(o.acks)+len(o.pruned)+len(o.pages)+len(o.tickets) == 0 {
 		return o.takeRedirect()
 	}
 	m := &pb.NodeMessage{HeartbeatAck: o.heartbeatAck, Update: o.update, Forgotten: o.forgotten}
 	o.heartbeatAck, o.update, o.forgotten = nil, nil, false
 	m.Pages, o.pages = o.pages, nil
+	m.Consoles, o.tickets = o.tickets, nil
 	room := targetMessageBytes
 	m.Stops, o.stops = takeWhileRoom(o.stops, &room)
 	m.FinishAcks, o.acks = takeWhileRoom(o.acks, &room)

@@ -1,0 +1,81 @@
+package api
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// checkConsoleRights refuses a job with streams that its submitter could not attach to, and one with a terminal
+// that its pool forbids.
+func (s *Server) checkConsoleRights(id auth.Identity, req *pb.SubmitRequest) error {
+	if req.Spec.Streams && id.Kind != auth.Submit {
+		return &fsm.Refusal{Kind: reason.Denied, Message: "only a job's own client gets its input and output: use a submit capability (weir client add)"}
+	}
+	if req.Spec.Terminal == nil {
+		return nil
+	}
+	return s.checkTerminalsAllowed(req.Pool)
+}
+
+func (s *Server) checkTerminalsAllowed(pool string) (err error) {
+	s.Store.View(func(st *fsm.State) {
+		if p, ok := st.Pool(pool); ok && p.Limits().Terminals == pb.Switch_SWITCH_OFF {
+			err = &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
+				"pool %s forbids terminals and second processes in jobs: its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
+		}
+	})
+	return err
+}
+
+// admitAttach returns the running job that the caller may attach to. It records a new terminal or second
+// process in the audit.
+func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job, error) {
+	if r == nil {
+		return nil, invalidError("a console's first message must say what to attach to")
+	}
+	job, refusal := s.localJob(r.Job)
+	if refusal != nil {
+		return nil, refusal
+	}
+	if err := auth.From(ctx).MaySee(job); err != nil { // only submit capabilities get here
+		return nil, err
+	}
+	var spec pb.JobSpec
+	if err := proto.Unmarshal(job.Spec, &spec); err != nil {
+		return nil, fmt.Errorf("read the spec of job %d: %w", job.ID, err)
+	}
+	if err := jobkind.CheckAttach(&spec, r); err != nil {
+		return nil, &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("job %d: %v", job.ID, err)}
+	}
+	if job.Lease == 0 || job.Lease != fsm.LeaseID(r.Lease) {
+		return nil, &fsm.Refusal{Kind: fsm.Fenced, Message: fmt.Sprintf("job %d is no longer running there", job.ID)}
+	}
+	if r.Resume || r.Guest == nil && spec.Terminal == nil { // the worker resumes only what has begun here
+		return job, nil
+	}
+	if err := s.checkTerminalsAllowed(job.Pool); err != nil {
+		return nil, err
+	}
+	return job, s.auditAttach(ctx, job, r.Guest)
+}
+
+// auditAttach leaves out the command, whose arguments may be confidential.
+func (s *Server) auditAttach(ctx context.Context, job *fsm.Job, guest *pb.GuestProcess) error {
+	change := &pb.RecordChange{Action: "job.terminal", Pool: job.Pool, Target: job.ID.String(), Detail: "worker=" + job.Last().Worker}
+	if guest != nil {
+		change.Detail += " process=second"
+		if guest.Terminal == nil {
+			change.Action = "job.exec"
+		}
+	}
+	s.Guard.AuditAttach(ctx, change)
+	return s.recordChange(ctx, change)
+}
