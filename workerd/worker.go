@@ -22,6 +22,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/cachehints"
+	"github.com/weirbuild/weir/workerd/internal/consoles"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/health"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -80,6 +81,7 @@ type Worker struct {
 	keys       keyring
 	cacheHints *cachehints.Record
 	table      *attemptTable
+	consoles   *consoles.Hub
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served
 	attempts   sync.WaitGroup
@@ -120,6 +122,7 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 		terminate: newSignal(), retire: newSignal(),
 	}
 	w.metrics = newMetrics(w.reg)
+	w.consoles = consoles.NewHub((&consoleDialer{worker: w}).answerTicket, w.log.Named("consoles"))
 	err := w.openResources(build)
 	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
 		err = dataformat.Explain(cfg.StateDir, err)
@@ -197,7 +200,7 @@ func (w *Worker) openResources(build Build) error {
 	missing := w.findMissingFeatures(executors)
 	w.session = session.New(session.Config{
 		Update: update, UpdateError: updateError,
-		Page: pages.gzippedPage, Disk: w.disk.Load,
+		Page: pages.gzippedPage, Disk: w.disk.Load, Console: w.consoles.QueueTicket,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(),
@@ -239,6 +242,7 @@ func (w *Worker) Run(ctx context.Context) error {
 	group.Go(func() error { return w.session.Run(background) })
 	group.Go(func() error { return w.shipLogs(background) })
 	group.Go(func() error { w.spool.Run(background, w.spoolFailed); return nil })
+	group.Go(func() error { w.consoles.Run(background); return nil })
 	group.Go(func() error { w.keepHealthy(background); return nil })
 	group.Go(func() error { w.health.Run(background); return nil })
 	group.Go(func() error { w.watchCacheHints(background); return nil })

@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"context"
 	"io"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,6 +27,8 @@ type Console struct {
 	// Started is called just before the command starts, with the checkout's path as the command
 	// sees it. It may be nil.
 	Started func(checkout string)
+	// Stopping is called when the attempt is stopped, or a guest's job has ended. It may be nil.
+	Stopping func()
 	// Notice shows one line of weir's own to the user. The line has no line end. It may be nil.
 	Notice func(line string)
 }
@@ -53,6 +56,15 @@ func (c *Console) ReportStart(checkout string) {
 	if c != nil && c.Started != nil {
 		c.Started(checkout)
 	}
+}
+
+// reportStopAfter calls Stopping, if there is one, when ctx ends. The console may be nil.
+func (c *Console) reportStopAfter(ctx context.Context) (forget func() bool) {
+	return context.AfterFunc(ctx, func() {
+		if c != nil && c.Stopping != nil {
+			c.Stopping()
+		}
+	})
 }
 
 // ShowNotice calls Notice, if there is one. The console may be nil.

@@ -72,7 +72,7 @@ type Framed interface {
 func Standard(next Executor, worker string) Executor {
 	// Masked is the innermost layer, so that no secret is split by the layers that cut
 	// the log or insert lines into it.
-	limited := WithFiles(Timed(Limited(Masked(next))))
+	limited := WithFiles(Timed(Limited(Masked(Echoed(next)))))
 	if _, ok := next.(Framed); ok {
 		return limited
 	}

@@ -29,6 +29,7 @@ func (t Task) ServeGuests(ctx context.Context, run func(context.Context, Guest) 
 }
 
 func runGuest(ctx context.Context, g Guest, run func(context.Context, Guest) (*pb.Outcome, error)) (*pb.Outcome, error) {
+	defer g.Console.reportStopAfter(ctx)()
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	var watching sync.WaitGroup
 	defer watching.Wait()

@@ -294,6 +294,11 @@ func (s *Session) receiveLoop(up stream, first *pb.NodeMessage, pager *pageServe
 		if len(m.Grants) > 0 {
 			s.host.Grants(m.Grants)
 		}
+		for _, ticket := range m.Consoles {
+			if s.cfg.Console != nil {
+				s.cfg.Console(ticket)
+			}
+		}
 		if u := m.Update; u != nil && u.BootId == s.boot && s.cfg.Update != nil {
 			s.cfg.Update()
 		}

@@ -53,6 +53,10 @@ type Config struct {
 	// Page returns a metrics page by name, gzipped; nil: there are no pages.
 	Page func(ctx context.Context, name string) ([]byte, error)
 
+	// Console is called with the ticket of a client that wants to attach to a job. It must not block; nil: no
+	// client is answered.
+	Console func(ticket string)
+
 	// Update is called when the cluster wants this process to update itself. It must not
 	// block; nil: the worker takes no updates.
 	Update      func()

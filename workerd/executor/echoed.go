@@ -1,0 +1,50 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"io"
+
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/mask"
+)
+
+// Echoed copies the output of a command that has a console into the log. Unless the job trusts the
+// nodes with its secrets, the console's output is masked too.
+func Echoed(next Executor) Executor { return echoed{next} }
+
+type echoed struct{ next Executor }
+
+func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
+	if t.Console == nil {
+		return e.next.Run(ctx, t, out)
+	}
+	user, log, secrets := *t.Console, &sharedWriter{to: out}, t.listMaskedValues()
+	defer user.reportStopAfter(ctx)()
+	// Each stream has a mask of its own, since the other one could split a secret in the log.
+	var masks []*mask.Writer
+	addMask := func(to io.Writer) io.Writer {
+		if len(secrets) == 0 {
+			return to
+		}
+		masks = append(masks, mask.New(to, secrets...))
+		return masks[len(masks)-1]
+	}
+	echo := func(to io.Writer) io.Writer {
+		if jobkind.TakesInput(t.Spec) {
+			return io.MultiWriter(addMask(log), to)
+		}
+		return addMask(io.MultiWriter(log, to))
+	}
+	echoing := user
+	echoing.Stdout, echoing.Stderr = echo(user.Stdout), echo(user.Stderr)
+	echoing.Notice = func(line string) { user.ShowNotice(mask.String(line, secrets...)) }
+	t.Console = &echoing
+
+	outcome, err := e.next.Run(ctx, t, log)
+	for _, m := range masks {
+		err = errors.Join(err, m.Flush())
+	}
+	return outcome, err
+}

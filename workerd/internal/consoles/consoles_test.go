@@ -1,0 +1,142 @@
+package consoles
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+type pipeStream struct {
+	ctx     context.Context
+	in, out chan *pb.ConsoleMessage
+}
+
+func (s pipeStream) Send(m *pb.ConsoleMessage) error { s.out <- m; return s.ctx.Err() }
+
+func (s pipeStream) Recv() (*pb.ConsoleMessage, error) {
+	select {
+	case m := <-s.in:
+		return m, nil
+	case <-s.ctx.Done():
+		return nil, s.ctx.Err()
+	}
+}
+
+// fixture is an open job, whose test plays the executor and the leader.
+type fixture struct {
+	t         *testing.T
+	hub       *Hub
+	job       *Job
+	task      executor.Task
+	cancelled chan string
+	streams   chan pipeStream
+}
+
+func openJob(t *testing.T, spec *pb.JobSpec) *fixture {
+	f := &fixture{t: t, task: executor.Task{Lease: 7, Spec: spec}, cancelled: make(chan string, 9), streams: make(chan pipeStream, 1)}
+	f.hub = NewHub(func(ctx context.Context, _ string) (console.Stream, error) {
+		s := <-f.streams
+		var end func()
+		s.ctx, end = context.WithCancel(s.ctx)
+		context.AfterFunc(ctx, end)
+		return s, nil
+	}, hclog.NewNullLogger())
+	go f.hub.Run(t.Context())
+	f.job = f.hub.Open(&f.task, func(why string) { f.cancelled <- why })
+	t.Cleanup(f.job.Close)
+	return f
+}
+
+// attach connects a client until drop is called. It returns the worker's refusal, if there is one.
+func (f *fixture) attach(client *console.Endpoint, r *pb.AttachRequest) (drop func(), refusal string) {
+	ctx, drop := context.WithCancel(f.t.Context())
+	up, down := make(chan *pb.ConsoleMessage, 99), make(chan *pb.ConsoleMessage, 99)
+	r.Lease = f.task.Lease
+	up <- &pb.ConsoleMessage{Attach: r}
+	f.streams <- pipeStream{ctx, up, down}
+	f.hub.QueueTicket("ticket")
+	refusals := make(chan string, 99)
+	go client.Exchange(pipeStream{ctx, down, up}, drop, func(m *pb.ConsoleMessage) error { refusals <- m.Refusal; return nil })
+	refusal = <-refusals
+	synctest.Wait()
+	return drop, refusal
+}
+
+func TestProcessOutlastsTwoMinutesWithoutItsClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, client := openJob(t, &pb.JobSpec{Streams: true}), console.New()
+		drop, _ := f.attach(client, &pb.AttachRequest{Id: "a"})
+		time.Sleep(time.Hour) // an idle client is not away
+		for range 3 {
+			drop()
+			time.Sleep(2 * time.Minute)
+			drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true})
+		}
+		if len(f.cancelled) > 0 {
+			t.Fatalf("cancelled: %s", <-f.cancelled)
+		}
+		drop()
+		left := time.Now()
+		_, _ = f.task.Console.Stdout.Write(make([]byte, 2*console.Window)) // it must not block for ever
+		if why, took := <-f.cancelled, time.Since(left); took != console.AwayLimit+stopGrace || !strings.Contains(why, "away") {
+			t.Errorf("after %v: %s", took, why)
+		}
+	})
+}
+
+func TestCommandWaitsForLeaveToStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, client := openJob(t, &pb.JobSpec{Streams: true}), console.New()
+		started := make(chan struct{})
+		go func() { f.task.Console.Started("/src"); close(started) }()
+		f.attach(client, &pb.AttachRequest{Id: "a"})
+		if frame, _ := client.Next(); frame.GetReady() != "/src" || isClosed(started) {
+			t.Fatalf("the first frame is %v; started: %v", frame, isClosed(started))
+		}
+		if _, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "b"}); !strings.Contains(refusal, "another program") {
+			t.Errorf("a second client: %q", refusal)
+		}
+		client.SetControl(func(c *console.Control) { c.Start = true })
+		<-started
+	})
+}
+
+// The worker does not rely on the nodes for this.
+func TestWorkerKeepsInputFromJobsWithSecrets(t *testing.T) {
+	for _, allowsShell := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := openJob(t, &pb.JobSpec{Streams: true, Sealed: &pb.SealedSecrets{}, AllowShell: allowsShell})
+			_, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "a", Guest: &pb.GuestProcess{}})
+			if hasInput := f.task.Console.Stdin != nil; hasInput != allowsShell || (refusal == "") != allowsShell {
+				t.Errorf("with allow_shell %v: input %v, refusal of a guest %q", allowsShell, hasInput, refusal)
+			}
+		})
+	}
+}
+
+func TestGuestNeverRunsTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, request := openJob(t, &pb.JobSpec{AllowShell: true}), &pb.AttachRequest{Id: "a", Guest: &pb.GuestProcess{}}
+		drop, _ := f.attach(console.New(), request)
+		guest := <-f.task.Guests
+		drop()
+		<-guest.Hangup
+		guest.Ended(nil, io.ErrUnexpectedEOF)
+		time.Sleep(time.Minute)
+		if _, refusal := f.attach(console.New(), request); !strings.Contains(refusal, "has ended") {
+			t.Errorf("the same request again: %q", refusal)
+		}
+		if _, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "b", Resume: true, Guest: &pb.GuestProcess{}}); refusal == "" {
+			t.Error("a guest has started by resuming, which the audit does not see")
+		}
+	})
+}

@@ -1,0 +1,196 @@
+package consoles
+
+import (
+	"errors"
+	"io"
+	"math"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// stopGrace is how long the output of a process that is being stopped still waits for its reader.
+const stopGrace = 3 * time.Second
+
+// process is the console of a job's command, or of a guest.
+type process struct {
+	endpoint  *console.Endpoint
+	awayLimit time.Duration
+	cancel    func(why string)
+	resized   chan executor.WindowSize // holds the latest size
+
+	mayStart chan struct{} // closed when the client has said so
+	hungUp   chan struct{} // closed when the client has left for good
+	stopping chan struct{} // closed when the process is being stopped
+
+	mu        sync.Mutex
+	streams   int    // how many streams it has had
+	endStream func() // of the latest one
+	away      *time.Timer
+	grace     *time.Timer
+	isOver    bool
+}
+
+// newProcess begins to wait for the client. cancel is called if that hangs up or stays away.
+func newProcess(awayLimit time.Duration, cancel func(why string)) *process {
+	p := &process{
+		endpoint: console.New(), awayLimit: awayLimit, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
+		mayStart: make(chan struct{}), hungUp: make(chan struct{}), stopping: make(chan struct{}),
+	}
+	p.away = time.AfterFunc(awayLimit, func() { p.hangUp("its client has been away for two minutes") })
+	return p
+}
+
+// newConsole returns the executor's side. terminal may be nil.
+func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
+	c := &executor.Console{
+		Stdin: &inputReader{from: p.endpoint}, Stdout: p.endpoint.Data(), Stderr: p.endpoint.ErrorData(),
+		Started: p.awaitStart, Stopping: p.beginStop,
+		Notice: func(line string) {
+			p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
+		},
+	}
+	if terminal != nil {
+		c.Terminal = &executor.Terminal{Term: terminal.Term, Size: windowSizeOf(terminal.Size), Resized: p.resized}
+	}
+	return c
+}
+
+func windowSizeOf(s *pb.WindowSize) executor.WindowSize {
+	return executor.WindowSize{Rows: uint16(min(s.GetRows(), math.MaxUint16)), Columns: uint16(min(s.GetColumns(), math.MaxUint16))}
+}
+
+// awaitStart asks the client whether the command may start. It returns without leave only if the process is
+// being stopped.
+func (p *process) awaitStart(checkout string) {
+	p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Ready{Ready: strings.ToValidUTF8(checkout, "?")}})
+	select {
+	case <-p.mayStart:
+	case <-p.stopping:
+	}
+}
+
+// serveClient exchanges frames over a stream, which replaces any earlier one.
+func (p *process) serveClient(stream console.Stream, endStream func()) error {
+	p.mu.Lock()
+	p.endStream()
+	p.away.Stop()
+	p.streams++
+	number := p.streams
+	p.endStream = endStream
+	p.mu.Unlock()
+
+	err := p.endpoint.Exchange(stream, endStream, p.applyControl)
+	if errors.Is(err, console.ErrProtocol) {
+		p.hangUp(err.Error())
+	}
+
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.streams == number && !p.isOver {
+		p.away.Reset(p.awayLimit)
+	}
+	return err
+}
+
+func (p *process) applyControl(m *pb.ConsoleMessage) error {
+	if m.HangUp {
+		p.hangUp("its client has hung up, or lost its capability")
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if m.Size != nil {
+		select {
+		case <-p.resized:
+		default:
+		}
+		p.resized <- windowSizeOf(m.Size)
+	}
+	if m.Start {
+		closeOnce(p.mayStart)
+	}
+	return nil
+}
+
+// hangUp ends the process, as closing a terminal does.
+func (p *process) hangUp(why string) {
+	p.cancel(why)
+	p.mu.Lock()
+	closeOnce(p.hungUp)
+	p.mu.Unlock()
+	p.beginStop()
+}
+
+// beginStop keeps a reader that is slow or away from delaying the process by more than stopGrace.
+func (p *process) beginStop() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if closeOnce(p.stopping); p.grace == nil && !p.isOver {
+		p.grace = time.AfterFunc(stopGrace, p.endpoint.StopWaiting)
+	}
+}
+
+// deliverEnd sends the last frame, and closes the console. It reports whether the client has got everything.
+func (p *process) deliverEnd(outcome *pb.Outcome, kill <-chan struct{}) bool {
+	if outcome != nil {
+		outcome.Message = strings.ToValidUTF8(outcome.Message, "?")
+	}
+	p.endpoint.SendEnd(outcome)
+	p.awaitDelivery(p.awayLimit, p.stopping, kill)
+	p.awaitDelivery(stopGrace, nil, kill)
+	p.endpoint.Close()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.isOver = true
+	p.away.Stop()
+	if p.grace != nil {
+		p.grace.Stop()
+	}
+	return isClosed(p.endpoint.Delivered())
+}
+
+// awaitDelivery waits until the client has the last frame, at most for a time or until a channel is closed.
+func (p *process) awaitDelivery(limit time.Duration, stop, kill <-chan struct{}) {
+	timer := time.NewTimer(limit)
+	defer timer.Stop()
+	select {
+	case <-p.endpoint.Delivered():
+	case <-timer.C:
+	case <-stop:
+	case <-kill:
+	}
+}
+
+// closeOnce closes a channel unless it is closed. The process's lock is held.
+func closeOnce(c chan struct{}) {
+	if !isClosed(c) {
+		close(c)
+	}
+}
+
+// inputReader reads the client's frames as standard input.
+type inputReader struct {
+	from *console.Endpoint
+	rest []byte
+	err  error
+}
+
+func (r *inputReader) Read(p []byte) (int, error) {
+	for len(r.rest) == 0 && r.err == nil {
+		var f *pb.ConsoleFrame
+		if f, r.err = r.from.Next(); f.GetEnd() != nil {
+			r.err = io.EOF
+		}
+		r.rest = f.GetData()
+	}
+	if len(r.rest) == 0 {
+		return 0, r.err
+	}
+	n := copy(p, r.rest)
+	r.rest = r.rest[n:]
+	return n, nil
+}
