@@ -123,6 +123,7 @@ var repeatable = map[string]bool{
 	pb.JobService_ReadLog_FullMethodName:            true,
 	pb.JobService_WatchSettled_FullMethodName:       true,
 	pb.JobService_SubmitStream_FullMethodName:       true, // opening it submits nothing
+	pb.ConsoleService_Attach_FullMethodName:         true, // its id is recognised
 	pb.AdminService_AdminInit_FullMethodName:        true, // the same token is recognised
 	pb.AdminService_CreateCapability_FullMethodName: true, // the same
 	pb.AdminService_ListPools_FullMethodName:        true,

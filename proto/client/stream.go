@@ -131,6 +131,8 @@ func (s *stream) abandonNode(why string) {
 var needLeader = map[string]bool{
 	pb.JobService_Watch_FullMethodName:   true,
 	pb.JobService_ReadLog_FullMethodName: true,
+
+	pb.ConsoleService_Attach_FullMethodName: true,
 }
 
 // queryStatus asks the stream's node for its status. A refusal counts as an answer.

@@ -1,0 +1,161 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Console is the local end of a remote process. Its functions may be nil.
+type Console struct {
+	// Stdin is read from when the process starts; nil: there is no input. A Read may still be blocked when
+	// the call has returned, and so may a Write if the context has ended.
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	Resized        <-chan *pb.WindowSize // the new sizes of a terminal
+	Hangup         <-chan struct{}       // once closed, ends the process
+
+	// Starting is called just before the process starts, with the checkout's path as the process sees it.
+	Starting func(checkout string)
+	// Notice gets lines of weir's own for the user, in order with the output. They come from the worker.
+	Notice func(line string)
+	// Detached is called when the process has been out of reach for some seconds.
+	Detached func()
+	// Event gets the job's state, and then each change of it. Only Attach calls it.
+	Event func(*pb.JobEvent)
+}
+
+// ErrOutputCut means that a process has ended, and that the end of its output has not arrived.
+var ErrOutputCut = errors.New("the end of the command's output is missing")
+
+// Attach lets the command of a job with JobSpec.streams start, connects it to a console, and returns the
+// finished job. It continues if a node fails, or the network does for up to two minutes; a job whose client stays
+// away for longer is cancelled. The command runs once at most: if its attempt ends without a result after it
+// has started, Attach cancels the job and returns an error. With ErrOutputCut, the job is returned too.
+func (c *Client) Attach(ctx context.Context, submitted *pb.SubmitReply, local Console) (*pb.Job, error) {
+	job, err := c.attachToCommand(ctx, submitted, local)
+	if _, down := errors.AsType[*UnavailableError](err); job == nil && !down && ctx.Err() == nil {
+		// If this fails, the job ends when it has missed its client.
+		_, _ = c.RetryFor(DefaultRetryFor).Jobs().Cancel(ctx, &pb.CancelRequest{Id: submitted.Job, Reason: Message(err)})
+	}
+	return job, err
+}
+
+func (c *Client) attachToCommand(ctx context.Context, submitted *pb.SubmitReply, local Console) (*pb.Job, error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer fail(nil)
+	states := make(chan *pb.Job)
+	watcher.Go(func() {
+		if err := c.watchAttachedJob(ctx, submitted.Job, local.Event, states); err != nil {
+			fail(err)
+		}
+	})
+	awaitState := func(isWanted func(*pb.Job) bool) *pb.Job {
+		for {
+			select {
+			case job := <-states:
+				if isWanted(job) {
+					return job
+				}
+			case <-ctx.Done():
+				return nil
+			}
+		}
+	}
+	for lease := submitted.Lease; ; {
+		var p *remoteProcess
+		if lease != 0 {
+			p = c.connectProcess(ctx, &pb.AttachRequest{Job: submitted.Job, Lease: lease}, local, fail)
+		}
+		job := awaitState(func(j *pb.Job) bool { return runningLease(j) != lease || isSettled(j) })
+		if p != nil {
+			p.finish(ctx)
+		}
+		switch {
+		case ctx.Err() != nil:
+			return nil, context.Cause(ctx)
+		case p != nil && p.hasStarted:
+			return resultOfStarted(job, lease, p.end)
+		case isSettled(job) && job.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED:
+			return nil, fmt.Errorf("job %d has run without this client", job.Id)
+		case isSettled(job):
+			return job, nil
+		}
+		lease = runningLease(job)
+	}
+}
+
+// watchAttachedJob sends a job's states to a channel, until it has finished.
+func (c *Client) watchAttachedJob(ctx context.Context, id uint64, show func(*pb.JobEvent), states chan<- *pb.Job) error {
+	req := &pb.WatchRequest{Id: id, CancelOnDisconnect: true, AwayMs: uint32(console.AwayLimit.Milliseconds())}
+	return c.RetryFor(max(c.retryFor, console.AwayLimit)).Watch(ctx, req, func(e *pb.JobEvent) error {
+		if show != nil {
+			show(e)
+		}
+		select {
+		case states <- e.Job:
+			return nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	})
+}
+
+// resultOfStarted returns the result of a job whose command has started under a lease that is now over.
+func resultOfStarted(job *pb.Job, lease uint64, end *pb.ConsoleEnd) (*pb.Job, error) {
+	at := slices.IndexFunc(job.Attempts, func(a *pb.Attempt) bool { return a.Lease == lease })
+	switch {
+	case at < 0:
+		return nil, fmt.Errorf("the cluster has forgotten the run of job %d; weir does not repeat a command that has started", job.Id)
+	case !isSettled(job) || at != len(job.Attempts)-1:
+		a := job.Attempts[at]
+		return nil, fmt.Errorf("job %d has ended on worker %s without a result (%s); weir does not repeat a command that has started", job.Id, a.Worker, a.Outcome.GetMessage())
+	case end == nil || end.Cut:
+		return job, ErrOutputCut
+	}
+	return job, nil
+}
+
+func isSettled(j *pb.Job) bool { return j.State == pb.JobState_JOB_STATE_SETTLED }
+
+// runningLease returns 0 unless the job runs.
+func runningLease(j *pb.Job) uint64 {
+	if j.GetState() != pb.JobState_JOB_STATE_RUNNING || len(j.Attempts) == 0 {
+		return 0
+	}
+	return j.Attempts[len(j.Attempts)-1].Lease
+}
+
+// AttachGuest starts a second process in a running job, connects it to a console, and returns its outcome. It
+// continues as Attach does. With ErrOutputCut, the outcome is returned too.
+func (c *Client) AttachGuest(ctx context.Context, job *pb.Job, guest *pb.GuestProcess, local Console) (*pb.Outcome, error) {
+	lease := runningLease(job)
+	if lease == 0 {
+		return nil, fmt.Errorf("job %d is not running", job.Id)
+	}
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	p := c.connectProcess(ctx, &pb.AttachRequest{Job: job.Id, Lease: lease, Guest: guest}, local, fail)
+	select {
+	case <-p.disconnected:
+	case <-ctx.Done():
+	}
+	p.finish(ctx)
+	switch {
+	case ctx.Err() != nil:
+		return nil, context.Cause(ctx)
+	case p.end == nil:
+		return nil, fmt.Errorf("job %d has ended, and the process with it", job.Id)
+	case p.end.Cut:
+		return p.end.Outcome, ErrOutputCut
+	}
+	return p.end.Outcome, nil
+}

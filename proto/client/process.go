@@ -1,0 +1,198 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+const (
+	// detachedNoticeDelay is longer than a change of leader takes.
+	detachedNoticeDelay = 5 * time.Second
+	// maxReattachDelay is the longest pause between two tries to attach.
+	maxReattachDelay = 500 * time.Millisecond
+)
+
+// remoteProcess connects a Console to a process under one lease.
+type remoteProcess struct {
+	client   *Client
+	request  *pb.AttachRequest
+	local    Console
+	endpoint *console.Endpoint
+	fail     func(error) // ends the whole call
+
+	stop         func()
+	helpers      sync.WaitGroup
+	disconnected chan struct{} // closed when no more frames can come
+	shown        chan struct{} // closed when all frames have been passed on
+
+	// These may be read once shown is closed.
+	hasStarted bool
+	end        *pb.ConsoleEnd
+}
+
+// connectProcess begins to exchange frames. The caller must call finish.
+func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, local Console, fail func(error)) *remoteProcess {
+	request.Id = rand.Text()
+	p := &remoteProcess{
+		client: c, request: request, local: local, endpoint: console.New(), fail: fail,
+		disconnected: make(chan struct{}), shown: make(chan struct{}),
+	}
+	connected, stop := context.WithCancel(ctx)
+	p.stop = stop
+	p.helpers.Go(func() {
+		defer close(p.disconnected)
+		if err := p.stayAttached(connected); err != nil {
+			fail(err)
+		}
+	})
+	p.helpers.Go(func() { p.passControl(connected) })
+	go func() { // finish waits for it, unless a Write blocks
+		defer close(p.shown)
+		if err := p.showFrames(ctx, connected); err != nil {
+			fail(err)
+		}
+	}()
+	return p
+}
+
+// finish disconnects, and waits until the output that has arrived is written, or ctx ends.
+func (p *remoteProcess) finish(ctx context.Context) {
+	p.stop()
+	p.helpers.Wait()
+	p.endpoint.Close()
+	select {
+	case <-p.shown:
+	case <-ctx.Done():
+	}
+}
+
+// stayAttached opens one stream after another. It returns nil when ctx or the lease ends, or the worker
+// has nothing more to send.
+func (p *remoteProcess) stayAttached(ctx context.Context) error {
+	detachedAt, delay, isReported := time.Now(), initialBackoff, false
+	for {
+		wasAnswered, err := p.exchangeFrames(ctx)
+		if wasAnswered {
+			detachedAt, delay, isReported = time.Now(), initialBackoff, false
+		}
+		_, isDown := errors.AsType[*UnavailableError](err)
+		isTemporary := isDown || errors.Is(err, io.EOF) || isRetryable(true, err)
+		isGuest := p.request.Guest != nil
+		switch away := time.Since(detachedAt); {
+		case ctx.Err() != nil, Reason(err) == reason.Fenced:
+			return nil
+		case p.endpoint.HasEnd() && (isGuest || !isTemporary): // the worker holds a job's result until it knows that
+			return nil
+		case !isTemporary:
+			return err
+		case away > console.AwayLimit:
+			return fmt.Errorf("job %d has been out of reach for two minutes: %w", p.request.Job, err)
+		case away > detachedNoticeDelay && !isReported && p.local.Detached != nil:
+			isReported = true
+			p.local.Detached()
+		}
+		_ = retry.Sleep(ctx, delay) // the next turn sees that ctx has ended
+		delay = min(delay*3/2, maxReattachDelay)
+	}
+}
+
+// exchangeFrames runs one stream until it breaks.
+func (p *remoteProcess) exchangeFrames(ctx context.Context) (wasAnswered bool, err error) {
+	ctx, end := context.WithCancel(ctx)
+	defer end()
+	stream, err := pb.NewConsoleServiceClient(p.client.RetryFor(DefaultRetryFor)).Attach(ctx)
+	if err != nil {
+		return false, err
+	}
+	_ = stream.Send(&pb.ConsoleMessage{Attach: proto.CloneOf(p.request)}) // Recv gets the reason
+	err = p.endpoint.Exchange(stream, end, func(m *pb.ConsoleMessage) error {
+		if m.Refusal != "" {
+			return newRefusal(codes.FailedPrecondition, reason.Refused, fmt.Sprintf("job %d: %s", p.request.Job, m.Refusal))
+		}
+		wasAnswered, p.request.Resume = true, true
+		return nil
+	})
+	return wasAnswered, err
+}
+
+// passControl passes on the terminal's sizes and the hangup, until ctx ends.
+func (p *remoteProcess) passControl(ctx context.Context) {
+	for hangup := p.local.Hangup; ; {
+		select {
+		case size := <-p.local.Resized:
+			p.endpoint.SetControl(func(c *console.Control) { c.Size = size })
+		case <-hangup:
+			hangup = nil
+			p.endpoint.SetControl(func(c *console.Control) { c.HangUp = true })
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// showFrames passes the worker's frames to the console, until there are no more or ctx ends. It starts the
+// process only while connected lasts.
+func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
+	for ctx.Err() == nil {
+		frame, err := p.endpoint.Next()
+		if err != nil {
+			return nil
+		}
+		switch f := frame.Content.(type) {
+		case *pb.ConsoleFrame_Data:
+			_, err = p.local.Stdout.Write(f.Data)
+		case *pb.ConsoleFrame_ErrorData:
+			_, err = p.local.Stderr.Write(f.ErrorData)
+		case *pb.ConsoleFrame_Notice:
+			if p.local.Notice != nil {
+				p.local.Notice(f.Notice)
+			}
+		case *pb.ConsoleFrame_Ready:
+			if !p.hasStarted && connected.Err() == nil {
+				p.startProcess(f.Ready)
+			}
+		case *pb.ConsoleFrame_End:
+			p.end = f.End
+		}
+		if err != nil {
+			return fmt.Errorf("write the command's output: %w", err)
+		}
+	}
+	return nil
+}
+
+func (p *remoteProcess) startProcess(checkout string) {
+	p.hasStarted = true
+	if p.local.Starting != nil {
+		p.local.Starting(checkout)
+	}
+	p.endpoint.SetControl(func(c *console.Control) { c.Start = true })
+	go p.sendInput() // ends with the Read that follows finish
+}
+
+func (p *remoteProcess) sendInput() {
+	if p.local.Stdin != nil {
+		// Without the wrapper, a file would copy itself, and its errors would not tell reads from writes.
+		_, err := io.CopyBuffer(p.endpoint.Data(), struct{ io.Reader }{p.local.Stdin}, make([]byte, 64<<10))
+		if err != nil && !errors.Is(err, console.ErrClosed) {
+			p.fail(fmt.Errorf("read the command's input: %w", err)) // the command must not take a part for the whole
+		}
+		if err != nil {
+			return
+		}
+	}
+	p.endpoint.SendEnd(nil)
+}
