@@ -1,0 +1,225 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"bytes"
+	"context"
+	"flag"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+var (
+	seed   = flag.Uint64("seed", 1, "decides the faults of TestRandomFaults")
+	faults = flag.Int("faults", 8, "`number` of faults in TestRandomFaults")
+)
+
+// network is the user's way to the nodes.
+type network struct {
+	mu     sync.Mutex
+	open   []net.Conn
+	isDown bool
+}
+
+// routeThroughProxies makes the user's commands reach the nodes over a network that the test controls.
+func (w *world) routeThroughProxies() *network {
+	n := &network{}
+	var addresses []string
+	var proxies sync.WaitGroup
+	w.Cleanup(func() { n.setDown(true); proxies.Wait() })
+	for _, node := range w.cluster.Nodes {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		w.must(err)
+		w.Cleanup(func() { listener.Close() })
+		addresses = append(addresses, listener.Addr().String())
+		proxies.Go(func() {
+			for user, err := listener.Accept(); err == nil; user, err = listener.Accept() {
+				proxies.Go(func() { n.passConnection(user, node.Address) })
+			}
+		})
+	}
+	c, err := capability.Load(w.user)
+	w.must(err)
+	c, err = c.At(addresses, c.Pins())
+	w.must(err)
+	w.user += ".proxied"
+	w.must(c.Save(w.user))
+	return n
+}
+
+func (n *network) passConnection(user net.Conn, to string) {
+	defer user.Close()
+	node, err := net.Dial("tcp", to)
+	if err != nil {
+		return
+	}
+	n.mu.Lock()
+	if n.open = append(n.open, user, node); n.isDown {
+		node.Close()
+	}
+	n.mu.Unlock()
+	var up sync.WaitGroup
+	up.Go(func() { _, _ = io.Copy(node, user); node.Close() })
+	_, _ = io.Copy(user, node)
+	user.Close()
+	up.Wait()
+}
+
+// setDown drops all connections, and says whether new ones fail too.
+func (n *network) setDown(isDown bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, c := range n.open {
+		c.Close()
+	}
+	n.open, n.isDown = nil, isDown
+}
+
+// randomInput is an endless text that its seed decides, until ctx ends. It comes in bursts.
+type randomInput struct {
+	ctx    context.Context
+	source *rand.ChaCha8
+	sent   int64
+}
+
+func (r *randomInput) Read(p []byte) (int, error) {
+	if r.ctx.Err() != nil {
+		return 0, io.EOF
+	}
+	time.Sleep(rand.N(5 * time.Millisecond))
+	n, err := r.source.Read(p[:1+rand.N(len(p))])
+	r.sent += int64(n)
+	return n, err
+}
+
+// checkedOutput compares what it gets with a randomInput of the same seed.
+type checkedOutput struct {
+	source *rand.ChaCha8
+
+	mu  sync.Mutex
+	got int64
+}
+
+func (o *checkedOutput) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	want := make([]byte, len(p))
+	if _, _ = o.source.Read(want); !bytes.Equal(p, want) {
+		return 0, fmt.Errorf("the output differs from the input after byte %d", o.got)
+	}
+	o.got += int64(len(p))
+	return len(p), nil
+}
+
+func (o *checkedOutput) countBytes() int64 {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.got
+}
+
+// A command copies its input to both outputs, and a shell is typed into, while connections drop and leaders die.
+func TestRandomFaults(t *testing.T) {
+	w, r := startWorld(t, 3, 2), rand.New(rand.NewPCG(*seed, 0))
+	w.runAsAdmin("pool", "set", "p", "--lease-ttl", "1m") // a busy machine must not lose the worker
+	network := w.routeThroughProxies()
+	sending, endInput := context.WithCancel(t.Context())
+	defer endInput()
+	newSource := func() *rand.ChaCha8 { return rand.NewChaCha8([32]byte{byte(*seed)}) }
+	input, stdout, stderr := &randomInput{ctx: sending, source: newSource()}, &checkedOutput{source: newSource()}, &checkedOutput{source: newSource()}
+	other := w.shared + "/other-tree" // two commands in one tree would have something to say
+	w.expect(`cp -r . `+other, result{})
+	c := w.command(*program, "exec", "--log-limit", "1MiB", "--", "bash", "-c", "tee >(cat >&2); wait $!")
+	c.Dir, c.Stdin, c.Stdout, c.Stderr = other, input, stdout, stderr
+	w.must(c.Start())
+	shell := w.startBash()
+	for i := range *faults {
+		before := stdout.countBytes()
+		w.waitUntil("more output", func() bool { return stdout.countBytes() > before })
+		shell.typeAndAwait("typed=${typed}x\r", "")
+		switch fault := r.IntN(4); fault {
+		case 0:
+			t.Log("the leader dies")
+			w.killLeader()()
+		case 1:
+			t.Log("the leader hands over")
+			w.runAsAdmin("raft", "transfer")
+		default:
+			t.Log("connections drop")
+			for range 1 + r.IntN(5) {
+				network.setDown(fault == 2)
+				time.Sleep(time.Duration(r.IntN(100)) * time.Millisecond)
+			}
+			network.setDown(false)
+		}
+		shell.typeAndAwait("echo count-${#typed}.\r", fmt.Sprintf("count-%d.", i+1))
+	}
+	endInput()
+	shell.typeAndAwait("exit 3\r", "")
+	network.setDown(false) // the exit codes must get through too
+	shell.expectExit(3)
+	if err := c.Wait(); err != nil || stdout.got != input.sent || stderr.got != input.sent {
+		t.Errorf("of %d bytes, %d and %d have come back: %v", input.sent, stdout.got, stderr.got, err)
+	}
+	if n := strings.Count(shell.shown.String(), "count-1."); n != 1 {
+		t.Errorf("a line was shown %d times", n)
+	}
+	t.Logf("%d bytes", input.sent)
+}
+
+func TestLostWorker(t *testing.T) {
+	w := startWorld(t, 1, 2)
+	runs := w.shared + "/runs"
+	started, output := w.startSleeper("echo >>" + runs)
+	lost := w.findLastJob().Id
+	w.must(w.workers["w1"].Signal(syscall.SIGSTOP))
+	waiting := w.command("bash", "-c", "echo input | weir exec -- cat")
+	var moved sharedText
+	waiting.Stdout = &moved
+	w.must(waiting.Start())
+	w.waitUntil("a grant to the frozen worker", func() bool { j := w.findLastJob(); return j.Id != lost && len(j.Attempts) > 0 })
+	w.workers["w1"].Kill()
+	w.startWorker("w2", 2)
+
+	if code := awaitExitCode(started); code != 255 || !strings.Contains(output.String(), "does not repeat") {
+		t.Errorf("the command that had started: exit code %d after %q", code, output)
+	}
+	if code := awaitExitCode(waiting); code != 0 || moved.String() != "input\n" || len(w.findLastJob().Attempts) != 2 {
+		t.Errorf("the command that had not: exit code %d after %q", code, &moved)
+	}
+	w.runScript(fmt.Sprint("weir job wait ", lost))
+	if text, err := os.ReadFile(runs); len(text) != 1 {
+		t.Errorf("the command has run %d times (%v)", len(text), err)
+	}
+}
+
+func TestTwoMinutesAway(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	w := startWorld(t, 1, 2)
+	node := w.cluster.Nodes[0].Process
+	shell := w.startBash()
+	node.Kill()
+	shell.typeAndAwait("echo back-$?\r", "lost contact")
+	time.Sleep(105 * time.Second)
+	w.must(w.cluster.StartNode(0))
+	shell.typeAndAwait("", "back-0")
+
+	w.must(shell.cmd.Process.Kill())
+	time.Sleep(115 * time.Second)
+	if job := w.findLastJob(); job.Outcome != nil {
+		t.Errorf("the job has ended early: %v", job.Outcome)
+	}
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+}

@@ -1,0 +1,122 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func TestPipes(t *testing.T) {
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"like-a-local-command": testLikeLocalCommand, "own-failures": testOwnFailures, "paths": testPaths, "log": testLog,
+		"slow-reader": testSlowReader, "signals": testSignals, "closed-pipe": testClosedPipe, "unread-time-limit": testUnreadTimeLimit,
+	})
+}
+
+func testLikeLocalCommand(w *world) {
+	w.expect(`head -c 9000000 /dev/urandom >$SHARED/random`, result{})
+	for _, script := range []string{
+		`RUN true`,
+		`RUN sh -c 'printf out; printf err >&2; exit 125'`,
+		`RUN sh -c 'exit 255'`,
+		`echo 'echo $((6 * 7))' | RUN sh`,
+		`RUN cat <$SHARED/random | cmp - $SHARED/random`,
+		`RUN sh -c 'cat >&2' <$SHARED/random 2>&1 | cmp - $SHARED/random`,
+		`tar c sub | RUN tar t`,
+		`yes | RUN head -n 2`,
+		`RUN cat <&-  2>/dev/null; RUN cat </dev/null`,
+		`cd sub && RUN cat file`,
+		`RUN sh -c 'echo ${CI-unset}; test -t 0 || test -t 1 || echo pipes'`,
+		`RUN sh -c 'kill -SEGV $$' 2>/dev/null; echo $?`,
+	} {
+		local := w.runScript(strings.ReplaceAll(script, "RUN", ""))
+		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.out != local.out || got.code != local.code || got.err != local.err && !strings.Contains(script, "SEGV") {
+			w.Errorf("%s\nremote %+v\n local %+v", script, got, local)
+		}
+	}
+	w.expect(`weir exec -- no-such-program`, result{code: 127, err: "no-such-program"})
+}
+
+func testOwnFailures(w *world) {
+	w.expect(`weir exec --pool none -- true`, result{code: 255, err: "none"})
+	w.expect(`weir exec --detach -- true`, result{code: 255, err: "--detach"})
+	w.expect(`weir exec`, result{code: 255, err: "nothing to run"})
+	w.expect(`weir exec --label no=where --wait-limit 1s -- true`, result{code: 255, err: "wait limit"})
+	w.expect(`weir exec -- echo lost >/dev/full`, result{code: 255, err: "no space left"})
+	w.expect(`weir exec -- cat <.`, result{code: 255, err: "is a directory"})
+}
+
+func testPaths(w *world) {
+	const split = `sh -c 'printf %.5s "$PWD"; sleep 0.1; echo "${PWD#?????}/file:1"; pwd >&2'`
+	w.expect(`cd sub; weir exec --local-paths -- `+split, result{out: w.tree + "/sub/file:1\n", err: w.tree + "/sub\n"})
+	if r := w.runScript(`weir exec -- pwd`); r.code != 0 || strings.Contains(r.out, w.tree) {
+		w.Errorf("a pipe without --local-paths: %+v", r)
+	}
+}
+
+func testLog(w *world) {
+	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`, result{out: "100000\n", err: "problem"})
+	log := w.runAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id))
+	if !strings.Contains(log, "problem\n1\n2\n") || !strings.Contains(log, "log limit") || strings.Contains(log, "typed-2") || len(log) > 2000 {
+		w.Errorf("the log:\n%.2000s", log)
+	}
+}
+
+func testSlowReader(w *world) {
+	const blocks = 40 // of a megabyte
+	progress := w.shared + "/progress"
+	c := w.command(*program, "exec", "--log-limit", "1KiB", "--", "sh", "-c", fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
+	output, err := c.StdoutPipe()
+	w.must(err)
+	w.must(c.Start())
+	countBlocks := func() int { text, _ := os.ReadFile(progress); return len(text) }
+	w.waitUntil("the window to fill", func() bool { return countBlocks() >= console.Window>>20 })
+	time.Sleep(3 * time.Second) // longer than a supervisor waits for the output of a program that has ended
+	if n := countBlocks(); n > 2*console.Window>>20+1 {
+		w.Errorf("the command has written %d MiB that nobody has read", n)
+	}
+	count := w.command("wc", "-c")
+	count.Stdin = output
+	if r, code := w.run(count), awaitExitCode(c); r.out != fmt.Sprintln(blocks<<20) || code != 0 {
+		w.Errorf("exit code %d after %+v", code, r)
+	}
+}
+
+func testSignals(w *world) {
+	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
+		c, output := w.startSleeper(`trap 'echo last words; exit' TERM`)
+		w.must(c.Process.Signal(s))
+		if code := awaitExitCode(c); code != 128+int(s) || s != syscall.SIGHUP && !strings.HasSuffix(output.String(), "up\nlast words\n") {
+			w.Errorf("%v: exit code %d after %q", s, code, output)
+		}
+		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+	}
+}
+
+func testClosedPipe(w *world) {
+	w.expect(`weir exec -- yes | head -n 1; exit ${PIPESTATUS[0]}`, result{out: "y\n", code: 128 + int(syscall.SIGPIPE)})
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+}
+
+func testUnreadTimeLimit(w *world) {
+	before := w.findLastJob().GetId()
+	c := w.command(*program, "exec", "--timeout", "1s", "--", "yes")
+	output, err := c.StdoutPipe()
+	w.must(err)
+	w.must(c.Start())
+	w.waitUntil("the job", func() bool { return w.findLastJob().GetId() > before })
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	count := w.command("wc", "-c")
+	count.Stdin = output
+	if r, code := w.run(count), awaitExitCode(c); code != 255 {
+		w.Errorf("exit code %d after %+v", code, r)
+	}
+}

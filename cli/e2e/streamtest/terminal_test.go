@@ -1,0 +1,210 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/creack/pty"
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// terminal is a pseudo-terminal with a program on it.
+type terminal struct {
+	w        *world
+	cmd      *exec.Cmd
+	keys     *os.File // the user's side
+	device   *os.File // the program's
+	settings unix.Termios
+	shown    sharedText
+	seen     int // how much of shown the test has matched
+}
+
+// openTerminal starts a program on a terminal of 30 rows and 100 columns. Nobody reads its output yet.
+func (w *world) openTerminal(name string, args ...string) *terminal {
+	keys, device, err := pty.Open()
+	w.must(err)
+	w.must(pty.Setsize(keys, &pty.Winsize{Rows: 30, Cols: 100}))
+	// Only a file that does not block can be closed during a read.
+	own, err := unix.FcntlInt(keys.Fd(), unix.F_DUPFD_CLOEXEC, 0)
+	w.must(err)
+	w.must(syscall.SetNonblock(own, true))
+	w.must(keys.Close())
+	t := &terminal{w: w, cmd: w.command(name, args...), keys: os.NewFile(uintptr(own), "terminal"), device: device}
+	t.settings = t.readSettings()
+	t.cmd.Stdin, t.cmd.Stdout, t.cmd.Stderr = device, device, device
+	t.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	w.must(t.cmd.Start())
+	w.Cleanup(func() { _ = t.cmd.Wait(); t.keys.Close(); device.Close() })
+	return t
+}
+
+func (w *world) startOnTerminal(name string, args ...string) *terminal {
+	t := w.openTerminal(name, args...)
+	go io.Copy(&t.shown, t.keys) // ends when the terminal is closed
+	w.Cleanup(func() {
+		if w.Failed() {
+			w.Logf("on the terminal: %q", &t.shown)
+		}
+	})
+	return t
+}
+
+func (t *terminal) readSettings() unix.Termios {
+	settings, err := unix.IoctlGetTermios(int(t.device.Fd()), unix.TCGETS)
+	t.w.must(err)
+	return *settings
+}
+
+// typeAndAwait types keys, and waits for a text after the one that was awaited last.
+func (t *terminal) typeAndAwait(keys, text string) {
+	t.w.Helper()
+	_, err := t.keys.WriteString(keys)
+	t.w.must(err)
+	t.w.waitUntil(fmt.Sprintf("%q on the terminal", text), func() bool {
+		at := strings.Index(t.shown.String()[t.seen:], text)
+		if at >= 0 {
+			t.seen += at + len(text)
+		}
+		return at >= 0
+	})
+}
+
+// expectExit waits for the program to exit with a code, and to leave the terminal as it was.
+func (t *terminal) expectExit(want int) {
+	t.w.Helper()
+	if code := awaitExitCode(t.cmd); code != want {
+		t.w.Errorf("exit code %d, want %d", code, want)
+	}
+	if now := t.readSettings(); now != t.settings {
+		t.w.Errorf("the terminal's settings are %+v, and were %+v", now, t.settings)
+	}
+}
+
+const (
+	prompt          = "ready> "
+	alternateScreen = "\x1b[?1049h"
+	normalScreen    = "\x1b[?1049l"
+)
+
+func (w *world) startBash(flags ...string) *terminal {
+	t := w.startOnTerminal(*program, append(append([]string{"exec"}, flags...), "--", "env", "PS1="+prompt, "bash", "--norc")...)
+	t.typeAndAwait("", prompt)
+	return t
+}
+
+func TestTerminal(t *testing.T) {
+	testenv.Slow(t, "runs a cluster as processes")
+	testenv.Need(t, "less", "less")
+	testenv.Need(t, "vim", "vim")
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"bash": testBash, "less": testLess, "vim": testVim, "flags": testTerminalFlags, "signal": testSignalRestoresTerminal,
+		"closed": testClosedTerminal, "escape": testEscape, "shared": testSharedTerminal,
+	})
+}
+
+func testBash(w *world) {
+	t := w.startBash()
+	t.typeAndAwait("echo $TERM $(stty size)\r", "xterm 30 100")
+	w.must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
+	t.typeAndAwait("until [ \"$(stty size)\" = '40 132' ]; do sleep 0.05; done; echo resized-$?\r", "resized-0")
+	t.typeAndAwait("echo \"$PWD/sub/file\"\r", w.tree+"/sub/file")
+	t.typeAndAwait("sh -c 'echo up-$0; exec sleep 600' 1\r", "up-1")
+	t.typeAndAwait("\x1a", "Stopped")
+	t.typeAndAwait("kill -9 %1; wait; sh -c 'echo up-$0; exec sleep 600' 2\r", "up-2")
+	t.typeAndAwait("\x03", prompt)
+	t.typeAndAwait("echo code-$?\r", "code-130")
+	t.typeAndAwait("read -rsp hidden-$?\r", "hidden-0")
+	t.typeAndAwait("password\r", prompt)
+	t.typeAndAwait("exit 7\r", "exit")
+	t.expectExit(7)
+	if log := w.runAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(log, "exit 7") || strings.Contains(log, "password") {
+		w.Errorf("the log:\n%s", log)
+	}
+}
+
+func testLess(w *world) {
+	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "seq -f line-%g. 1000 | less")
+	t.typeAndAwait("", "line-29.")
+	t.typeAndAwait("G", "line-1000.")
+	t.typeAndAwait("q", normalScreen)
+	t.expectExit(0)
+}
+
+func testVim(w *world) {
+	file := w.shared + "/edited"
+	t := w.startOnTerminal(*program, "exec", "--", "vim", "-u", "NONE", "-N", "-n", file)
+	t.typeAndAwait("", "[New]")
+	t.typeAndAwait("ione\r~~two\x1b:wq\r", normalScreen)
+	t.expectExit(0)
+	if text, err := os.ReadFile(file); string(text) != "one\n~two\n" {
+		w.Errorf("vim has written %q (%v)", text, err)
+	}
+}
+
+func testTerminalFlags(w *world) {
+	const probe = `sh -c 'test -t 1 && echo has-terminal || echo has-pipes'`
+	w.expect(`weir exec -t -- `+probe, result{out: "has-terminal\r\n"})
+	t := w.startOnTerminal("bash", "-c", `weir exec -T -- `+probe+`; weir exec -- `+probe+` | cat; weir exec -- `+probe)
+	t.typeAndAwait("", "has-pipes\r\nhas-pipes\r\nhas-terminal\r\n")
+	t.expectExit(0)
+
+	t = w.startOnTerminal(*program, "exec", "--", "sh", "-c", "echo up; exec sleep 600")
+	t.typeAndAwait("", "up")
+	t.typeAndAwait("\x03", "^C")
+	t.expectExit(130)
+}
+
+func testSignalRestoresTerminal(w *world) {
+	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "tput smcup; sleep 600")
+	t.typeAndAwait("", alternateScreen)
+	w.must(t.cmd.Process.Signal(syscall.SIGTERM))
+	t.expectExit(128 + int(syscall.SIGTERM))
+	t.typeAndAwait("", normalScreen)
+}
+
+func testClosedTerminal(w *world) {
+	w.must(w.startBash().keys.Close())
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+}
+
+func testEscape(w *world) {
+	t, node := w.startBash(), w.cluster.Nodes[0].Process
+	t.typeAndAwait("tput smcup\r", alternateScreen)
+	w.must(node.Signal(syscall.SIGSTOP))
+	defer func() {
+		w.must(node.Signal(syscall.SIGCONT))
+		w.runScript(fmt.Sprint("weir job cancel ", w.findLastJob().Id)) // the request may have waited in the socket
+		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+	}()
+	t.typeAndAwait("\r~.", normalScreen)
+	t.expectExit(255)
+	t.typeAndAwait("", "the cluster has not answered")
+}
+
+// testSharedTerminal: with pipes, weir takes no keys that are meant for a local pager or shell.
+func testSharedTerminal(w *world) {
+	t := w.startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
+	t.typeAndAwait("weir exec -- sh -c 'seq -f line-%g. 1000; until test -e $0; do sleep 0.05; done' $SHARED/go | less\r", "line-29.")
+	for page := 2; page < 12; page++ {
+		t.typeAndAwait(" ", fmt.Sprintf("line-%d.", 29*page))
+	}
+	w.must(os.WriteFile(w.shared+"/go", nil, 0o644))
+	t.typeAndAwait("q", prompt)
+	t.typeAndAwait("weir exec -- sh -c 'echo up-$0; sleep 1; echo down-$0' 1 &\r", "up-1")
+	t.typeAndAwait("wait $!; echo code-$?\r", "code-0")
+	t.typeAndAwait("weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x; cat' 2\r", "up-2")
+	t.typeAndAwait("abc\r", "got-abc")
+	t.typeAndAwait("\x04", prompt)
+	t.typeAndAwait("exit\r", "exit")
+	t.expectExit(0)
+}
