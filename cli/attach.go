@@ -3,12 +3,17 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/tty"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even if the cluster does not answer."
@@ -31,6 +36,16 @@ func (o *consoleOptions) addFlags(c *cobra.Command) {
 	passExitCode(c)
 }
 
+// chooseTerminal returns the terminal that the remote process gets; nil: it gets pipes.
+func (o *consoleOptions) chooseTerminal(e *env) *pb.Terminal {
+	keys := tty.File(e.stdin)
+	isInteractive := keys != nil && !tty.IsBackground(keys) && tty.File(e.stdout) != nil && tty.File(e.stderr) != nil
+	if o.forceTerminal || isInteractive && !o.noTerminal {
+		return tty.New(e.stdin, e.stdout).Describe()
+	}
+	return nil
+}
+
 // attachedJob is a job whose command uses the streams of this process.
 type attachedJob struct {
 	request  *pb.SubmitRequest
@@ -41,34 +56,101 @@ type attachedJob struct {
 }
 
 // chooseStreams decides between pipes and a terminal, and says so in the spec.
-func (j *attachedJob) chooseStreams(*env) error { return nil }
+func (j *attachedJob) chooseStreams(e *env) error {
+	spec := j.request.Spec
+	spec.Streams, spec.Terminal = true, nil
+	const remedy = "add --allow-shell, which trusts the nodes with the secrets"
+	switch {
+	case len(j.secrets) == 0 || spec.AllowShell:
+		spec.Terminal = j.console.chooseTerminal(e)
+	case j.console.forceTerminal:
+		return usageError("a job with secrets gets no terminal: leave out --tty, or %s", remedy)
+	case hasPipedInput(e) && !j.sealWith.readsStdin():
+		return usageError("a job with secrets gets no input: run it with <%s, or %s", os.DevNull, remedy)
+	}
+	return nil
+}
 
-// newAttachingClient returns a client for runAttached and attachGuest.
+// hasPipedInput reports whether standard input is a pipe or a file, and not a terminal or the null device.
+func hasPipedInput(e *env) bool {
+	f, ok := e.stdin.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := f.Stat()
+	return err == nil && info.Mode()&fs.ModeCharDevice == 0
+}
+
+// newAttachingClient returns a client for runAttached and attachGuest. It keeps quiet about its retries while a
+// remote process has the output.
 func (e *env) newAttachingClient(retryFor time.Duration) (*client.Client, error) {
-	return e.newClient(client.Options{RetryFor: retryFor, Notice: e.printNotice})
+	return e.newClient(client.Options{RetryFor: retryFor, Notice: func(line string) {
+		if !e.isAttached.Load() {
+			e.printNotice(line)
+		}
+	}})
 }
 
 // runAttached seals the secrets, submits the job, and connects its command to this process. Call
 // chooseStreams first. It returns the job if that has finished, and the error that weir exits with.
 func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob) (*pb.Job, error) {
-	interrupts := notifyInterrupts()
-	defer interrupts.stop()
+	var reply *pb.SubmitReply
+	submitted := make(chan struct{})
+	ctx, a := e.beginAttachment(ctx, func(ctx context.Context, why string) error {
+		select {
+		case <-submitted:
+		case <-ctx.Done():
+			return errors.New("the cluster has not answered; if it has taken the job, the command does not start")
+		}
+		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: reply.Job, Reason: why}); err != nil {
+			return fmt.Errorf("the cluster has not answered; job %d ends when it has missed its client for two minutes", reply.Job)
+		}
+		return nil
+	})
+	reply, err := j.submitJob(ctx, e, cl)
+	if err != nil {
+		return nil, a.finish(nil, err)
+	}
+	close(submitted)
+	spec := j.request.Spec
+	local := a.newConsole(spec.Terminal != nil, j.localTop, j.console.localPaths)
+	if spec.Sealed != nil && !spec.AllowShell {
+		local.Stdin = nil
+	}
+	job, err := cl.Attach(ctx, reply, local)
+	return job, a.finish(job.GetOutcome(), err)
+}
+
+// submitJob does without a terminal that the user has not asked for, if the pool forbids it.
+func (j *attachedJob) submitJob(ctx context.Context, e *env, cl *client.Client) (*pb.SubmitReply, error) {
 	if err := j.sealWith.sealSecrets(ctx, e, cl, j.request, j.secrets); err != nil {
 		return nil, err
 	}
 	reply, err := cl.Submit(ctx, j.request)
-	if err != nil {
-		return nil, err
+	if client.Reason(err) != reason.Denied || j.request.Spec.Terminal == nil || j.console.forceTerminal {
+		return reply, err
 	}
-	job, err := e.followJob(ctx, cl, reply.Job, true, interrupts)
-	if job == nil {
-		return nil, err
+	j.request.Spec.Terminal = nil
+	if reply, err = j.submitJob(ctx, e, cl); err == nil {
+		e.printStatus("pool %s forbids terminals, so the command gets pipes", j.request.Pool)
 	}
-	return job, commandExitError(job.Outcome)
+	return reply, err
 }
 
 // attachGuest starts a second process in a running job, and connects it to this process. An empty argv is a
 // shell. It returns the error that weir exits with.
-func (e *env) attachGuest(_ context.Context, _ *client.Client, _ *pb.Job, _ []string, _ consoleOptions) error {
-	return errors.New("this worker starts no second process in a job")
+func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, argv []string, o consoleOptions) error {
+	guest := &pb.GuestProcess{Argv: argv, Terminal: o.chooseTerminal(e)}
+	if err := checkText(guest); err != nil {
+		return err
+	}
+	hangup := make(chan struct{})
+	ctx, a := e.beginAttachment(ctx, func(context.Context, string) error { close(hangup); return nil })
+	localTop := ""
+	if tree, err := findWorkingTree(); err == nil && o.localPaths {
+		localTop = tree.top
+	}
+	local := a.newConsole(guest.Terminal != nil, localTop, o.localPaths)
+	local.Hangup = hangup
+	return a.finish(cl.AttachGuest(ctx, job, guest, local))
 }

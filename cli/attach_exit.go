@@ -3,10 +3,14 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -57,8 +61,41 @@ func commandExitError(o *pb.Outcome) error {
 	if o.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return nil
 	}
-	if o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && o.ExitCode != 0 {
-		return quietExit(int(o.ExitCode))
+	code := int(o.GetExitCode())
+	if o.GetSignal() != "" {
+		code = 128 + signalNumber(o.Signal)
 	}
-	return errors.New(ui.Outcome(o) + ui.Why(o))
+	switch {
+	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
+		return errors.New("the command " + describeEnd(o))
+	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte
+		return &commandExit{exitOwnFailure, errors.New(ui.Clean(o.Message))}
+	case plainExit.MatchString(o.Message):
+		return quietExit(code)
+	}
+	return &commandExit{code, errors.New(ui.Clean(o.Message))}
+}
+
+func describeEnd(o *pb.Outcome) string {
+	switch o.GetKind() {
+	case pb.OutcomeKind_OUTCOME_CANCELLED:
+		return "was cancelled" + ui.Why(o)
+	case pb.OutcomeKind_OUTCOME_TIMED_OUT:
+		return "timed out" + ui.Why(o)
+	}
+	return "could not run to its end" + ui.Why(o)
+}
+
+// plainExit matches the messages that add nothing to the exit code. As in a shell, other signals are named.
+var plainExit = lazyregexp.New(`^the program (exited with code \w+|was killed by SIG(INT|PIPE))$`)
+
+// signalNames are in the order of their numbers on Linux, from 1.
+const signalNames = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS"
+
+// signalNumber returns the number of an outcome's signal, or 0.
+func signalNumber(name string) int {
+	if number, err := strconv.Atoi(strings.TrimPrefix(name, "signal ")); err == nil {
+		return number & 0x7f
+	}
+	return 1 + slices.Index(strings.Fields(signalNames), strings.TrimPrefix(name, "SIG"))
 }

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,7 +34,8 @@ type env struct {
 	cachedCapability capability.Capability
 	capabilitySource string
 	progress         progressLine
-	ci               *ciLog // nil: the output is not formatted for a CI system
+	isAttached       atomic.Bool // a remote process has the streams
+	ci               *ciLog      // nil: the output is not formatted for a CI system
 }
 
 // Main runs one command and returns its exit code.

@@ -37,6 +37,11 @@ func (o *secretOptions) sortedIDs() (ids []string) {
 	return ids
 }
 
+// readsStdin reports whether standard input holds a secret.
+func (o *secretOptions) readsStdin() bool {
+	return slices.ContainsFunc(o.files, func(text string) bool { return strings.HasSuffix(text, ":-") })
+}
+
 // readSecrets reads the secrets' values.
 func (o *secretOptions) readSecrets(e *env) (map[string][]byte, error) {
 	if o.key != "" {

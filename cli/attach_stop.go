@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/tty"
+)
+
+const (
+	// stopTimeout is how long the cluster has to accept the request to stop a process.
+	stopTimeout = 3 * time.Second
+	// urgentStopTimeout is how long weir waits in all, once nobody sees the process's output any more.
+	urgentStopTimeout = time.Second
+	// stopNoticeDelay is how long a process may take to stop before weir says that it waits.
+	stopNoticeDelay = time.Second
+)
+
+// stopRequest is a reason to end a remote process early.
+type stopRequest struct {
+	why      string // for the job's history
+	exit     error  // what weir exits with
+	isUrgent bool   // nobody waits for the last output
+	problem  error  // why the process may go on
+}
+
+func stopForSignal(s os.Signal) *stopRequest {
+	number, _ := s.(syscall.Signal)
+	if number == syscall.SIGHUP {
+		return &stopRequest{why: "its client's terminal was closed", exit: quietExit(128 + int(number)), isUrgent: true}
+	}
+	return &stopRequest{why: cancelReason, exit: quietExit(128 + int(number))}
+}
+
+func stopForOutput(err error) *stopRequest {
+	const windowsBrokenPipe, windowsNoData = syscall.Errno(109), syscall.Errno(232)
+	r := &stopRequest{why: "its client's output was closed", exit: fmt.Errorf("write the command's output: %w", err), isUrgent: true}
+	if errors.Is(err, syscall.EPIPE) || runtime.GOOS == "windows" && (errors.Is(err, windowsBrokenPipe) || errors.Is(err, windowsNoData)) {
+		r.exit = quietExit(128 + int(syscall.SIGPIPE))
+	}
+	return r
+}
+
+// stopProcess asks the cluster to end the remote process.
+type stopProcess func(ctx context.Context, why string) error
+
+// beginAttachment handles signals until the caller calls finish. The context ends when weir no longer waits
+// for the process. stop is called once at most.
+func (e *env) beginAttachment(ctx context.Context, stop stopProcess) (context.Context, *attachment) {
+	a := &attachment{env: e, terminal: tty.New(e.stdin, e.stdout), stops: make(chan *stopRequest, 1)}
+	a.ctx, a.leave = context.WithCancelCause(ctx)
+	signals, brokenPipes := make(chan os.Signal, 2), make(chan os.Signal, 1)
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
+		if !signal.Ignored(s) { // as under nohup
+			signal.Notify(signals, s)
+		}
+	}
+	signal.Notify(brokenPipes, syscall.SIGPIPE) // so that the write fails, and does not end this process
+	a.helpers.Go(func() {
+		defer signal.Stop(signals)
+		defer signal.Stop(brokenPipes)
+		select {
+		case s := <-signals:
+			a.stopped = stopForSignal(s)
+		case a.stopped = <-a.stops:
+		case <-a.ctx.Done():
+			return
+		}
+		a.stopAndWait(stop, &interrupts{signals: signals, last: time.Now()})
+	})
+	return a.ctx, a
+}
+
+// requestStop never waits. Only the first request counts.
+func (a *attachment) requestStop(r *stopRequest) {
+	select {
+	case a.stops <- r:
+	default:
+	}
+}
+
+// stopAndWait stops the process, and lets it finish unless there is another signal or the cluster does not answer.
+func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
+	a.helpers.Go(func() {
+		if again.awaitNext(a.ctx.Done()) {
+			a.leave(errInterrupted)
+		}
+	})
+	timeout := stopTimeout
+	if a.stopped.isUrgent {
+		timeout = urgentStopTimeout
+	}
+	asking, cancel := context.WithTimeout(a.ctx, timeout)
+	defer cancel()
+	if a.stopped.problem = stop(asking, a.stopped.why); a.stopped.problem != nil || a.stopped.isUrgent {
+		if a.stopped.problem == nil {
+			<-asking.Done()
+		}
+		a.leave(errInterrupted)
+		return
+	}
+	select {
+	case <-time.After(stopNoticeDelay):
+		if tty.File(a.env.stderr) != nil {
+			a.printLine("waiting for the command to end (interrupt again to stop waiting)")
+		}
+	case <-a.ctx.Done():
+	}
+	<-a.ctx.Done()
+}

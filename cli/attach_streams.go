@@ -1,0 +1,208 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/localpaths"
+	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// waitNoticeDelay is how long a job waits before weir says why, if it has no progress line for that.
+const waitNoticeDelay = 10 * time.Second
+
+// attachment lends this process's streams, terminal and signals to a remote process.
+type attachment struct {
+	env      *env
+	terminal *tty.Terminal
+	ctx      context.Context // ends when weir no longer waits for the process
+	leave    context.CancelCauseFunc
+	stops    chan *stopRequest // buffer 1
+	helpers  sync.WaitGroup
+	stopped  *stopRequest // nil: nobody has asked; read it only after helpers have ended
+
+	mu         sync.Mutex
+	screen     *tty.Screen // nil: the process has not started, or has no terminal here
+	rewriters  []*localpaths.Writer
+	waitNotice *time.Timer
+	waitReason string
+}
+
+// newConsole returns this process's side of the console. localTop may be empty.
+func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrites bool) client.Console {
+	e := a.env
+	stdout, stderr := &outputStream{a: a, to: e.stdout}, &outputStream{a: a, to: e.stderr}
+	local := client.Console{
+		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
+		Notice: a.printLine, Event: a.showWaiting, Detached: a.reportDetached,
+	}
+	if hasTerminal {
+		sizes := make(chan *pb.WindowSize)
+		local.Resized = sizes
+		a.helpers.Go(func() { a.terminal.WatchSize(a.ctx, sizes) })
+	}
+	local.Starting = func(checkout string) {
+		e.isAttached.Store(true)
+		a.showWaiting(nil)
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		if hasTerminal {
+			if err := a.terminal.MakeRaw(); err != nil {
+				a.printLine("cannot pass single keys on: " + err.Error())
+			}
+		}
+		paths := localpaths.Options{Remote: checkout, Local: filepath.ToSlash(localTop)}
+		if hasTerminal && tty.File(e.stdout) != nil {
+			a.screen = tty.NewScreen(e.stdout)
+			stdout.to, paths.IsPaused = a.screen, a.screen.IsFullScreen
+		}
+		for stream, own := range map[*outputStream]io.Writer{stdout: e.stdout, stderr: e.stderr} {
+			if paths.IsWatched = tty.File(own) != nil; localTop != "" && checkout != "" && (paths.IsWatched || alwaysRewrites) {
+				rewriter := localpaths.NewWriter(stream.to, paths)
+				stream.to, a.rewriters = rewriter, append(a.rewriters, rewriter)
+			}
+		}
+	}
+	return local
+}
+
+func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
+	switch keys := tty.File(a.env.stdin); {
+	case a.env.stdin == nil:
+		return nil
+	case keys == nil:
+		return optionalInput{a.env.stdin}
+	case hasTerminal:
+		return tty.WithEscape(keys, func() {
+			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true})
+		})
+	default:
+		return tty.Shared(keys)
+	}
+}
+
+// optionalInput takes an input that cannot be read at all, as under nohup, for an empty one.
+type optionalInput struct{ io.Reader }
+
+func (r optionalInput) Read(p []byte) (int, error) {
+	n, err := r.Reader.Read(p)
+	if errors.Is(err, syscall.EBADF) {
+		err = io.EOF
+	}
+	return n, err
+}
+
+// outputStream stops the process when its output cannot be written, and drops the rest.
+type outputStream struct {
+	a        *attachment
+	to       io.Writer
+	isBroken bool
+}
+
+func (s *outputStream) Write(p []byte) (int, error) {
+	if s.isBroken {
+		return len(p), nil
+	}
+	if _, err := s.to.Write(p); err != nil {
+		s.isBroken = true
+		s.a.requestStop(stopForOutput(err))
+	}
+	return len(p), nil
+}
+
+// printLine prints a line of weir's own, also on a raw terminal.
+func (a *attachment) printLine(line string) {
+	if a.terminal.IsRaw() && tty.File(a.env.stderr) != nil {
+		fmt.Fprintf(a.env.stderr, "\r\nweir: %s\r\n", ui.Clean(line))
+		return
+	}
+	a.env.printStatus("%s", ui.Clean(line))
+}
+
+// reportDetached tells a person why nothing happens. Programs get no line in the middle of the errors.
+func (a *attachment) reportDetached() {
+	wayOut := "Ctrl-C leaves"
+	if a.terminal.IsRaw() {
+		wayOut = "Enter and ~. leaves"
+	}
+	if tty.File(a.env.stderr) != nil {
+		a.printLine("lost contact with the job; trying for two minutes (" + wayOut + ")")
+	}
+}
+
+// showWaiting says why the job has not started. It stops that with nil.
+func (a *attachment) showWaiting(ev *pb.JobEvent) {
+	e := a.env
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if ev == nil || !isWaiting(ev.Job) || e.isAttached.Load() {
+		e.endProgress()
+		if a.waitNotice != nil {
+			a.waitNotice.Stop()
+		}
+		return
+	}
+	a.waitReason = fmt.Sprintf("job %d is waiting: %s", ev.Job.Id, ev.Why)
+	if e.showProgress("%s", a.waitReason); a.waitNotice == nil && !e.wantsProgress() {
+		a.waitNotice = time.AfterFunc(waitNoticeDelay, func() {
+			a.mu.Lock()
+			defer a.mu.Unlock()
+			a.printLine(a.waitReason)
+		})
+	}
+}
+
+// finish takes everything back from a process that has ended with an outcome, or an error, or both. It returns
+// the error that weir exits with.
+func (a *attachment) finish(outcome *pb.Outcome, err error) error {
+	a.showWaiting(nil)
+	a.mu.Lock()
+	rewriters, screen := a.rewriters, a.screen
+	a.mu.Unlock()
+	for _, w := range rewriters {
+		if a.ctx.Err() == nil { // otherwise a write may still be blocked
+			if err := w.Flush(); err != nil {
+				a.requestStop(stopForOutput(err))
+			}
+		}
+	}
+	hasExited := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || outcome.GetExitCode() > 0 && outcome.GetExitCode() < 128
+	if screen != nil && !hasExited {
+		screen.ResetModes()
+	}
+	a.terminal.Release()
+	a.leave(nil)
+	a.helpers.Wait()
+	a.env.isAttached.Store(false)
+	return a.chooseExit(outcome, err)
+}
+
+// chooseExit never lets a command count as successful whose output has not been written.
+func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
+	if a.stopped == nil && len(a.stops) > 0 { // it came when the process had ended
+		a.stopped = <-a.stops
+	}
+	wasStopped := outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
+	switch {
+	case a.stopped != nil:
+		if a.stopped.problem != nil && outcome == nil {
+			a.printLine(a.stopped.problem.Error())
+		}
+		return a.stopped.exit
+	case err != nil && !wasStopped:
+		if _, down := errors.AsType[*client.UnavailableError](err); down {
+			return err
+		}
+		return errors.New(ui.Clean(errorMessage(err))) // it may quote the worker
+	}
+	return commandExitError(outcome)
+}

@@ -1,0 +1,90 @@
+package tty
+
+import (
+	"bytes"
+	"io"
+	"slices"
+	"strings"
+	"sync"
+)
+
+// screenModes are the private modes that full-screen programs change, and that a shell does not expect:
+// the alternate screens first, then the cursor, its keys, mouse and focus reports, and bracketed paste.
+var screenModes = []string{"1049", "1047", "47", cursorMode, "1", "1000", "1002", "1003", "1004", "1005", "1006", "1015", "2004"}
+
+const (
+	alternateScreens = 3    // how many of screenModes
+	cursorMode       = "25" // the only one that is normally set
+	modePrefix       = "\x1b[?"
+	maxSequenceBytes = 64
+)
+
+// Screen passes output on to a terminal, and notes which modes it changes.
+type Screen struct {
+	to io.Writer
+
+	mu       sync.Mutex
+	sequence []byte // the beginning of what may change a mode
+	changed  map[string]bool
+}
+
+// NewScreen returns a screen that writes to a terminal.
+func NewScreen(to io.Writer) *Screen { return &Screen{to: to, changed: map[string]bool{}} }
+
+// Write implements io.Writer.
+func (s *Screen) Write(p []byte) (int, error) {
+	s.noteModes(p)
+	return s.to.Write(p)
+}
+
+func (s *Screen) noteModes(p []byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.sequence) == 0 && bytes.IndexByte(p, '\x1b') < 0 {
+		return
+	}
+	for _, b := range p {
+		switch n := len(s.sequence); {
+		case b == '\x1b':
+			s.sequence = append(s.sequence[:0], b)
+		case n < len(modePrefix) && b == modePrefix[n], n >= len(modePrefix) && n < maxSequenceBytes && (b == ';' || '0' <= b && b <= '9'):
+			s.sequence = append(s.sequence, b)
+		case n >= len(modePrefix) && (b == 'h' || b == 'l'):
+			for mode := range strings.SplitSeq(string(s.sequence[len(modePrefix):]), ";") {
+				if slices.Contains(screenModes, mode) {
+					s.changed[mode] = (b == 'h') != (mode == cursorMode)
+				}
+			}
+			fallthrough
+		default:
+			s.sequence = s.sequence[:0]
+		}
+	}
+}
+
+// IsFullScreen reports whether a program such as an editor has taken over the screen.
+func (s *Screen) IsFullScreen() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.ContainsFunc(screenModes[:alternateScreens], func(mode string) bool { return s.changed[mode] })
+}
+
+// ResetModes undoes what a program that was cut off has left behind.
+func (s *Screen) ResetModes() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	reset := ""
+	for _, mode := range screenModes {
+		switch {
+		case !s.changed[mode]:
+		case mode == cursorMode:
+			reset += modePrefix + mode + "h"
+		default:
+			reset += modePrefix + mode + "l"
+		}
+	}
+	if reset != "" {
+		reset += "\x1b>\x1b[>4;m" // the keypad and modified keys, which such programs change too
+	}
+	_, _ = io.WriteString(s.to, reset+"\x1b[m") // fails only if the terminal is gone
+}

@@ -1,0 +1,117 @@
+// Package tty lends the user's terminal to a remote process, and takes it back. It knows nothing of jobs.
+package tty
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"os"
+	"sync"
+
+	"github.com/charmbracelet/x/term"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// File returns the terminal behind a stream; nil: it is none.
+func File(stream any) *os.File {
+	if f, ok := stream.(*os.File); ok && term.IsTerminal(f.Fd()) {
+		return f
+	}
+	return nil
+}
+
+// Terminal is the user's terminal.
+type Terminal struct {
+	in, out *os.File // nil: that stream is no terminal
+
+	mu         sync.Mutex
+	restore    func() // nil: the terminal is not raw
+	isReleased bool
+}
+
+// New returns the terminal behind the streams. Either of them may be something else.
+func New(in io.Reader, out io.Writer) *Terminal { return &Terminal{in: File(in), out: File(out)} }
+
+// Describe returns the terminal's type and size, with the usual values for what is unknown.
+func (t *Terminal) Describe() *pb.Terminal {
+	return &pb.Terminal{Term: cmp.Or(os.Getenv("TERM"), defaultType), Size: t.readSize()}
+}
+
+func (t *Terminal) readSize() *pb.WindowSize {
+	for _, f := range []*os.File{t.out, t.in} {
+		if f == nil {
+			continue
+		}
+		if columns, rows, err := term.GetSize(f.Fd()); err == nil && columns > 0 && rows > 0 {
+			return &pb.WindowSize{Rows: uint32(rows), Columns: uint32(columns)}
+		}
+	}
+	return &pb.WindowSize{Rows: 24, Columns: 80}
+}
+
+// MakeRaw passes every key on as it is, until Release.
+func (t *Terminal) MakeRaw() error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.in == nil || t.restore != nil || t.isReleased {
+		return nil
+	}
+	before, err := term.MakeRaw(t.in.Fd())
+	if err != nil {
+		return err
+	}
+	restoreOutput := enableSequences(t.out)
+	t.restore = func() {
+		restoreOutput()
+		_ = term.Restore(t.in.Fd(), before) // fails only if the terminal is gone
+	}
+	return nil
+}
+
+// IsRaw reports whether lines need a carriage return at their end.
+func (t *Terminal) IsRaw() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.restore != nil
+}
+
+// Release restores the terminal's settings for good.
+func (t *Terminal) Release() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.restore != nil {
+		t.restore()
+	}
+	t.restore, t.isReleased = nil, true
+}
+
+// WatchSize sends the terminal's size, and then each change of it, until ctx ends.
+func (t *Terminal) WatchSize(ctx context.Context, sizes chan<- *pb.WindowSize) {
+	awaitChange, stop := notifyChanges()
+	defer stop()
+	for last := new(pb.WindowSize); ; {
+		if size := t.readSize(); size.Rows != last.Rows || size.Columns != last.Columns {
+			select {
+			case sizes <- size:
+				last = size
+			case <-ctx.Done():
+			}
+		}
+		if awaitChange(ctx) {
+			t.renewRawMode()
+		}
+		if ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+// renewRawMode undoes what a shell has set while this process was stopped.
+func (t *Terminal) renewRawMode() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.restore != nil {
+		_, _ = term.MakeRaw(t.in.Fd()) // it has worked before
+	}
+}

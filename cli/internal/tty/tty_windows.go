@@ -1,0 +1,44 @@
+package tty
+
+import (
+	"context"
+	"io"
+	"os"
+	"time"
+
+	"golang.org/x/sys/windows"
+)
+
+// defaultType is what the console of Windows understands. It sets no TERM.
+const defaultType = "xterm-256color"
+
+// sizePollInterval is how often the size is read: Windows has no signal for it.
+const sizePollInterval = 200 * time.Millisecond
+
+// enableSequences makes the console interpret output as a terminal does. out may be nil.
+func enableSequences(out *os.File) (restore func()) {
+	var before uint32
+	if out == nil || windows.GetConsoleMode(windows.Handle(out.Fd()), &before) != nil {
+		return func() {}
+	}
+	const likeTerminal = windows.ENABLE_PROCESSED_OUTPUT | windows.ENABLE_VIRTUAL_TERMINAL_PROCESSING | windows.DISABLE_NEWLINE_AUTO_RETURN
+	_ = windows.SetConsoleMode(windows.Handle(out.Fd()), before|likeTerminal) // an old console shows the sequences instead
+	return func() { _ = windows.SetConsoleMode(windows.Handle(out.Fd()), before) }
+}
+
+func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()) {
+	ticker := time.NewTicker(sizePollInterval)
+	return func(ctx context.Context) bool {
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+		}
+		return false
+	}, ticker.Stop
+}
+
+// IsBackground reports whether using the terminal would stop this process.
+func IsBackground(*os.File) bool { return false }
+
+// Shared reads lines from a terminal that other programs may want.
+func Shared(f *os.File) io.Reader { return f }
