@@ -32,7 +32,12 @@ func newClientAdd(e *env) *cobra.Command {
 		Example: "  weir client add ci --rate 20 --pool linux --file ci.cap",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			return e.withClient(func(cl *client.Client) error {
+			return e.withClient(func(cl *client.Client) (err error) {
+				defer func() {
+					if err == nil {
+						e.warnOfSharedPools(c.Context(), cl, req.Pools)
+					}
+				}()
 				add := func(hash []byte) (*pb.NewCapability, error) {
 					req.Name, req.TokenSha256, req.Rate = args[0], hash, &rate
 					return cl.Admin().AddClient(c.Context(), &req)

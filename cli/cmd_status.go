@@ -39,6 +39,7 @@ func newStatus(e *env) *cobra.Command {
 					listNodes(t, all, width)
 					if ready && all.Quorum {
 						printRemarks(t, describeUnrunnable(c.Context(), cl), width)
+						printRemarks(t, describeSharedPools(c.Context(), cl, all.Workers), width)
 					}
 					listVersions(t, all)
 				})

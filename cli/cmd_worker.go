@@ -38,11 +38,11 @@ func newWorker(e *env) *cobra.Command {
 			"On Windows, Ctrl-C takes the place of SIGTERM.\n\n" +
 			"Exit codes:\n" +
 			"  0  the worker was stopped, or is done (--exit-when-idle, --one-job)\n" +
-			"  2  the configuration is invalid\n" +
+			"  2  the configuration is invalid, or a program that it needs is missing\n" +
 			"  4  the cluster refuses this worker\n" +
 			"  7  any other error",
 		Example: "  weir worker --connect worker.cap --slots 8 --state-dir /var/lib/weir-worker \\\n" +
-			"    --allow-command --job-user weir-build --isolate",
+			"    --allow-command --job-user weir-build --teams",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := loadSettings(c.Flags(), os.Environ()); err != nil {
@@ -53,8 +53,9 @@ func newWorker(e *env) *cobra.Command {
 				return err
 			}
 			cfg.Labels = append(cfg.Labels, x.Labels()...)
-			wrong := cfg.Complete()
-			if err := errors.Join(wrong, x.Check(cfg), checkGitClients(cfg.GitClients)); err != nil {
+			wrong := errors.Join(cfg.Complete(), x.ApplyTeams(&cfg, c.Flags()),
+				checkClientNames("git-credentials-for", cfg.GitClients), checkClientNames("registry-logins-for", cfg.RegistryClients))
+			if err := errors.Join(wrong, x.Check(cfg)); err != nil {
 				return usageError("%w", err)
 			}
 			restart, err := runWorker(c, e, cfg, x)
@@ -70,8 +71,8 @@ func newWorker(e *env) *cobra.Command {
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
 		"The worker", "connect http-proxy state-dir work-dir name pool label slots",
-		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for",
-		"Keeping jobs apart", isolation.FlagNames,
+		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for registry-logins-for",
+		"Keeping jobs apart", "teams " + isolation.FlagNames,
 		"Networks of jobs", engines.NetworkFlagNames,
 		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit cache-limit",
@@ -86,11 +87,11 @@ func newWorker(e *env) *cobra.Command {
 	return c
 }
 
-// checkGitClients refuses names that no client can have. The worker's packages do not know the cluster's grammar.
-func checkGitClients(names []string) error {
+// checkClientNames refuses names that no client can have. The worker's packages do not know the cluster's grammar.
+func checkClientNames(flag string, names []string) error {
 	for _, name := range names {
 		if err := fsm.ValidateName("client", name); err != nil {
-			return fmt.Errorf("--git-credentials-for takes names separated by commas: %w", err)
+			return fmt.Errorf("--%s takes names separated by commas: %w", flag, err)
 		}
 	}
 	return nil

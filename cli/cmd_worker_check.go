@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -18,7 +19,7 @@ import (
 )
 
 func newWorkerCheck(e *env) *cobra.Command {
-	c := machine.Config{Dir: usualStateDir(), BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
+	c := machine.Config{Dir: usualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
 		names = append(names, k.Name)
@@ -51,6 +52,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.Dir, "state-dir", c.Dir, "`directory` for the worker's state, whose disk is checked")
+	f.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs would run as, whose groups matter for --teams")
 	f.StringVar(&c.BuildkitAddr, "buildkit-addr", c.BuildkitAddr, "`address` of buildkitd")
 	f.Var((*bytesize.Size)(&c.MinFree), "min-free", "free disk `space` that the worker needs")
 	return cmd
@@ -96,6 +98,7 @@ func printMachineReport(w io.Writer, r *machine.Report) error {
 	for _, f := range slices.Sorted(maps.Keys(r.Missing)) {
 		fmt.Fprintf(w, "This worker gets no jobs with %v; %s\n", f, ui.Clean(r.Missing[f]))
 	}
+	fmt.Fprintf(w, "\n%s\n", strings.Join(ui.Wrap(ui.Clean(describeTeamsGaps(r.Teams)), 80), "\n"))
 	if len(cannot) > 0 {
 		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
 	}
@@ -114,4 +117,15 @@ func printProtections(w io.Writer, protections []machine.Part) {
 		}
 		fmt.Fprintf(w, "%-10s %-8s %s\n", p.Name, state, ui.Clean(p.Says))
 	}
+}
+
+// describeTeamsGaps says whether a worker would start with --teams.
+func describeTeamsGaps(gaps machine.TeamsGaps) string {
+	switch {
+	case len(gaps.All) > 0:
+		return "--teams would not work here: " + strings.Join(gaps.All, "; ") + "."
+	case len(gaps.Containers) > 0:
+		return "--teams would work here only without containers: " + strings.Join(gaps.Containers, "; ") + "."
+	}
+	return "--teams would work here."
 }

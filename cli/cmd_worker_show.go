@@ -52,6 +52,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	for _, m := range w.Missing {
 		showWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
 	}
+	if w.Connected {
+		t.Row("clients", describeIsolation(w))
+	}
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))

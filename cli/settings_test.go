@@ -144,10 +144,10 @@ func TestEmptyListOfGitClientsMeansNone(t *testing.T) {
 }
 
 func TestGitClientsMustBeNames(t *testing.T) {
-	if err := checkGitClients([]string{"ci", "teama teamb"}); err == nil || !strings.Contains(err.Error(), `"teama teamb"`) {
+	if err := checkClientNames("git-credentials-for", []string{"ci", "teama teamb"}); err == nil || !strings.Contains(err.Error(), `"teama teamb"`) {
 		t.Errorf("with a blank: %v", err)
 	}
-	if err := checkGitClients([]string{"ci", "team-a.b"}); err != nil {
+	if err := checkClientNames("git-credentials-for", []string{"ci", "team-a.b"}); err != nil {
 		t.Error(err)
 	}
 }

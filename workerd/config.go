@@ -46,20 +46,21 @@ type Config struct {
 	Lifetime
 
 	// Tuning.
-	Grace          time.Duration
-	DrainWait      time.Duration
-	LogLimit       int64         // bytes; 0: the pool's alone
-	SpoolLimit     int64         // bytes
-	GitCacheLimit  int64         // bytes; 0: none
-	CacheLimit     int64         // bytes of the idle caches of jobs; 0: none
-	GitCredentials string        // a file; empty: none
-	GitClients     []string      // that may use the worker's git credentials; nil: all
-	MinFree        int64         // bytes; 0: any
-	HealthCheck    time.Duration // between two; 0: none
-	MetricsListen  string
-	MetricsPages   []string // NAME=URL
-	LogLevel       string
-	LogJSON        bool
+	Grace           time.Duration
+	DrainWait       time.Duration
+	LogLimit        int64         // bytes; 0: the pool's alone
+	SpoolLimit      int64         // bytes
+	GitCacheLimit   int64         // bytes; 0: none
+	CacheLimit      int64         // bytes of the idle caches of jobs; 0: none
+	GitCredentials  string        // a file; empty: none
+	GitClients      []string      // that may use the worker's git credentials; nil: all
+	RegistryClients []string      // that may use the worker's registry logins; nil: all
+	MinFree         int64         // bytes; 0: any
+	HealthCheck     time.Duration // between two; 0: none
+	MetricsListen   string
+	MetricsPages    []string // NAME=URL
+	LogLevel        string
+	LogJSON         bool
 
 	Update func(context.Context) error // not a flag: updates the worker instead of UpdateCommand
 	// Page has no flag either. It returns the named metrics page, replacing the pages of this
@@ -126,6 +127,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.Var((*bytesize.Size)(&c.CacheLimit), "cache-limit", "largest `size` of the idle caches of jobs (weir submit --cache); beyond it, the least recently used are removed; 0: no limit")
 	fs.StringVar(&c.GitCredentials, "git-credentials", c.GitCredentials, "absolute path of a `file` of mode 0600 with credentials for git servers, one https://USER:PASSWORD@HOST a line; all jobs of the pool can then check out these repositories, unless --git-credentials-for is set")
 	fs.StringSliceVar(&c.GitClients, "git-credentials-for", c.GitClients, "only jobs of these `clients` are fetched with the worker's git credentials, ssh keys and client certificates; separate them with commas, or give '' for none (default: all)")
+	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients, "only jobs of these `clients` pull images with the worker's registry logins; separate them with commas, or give '' for none (default: all)")
 	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
 	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
 	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen, "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`, which each worker on a machine needs for itself; empty: do not")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -54,6 +55,7 @@ func (h host) Results() []*pb.FinishedAttempt {
 func (h host) Welcome(w *pb.Welcome) error {
 	now := cluster{ID: w.ClusterId, Addresses: w.Addresses}
 	h.cluster.Store(&now)
+	h.wasAdmitted.Store(true)
 	h.warnOfOldNodes(w)
 	if err := h.state.saveCluster(now); err != nil {
 		h.log.Warn("could not store the cluster's addresses: after a restart, only those in the capability are tried", "error", err)
@@ -104,6 +106,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool, Client: g.Client,
 		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
+	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}

@@ -135,7 +135,7 @@ func (w *Worker) retireWhenIdle(ctx context.Context) {
 		}
 		running, _ := w.table.currentLoad()
 		lease := w.journal.Highest() // shows a job that began and ended between two ticks
-		isBusy := running > 0 || lease != lastLease || w.cluster.Load() == nil
+		isBusy := running > 0 || lease != lastLease || !w.wasAdmitted.Load()
 		if isBusy || wasBusy {
 			idleSince = time.Now()
 		} else if time.Since(idleSince) >= limit {
@@ -181,7 +181,7 @@ const (
 // leaveCluster has the cluster forget a worker that will not return.
 func (w *Worker) leaveCluster(refused <-chan struct{}) {
 	isFinal := w.terminate.isRaised() || w.retire.isRaised()
-	if !w.cfg.ForgetOnExit || !isFinal || isClosed(refused) || w.cluster.Load() == nil {
+	if !w.cfg.ForgetOnExit || !isFinal || isClosed(refused) || !w.wasAdmitted.Load() {
 		return
 	}
 	tick := time.NewTicker(forgetInterval)

@@ -52,6 +52,8 @@ type Env struct {
 	// Feature adds the label NAME=yes, which tells jobs that they can use something on
 	// this machine. A label that the operator set wins.
 	Feature func(name string)
+	// ReportIsolation tells the cluster why the worker does not keep clients apart; no gaps: it does.
+	ReportIsolation func(gaps []string)
 }
 
 // Build makes the executors, by the kinds of job that they run; see package jobkind.
@@ -85,6 +87,8 @@ type Worker struct {
 	watchdog   watchdog.Watchdog
 	http       *httpServer // nil: no metrics are served
 	attempts   sync.WaitGroup
+
+	wasAdmitted atomic.Bool // a leader has welcomed this process
 
 	drain  signal
 	stop   signal
@@ -154,9 +158,11 @@ func (w *Worker) openResources(build Build) error {
 	w.pruner = &diskspace.Pruner{AwaitDeletions: w.trash.Wait, MinFree: w.cfg.MinFree, Log: w.log.Named("disk-pruner"), Took: w.metrics.observePrune,
 		Running: func() int { n, _ := w.table.currentLoad(); return n }}
 	found := detectLabels()
+	var isolation *pb.ClientIsolation
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
-		AddCache: func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
-		Feature:  func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) }}
+		AddCache:        func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
+		Feature:         func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
+		ReportIsolation: func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
 	executors, err := build(env)
 	if err != nil {
 		return err
@@ -203,7 +209,7 @@ func (w *Worker) openResources(build Build) error {
 		Page: pages.gzippedPage, Disk: w.disk.Load, Console: w.consoles.QueueTicket,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
-		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(),
+		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(), Isolation: isolation,
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()

@@ -145,11 +145,35 @@ func (p *Pool) explainLimit(j *job) string {
 func (p *Pool) explainLimitReached(j *job, stage int, g *limit) string {
 	switch {
 	case stage == keyStage:
-		return fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.max))
+		why := fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.max))
+		if p.isKeyHeldByOthers(j, g) {
+			why += "; another client holds it, and all clients of a pool share its keys"
+		}
+		return why
 	case g == p.poolLimit:
 		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(g.max))
 	}
 	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(g.max))
+}
+
+// keyHolders lists up to two of the clients whose jobs run with a concurrency key.
+type keyHolders struct {
+	generation uint64 // the Pool.capacityGeneration for which this is valid
+	clients    []string
+}
+
+// isKeyHeldByOthers reports whether a job of another client runs with a job's concurrency key.
+func (p *Pool) isKeyHeldByOthers(j *job, g *limit) bool {
+	h := &g.holders
+	if h.generation != p.capacityGeneration {
+		*h = keyHolders{generation: p.capacityGeneration}
+		for _, l := range p.leases {
+			if l.key == j.key && len(h.clients) < 2 && !slices.Contains(h.clients, l.client) {
+				h.clients = append(h.clients, l.client)
+			}
+		}
+	}
+	return slices.ContainsFunc(h.clients, func(client string) bool { return client != j.client })
 }
 
 // suitableWorkers returns the active workers that can run the class's jobs, or why there are none.
@@ -206,15 +230,27 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(able), one.name, one.inactive)
 }
 
-// adviseWorkerKinds returns a clause that says how the pool's OCluster workers get the class's jobs, or "".
+// kindSettings says for each kind of job which option asks for it, and which setting a worker needs.
+var kindSettings = map[string]string{
+	"command":  "a command without --image needs a worker with allow-command",
+	"sandbox":  "--image needs a worker with allow-sandbox",
+	"obuilder": "--obuilder needs a worker with allow-obuilder",
+	"docker":   "--dockerfile needs a worker with the setting docker",
+}
+
+// adviseWorkerKinds returns a clause that says how the pool's workers get the class's jobs.
 func (p *Pool) adviseWorkerKinds(c *class) string {
-	if c.kind != "docker" && c.kind != "obuilder" && !strings.HasPrefix(c.kind, jobkind.Custom("")) {
-		return ""
-	}
+	name, isCustom := strings.CutPrefix(c.kind, jobkind.Custom(""))
 	for _, w := range p.workers {
-		if w.connected && w.isOClusters() {
+		if w.connected && w.isOClusters() && (c.kind == "docker" || c.kind == "obuilder" || isCustom) {
 			return fmt.Sprintf(": if OCluster's workers build them, add %s to the gateway's --worker-kinds", c.kind)
 		}
+	}
+	if isCustom {
+		return fmt.Sprintf(": --kind %s needs a worker with custom: %[1]s=PATH", name)
+	}
+	if advice, ok := kindSettings[c.kind]; ok {
+		return ": " + advice
 	}
 	return ""
 }

@@ -15,6 +15,7 @@ type limit struct {
 	leased  int // leases, and ended leases that still hold the concurrency key
 	pending int // grants and suggestions whose outcome is not known yet
 	lanes   *btree.BTreeG[*lane]
+	holders keyHolders // of a concurrency key; only for explanations
 }
 
 func newLimit(most int) *limit {

@@ -67,6 +67,7 @@ func (x *Engines) openDocker(env workerd.Env) (Executors, error) {
 	}
 	log.Info("Dockerfile builds are enabled", "engine", what)
 	if docker.SharesHostNetwork(context.Background(), engine) {
+		x.engineGaps = append(x.engineGaps, "the steps of Dockerfiles have the host's network")
 		log.Warn(docker.HostNetworkWarning)
 	}
 	work := filepath.Join(env.WorkDir, "docker")

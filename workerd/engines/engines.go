@@ -35,9 +35,13 @@ type Engines struct {
 	limits cgroup.Limits // of a command or step
 	custom []string      // KIND=PATH
 
+	teams       bool
 	networks    networks
 	isolation   isolation.Config
-	protections isolation.Set // those that are on; set before any kind is opened
+	protections isolation.Set    // those that are on; set before any kind is opened
+	whyOff      map[string]error // by the names of protections that are wanted, but do not work
+	hasGVisor   bool             // which takes the place of the protections of containers
+	engineGaps  []string         // what the engines of Dockerfiles leave open between clients
 
 	jobUser  *supervise.User // nil: the worker's own
 	runner   *supervise.Runner
@@ -56,6 +60,7 @@ func New(f *pflag.FlagSet) *Engines {
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
+	f.BoolVar(&x.teams, "teams", false, teamsHelp)
 	x.isolation.AddFlags(f)
 	x.networks.addFlags(f)
 	for _, k := range Kinds {
@@ -184,7 +189,7 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	if err := jobdir.CheckPassEnv(x.cfg.PassEnv); err != nil { // only jobs on the host refuse it
 		env.Logger.Warn("a value of --pass-env is wrong", "error", err)
 	}
-	return executors, nil
+	return executors, x.reportIsolation(env)
 }
 
 // cloneMaintenanceInterval is how often the clone cache is pruned.

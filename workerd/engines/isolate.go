@@ -17,17 +17,20 @@ import (
 
 // chooseProtections decides which protections are on, and gives the worker their labels.
 func (x *Engines) chooseProtections(ctx context.Context, env workerd.Env) {
-	var kinds []string
-	for _, k := range x.allowedKinds() {
-		kinds = append(kinds, k.Name)
-	}
-	x.protections = x.isolation.Choose(ctx, kinds, env.StateDir, env.Logger)
+	x.protections, x.whyOff = x.isolation.Choose(ctx, x.allowedKindNames(), env.StateDir, env.Logger)
 	x.adjustContainerProtections(env)
 	for _, p := range isolation.Protections {
 		if x.protections[p.Name] {
 			env.Feature(p.Label())
 		}
 	}
+}
+
+func (x *Engines) allowedKindNames() (names []string) {
+	for _, k := range x.allowedKinds() {
+		names = append(names, k.Name)
+	}
+	return names
 }
 
 // openHostIsolation returns how jobs on the host are kept apart, and reserves their users' ids.

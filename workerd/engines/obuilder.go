@@ -76,12 +76,14 @@ func (x *Engines) adjustContainerProtections(env workerd.Env) {
 	if runc.IsGVisor(x.obuilder.runtime) {
 		delete(x.protections, isolation.UserNamespace)
 		delete(x.protections, isolation.Seccomp)
+		x.hasGVisor = true
 	}
 	if !x.protections[isolation.UserNamespace] {
 		return
 	}
 	if err := userns.Probe(env.WorkDir); err != nil {
 		env.Logger.Warn("a protection of --isolate is off", "protection", isolation.UserNamespace, "why", err)
+		x.whyOff[isolation.UserNamespace] = err
 		delete(x.protections, isolation.UserNamespace)
 	}
 }
@@ -94,7 +96,7 @@ func (x *Engines) openContainers(env workerd.Env) error {
 	}
 	o.log = env.Logger.Named("obuilder")
 	c := linux.Config{Dir: filepath.Join(env.StateDir, "obuilder"), Store: o.store, FastSync: true, Scoped: true, Metrics: env.Registerer,
-		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime,
+		Limits: x.limits, Trash: env.Trash, Runtime: o.runtime, AreLoginsLimited: x.cfg.RegistryClients != nil,
 		Protections: runc.Protections{UserNamespace: x.protections[isolation.UserNamespace], Seccomp: x.protections[isolation.Seccomp], ForbidNesting: !o.nesting}}
 	for _, text := range o.mirrors {
 		m, err := fetch.ParseMirror(text)

@@ -25,6 +25,9 @@ type Task struct {
 	// a build can write to. Empty: the cluster did not say, or there is none.
 	CacheScope string
 
+	// HasWorkerLogins is true if the worker limits its registry logins to some clients, and this job's is one.
+	HasWorkerLogins bool
+
 	// Files has the job's uploaded source, inputs and caches, and stores its artifacts. Nil: it has none.
 	Files *jobfiles.Attempt
 

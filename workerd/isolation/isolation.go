@@ -47,6 +47,11 @@ var Protections = []Protection{
 // Label returns the name of the label that a worker has, with the value yes, while p is on.
 func (p Protection) Label() string { return "isolate/" + p.Name }
 
+// AppliesTo reports whether p protects one of these kinds of job.
+func (p Protection) AppliesTo(kinds []string) bool {
+	return slices.ContainsFunc(p.Kinds, func(k string) bool { return slices.Contains(kinds, k) })
+}
+
 // Probe tries the protection as the current user, and returns why it does not work here. It may use
 // the directory scratch, which is on the disk of the state directory, and leaves nothing in it.
 func (p Protection) Probe(ctx context.Context, scratch string) error {
@@ -114,7 +119,7 @@ func (c *Config) Check(slots int, labels []string) error {
 	case !c.Isolate:
 		errs = append(errs, errors.New("--job-uids needs --isolate, or a job would find the files of earlier jobs with its id: add --isolate"))
 	case c.Wants(User):
-		errs = append(errs, c.JobUIDs.check(slots))
+		errs = append(errs, c.JobUIDs.Check(slots))
 	}
 	return errors.Join(errs...)
 }
@@ -126,19 +131,19 @@ func (c *Config) Wants(name string) bool { return c.Isolate && !slices.Contains(
 type Set map[string]bool
 
 // Choose returns the protections that are wanted, apply to one of the kinds of job, and work here. It
-// warns about the others, unless the operator has turned them off.
-func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) Set {
-	on := Set{}
+// warns about the others and returns their errors, unless the operator has turned them off.
+func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log hclog.Logger) (on Set, whyOff map[string]error) {
+	on, whyOff = Set{}, map[string]error{}
 	if !c.Isolate && runtime.GOOS != "linux" {
 		log.Warn("jobs are not isolated, which needs Linux: all clients of the pool must trust each other")
-		return on
+		return on, whyOff
 	}
 	if !c.Isolate {
 		log.Warn("jobs are not isolated: they can reach each other's files and more of this machine than they need; set --isolate unless all clients of the pool trust each other")
-		return on
+		return on, whyOff
 	}
 	for _, p := range Protections {
-		if !c.Wants(p.Name) || !slices.ContainsFunc(p.Kinds, func(k string) bool { return slices.Contains(kinds, k) }) {
+		if !c.Wants(p.Name) || !p.AppliesTo(kinds) {
 			continue
 		}
 		err := p.Probe(ctx, scratch)
@@ -147,9 +152,10 @@ func (c *Config) Choose(ctx context.Context, kinds []string, scratch string, log
 		}
 		if err != nil {
 			log.Warn("a protection of --isolate is off", "protection", p.Name, "why", err)
+			whyOff[p.Name] = err
 			continue
 		}
 		on[p.Name] = true
 	}
-	return on
+	return on, whyOff
 }

@@ -81,7 +81,7 @@ func TestOnlyWorkingProtectionsAreChosen(t *testing.T) {
 			t.Fatal(err)
 		}
 		var log bytes.Buffer
-		set := config.Choose(t.Context(), []string{c.kind}, "", hclog.New(&hclog.LoggerOptions{Output: &log}))
+		set, _ := config.Choose(t.Context(), []string{c.kind}, "", hclog.New(&hclog.LoggerOptions{Output: &log}))
 		var on []string
 		for _, p := range Protections {
 			if set[p.Name] {

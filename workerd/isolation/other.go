@@ -5,9 +5,14 @@ package isolation
 import (
 	"context"
 	"errors"
+
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 var probes map[string]func(ctx context.Context, scratch string) error
 
 // Reserve fails: only Linux has a user for each job.
 func (UIDRange) Reserve() (release func(), err error) { return nil, errors.ErrUnsupported }
+
+// ListRootAccess lists nothing: there are no protections to get around.
+func ListRootAccess(*supervise.User, []string) []string { return nil }

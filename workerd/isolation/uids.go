@@ -18,6 +18,13 @@ const (
 	maxUIDs = 1 << 16
 )
 
+// DefaultJobUIDs returns the range of a worker for teams that names none. It lies between the ids
+// that systemd gives out and those that useradd gives to containers.
+func DefaultJobUIDs(slots int) UIDRange {
+	const first = 70000
+	return UIDRange{first, first + uint32(min(max(slots, 1000), maxUIDs)) - 1}
+}
+
 // Len returns the number of ids.
 func (r UIDRange) Len() int {
 	if r.First == 0 {
@@ -59,8 +66,8 @@ func (r *UIDRange) String() string {
 // Type implements pflag.Value.
 func (*UIDRange) Type() string { return "range" }
 
-// check refuses a range that is too small, or has ids that somebody else uses.
-func (r UIDRange) check(slots int) error {
+// Check refuses a range that is too small, or has ids that somebody else uses.
+func (r UIDRange) Check(slots int) error {
 	if r.Len() < slots {
 		return fmt.Errorf("--job-uids %s has %d ids for %d slots: give at least one for each slot", &r, r.Len(), slots)
 	}

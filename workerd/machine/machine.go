@@ -25,6 +25,7 @@ import (
 type Config struct {
 	Dir          string // the worker's state directory; it need not exist
 	BuildkitAddr string
+	JobUser      string   // whose groups are checked, if it exists
 	MinFree      int64    // bytes
 	Kinds        []string // only what these kinds of job use is checked; empty: all
 }
@@ -66,6 +67,8 @@ type Report struct {
 	Working jobkind.Features // those of private networks and services that work
 	// Protections says which protections --isolate would turn on. No kind needs them.
 	Protections []Part
+	// Teams says what keeps a worker from starting with --teams.
+	Teams TeamsGaps
 }
 
 // Check checks the machine.
@@ -98,6 +101,7 @@ func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	if _, err := exec.LookPath("runsc"); err == nil && k.isAsked("sandbox", "obuilder") {
 		r.Protections = append(r.Protections, Part{Name: "gvisor", Says: "installed; --runtime runsc uses it instead of userns and seccomp"})
 	}
+	r.Teams = k.findTeamsGaps(r)
 	return r, nil
 }
 

@@ -35,7 +35,8 @@ type Config struct {
 	Kinds       []string             // job kinds that the worker runs; see package jobkind
 	Features    []string             // job features that it supports; see package jobkind
 	Missing     []*pb.MissingFeature // job features that it cannot enforce
-	Keys        []string             // ids of the pool's keys that the worker has
+	Isolation   *pb.ClientIsolation
+	Keys        []string // ids of the pool's keys that the worker has
 	Version     string
 	Revision    *pb.Revision
 	Level       uint32   // the feature level of this binary
@@ -369,24 +370,25 @@ func withCallMetadata(ctx context.Context, c capability.Capability, cluster stri
 
 func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 	return &pb.WorkerMessage{Hello: &pb.WorkerHello{
-		Pool:         s.cfg.Pool,
-		Name:         s.cfg.Name,
-		InstanceKey:  s.cfg.InstanceKey,
-		Slots:        s.cfg.Slots,
-		Labels:       s.cfg.Labels,
-		Kinds:        s.cfg.Kinds,
-		Features:     s.cfg.Features,
-		Missing:      s.cfg.Missing,
-		Keys:         keys,
-		Version:      s.cfg.Version,
-		Revision:     s.cfg.Revision,
-		FeatureLevel: s.cfg.Level,
-		Relay:        st.relay,
-		BootId:       s.boot,
-		HighestLease: s.host.HighestLease(),
-		Status:       s.host.Status(),
-		Running:      s.host.Running(),
-		Updates:      s.cfg.Update != nil,
-		UpdateError:  s.cfg.UpdateError,
+		Pool:            s.cfg.Pool,
+		Name:            s.cfg.Name,
+		InstanceKey:     s.cfg.InstanceKey,
+		Slots:           s.cfg.Slots,
+		Labels:          s.cfg.Labels,
+		Kinds:           s.cfg.Kinds,
+		Features:        s.cfg.Features,
+		Missing:         s.cfg.Missing,
+		ClientIsolation: s.cfg.Isolation,
+		Keys:            keys,
+		Version:         s.cfg.Version,
+		Revision:        s.cfg.Revision,
+		FeatureLevel:    s.cfg.Level,
+		Relay:           st.relay,
+		BootId:          s.boot,
+		HighestLease:    s.host.HighestLease(),
+		Status:          s.host.Status(),
+		Running:         s.host.Running(),
+		Updates:         s.cfg.Update != nil,
+		UpdateError:     s.cfg.UpdateError,
 	}}
 }

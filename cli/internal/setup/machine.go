@@ -17,15 +17,17 @@ import (
 
 // The places that the package and its units use.
 const (
-	configDir    = "/etc/weir"
-	examplesDir  = "/usr/share/weir" // the configurations that a first installation copies
-	tlsDir       = "/etc/weir/tls"
-	workerCap    = "/etc/weir/worker.cap"
-	nodeDataDir  = "/var/lib/weir"
-	workerState  = "/var/lib/weir-worker"
-	workerWork   = "/var/lib/weir-work"
-	buildAccount = "weir-build"
+	configDir   = "/etc/weir"
+	examplesDir = "/usr/share/weir" // the configurations that a first installation copies
+	tlsDir      = "/etc/weir/tls"
+	workerCap   = "/etc/weir/worker.cap"
+	nodeDataDir = "/var/lib/weir"
+	workerState = "/var/lib/weir-worker"
+	workerWork  = "/var/lib/weir-work"
 )
+
+// BuildAccount is the user that the package creates for jobs.
+const BuildAccount = "weir-build"
 
 // Machine is the file system of the machine that is being set up.
 type Machine struct {

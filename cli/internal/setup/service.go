@@ -24,7 +24,7 @@ type Service struct {
 // The services of a node and of a worker.
 var (
 	NodeService   = Service{"weir-server", "weir"}
-	WorkerService = Service{"weir-worker", buildAccount}
+	WorkerService = Service{"weir-worker", BuildAccount}
 )
 
 // OpenMachine returns this machine, if the service can be set up on it.

@@ -39,7 +39,7 @@ func workerConfig(w Worker) config {
 		"# Run commands on this machine, and keep the builds apart. For builds in containers, see",
 		"# allow-sandbox, allow-obuilder and docker. `weir worker check` says what works here.",
 		"allow-command: true",
-		"job-user: " + buildAccount,
+		"job-user: " + BuildAccount,
 		"isolate: true",
 		"",
 		"state-dir: " + workerState,

@@ -33,6 +33,7 @@ type session struct {
 	kinds         []string             // job kinds that the worker accepts
 	features      jobkind.Features     // job features that the worker supports
 	missing       []*pb.MissingFeature // job features that it cannot enforce
+	isolation     *pb.ClientIsolation  // nil: it has not said
 	revision      *pb.Revision         // of the worker's binary
 	slots         uint32
 	updateOrdered atomic.Bool // an update order was sent in this session

@@ -39,6 +39,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		return Base{}, err
 	}
 	kind := "base"
+	if s.areLoginsLimited { // an image from before the limit may have needed the machine's login
+		kind = "public base"
+	}
 	private, err := s.fetcher.Private(ctx, r.Ref, r.Logins, s.Log)
 	if err != nil {
 		return Base{}, err

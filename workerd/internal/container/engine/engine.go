@@ -24,6 +24,8 @@ type Config struct {
 	Sandbox container.Sandbox
 	Fetcher container.Fetcher
 	Metrics prometheus.Registerer // nil: none
+
+	AreLoginsLimited bool // the fetcher uses the machine's registry logins only for some jobs
 }
 
 // Engine keeps images and results. One engine serves many jobs at the same time.
@@ -35,6 +37,8 @@ type Engine struct {
 	key     []byte // for SignSecret
 	metrics *metrics
 	running sync.WaitGroup
+
+	areLoginsLimited bool
 
 	healthcheckMu sync.Mutex // held during a health check
 
@@ -57,7 +61,7 @@ func Open(c Config) (*Engine, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open build engine: %w", err)
 	}
-	return &Engine{dir: c.Dir, store: c.Store, sandbox: c.Sandbox, fetcher: c.Fetcher, key: key,
+	return &Engine{dir: c.Dir, store: c.Store, sandbox: c.Sandbox, fetcher: c.Fetcher, key: key, areLoginsLimited: c.AreLoginsLimited,
 		metrics: newMetrics(c.Metrics), index: x, flights: map[string]*flight{}}, nil
 }
 

@@ -37,6 +37,8 @@ type Config struct {
 	RedirectTargets []netip.Prefix
 	// Keychain has the credentials for registries. It may be nil.
 	Keychain authn.Keychain
+	// IsKeychainLimited keeps Keychain from mirrors, and from jobs without logins.Set.HasWorkerLogins.
+	IsKeychainLimited bool
 	// Outages waits for unavailable registries.
 	Outages outage.Waiter
 	// StallTimeout is how long a registry may send nothing; 0: a default.
@@ -79,7 +81,7 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 		return container.Image{}, err
 	}
 	if err := unpackImage(ctx, img, dir); err != nil {
-		return container.Image{}, explainFetchError(ctx, ref, l, err)
+		return container.Image{}, f.explainFetchError(ctx, ref, l, err)
 	}
 	return described, nil
 }
@@ -157,13 +159,13 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		return err
 	})
 	if err != nil {
-		return nil, explainFetchError(ctx, ref, l, err)
+		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
 	return img, nil
 }
 
 // Private implements container.Fetcher. An image that a mirror or the machine's own credentials
-// give access to is not private.
+// give all jobs access to is not private.
 func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
 	if _, _, ok := localRef(ref); ok || l == nil {
 		return false, nil
@@ -172,8 +174,8 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io
 	if err != nil {
 		return false, jobfault.Failed("image reference %s: %s", ref, err)
 	}
-	if !l.Knows(parsed.Context()) {
-		return false, nil
+	if has, err := f.hasPrivateLogin(ctx, parsed.Context(), l); !has {
+		return false, err
 	}
 	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
 		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
@@ -184,7 +186,7 @@ func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io
 		return err
 	})
 	if err != nil {
-		return false, explainFetchError(ctx, ref, l, err)
+		return false, f.explainFetchError(ctx, ref, l, err)
 	}
 	return true, nil
 }
@@ -200,7 +202,7 @@ func registryName(ref name.Reference) string {
 
 // explainFetchError returns a Failure if the reference is wrong or access is denied, and otherwise a masked
 // registry error.
-func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
+func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.Set, err error) error {
 	var answer *transport.Error
 	var failure *jobfault.Failure
 	var away *outage.Error
@@ -221,6 +223,9 @@ func explainFetchError(ctx context.Context, ref string, l *logins.Set, err error
 	case errors.As(err, &answer) && (answer.StatusCode == http.StatusUnauthorized || answer.StatusCode == http.StatusForbidden):
 		if why := explainLogins(ref, l); why != "" {
 			return jobfault.Failed("image %s: the registry denied access%s", ref, why)
+		}
+		if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
+			return jobfault.Failed("image %s: the registry denied access: check the name, give the job a login (--secret %s:FILE), or add its client to the worker's registry-logins-for", ref, logins.Secret)
 		}
 		return jobfault.Failed("image %s: the registry denied access: check the name, or give the job (--secret %s:FILE) or the worker credentials for the registry", ref, logins.Secret)
 	}

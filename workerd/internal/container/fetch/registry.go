@@ -49,6 +49,9 @@ func (f *Fetcher) connectRegistry(ctx context.Context, ref name.Reference, l *lo
 
 // findLogin returns the login for a repository. The library may run a credential helper, which it cannot stop.
 func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins.Set) (keys authn.Authenticator, err error) {
+	if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
+		return l.Resolve(repo)
+	}
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
 		keys, err = deadline.Await(ctx, func() (authn.Authenticator, error) {
 			return authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
@@ -56,6 +59,15 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 		return err
 	})
 	return keys, err
+}
+
+// hasPrivateLogin reports whether a job has a login for a repository that other jobs may lack.
+func (f *Fetcher) hasPrivateLogin(ctx context.Context, repo name.Repository, l *logins.Set) (bool, error) {
+	if !f.cfg.IsKeychainLimited || l.Knows(repo) {
+		return l.Knows(repo), nil
+	}
+	keys, err := f.findLogin(ctx, repo, l)
+	return err == nil && keys != authn.Anonymous, err
 }
 
 // outageWaiter returns the waiter for an image's registry.

@@ -47,6 +47,8 @@ type Config struct {
 	Trash     *trash.Bin // deletes discarded trees in the background; nil: at once
 	Metrics   prometheus.Registerer
 
+	AreLoginsLimited bool // only some jobs may use the machine's registry logins
+
 	Runtime     string // see runc.Config.Program
 	Protections runc.Protections
 }
@@ -95,8 +97,8 @@ func Open(ctx context.Context, c Config) (e *Engine, err error) {
 	}
 	if err == nil {
 		e.Engine, err = engine.Open(engine.Config{
-			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics,
-			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, RedirectTargets: c.Redirects, Keychain: authn.DefaultKeychain, Local: c.Local, Layers: e.layers}),
+			Dir: c.Dir, Store: e.store, Sandbox: e.sandbox, Metrics: c.Metrics, AreLoginsLimited: c.AreLoginsLimited,
+			Fetcher: fetch.New(fetch.Config{Mirrors: c.Mirrors, RedirectTargets: c.Redirects, Keychain: authn.DefaultKeychain, IsKeychainLimited: c.AreLoginsLimited, Local: c.Local, Layers: e.layers}),
 		})
 	}
 	if err != nil {

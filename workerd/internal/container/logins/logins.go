@@ -34,6 +34,8 @@ type Set struct {
 	store  credentials.Store
 	values [][]byte
 	stores credentialStores
+
+	hasWorkerLogins bool
 }
 
 var _ authn.Keychain = (*Set)(nil)
@@ -82,6 +84,23 @@ func Of(secrets map[string][]byte) (*Set, error) {
 	return s, nil
 }
 
+// WithWorkerLogins returns a set whose job may also use the logins that its worker keeps for some
+// clients, if isAllowed is true.
+func (s *Set) WithWorkerLogins(isAllowed bool) *Set {
+	if !isAllowed {
+		return s
+	}
+	with := *cmp.Or(s, &Set{})
+	with.hasWorkerLogins = true
+	return &with
+}
+
+// HasWorkerLogins reports whether the job may use the logins that its worker keeps for some clients.
+func (s *Set) HasWorkerLogins() bool { return s != nil && s.hasWorkerLogins }
+
+// hasFile reports whether the job has supplied credentials.
+func (s *Set) hasFile() bool { return s != nil && s.store != nil }
+
 // loadConfig stores a configuration that contains only credentials.
 func (s *Set) loadConfig(of any) (err error) {
 	if s.config, err = json.Marshal(of); err != nil {
@@ -110,7 +129,7 @@ func (s *Set) addMaskedValues(l login) {
 
 // Config returns a config.json that has only the credentials.
 func (s *Set) Config() []byte {
-	if s == nil {
+	if !s.hasFile() {
 		return []byte(`{"auths":{}}`)
 	}
 	return s.config
@@ -130,7 +149,7 @@ func (s *Set) Mask(text string) string { return mask.String(text, s.Values()...)
 // Resolve implements authn.Keychain. It prefers credentials for the repository to those for the
 // whole registry.
 func (s *Set) Resolve(of authn.Resource) (authn.Authenticator, error) {
-	if s == nil {
+	if !s.hasFile() {
 		return authn.Anonymous, nil
 	}
 	keys := []string{of.String(), of.RegistryStr()}
@@ -161,7 +180,7 @@ const loginAdvice = `send a config.json of the form {"auths":{"REGISTRY":{"usern
 // ExplainMissing explains why the job's file has no credentials for a repository, and what to do. It
 // returns "" if the file has some, or if the job has no file.
 func (s *Set) ExplainMissing(of authn.Resource) string {
-	if s == nil || s.Knows(of) {
+	if !s.hasFile() || s.Knows(of) {
 		return ""
 	}
 	registry := of.RegistryStr()

@@ -29,6 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -78,7 +79,7 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 		c.Limits.PIDs = DefaultPIDs
 	}
 	if _, err := exec.LookPath(c.Program); err != nil {
-		return nil, fmt.Errorf("open sandbox: %w: install the package %s", err, filepath.Base(c.Program))
+		return nil, misconfig.Errorf("open sandbox: %w: install the package %s", err, filepath.Base(c.Program))
 	}
 	if strings.Contains(c.Program, "/") { // it runs in another directory
 		program, err := filepath.Abs(c.Program)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -46,6 +47,8 @@ var validName = lazyregexp.New(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`
 func (k Kind) Check() error {
 	info, err := os.Stat(k.Program)
 	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return misconfig.Errorf("custom kind %s: %w: install the program, or correct --custom", k.Name, err)
 	case err != nil:
 		return fmt.Errorf("custom kind %s: %w", k.Name, err)
 	case info.IsDir() || info.Mode()&0o111 == 0 && runtime.GOOS != "windows":

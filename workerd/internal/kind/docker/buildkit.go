@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -43,7 +44,7 @@ var _ Engine = (*BuildKit)(nil)
 func OpenBuildKit(ctx context.Context, c EngineConfig) (*BuildKit, error) {
 	program, err := exec.LookPath("buildctl")
 	if err != nil {
-		return nil, fmt.Errorf("find buildctl: %w: install BuildKit", err)
+		return nil, misconfig.Errorf("find buildctl: %w: install BuildKit", err)
 	}
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, fmt.Errorf("find buildctl: %w", err)

@@ -7,9 +7,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -66,6 +68,10 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	d, err := OpenProgram(ctx, c)
 	if err == nil {
 		err = refuseLimits(c.Limits)
+	}
+	if errors.Is(err, exec.ErrNotFound) && buildkitErr != nil && !misconfig.Is(buildkitErr) ||
+		errors.Is(buildkitErr, exec.ErrNotFound) && err != nil && !misconfig.Is(err) {
+		return nil, "", fmt.Errorf("%v\n%v", buildkitErr, err) // a restart can help: the installed engine may still start
 	}
 	if err != nil {
 		return nil, "", errors.Join(buildkitErr, err)

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/mask"
 	"github.com/weirbuild/weir/workerd/internal/outage"
+	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -51,7 +52,7 @@ var _ Engine = (*Program)(nil)
 func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	program, err := exec.LookPath("docker")
 	if err != nil {
-		return nil, fmt.Errorf("find docker: %w: install it", err)
+		return nil, misconfig.Errorf("find docker: %w: install it", err)
 	}
 	if program, err = filepath.Abs(program); err != nil {
 		return nil, fmt.Errorf("find docker: %w", err)

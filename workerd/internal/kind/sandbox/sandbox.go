@@ -81,6 +81,7 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return nil, errors.New("run a sandbox job: this job is of another kind")
 	}
 	own, err := logins.Of(t.Secrets)
+	own = own.WithWorkerLogins(t.HasWorkerLogins)
 	if err != nil {
 		return executor.Failed("%s", err), nil
 	}

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// describeIsolation says in one line whether a connected worker keeps clients apart.
+func describeIsolation(w *pb.Worker) string {
+	switch {
+	case w.ClientIsolation == nil:
+		return "unknown: only newer workers and nodes say whether they are kept apart"
+	case len(w.ClientIsolation.Gaps) == 0:
+		return "kept apart"
+	}
+	return "not kept apart: " + ui.Clean(strings.Join(w.ClientIsolation.Gaps, "; "))
+}
+
+// describeSharedPools returns a remark for each pool that has several clients, and workers that do not
+// keep them apart. It leaves out what the caller may not see.
+func describeSharedPools(ctx context.Context, cl *client.Client, workers []*pb.Worker) (remarks []string) {
+	open := map[string][]string{} // workers, by pool
+	for _, w := range workers {
+		if len(w.ClientIsolation.GetGaps()) > 0 {
+			open[w.Pool] = append(open[w.Pool], w.Name)
+		}
+	}
+	if len(open) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, listWorkersTimeout)
+	defer cancel()
+	grants := listSubmitRights(ctx, cl)
+	for _, pool := range slices.Sorted(maps.Keys(open)) {
+		clients := map[string]bool{}
+		for _, c := range grants {
+			if len(c.Pools) == 0 || slices.Contains(c.Pools, pool) {
+				clients[c.Client] = true
+			}
+		}
+		if len(clients) > 1 {
+			remarks = append(remarks, fmt.Sprintf("Pool %s has %d clients, and %s keep them apart: unless they trust each other, use --teams. See weir worker show %[1]s %[4]s",
+				pool, len(clients), ui.Count(len(open[pool]), "worker does not", "workers do not"), open[pool][0]))
+		}
+	}
+	return remarks
+}
+
+// listSubmitRights returns the clients' capabilities. For a caller who may not list them, every client
+// counts as one of all pools.
+func listSubmitRights(ctx context.Context, cl *client.Client) (rights []*pb.Capability) {
+	if list, err := cl.Admin().ListCapabilities(ctx, &pb.ListCapabilitiesRequest{}); err == nil {
+		return slices.DeleteFunc(list.Capabilities, func(c *pb.Capability) bool { return c.Kind != pb.CapabilityKind_CAPABILITY_SUBMIT })
+	}
+	list, _ := cl.Admin().ListClients(ctx, &pb.ListClientsRequest{}) // without it, there is no remark
+	for _, c := range list.GetClients() {
+		rights = append(rights, &pb.Capability{Client: c.Name})
+	}
+	return rights
+}
+
+// warnOfSharedPools prints the remarks of describeSharedPools for some pools; none: for all.
+func (e *env) warnOfSharedPools(ctx context.Context, cl *client.Client, pools []string) {
+	workers := slices.DeleteFunc(visibleWorkers(ctx, cl, true), func(w *pb.Worker) bool { return len(pools) > 0 && !slices.Contains(pools, w.Pool) })
+	for _, remark := range describeSharedPools(ctx, cl, workers) {
+		e.printStatus("warning: %s", remark)
+	}
+}

@@ -1,0 +1,108 @@
+package engines
+
+import (
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/isolation"
+	"github.com/weirbuild/weir/workerd/misconfig"
+)
+
+const teamsHelp = "keep the pool's clients apart, or refuse to start: turns on --isolate, --job-uids and --host-network private, " +
+	"and lends git credentials and registry logins only to clients that you name (Linux, root only)"
+
+// ApplyTeams gives the settings that --teams stands for to those that the operator has not set. Call it
+// before Check.
+func (x *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
+	if !x.teams {
+		return nil
+	}
+	if runtime.GOOS != "linux" {
+		return fmt.Errorf("--teams needs the namespaces of Linux: on %s, give each team a pool of its own", runtime.GOOS)
+	}
+	var errs []error
+	if f.Changed("isolate") && !x.isolation.Isolate {
+		errs = append(errs, errors.New("--teams needs --isolate, which is turned off: remove one of the two settings"))
+	}
+	if f.Changed("host-network") && x.networks.host == spec.HostNetwork {
+		errs = append(errs, errors.New("--teams needs --host-network private, but it is host: remove one of the two settings"))
+	}
+	if cfg.GitCredentials != "" && cfg.GitClients == nil {
+		errs = append(errs, errors.New("with --teams, no client may use --git-credentials: name those that may with --git-credentials-for"))
+	}
+	x.isolation.Isolate = true
+	if !f.Changed("host-network") {
+		x.networks.host = spec.PrivateNetwork
+	}
+	if x.isolation.JobUIDs.Len() == 0 && x.runsJobsOnHost() {
+		x.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.Slots)
+	}
+	for _, clients := range []*[]string{&cfg.GitClients, &cfg.RegistryClients} {
+		if *clients == nil {
+			*clients = []string{}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (x *Engines) runsJobsOnHost() bool { return x.allowsKind("command", "custom") }
+
+// allowsKind reports whether the flags allow one of these kinds of job.
+func (x *Engines) allowsKind(names ...string) bool {
+	return slices.ContainsFunc(x.allowedKinds(), func(k *Kind) bool { return slices.Contains(names, k.Name) })
+}
+
+// reportIsolation tells the cluster whether the worker keeps clients apart. With --teams, it refuses to
+// go on if it does not.
+func (x *Engines) reportIsolation(env workerd.Env) error {
+	gaps := x.listIsolationGaps()
+	if x.teams && len(gaps) > 0 {
+		return misconfig.Errorf("--teams: this worker cannot keep clients apart: %s; change that, or give each team a pool of its own", strings.Join(gaps, "; "))
+	}
+	if env.ReportIsolation != nil {
+		env.ReportIsolation(gaps)
+	}
+	return nil
+}
+
+// listIsolationGaps compares the open engines with what docs/security.md asks for on a shared pool.
+func (x *Engines) listIsolationGaps() (gaps []string) {
+	if runtime.GOOS != "linux" {
+		return []string{"that needs Linux"}
+	}
+	add := func(isOpen bool, gap string) {
+		if isOpen {
+			gaps = append(gaps, gap)
+		}
+	}
+	hasNamespaces := x.runner.Mode.HasNamespaces()
+	if x.runsJobsOnHost() {
+		gaps = isolation.ListRootAccess(x.jobUser, x.cfg.PassEnv)
+		add(x.jobUser == nil, "jobs run as the worker's own user")
+		add(!hasNamespaces, "jobs have no namespaces here, as in a pod without CAP_SYS_ADMIN")
+	}
+	add(!x.isolation.Isolate, "isolate is off")
+	for _, p := range isolation.Protections {
+		isForHost := p.AppliesTo([]string{"command"})
+		switch {
+		case !x.isolation.Isolate, x.protections[p.Name], !p.AppliesTo(x.allowedKindNames()):
+		case isForHost && !hasNamespaces, !isForHost && x.hasGVisor:
+		case x.whyOff[p.Name] != nil:
+			gaps = append(gaps, fmt.Sprintf("%s is off (%v)", p.Label(), x.whyOff[p.Name]))
+		default:
+			gaps = append(gaps, p.Label()+" is off (--isolate-except)")
+		}
+	}
+	add(!x.networks.policy.ReplacesHost && x.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
+	add(x.allowsKind("custom"), "custom jobs always have the host's network")
+	add(x.cfg.GitClients == nil, "git-credentials-for is not set")
+	add(x.cfg.RegistryClients == nil && x.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")
+	return append(gaps, x.engineGaps...)
+}
