@@ -25,10 +25,13 @@ type clusterDir string
 
 const defaultClusterDir = "weir-cluster"
 
+const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
+
 func (d clusterDir) path(names ...string) string {
 	return filepath.Join(append([]string{string(d)}, names...)...)
 }
 func (d clusterDir) planFile() string             { return d.path("plan.json") }
+func (d clusterDir) adminFile() string            { return d.path("admin.cap") }
 func (d clusterDir) workerFile() string           { return d.path("worker.cap") }
 func (d clusterDir) nodeFile(n setup.Node) string { return d.path(n.Name + ".setup") }
 func (d clusterDir) tlsDir(n setup.Node) string   { return d.path("tls", n.Name) }
@@ -47,10 +50,11 @@ func (d clusterDir) readPlan() (setup.Plan, error) {
 
 func newSetup(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "setup", Short: "Set up a new cluster, or add a worker",
-		Long: "Set up a new cluster in three steps, each of which can be repeated. The nodes and workers need weir's package " +
-			"and systemd.",
-		Example: "  # On your machine:\n" +
+		Use: "setup", Short: "Set up a new cluster, or add a node or a worker",
+		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps with weir's package. " +
+			"Each command can be repeated.",
+		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
+			"  # Or without ssh. On your machine:\n" +
 			"  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  # As root on each node and worker, with its file from weir-cluster:\n" +
 			"  weir setup apply n1.setup\n" +
@@ -60,7 +64,7 @@ func newSetup(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newSetupPlan(e), newSetupApply(e), newSetupFinish(e))
+	c.AddCommand(newSetupSSH(e), newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
 	return c
 }
 
@@ -83,6 +87,9 @@ func newSetupPlan(e *env) *cobra.Command {
 			if err := clusterDir(dir).writePlan(plan); err != nil {
 				return err
 			}
+			if err := e.restoreWorkerFile(clusterDir(dir), plan); err != nil {
+				return err
+			}
 			e.warnOfUnknownHosts(c.Context(), plan)
 			e.printNextSteps(clusterDir(dir), plan, finish)
 			if !finish {
@@ -92,10 +99,14 @@ func newSetupPlan(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&dir, "dir", defaultClusterDir, "new `directory` for the cluster's keys and files")
-	c.Flags().StringVar(&pool, "pool", "linux", "`name` of the workers' pool")
-	c.Flags().StringVar(&profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
+	addPlanFlags(c, &pool, &profile)
 	c.Flags().BoolVar(&finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
 	return c
+}
+
+func addPlanFlags(c *cobra.Command, pool, profile *string) {
+	c.Flags().StringVar(pool, "pool", "linux", "`name` of the workers' pool")
+	c.Flags().StringVar(profile, "profile", "wan", "`network` between the nodes: wan suits any; with round trips of up to 10 ms, default and local fail over sooner")
 }
 
 // writePlan fills a new directory, or writes the nodes' files again in one with the same plan.
@@ -103,8 +114,8 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 	old, err := d.readPlan()
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if entries, _ := os.ReadDir(string(d)); len(entries) > 0 {
-			return usageError("%s is not empty, and has no plan: name a new directory with --dir", d)
+		if err := d.checkIsEmpty(); err != nil {
+			return err
 		}
 		if err := d.createKeys(plan); err != nil {
 			return err
@@ -114,21 +125,64 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 	case !old.Equal(plan):
 		return usageError("%s has the keys of another plan (%s; pool %s; profile %s): name a new directory with --dir, or delete this one if no machine uses its files",
 			d, strings.Join(old.Addresses(), ", "), old.Pool, old.Profile)
+	default:
+		plan = old // with the nodes that were added since
 	}
-	for _, n := range plan.Nodes {
-		f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
-		for _, name := range setup.TLSFiles {
-			text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
-			if err != nil {
-				return usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.path("tls"), n.Name, n.Host)
-			}
-			f.TLS[name] = string(text)
+	for _, n := range plan.AllNodes() {
+		f, err := d.assembleNodeFile(plan, n)
+		if err != nil {
+			return err
 		}
 		if err := mtls.WriteSecret(d.nodeFile(n), setup.Encode(f)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// assembleNodeFile reads a node's keys.
+func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
+	f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
+	for _, name := range setup.TLSFiles {
+		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
+		if err != nil {
+			return f, usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.path("tls"), n.Name, n.Host)
+		}
+		f.TLS[name] = string(text)
+	}
+	return f, nil
+}
+
+// checkIsEmpty refuses a directory without a plan that has other files.
+func (d clusterDir) checkIsEmpty() error {
+	if entries, _ := os.ReadDir(string(d)); len(entries) > 0 {
+		return usageError("%s is not empty, and has no plan: name a new directory with --dir", d)
+	}
+	return nil
+}
+
+func hasFile(path string) bool {
+	_, err := os.Stat(path)
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// lostWorkerFileAdvice says how to get worker.cap back.
+func (d clusterDir) lostWorkerFileAdvice(pool string) string {
+	return fmt.Sprintf("%s is missing: copy /etc/weir/worker.cap back from a worker. If none has it, delete pool %s if it exists, and move %s away while you run `weir setup plan` again",
+		d.workerFile(), pool, d.adminFile())
+}
+
+// restoreWorkerFile replaces a lost worker.cap, as long as no cluster can know the old one.
+func (e *env) restoreWorkerFile(d clusterDir, plan setup.Plan) error {
+	switch {
+	case hasFile(d.workerFile()):
+		return nil
+	case hasFile(d.adminFile()):
+		e.printStatus("warning: %s", d.lostWorkerFileAdvice(plan.Pool))
+		return nil
+	}
+	return e.reportSuccess(d.createWorkerFile(plan),
+		"warning: %s was missing, and is now a new capability. If a worker has the old one, copy its /etc/weir/worker.cap over the new one", d.workerFile())
 }
 
 // createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
@@ -138,11 +192,29 @@ func (d clusterDir) createKeys(plan setup.Plan) error {
 		return err
 	}
 	for _, n := range plan.Nodes {
-		r := mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * day}
-		if err := createCert(d.path("tls"), d.tlsDir(n), r); err != nil {
+		if err := d.createNodeKeys(n); err != nil {
 			return err
 		}
 	}
+	if err := d.createWorkerFile(plan); err != nil {
+		return err
+	}
+	return d.savePlan(plan)
+}
+
+func (d clusterDir) savePlan(plan setup.Plan) error {
+	return mtls.WriteSecret(d.planFile(), setup.Encode(plan))
+}
+
+func nodeRequest(n setup.Node) mtls.Request {
+	return mtls.Request{Role: mtls.RoleNode, Name: n.Name, Hosts: []string{n.Host}, Valid: 365 * day}
+}
+
+func (d clusterDir) createNodeKeys(n setup.Node) error {
+	return createCert(d.path("tls"), d.tlsDir(n), nodeRequest(n))
+}
+
+func (d clusterDir) createWorkerFile(plan setup.Plan) error {
 	ca, err := loadCA(d.path("tls"))
 	if err != nil {
 		return err
@@ -151,10 +223,7 @@ func (d clusterDir) createKeys(plan setup.Plan) error {
 	if err != nil {
 		return err
 	}
-	if err := worker.Save(d.workerFile()); err != nil {
-		return err
-	}
-	return mtls.WriteSecret(d.planFile(), setup.Encode(plan))
+	return worker.Save(d.workerFile())
 }
 
 // newPendingCapability makes the workers' capability before there is a cluster. It is worth nothing

@@ -20,9 +20,11 @@ import (
 	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/scheduler"
 	"github.com/weirbuild/weir/workerd"
+	"github.com/weirbuild/weir/workerd/machine"
 )
 
 type applyOptions struct {
@@ -37,10 +39,11 @@ func newSetupApply(e *env) *cobra.Command {
 		Use: "apply FILE", Short: "Make this machine a node or a worker, and start it",
 		Long: "Make this machine a node or a worker: write its keys and configuration to /etc/weir, and start its service, " +
 			"now and at every boot. This needs root, systemd and weir's package.\n\n" +
-			"FILE is a node's file from `weir setup plan`, or any worker capability. The command never replaces keys, data, " +
+			"FILE is a node's file from `weir setup plan`, or any worker capability. A worker runs commands, and also containers " +
+			"if this machine can isolate them. The command never replaces keys, data, " +
 			"or a configuration that you have edited.",
 		Example: "  weir setup apply n1.setup\n" +
-			"  weir setup apply worker.cap --slots 4",
+			"  weir setup apply worker.cap --slots 4 --teams",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := e.applySetupFile(c, args[0], o); err != nil {
@@ -52,6 +55,7 @@ func newSetupApply(e *env) *cobra.Command {
 	}
 	c.Flags().StringVar(&o.worker.Name, "name", "", "a worker's `name` (default: the host's name)")
 	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors)")
+	c.Flags().BoolVar(&o.worker.Teams, "teams", false, setupTeamsHelp)
 	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
 	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")
 	return c
@@ -94,8 +98,8 @@ func (e *env) applySetupFile(c *cobra.Command, file string, o applyOptions) erro
 	if err != nil {
 		return usageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
 	}
-	if c.Flags().Changed("name") || c.Flags().Changed("slots") {
-		return usageError("--name and --slots are for workers, but %s is the file of node %s", file, f.Name)
+	if c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams {
+		return usageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
 	return e.applyNode(c.Context(), f, o)
 }
@@ -104,10 +108,7 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	service := setup.NodeService
 	m, err := service.OpenMachine(ctx)
 	if err == nil {
-		err = errors.Join(f.CheckHosts(ctx, o.behindNAT), f.CheckClock(e.now()))
-	}
-	if err == nil && !service.IsRunning(ctx) {
-		err = f.Node().CheckPort()
+		err = e.checkNodeMachine(ctx, f, o.behindNAT)
 	}
 	if m.Notify = e.printStatus; err == nil {
 		err = m.InstallNode(f)
@@ -126,6 +127,15 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	return nil
 }
 
+// checkNodeMachine refuses a machine on which a node could not work.
+func (e *env) checkNodeMachine(ctx context.Context, f setup.NodeFile, isBehindNAT bool) error {
+	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.now()))
+	if err == nil && !setup.NodeService.IsRunning(ctx) {
+		err = f.Node().CheckPort()
+	}
+	return err
+}
+
 func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	service, w := setup.WorkerService, o.worker
 	m, err := service.OpenMachine(ctx)
@@ -134,7 +144,7 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	}
 	wasRunning := service.IsRunning(ctx)
 	if err == nil {
-		err = m.InstallWorker(w)
+		err = e.installWorker(ctx, m, w)
 	}
 	if err != nil {
 		return usageError("%w", err)
@@ -163,6 +173,68 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	}
 	fmt.Fprintf(e.stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
 	return nil
+}
+
+// installWorker configures a worker for all that the machine can isolate.
+func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker) error {
+	if _, err := m.CheckWorker(w); err != nil { // before anything is tried on another cluster's machine
+		return err
+	}
+	report, err := inspectMachine(ctx)
+	if err != nil {
+		return err
+	}
+	if w.Teams && !m.HasTeams() {
+		if err := refuseTeamsGaps(report.Teams.All); err != nil {
+			return err
+		}
+	}
+	whyNoContainers := explainNoContainers(report)
+	w.Containers = whyNoContainers == ""
+	needsRestart, err := m.CheckWorker(w)
+	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
+		e.printStatus("the worker restarts with its new settings when its running builds have ended")
+		err = setup.WorkerService.Stop(ctx)
+	}
+	if err == nil {
+		err = m.InstallWorker(w)
+	}
+	if err != nil {
+		return err
+	}
+	if allowed, _ := m.Setting(setup.WorkerConfig, "allow-sandbox"); allowed != "true" && !w.Containers {
+		e.printStatus("warning: the worker takes no --image or OBuilder jobs: %s. Fix that and run this command again, or set allow-sandbox and allow-obuilder yourself", whyNoContainers)
+	}
+	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
+		e.printStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
+	}
+	return nil
+}
+
+// inspectMachine tries what the kinds of job of a new worker need.
+func inspectMachine(ctx context.Context) (*machine.Report, error) {
+	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
+}
+
+func refuseTeamsGaps(gaps []string) error {
+	if len(gaps) > 0 {
+		return fmt.Errorf("--teams would not work on this machine: %s", strings.Join(gaps, "; "))
+	}
+	return nil
+}
+
+// explainNoContainers says why the machine cannot run containers in isolation, and what to do; "": it can.
+func explainNoContainers(r *machine.Report) string {
+	var reasons []string
+	for _, p := range r.Parts {
+		if slices.ContainsFunc(r.Kinds, func(k machine.Kind) bool { return k.Name == "sandbox" && slices.Contains(k.Missing, p.Name) }) {
+			reasons = append(reasons, fmt.Sprintf("%s is missing (to fix: %s)", p.Name, p.Fix))
+		}
+	}
+	if len(reasons) == 0 {
+		reasons = r.Teams.Containers
+	}
+	return strings.Join(reasons, "; ")
 }
 
 // startService starts a service, and waits until it answers at the address of its health page.

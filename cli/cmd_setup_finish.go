@@ -57,6 +57,8 @@ type setupFinisher struct {
 	plan   setup.Plan
 	client string
 	wait   time.Duration
+	nodes  []setup.Node // that must be ready
+	again  string       // the command that goes on after a failure
 }
 
 func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
@@ -70,6 +72,7 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 	if name := strings.ToLower(o.client); name == "admin" || name == "worker" {
 		return usageError("--client %s: %s.cap is another capability's file; choose another name", o.client, name)
 	}
+	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
@@ -83,12 +86,17 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 			return err
 		}
 	}
-	fmt.Fprintf(e.stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n\n"+
-		"To add a worker, apply %s on it.\n", f.adminFile(), f.clientFile(), f.plan.Pool, f.dir.workerFile())
+	f.printFirstCommands()
+	fmt.Fprintf(e.stdout, "\nTo add a worker, apply %s on it.\n", f.dir.workerFile())
 	return nil
 }
 
-func (f setupFinisher) adminFile() string  { return f.dir.path("admin.cap") }
+func (f setupFinisher) printFirstCommands() {
+	fmt.Fprintf(f.stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
+		f.adminFile(), f.clientFile(), f.plan.Pool)
+}
+
+func (f setupFinisher) adminFile() string  { return f.dir.adminFile() }
 func (f setupFinisher) clientFile() string { return f.dir.path(f.client + ".cap") }
 
 func (f setupFinisher) connectWith(file string) (*client.Client, error) {
@@ -106,13 +114,13 @@ func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 // createAdmin waits for all nodes, so that a closed port shows now and not at the first failure.
 // Then it makes the admin capability.
 func (f setupFinisher) createAdmin(ctx context.Context) error {
-	tlsDir := f.dir.tlsDir(f.plan.Nodes[0])
-	cl, err := f.clientAsNode(tlsDir, f.plan.Addresses(), f.wait)
+	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
+	cl, err := f.clientAsNode(tlsDir, setup.Plan{Nodes: f.nodes}.Addresses(), f.wait)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if err := f.awaitStep(ctx, "the nodes", func() []string { return f.listNodeProblems(cl.Survey(ctx)) }); err != nil {
+	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(cl.Survey(ctx)) }); err != nil {
 		return err
 	}
 	f.printStatus("all nodes are ready")
@@ -140,7 +148,7 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
 		if f.now().Sub(began) >= f.wait {
-			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run `%s` again", what, f.wait, text, f.dir.finishCommand())}
+			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again)}
 		}
 		if text != told && f.now().Sub(toldAt) > 10*time.Second {
 			f.printStatus("waiting for %s:%s", what, text)
@@ -154,7 +162,10 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 
 // listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
 // begins only when all its nodes are there.
-func (f setupFinisher) listNodeProblems(reports []client.NodeReport) (problems []string) {
+func listNodeProblems(reports []client.NodeReport) (problems []string) {
+	if blocked := listBlockedNodes(reports); len(blocked) > 0 {
+		return blocked
+	}
 	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
 	for _, r := range reports {
 		switch {
@@ -167,6 +178,34 @@ func (f setupFinisher) listNodeProblems(reports []client.NodeReport) (problems [
 			}
 			problems = append(problems, problem)
 		}
+	}
+	return problems
+}
+
+// listBlockedNodes lists the nodes that answer here, but that other nodes seem unable to connect to.
+// Connections that such a node opens itself still work, so it may even lead.
+func listBlockedNodes(reports []client.NodeReport) (problems []string) {
+	i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Status.GetState() == "leader" })
+	if i < 0 {
+		return nil
+	}
+	blame := func(from string, to client.NodeReport) {
+		_, port, _ := net.SplitHostPort(to.Address)
+		problems = append(problems, fmt.Sprintf("%s cannot reach node %s at %s: open TCP port %s there for the other nodes", ui.Clean(from), ui.Clean(to.Status.Name), to.Address, port))
+	}
+	leader := reports[i]
+	var unanswered []string // followers that hear the leader, and get no answer when they call it
+	for _, r := range reports {
+		switch s := r.Status; {
+		case r.Err != nil, s.Ready:
+		case s.LeaderName == leader.Status.Name && strings.Contains(s.Why, "waiting for the leader to report"):
+			unanswered = append(unanswered, s.Name)
+		case s.LeaderName == "" && slices.ContainsFunc(leader.Status.Members, func(m *pb.Member) bool { return m.Name == s.Name && m.Health == "silent" }):
+			blame("the leader, "+leader.Status.Name+",", r)
+		}
+	}
+	if len(unanswered) > 0 {
+		blame(strings.Join(unanswered, " and "), leader)
 	}
 	return problems
 }
@@ -188,6 +227,9 @@ func explainUnreachable(r client.NodeReport) string {
 // only the hash of its token and the public half of its key.
 func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
 	file := f.dir.workerFile()
+	if !hasFile(file) {
+		return usageError("%s", f.dir.lostWorkerFileAdvice(f.plan.Pool))
+	}
 	c, keys, err := loadWorkerCapability("the workers' file", file, f.plan.Pool)
 	if err != nil || c.Param(capability.ParamPending) == "" {
 		return err

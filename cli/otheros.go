@@ -25,6 +25,7 @@ func newServer(*env) *cobra.Command        { return needsLinux("server") }
 func newHealth(*env) *cobra.Command        { return needsLinux("health") }
 func newDev(*env) *cobra.Command           { return needsLinux("dev") }
 func newBench(*env) *cobra.Command         { return needsLinux("bench") }
+func newSetupRemote(*env) *cobra.Command   { return needsLinux("remote") }
 func newSetupApply(*env) *cobra.Command    { return needsLinux("apply") }
 func newOClusterServe(*env) *cobra.Command { return needsLinux("serve") }
 func newOBuilderBuild(*env) *cobra.Command { return needsLinux("build") }

@@ -22,9 +22,11 @@ const (
 	tlsDir      = "/etc/weir/tls"
 	workerCap   = "/etc/weir/worker.cap"
 	nodeDataDir = "/var/lib/weir"
-	workerState = "/var/lib/weir-worker"
 	workerWork  = "/var/lib/weir-work"
 )
+
+// WorkerState is a worker's state directory.
+const WorkerState = "/var/lib/weir-worker"
 
 // BuildAccount is the user that the package creates for jobs.
 const BuildAccount = "weir-build"

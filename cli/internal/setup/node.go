@@ -23,19 +23,32 @@ func nodeConfig(f NodeFile) config {
 	self := f.Node()
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
-	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\nbootstrap-expect: %d\n", self.Name, self.Address(), ":"+self.Port, len(f.Nodes))
-	if len(f.Nodes) > 1 {
+	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
+	if !f.isAdded() {
+		fmt.Fprintf(&b, "bootstrap-expect: %d\n", len(f.Nodes))
+	}
+	if len(f.peers()) > 0 {
 		b.WriteString("join:\n")
 	}
-	for _, n := range f.Nodes {
-		if n != self {
-			fmt.Fprintf(&b, "  - %q\n", n.Address())
-		}
+	for _, n := range f.peers() {
+		fmt.Fprintf(&b, "  - %q\n", n.Address())
 	}
 	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
 	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
 	return config{NodeConfig, b.String(), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
 }
+
+// CheckNode refuses what InstallNode would, and changes nothing.
+func (m Machine) CheckNode(f NodeFile) error {
+	_, err := m.checkNodeKeys(f)
+	if err == nil {
+		_, err = m.checkConfig(nodeConfig(f))
+	}
+	return err
+}
+
+// Pins returns the fingerprints of the cluster's CAs.
+func (f NodeFile) Pins() []mtls.Pin { return pinsOf([]byte(f.TLS[caFile])) }
 
 // InstallNode gives the machine a node's keys and configuration.
 func (m Machine) InstallNode(f NodeFile) error {
@@ -139,9 +152,9 @@ func (n Node) LookUp(ctx context.Context) ([]string, error) {
 func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	var own []string
 	var here *Node
-	for _, n := range f.Nodes {
+	for _, n := range append(f.peers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
-		if err != nil {
+		if err != nil && (!f.isAdded() || n.Name == f.Name) { // an added node may take the place of one that is gone
 			return err
 		}
 		if n.Name == f.Name {

@@ -31,6 +31,9 @@ type Plan struct {
 	Nodes   []Node `json:"nodes"`
 	Pool    string `json:"pool"`
 	Profile string `json:"profile"`
+
+	Added []Node `json:"added,omitempty"` // nodes that join the running cluster
+	Teams bool   `json:"teams,omitempty"` // weir setup ssh gives all workers --teams
 }
 
 // Node is a node of a plan.
@@ -97,7 +100,8 @@ func (p Plan) validate() error {
 	if !slices.Contains([]string{"local", "default", "wan"}, p.Profile) {
 		return fmt.Errorf("profile %q is unknown: use local, default or wan", p.Profile)
 	}
-	for i, n := range p.Nodes {
+	nodes := p.AllNodes()
+	for i, n := range nodes {
 		if !isIP(n.Host) && !hostName.MatchString(n.Host) {
 			return fmt.Errorf("%q is not a host name or IP address that others can dial: write a node as HOST, HOST:PORT or NAME=HOST", n.Host)
 		}
@@ -107,7 +111,7 @@ func (p Plan) validate() error {
 		if err := fsm.ValidateName("node", n.Name); err != nil {
 			return err
 		}
-		for _, earlier := range p.Nodes[:i] {
+		for _, earlier := range nodes[:i] {
 			if earlier.Host == n.Host {
 				return fmt.Errorf("host %s is named twice: each node needs a machine of its own", n.Host)
 			}
@@ -119,15 +123,39 @@ func (p Plan) validate() error {
 	return fsm.ValidateName("pool", p.Pool)
 }
 
+// AllNodes returns the nodes that begin the cluster, and those that were added later.
+func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
+
+// FindOrAddNode returns the node that is written as for NewPlan. It adds it if no node has its address.
+func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
+	n, nodes := parseNode(text), p.AllNodes()
+	if i := slices.IndexFunc(nodes, func(old Node) bool { return old.Address() == n.Address() }); i >= 0 {
+		return nodes[i], false, nil
+	}
+	isTaken := func(name string) bool {
+		return slices.ContainsFunc(nodes, func(old Node) bool { return strings.EqualFold(old.Name, name) })
+	}
+	if n.Name == "" && !isIP(n.Host) && !isTaken(firstLabel(n.Host)) {
+		n.Name = firstLabel(n.Host)
+	}
+	for number := len(nodes) + 1; n.Name == ""; number++ {
+		if name := fmt.Sprint("n", number); !isTaken(name) {
+			n.Name = name
+		}
+	}
+	p.Added = append(p.Added, n)
+	return n, true, p.validate()
+}
+
 // Addresses returns those of all nodes.
 func (p Plan) Addresses() (addresses []string) {
-	for _, n := range p.Nodes {
+	for _, n := range p.AllNodes() {
 		addresses = append(addresses, n.Address())
 	}
 	return addresses
 }
 
-// Equal reports whether two plans describe the same cluster.
+// Equal reports whether two plans begin the same cluster.
 func (p Plan) Equal(other Plan) bool {
 	return slices.Equal(p.Nodes, other.Nodes) && p.Pool == other.Pool && p.Profile == other.Profile
 }
@@ -149,8 +177,18 @@ const (
 
 // Node returns the node that the file is for.
 func (f NodeFile) Node() Node {
-	return f.Nodes[slices.IndexFunc(f.Nodes, func(n Node) bool { return n.Name == f.Name })]
+	nodes := f.AllNodes()
+	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
 }
+
+// peers returns the nodes that the file's node joins: those that began the cluster, or were added before it.
+func (f NodeFile) peers() []Node {
+	self := f.Node()
+	return slices.DeleteFunc(slices.Concat(f.Nodes, f.Added[:slices.Index(f.Added, self)+1]), func(n Node) bool { return n == self })
+}
+
+// isAdded reports whether the file's node joins a running cluster.
+func (f NodeFile) isAdded() bool { return slices.Contains(f.Added, f.Node()) }
 
 // Encode returns the text of a Plan or NodeFile.
 func Encode[T Plan | NodeFile](v T) []byte {
@@ -180,7 +218,7 @@ func ParseNodeFile(text []byte) (f NodeFile, err error) {
 	if json.Unmarshal(text, &f) != nil || f.Name == "" {
 		return f, errors.New("it is the plan of the whole cluster, not the file of one machine")
 	}
-	if !slices.ContainsFunc(f.Nodes, func(n Node) bool { return n.Name == f.Name }) ||
+	if !slices.ContainsFunc(f.AllNodes(), func(n Node) bool { return n.Name == f.Name }) ||
 		slices.ContainsFunc(TLSFiles, func(name string) bool { return f.TLS[name] == "" }) ||
 		len(parseCertificates([]byte(f.TLS[certFile]))) == 0 {
 		return f, ErrNotSetupFile

@@ -19,12 +19,13 @@ import (
 type Service struct {
 	Unit    string
 	account string // the user that it needs
+	home    string // of that user
 }
 
 // The services of a node and of a worker.
 var (
-	NodeService   = Service{"weir-server", "weir"}
-	WorkerService = Service{"weir-worker", BuildAccount}
+	NodeService   = Service{"weir-server", "weir", nodeDataDir}
+	WorkerService = Service{"weir-worker", BuildAccount, "/nonexistent"}
 )
 
 // OpenMachine returns this machine, if the service can be set up on it.
@@ -62,6 +63,12 @@ func (s Service) IsRunning(ctx context.Context) bool {
 // Start starts the service, now and at every boot.
 func (s Service) Start(ctx context.Context) error {
 	_, err := runTool(ctx, "systemctl", "enable", "--now", "--quiet", s.Unit)
+	return err
+}
+
+// Stop stops the service. A worker first finishes its builds.
+func (s Service) Stop(ctx context.Context) error {
+	_, err := runTool(ctx, "systemctl", "stop", s.Unit)
 	return err
 }
 

@@ -132,7 +132,7 @@ func TestInstallWorkerReplacesNothing(t *testing.T) {
 		return Worker{Capability: must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{{ca}}))}
 	}
 	w := newWorker(1)
-	wantError(t, newMachine(t, workerState+"/instance-key", "x").InstallWorker(w), "data of an earlier worker")
+	wantError(t, newMachine(t, WorkerState+"/instance-key", "x").InstallWorker(w), "data of an earlier worker")
 
 	m := newMachine(t)
 	wantError(t, m.InstallWorker(w), "")

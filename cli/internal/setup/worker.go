@@ -1,9 +1,11 @@
 package setup
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
+	"os"
 	"strconv"
 	"strings"
 
@@ -18,6 +20,8 @@ type Worker struct {
 	Capability capability.Capability
 	Name       string
 	Slots      int
+	Teams      bool
+	Containers bool // the machine can run and isolate them
 }
 
 func workerConfig(w Worker) config {
@@ -29,6 +33,13 @@ func workerConfig(w Worker) config {
 	if w.Slots != 0 {
 		required["slots"], slots = strconv.Itoa(w.Slots), fmt.Sprintf("slots: %d", w.Slots)
 	}
+	if w.Teams {
+		required["teams"] = "true"
+	}
+	containers := "# allow-sandbox: true  # off, as this machine could not isolate containers\n# allow-obuilder: true"
+	if w.Containers {
+		containers = "allow-sandbox: true\nallow-obuilder: true"
+	}
 	return config{WorkerConfig, strings.Join([]string{
 		"# From weir setup. The keys are the flags of `weir worker`; see its --help.",
 		"",
@@ -36,46 +47,101 @@ func workerConfig(w Worker) config {
 		name,
 		slots,
 		"",
-		"# Run commands on this machine, and keep the builds apart. For builds in containers, see",
-		"# allow-sandbox, allow-obuilder and docker. `weir worker check` says what works here.",
+		"# Run commands on this machine, commands in containers (--image), and OBuilder jobs.",
+		"# For Dockerfiles, see docker. `weir worker check` says what works here.",
 		"allow-command: true",
+		containers,
 		"job-user: " + BuildAccount,
 		"isolate: true",
 		"",
-		"state-dir: " + workerState,
+		"# Clients that do not trust each other need teams. The worker then lends root's docker",
+		"# login, and its git credentials and ssh keys, only to those that you name.",
+		fmt.Sprint("teams: ", w.Teams),
+		"# registry-logins-for: [ci]",
+		"# git-credentials-for: [ci]",
+		"",
+		"state-dir: " + WorkerState,
 		"work-dir: " + workerWork,
 		"log-json: true",
 		"",
 	}, "\n"), required}
 }
 
-// InstallWorker gives the machine a worker's capability and configuration.
-func (m Machine) InstallWorker(w Worker) error {
-	have, err := capability.Load(m.path(workerCap))
+// IsWorker reports whether the machine has a worker's capability.
+func (m Machine) IsWorker() bool {
+	_, err := os.Stat(m.path(workerCap))
+	return err == nil
+}
+
+// HasTeams reports whether the worker's configuration has --teams, which it then checks itself.
+func (m Machine) HasTeams() bool {
+	value, _ := m.Setting(WorkerConfig, "teams")
+	return value == "true"
+}
+
+// workerChange is what InstallWorker has to do.
+type workerChange struct {
+	have       capability.Capability // zero: the machine has none
+	config     config
+	isEdited   bool
+	isExtended bool // the configuration is from weir setup, and gains containers or teams
+}
+
+func (m Machine) planWorker(w Worker) (c workerChange, err error) {
+	c.have, err = capability.Load(m.path(workerCap))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		err = m.checkNoData(workerState, "worker")
+		err = m.checkNoData(WorkerState, "worker")
 	case err != nil:
-	case !sharePin(have.Pins(), w.Capability.Pins()):
-		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s", workerCap, workerState)
-	case !have.Token().Equal(w.Capability.Token()):
-		err = fmt.Errorf("this machine is already a worker of pool %s, with another capability: to change that, replace %s and restart weir-worker", have.Param(capability.ParamPool), workerCap)
+	case !sharePin(c.have.Pins(), w.Capability.Pins()):
+		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s", workerCap, WorkerState)
+	case !c.have.Token().Equal(w.Capability.Token()):
+		err = fmt.Errorf("this machine is already a worker of pool %s, with another capability: to change that, replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
 	}
+	if err != nil {
+		return c, err
+	}
+	if old, ok := m.readUneditedWorker(); ok && cmp.Or(w.Name, old.Name) == old.Name && cmp.Or(w.Slots, old.Slots) == old.Slots {
+		now := old
+		now.Teams, now.Containers = old.Teams || w.Teams, old.Containers || w.Containers
+		c.config = workerConfig(now)
+		c.isExtended = c.config.text != workerConfig(old).text
+		return c, nil
+	}
+	c.config = workerConfig(w)
+	c.isEdited, err = m.checkConfig(c.config)
+	return c, err
+}
+
+// readUneditedWorker returns the choices in a configuration that is still as weir setup wrote it.
+func (m Machine) readUneditedWorker() (w Worker, ok bool) {
+	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
+	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true"}
+	w.Slots, _ = strconv.Atoi(setting("slots")) // if it is no number, the texts differ
+	have, _ := m.readIfExists(configDir + "/" + WorkerConfig)
+	return w, string(have) == workerConfig(w).text
+}
+
+// CheckWorker refuses what InstallWorker would, and changes nothing. needsRestart means that
+// InstallWorker will change the configuration of an existing worker.
+func (m Machine) CheckWorker(w Worker) (needsRestart bool, err error) {
+	c, err := m.planWorker(w)
+	return c.isExtended, err
+}
+
+// InstallWorker gives the machine a worker's capability and configuration.
+func (m Machine) InstallWorker(w Worker) error {
+	c, err := m.planWorker(w)
 	if err != nil {
 		return err
 	}
-	c := workerConfig(w)
-	isEdited, err := m.checkConfig(c)
-	if err != nil {
+	if err := m.installConfig(c.config, c.isEdited); err != nil {
 		return err
 	}
-	if err := m.installConfig(c, isEdited); err != nil {
-		return err
-	}
-	if have.IsZero() {
+	if c.have.IsZero() {
 		return w.Capability.Save(m.path(workerCap))
 	}
-	if have.Reveal() != w.Capability.Reveal() {
+	if c.have.Reveal() != w.Capability.Reveal() {
 		m.Notify("kept %s, which is another version of this capability", workerCap)
 	}
 	return nil

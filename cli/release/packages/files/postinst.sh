@@ -17,6 +17,7 @@ add_user weir-build /nonexistent # commands of builds
 [ -d /var/lib/weir ] || install -d -o weir -g weir -m 700 /var/lib/weir
 
 log=/var/log/weir/upgrades.log
+if [ -e "$log" ]; then is_upgrade=true; else is_upgrade=false; fi
 if [ ! -e "$log" ] || ! getent passwd weir-web >/dev/null; then # also an upgrade from a release without weir-web
 	[ -e /etc/weir/web.yaml ] || install -m 644 /usr/share/weir/web.yaml /etc/weir/
 fi
@@ -30,6 +31,24 @@ fi
 was=$(tail -n 1 "$log" 2>/dev/null | cut -d ' ' -f 5)
 if [ "$was" != "$VERSION" ]; then
 	echo "$(date -u +%Y-%m-%dT%H:%M:%SZ) from ${was:-none} to $VERSION" >>"$log"
+fi
+
+# The units of releases up to 0.3.0 gave the worker no home directory. With one, it would lend root's
+# registry logins to all clients, so a worker that has run before stays without.
+if [ ! -e /etc/weir/.worker-home-checked ]; then
+	if $is_upgrade && [ -d /var/lib/weir-worker ] && [ ! -e /etc/systemd/system/weir-worker.service ]; then
+		mkdir -p /etc/systemd/system/weir-worker.service.d
+		cat >/etc/systemd/system/weir-worker.service.d/00-no-home.conf <<-END
+			# From an upgrade of weir. To let the worker use root's docker login and git configuration,
+			# delete this file, run systemctl daemon-reload, and restart weir-worker.
+			# registry-logins-for in worker.yaml limits the logins to some clients.
+			[Service]
+			User=
+		END
+		echo "weir-worker still ignores root's docker login and git configuration. To change that, see"
+		echo "  /etc/systemd/system/weir-worker.service.d/00-no-home.conf"
+	fi
+	touch /etc/weir/.worker-home-checked
 fi
 
 [ -d /run/systemd/system ] || exit 0

@@ -1,0 +1,98 @@
+//go:build linux
+
+package cli
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/jobkind"
+)
+
+// newSetupRemote is the part of weir setup ssh that runs on the other machine.
+func newSetupRemote(e *env) *cobra.Command {
+	var showProtocol bool
+	c := &cobra.Command{
+		Use: "remote", Short: "Take a step of weir setup ssh on this machine", Hidden: true, Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if showProtocol {
+				_, err := fmt.Fprintln(e.stdout, setup.RemoteProtocol)
+				return err
+			}
+			var req setup.Request
+			if json.NewDecoder(io.LimitReader(e.stdin, 1<<20)).Decode(&req) != nil { // the error could quote a key
+				return usageError("this command is only for weir setup ssh")
+			}
+			return e.takeSetupStep(c.Context(), req)
+		},
+	}
+	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
+	return c
+}
+
+func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) {
+	m := setup.Machine{Root: "/"}
+	o := applyOptions{worker: setup.Worker{Teams: req.Teams}, behindNAT: req.BehindNAT, wait: req.Wait}
+	switch {
+	case req.Step == setup.StepInstallProgram:
+		return setup.InstallProgram(ctx)
+	case req.Node != nil:
+		f, err := setup.ParseNodeFile(setup.Encode(*req.Node))
+		if err == nil {
+			err = m.CheckNoOtherCluster(ctx, f.Pins())
+		}
+		switch {
+		case err != nil:
+			return err
+		case req.Step == setup.StepApply:
+			return e.applyNode(ctx, f, o)
+		}
+		return errors.Join(m.CheckNode(f), e.checkNodeMachine(ctx, f, req.BehindNAT))
+	}
+	if o.worker.Capability, err = capability.Parse(req.Capability); err != nil {
+		return err
+	}
+	if err := m.CheckNoOtherCluster(ctx, o.worker.Capability.Pins()); err != nil {
+		return err
+	}
+	if !m.IsWorker() {
+		o.worker.Name = req.WorkerName
+	}
+	if req.Step == setup.StepApply {
+		return e.applyWorker(ctx, o)
+	}
+	return checkWorkerMachine(ctx, m, o.worker, req.Step == setup.StepCheckInstalled)
+}
+
+// checkWorkerMachine refuses a machine on which applyWorker would fail.
+func checkWorkerMachine(ctx context.Context, m setup.Machine, w setup.Worker, isInstalled bool) error {
+	if _, err := m.CheckWorker(w); err != nil {
+		return err
+	}
+	if isInstalled {
+		if err := checkNewWorker(w); err != nil {
+			return err
+		}
+	}
+	if !w.Teams || m.HasTeams() {
+		return nil
+	}
+	report, err := inspectMachine(ctx)
+	if err != nil {
+		return err
+	}
+	gaps := report.Teams.All
+	if _, err := exec.LookPath("slirp4netns"); err != nil && !isInstalled {
+		gaps = slices.DeleteFunc(gaps, func(gap string) bool { return gap == report.Missing[jobkind.PrivateNetwork] })
+	}
+	return refuseTeamsGaps(gaps)
+}

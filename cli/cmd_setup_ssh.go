@@ -1,0 +1,354 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/charmbracelet/x/term"
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+type sshOptions struct {
+	dir, pool, profile string
+	workers, packages  []string
+	teams, behindNAT   bool
+	wait               time.Duration
+}
+
+func newSetupSSH(e *env) *cobra.Command {
+	var o sshOptions
+	c := &cobra.Command{
+		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
+		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
+			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
+			"New workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
+			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
+			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
+			"After a failure, run the command again. Later, in the same directory, it adds the machines that you name. It " +
+			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
+		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
+			"  weir setup ssh admin@n1=10.0.1.5 --worker admin@w1 --package weir_1.2.3_arm64.deb\n" +
+			"  weir setup ssh --worker w3",
+		RunE: func(c *cobra.Command, nodes []string) error {
+			s := &sshSetup{env: e, sshOptions: o, dir: clusterDir(o.dir)}
+			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
+				return usageError("%w", err)
+			}
+			defer s.logOut()
+			if err := s.checkMachines(c.Context()); err != nil {
+				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+			}
+			return s.setUpMachines(c.Context())
+		},
+	}
+	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
+	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
+	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
+	addPlanFlags(c, &o.pool, &o.profile)
+	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
+	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, "longest `time` to wait for each service, and for the test build")
+	e.addProxyFlag(c.Flags())
+	return c
+}
+
+// sshSetup is one run of weir setup ssh.
+type sshSetup struct {
+	*env
+	sshOptions
+	dir clusterDir
+
+	plan      setup.Plan
+	isNewPlan bool         // the directory does not have it yet
+	added     []setup.Node // that the directory does not have yet
+	machines  []*sshMachine
+	password  string // the last one that the user has typed for sudo
+}
+
+// sshMachine is a machine that the command line names: as a node, as a worker, or as both.
+type sshMachine struct {
+	sshshell.Destination
+	address    string      // HOST or HOST:PORT after =
+	node       *setup.Node // nil: it is only a worker
+	workerName string      // empty: it is only a node
+	remote     *setup.Remote
+}
+
+// checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
+func (s *sshSetup) checkMachines(ctx context.Context) error {
+	var errs []error
+	var open []*sshMachine
+	var remotes []*setup.Remote
+	for _, m := range s.machines { // one at a time, since ssh and sudo may ask questions
+		s.printStatus("logging in to %s", m.Text)
+		var err error
+		if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.askForPassword(m)); err == nil {
+			var same int
+			if same, err = m.remote.FindSameMachine(remotes); same >= 0 {
+				err = fmt.Errorf("it is the same machine as %s: each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
+			}
+		}
+		if errs = append(errs, m.describeError(err)); err == nil {
+			open, remotes = append(open, m), append(remotes, m.remote)
+		}
+	}
+	files, err := s.draftFiles()
+	if err != nil {
+		return err
+	}
+	s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+	return errors.Join(append(errs, s.checkAddresses(ctx), s.onEach(open, func(m *sshMachine) (string, error) {
+		if err := m.remote.Prepare(s.packages); err != nil {
+			return "", err
+		}
+		return "", s.sendCheck(m, setup.StepCheck, files)
+	}))...)
+}
+
+// checkAddresses refuses nodes that this machine could not ask whether they work.
+func (s *sshSetup) checkAddresses(ctx context.Context) error {
+	proxy, err := s.proxyURL()
+	errs := []error{err}
+	for _, m := range s.machines {
+		if m.node != nil && proxy == "" {
+			if _, err := m.node.LookUp(ctx); err != nil {
+				errs = append(errs, m.describeError(fmt.Errorf("your machine cannot resolve %s: add it to DNS or /etc/hosts, or write the node as %s=ADDRESS", m.node.Host, m.Text)))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// setupFiles are the keys that the machines get.
+type setupFiles struct {
+	nodes  map[string]*setup.NodeFile // by name
+	worker capability.Capability
+}
+
+func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+	// An address that ssh connects to leads to this machine, whether or not it has the address itself.
+	return setup.Request{Step: step, Node: files.nodes[m.node.Name], BehindNAT: s.behindNAT || m.address == "", Wait: s.wait}
+}
+
+func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+	return setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.wait}
+}
+
+func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (err error) {
+	if m.node != nil {
+		_, err = m.remote.Send(s.nodeRequest(m, step, files))
+	}
+	if m.workerName != "" && err == nil {
+		_, err = m.remote.Send(s.workerRequest(m, step, files))
+	}
+	return err
+}
+
+// setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
+// after the pool exists, so that each has passed its own test builds when its step ends.
+func (s *sshSetup) setUpMachines(ctx context.Context) error {
+	files, err := s.saveFiles()
+	if err != nil {
+		return err
+	}
+	s.printStatus("installing weir")
+	if err := s.onEach(s.machines, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Install(m.workerName != "")
+		if err == nil {
+			err = s.sendCheck(m, setup.StepCheckInstalled, files)
+		}
+		return said, err
+	}); err != nil {
+		return withRepeatAdvice(err)
+	}
+	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, client: defaultSetupClient, wait: s.wait, again: "the command"}
+	if err := s.startNodes(ctx, f, files); err != nil {
+		return err
+	}
+	admin, err := f.connectWith(f.adminFile())
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	for _, step := range []func(context.Context, *client.Client) error{f.createPool, s.startWorkers, f.createClient} {
+		if err := step(ctx, admin); err != nil {
+			return err
+		}
+	}
+	return s.testCluster(ctx, f, admin)
+}
+
+func withRepeatAdvice(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w\nFix this and run the command again", err)
+}
+
+// startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
+func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupFiles) error {
+	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
+	if err := s.onEach(nodes, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}); err != nil {
+		return withRepeatAdvice(err)
+	}
+	for _, m := range nodes {
+		f.nodes = append(f.nodes, *m.node)
+	}
+	if !hasFile(f.adminFile()) {
+		f.nodes = s.plan.AllNodes()
+	}
+	if len(f.nodes) == 0 {
+		return nil
+	}
+	if err := f.createAdmin(ctx); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
+		return nil
+	}
+	for _, file := range []string{f.adminFile(), f.clientFile(), s.dir.workerFile()} {
+		if err := (refreshOptions{}).refreshFile(ctx, s.env, file); err != nil {
+			s.printStatus("warning: %v", err)
+		}
+	}
+	return nil
+}
+
+func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
+	workers := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.workerName == "" })
+	if len(workers) == 0 {
+		return nil
+	}
+	var files setupFiles
+	if files.worker, err = capability.Load(s.dir.workerFile()); err != nil { // no longer pending
+		return err
+	}
+	s.printStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
+	return withRepeatAdvice(s.onEach(workers, func(m *sshMachine) (string, error) {
+		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
+		return keepNotices(said), err
+	}))
+}
+
+// testCluster runs a build as a client, and lists what the pool's workers do.
+func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *client.Client) error {
+	list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.plan.Pool})
+	if err != nil {
+		return err
+	}
+	if len(s.workers) == 0 && !slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" }) {
+		fmt.Fprintf(s.stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
+		return nil
+	}
+	if err := f.runTestBuild(ctx, admin); err != nil {
+		return err
+	}
+	for _, w := range list.Workers {
+		if w.Connected && slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == w.Name }) {
+			apart := "does not keep clients apart (see --teams)"
+			if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
+				apart = "keeps clients apart"
+			}
+			s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(w.Kinds, ", ")), apart)
+		}
+	}
+	f.printFirstCommands()
+	return nil
+}
+
+// maxParallelMachines limits the uploads that share the operator's line.
+const maxParallelMachines = 8
+
+// onEach does something on all machines at once. It prints what they say, and returns all their errors.
+func (s *sshSetup) onEach(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
+	said, errs := make([]string, len(machines)), make([]error, len(machines))
+	turns := make(chan struct{}, maxParallelMachines)
+	var running sync.WaitGroup
+	for i, m := range machines {
+		turns <- struct{}{}
+		running.Go(func() {
+			said[i], errs[i] = do(m)
+			<-turns
+		})
+	}
+	running.Wait()
+	for i, m := range machines {
+		for line := range strings.Lines(said[i]) {
+			s.printStatus("%s: %s", m.Text, ui.Clean(strings.TrimSpace(line)))
+		}
+		errs[i] = m.describeError(errs[i])
+	}
+	return errors.Join(errs...)
+}
+
+// keepNotices returns what weir setup apply has written to standard error. Its other lines are advice for
+// somebody who is at the machine.
+func keepNotices(said string) (notices string) {
+	for line := range strings.Lines(said) {
+		if rest, ok := strings.CutPrefix(line, "weir: "); ok {
+			notices += rest
+		}
+	}
+	return notices
+}
+
+// describeError names the machine, and makes its words safe for a terminal.
+func (m *sshMachine) describeError(err error) error {
+	if err == nil {
+		return nil
+	}
+	var lines []string
+	for line := range strings.Lines(err.Error()) {
+		lines = append(lines, ui.Clean(strings.TrimPrefix(strings.TrimRight(line, "\n"), "weir: ")))
+	}
+	return fmt.Errorf("%s: %s", m.Text, strings.Join(lines, "\n  "))
+}
+
+// askForPassword asks at the terminal. No machine gets another's password unless the user says so.
+func (s *sshSetup) askForPassword(m *sshMachine) sshshell.AskPassword {
+	return func(isRetry bool) (string, error) {
+		terminal, ok := s.stdin.(*os.File)
+		if !ok || !term.IsTerminal(terminal.Fd()) {
+			return "", errors.New("sudo wants a password: run this command in a terminal, log in as root, or allow sudo without one")
+		}
+		hint := ""
+		if isRetry {
+			hint = " (that was wrong)"
+		} else if s.password != "" {
+			hint = " (Enter: the same)"
+		}
+		fmt.Fprintf(s.stderr, "Password for sudo on %s%s: ", m.Text, hint)
+		typed, err := term.ReadPassword(terminal.Fd())
+		fmt.Fprintln(s.stderr)
+		if len(typed) > 0 || isRetry {
+			s.password = string(typed)
+		}
+		return s.password, err
+	}
+}
+
+func (s *sshSetup) logOut() {
+	var closing sync.WaitGroup
+	for _, m := range s.machines {
+		if m.remote != nil {
+			closing.Go(m.remote.Close)
+		}
+	}
+	closing.Wait()
+}

@@ -1,0 +1,224 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+// makePlan turns the command line into machines, and into a new plan or an extension of the directory's.
+// It writes nothing, so that a wrong name costs nothing.
+func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(flag string) bool) (err error) {
+	if len(nodes)+len(s.workers) == 0 {
+		return errors.New("name the nodes, or a worker with --worker; see `weir setup ssh --help`")
+	}
+	for _, file := range s.packages {
+		if _, err := os.Stat(file); err != nil {
+			return fmt.Errorf("--package: %w", err)
+		}
+		if ending := filepath.Ext(file); ending != ".deb" && ending != ".rpm" {
+			return fmt.Errorf("--package %s: give a .deb or .rpm file", file)
+		}
+	}
+	for _, text := range nodes {
+		text, address, _ := strings.Cut(text, "=")
+		d, err := sshshell.LookUp(ctx, text)
+		if err != nil {
+			return err
+		}
+		s.machines = append(s.machines, &sshMachine{Destination: d, address: address})
+	}
+	switch s.plan, err = s.dir.readPlan(); {
+	case errors.Is(err, fs.ErrNotExist):
+		err = s.planNewCluster()
+	case err != nil:
+	case isGiven("pool") && s.pool != s.plan.Pool, isGiven("profile") && s.profile != s.plan.Profile:
+		err = fmt.Errorf("the cluster of %s has pool %s and profile %s: leave out --pool and --profile, or name a new directory with --dir", s.dir, s.plan.Pool, s.plan.Profile)
+	case s.plan.Teams && isGiven("teams") && !s.teams:
+		err = fmt.Errorf("the workers of %s have --teams: to add one without it, use `weir setup apply`", s.dir)
+	default:
+		err = s.extendPlan()
+	}
+	if err != nil {
+		return err
+	}
+	s.plan.Teams = s.plan.Teams || s.teams
+	if err := s.planWorkers(ctx); err != nil {
+		return err
+	}
+	return s.refuseLoopbackNodes()
+}
+
+// describeNodes writes the machines as setup.NewPlan takes them. An alias of ssh names its node.
+func (s *sshSetup) describeNodes() (nodes []string) {
+	for _, m := range s.machines {
+		text := cmp.Or(m.address, m.HostName)
+		if m.Alias != text && net.ParseIP(m.Alias) == nil && !strings.Contains(m.Alias, ".") {
+			text = m.Alias + "=" + text
+		}
+		nodes = append(nodes, text)
+	}
+	return nodes
+}
+
+func (s *sshSetup) planNewCluster() (err error) {
+	if len(s.machines) == 0 {
+		return fmt.Errorf("there is no cluster in %s: name its nodes, or its directory with --dir", s.dir)
+	}
+	if err := s.dir.checkIsEmpty(); err != nil {
+		return err
+	}
+	if s.plan, err = setup.NewPlan(s.describeNodes(), s.pool, s.profile); err != nil {
+		return err
+	}
+	for i, m := range s.machines {
+		m.node = &s.plan.Nodes[i]
+	}
+	s.isNewPlan = true
+	return nil
+}
+
+func (s *sshSetup) extendPlan() error {
+	before := strings.Join(s.plan.Addresses(), ", ")
+	for i, text := range s.describeNodes() {
+		n, isNew, err := s.plan.FindOrAddNode(text)
+		if err != nil {
+			return fmt.Errorf("%s does not fit the nodes of %s (%s): %w", s.machines[i].Text, s.dir, before, err)
+		}
+		if slices.ContainsFunc(s.machines[:i], func(m *sshMachine) bool { return *m.node == n }) {
+			return fmt.Errorf("node %s is named twice", n.Name)
+		}
+		if s.machines[i].node = &n; isNew {
+			s.added = append(s.added, n)
+		}
+	}
+	switch {
+	case !hasFile(s.dir.workerFile()):
+		return errors.New(s.dir.lostWorkerFileAdvice(s.plan.Pool))
+	case len(s.added) > 0 && !hasFile(s.dir.adminFile()):
+		return fmt.Errorf("the cluster of %s (%s) is not finished, so it cannot get node %s: finish it, or delete that directory and uninstall weir from its machines", s.dir, before, s.added[0].Name)
+	case len(s.added) >= 3 && len(s.added) == len(s.machines):
+		return fmt.Errorf("%s has a cluster of other nodes (%s): for a new one, name a new directory with --dir; to add these nodes, also name one of its own", s.dir, before)
+	}
+	return nil
+}
+
+// planWorkers names each worker after its destination: the hosts' own names are often all the same.
+func (s *sshSetup) planWorkers(ctx context.Context) error {
+	var workers []*sshMachine
+	shortNames := map[string]int{}
+	for _, text := range s.workers {
+		d, err := sshshell.LookUp(ctx, text)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(s.machines, func(m *sshMachine) bool { return m.Text == text })
+		if i < 0 {
+			i, s.machines = len(s.machines), append(s.machines, &sshMachine{Destination: d})
+		}
+		short, _, _ := strings.Cut(d.Alias, ".")
+		shortNames[short]++
+		workers = append(workers, s.machines[i])
+	}
+	taken := map[string]bool{}
+	for _, m := range workers {
+		name, _, _ := strings.Cut(m.Alias, ".")
+		if shortNames[name] > 1 || net.ParseIP(m.Alias) != nil {
+			name = strings.Trim(strings.ReplaceAll(m.Alias, ":", "-"), "-")
+		}
+		if taken[name] {
+			return fmt.Errorf("worker %s is named twice: if these are different machines, give them aliases in ssh's configuration", name)
+		}
+		if err := fsm.ValidateName("worker", name); err != nil {
+			return err
+		}
+		m.workerName, taken[name] = name, true
+	}
+	return nil
+}
+
+// refuseLoopbackNodes refuses an address that ssh has only for a forwarded port.
+func (s *sshSetup) refuseLoopbackNodes() error {
+	for _, m := range s.machines {
+		if m.node != nil && len(s.machines) > 1 && (m.node.Host == "localhost" || net.ParseIP(m.node.Host).IsLoopback()) {
+			return fmt.Errorf("other machines cannot reach node %s at %s: write it as %s=ADDRESS", m.node.Name, m.node.Host, m.Text)
+		}
+	}
+	return nil
+}
+
+// draftFiles returns files for checking the machines. Keys that do not exist yet are made only in memory.
+func (s *sshSetup) draftFiles() (files setupFiles, err error) {
+	var ca *mtls.Authority
+	switch {
+	case s.isNewPlan:
+		if ca, err = mtls.NewAuthority("weir", 365*day); err == nil {
+			files.worker, err = newPendingCapability(s.plan, mtls.Fingerprint(ca.Cert))
+		}
+	case len(s.added) > 0:
+		ca, err = loadCA(s.dir.path("tls"))
+	}
+	if err == nil && !s.isNewPlan {
+		files.worker, err = capability.Load(s.dir.workerFile())
+	}
+	files.nodes = map[string]*setup.NodeFile{}
+	for _, m := range s.machines {
+		if m.node == nil || err != nil {
+			continue
+		}
+		var f setup.NodeFile
+		if s.isNewPlan || slices.Contains(s.added, *m.node) {
+			f, err = draftNodeFile(ca, s.plan, *m.node)
+		} else {
+			f, err = s.dir.assembleNodeFile(s.plan, *m.node)
+		}
+		files.nodes[m.node.Name] = &f
+	}
+	return files, err
+}
+
+// draftNodeFile makes a node's file with a certificate but without keys, which no check needs.
+func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
+	pair, err := ca.Issue(nodeRequest(n))
+	if err != nil {
+		return setup.NodeFile{}, err
+	}
+	return setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{
+		caFile: string(ca.CertPEM()), nodeFile: string(pair.CertPEM), nodeKeyFile: "none", gossipFile: "none",
+	}}, nil
+}
+
+// saveFiles writes the plan and its keys to the directory, and returns the real files.
+func (s *sshSetup) saveFiles() (setupFiles, error) {
+	var errs []error
+	if s.isNewPlan {
+		errs = append(errs, s.dir.writePlan(s.plan))
+	}
+	for _, n := range s.added {
+		errs = append(errs, s.dir.createNodeKeys(n))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return setupFiles{}, err
+	}
+	if err := s.dir.savePlan(s.plan); err != nil {
+		return setupFiles{}, err
+	}
+	if s.isNewPlan {
+		s.printStatus("wrote %s; keep it, and keep it private: it has the cluster's keys", s.dir)
+	}
+	s.isNewPlan, s.added = false, nil
+	return s.draftFiles()
+}

@@ -1,0 +1,71 @@
+package setup
+
+import (
+	"context"
+	"embed"
+	"errors"
+	"io/fs"
+	"os"
+	"os/user"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// Where the package and InstallProgram put weir.
+const (
+	PackagedProgram = "/usr/bin/weir"
+	PlainProgram    = "/usr/local/bin/weir"
+)
+
+// units are copies of those in examples/systemd.
+//
+//go:embed units
+var units embed.FS
+
+// InstallProgram does for the running program what the package would: it installs it with its users,
+// directories and units. It keeps units that exist.
+func InstallProgram(ctx context.Context) error {
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	program, err := os.ReadFile(self)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(os.MkdirAll("/usr/local/bin", 0o755), os.MkdirAll(configDir, 0o755)); err != nil {
+		return err
+	}
+	if err := fsutil.WriteFile(PlainProgram, program, 0o755, fsutil.SoleWriter|fsutil.Durable); err != nil {
+		return err
+	}
+	for _, s := range []Service{NodeService, WorkerService} {
+		if err := s.installUnit(ctx); err != nil {
+			return err
+		}
+	}
+	_, err = runTool(ctx, "systemctl", "daemon-reload")
+	return err
+}
+
+func (s Service) installUnit(ctx context.Context) error {
+	if _, err := user.Lookup(s.account); err != nil {
+		group := []string{"--user-group"}
+		if _, err := user.LookupGroup(s.account); err == nil {
+			group = []string{"--gid", s.account}
+		}
+		args := append(group, "--system", "--home-dir", s.home, "--no-create-home", "--shell", "/usr/sbin/nologin", s.account)
+		if _, err := runTool(ctx, "useradd", args...); err != nil {
+			return err
+		}
+	}
+	file := "/etc/systemd/system/" + s.Unit + ".service"
+	if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	text, err := units.ReadFile("units/" + s.Unit + ".service")
+	if err != nil {
+		return err
+	}
+	return fsutil.WriteFile(file, text, 0o644, fsutil.SoleWriter|fsutil.Durable)
+}

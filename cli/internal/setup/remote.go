@@ -1,0 +1,248 @@
+package setup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+)
+
+// Request is what weir setup ssh asks of the weir on another machine, on its standard input.
+type Request struct {
+	Step       Step
+	Node       *NodeFile // nil: the request is not about a node
+	BehindNAT  bool
+	Capability string // of a worker; empty: the request is not about one
+	WorkerName string // unless the machine is a worker already
+	Teams      bool
+	Wait       time.Duration
+}
+
+// Step is a step of setting up a machine.
+type Step string
+
+// The steps, in their order.
+const (
+	StepCheck          Step = "check" // changes nothing, and does not miss what Remote.Install brings
+	StepInstallProgram Step = "install-program"
+	StepCheckInstalled Step = "check-installed" // changes nothing
+	StepApply          Step = "apply"
+)
+
+// RemoteProtocol is what weir setup remote prints if it is asked for its version.
+const RemoteProtocol = "weir setup protocol 1"
+
+// Remote is a machine that weir setup ssh is logged in to.
+type Remote struct {
+	shell *sshshell.Shell
+
+	arch      string // as uname names it
+	installed string // path of its weir; empty: it has none
+	isMember  bool   // it has the keys of a node or a worker
+	isWorker  bool
+	manager   string // apt-get, dnf, or empty
+
+	program     string // the weir that takes requests
+	packageFile string // in the shell's directory; empty: none is to be installed
+}
+
+const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"
+[ ! -d /run/systemd/system ] || echo systemd=yes
+for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || echo installed=$path; done
+[ ! -e ` + tlsDir + "/" + certFile + ` ] || echo node=yes
+[ ! -e ` + workerCap + ` ] || echo worker=yes
+for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done`
+
+// OpenRemote logs in to a machine as root. The caller must call Close.
+func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPassword) (*Remote, error) {
+	shell, err := sshshell.Open(ctx, d, ask)
+	if err != nil {
+		return nil, err
+	}
+	said, err := shell.Run(describeMachine)
+	facts := map[string]string{}
+	for line := range strings.Lines(said) {
+		key, value, _ := strings.Cut(strings.TrimSpace(line), "=")
+		facts[key] = value
+	}
+	if err == nil && (facts["system"] != "Linux" || facts["systemd"] == "") {
+		err = errors.New("it does not run Linux with systemd: see docs/operate/by-hand.md")
+	}
+	if err != nil {
+		shell.Close()
+		return nil, err
+	}
+	return &Remote{shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
+		isMember: facts["node"]+facts["worker"] != "", isWorker: facts["worker"] != ""}, nil
+}
+
+// Close removes what was copied to the machine, and logs out.
+func (r *Remote) Close() { r.shell.Close() }
+
+// FindSameMachine returns the index of one of the others that is this machine too, or -1. It looks for
+// their directories, since clones of a virtual machine have the same names and ids.
+func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
+	script := ":"
+	for i, other := range others {
+		script += fmt.Sprintf("\n[ ! -d %s ] || { echo %d; exit; }", sshshell.Quote(other.shell.Dir), i)
+	}
+	said, err := r.shell.Run(script)
+	index := -1
+	if err == nil && said != "" {
+		_, err = fmt.Sscan(said, &index)
+	}
+	return min(index, len(others)-1), err
+}
+
+// Prepare gives the machine a weir that takes requests, without installing it: that of the package which
+// fits, or else this program. A node or worker keeps the weir that it has, and so does a machine with the
+// package if no other is given.
+func (r *Remote) Prepare(packages []string) (err error) {
+	switch {
+	case r.installed != "" && r.isMember, r.installed == PackagedProgram && len(packages) == 0:
+		r.program = r.installed
+		if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
+			return fmt.Errorf("its %s is of another release, and may serve another cluster: upgrade it first, or leave the machine out", r.installed)
+		}
+		return nil
+	case len(packages) > 0 && r.installed == PlainProgram:
+		return fmt.Errorf("it has %s, which would hide the package's program: delete it and /etc/systemd/system/weir-*.service, or leave out --package", PlainProgram)
+	case len(packages) > 0:
+		err = r.unpackPackage(packages)
+	default:
+		err = r.copyProgram()
+	}
+	if err != nil {
+		return err
+	}
+	if _, err := r.shell.Run(r.program + " --version"); err != nil {
+		return fmt.Errorf("this weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
+	}
+	if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
+		return errors.New("the package is of another release than this program: use both from one release")
+	}
+	return nil
+}
+
+// processorNames has the names of each processor in Go, in uname, and in the names of packages.
+var processorNames = [][]string{
+	{"amd64", "x86_64"}, {"arm64", "aarch64"}, {"ppc64le", "ppc64el"}, {"riscv64"}, {"s390x"},
+}
+
+// isSameProcessor reports whether two names may stand for one processor.
+func isSameProcessor(a, b string) bool {
+	return a == b || slices.ContainsFunc(processorNames, func(names []string) bool { return slices.Contains(names, a) && slices.Contains(names, b) })
+}
+
+func (r *Remote) copyProgram() error {
+	if runtime.GOOS != "linux" || !isSameProcessor(runtime.GOARCH, r.arch) {
+		return fmt.Errorf("it runs Linux on %s, and this program is for %s on %s: give a package for it with --package", r.arch, runtime.GOOS, runtime.GOARCH)
+	}
+	self, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	r.program = "./weir"
+	return r.uploadFile(self, "weir")
+}
+
+// choosePackage returns the first package that a machine can install, as far as its name tells.
+func choosePackage(packages []string, manager, arch string) (string, error) {
+	ending := map[string]string{"apt-get": ".deb", "dnf": ".rpm"}[manager]
+	if ending == "" {
+		return "", errors.New("it has neither apt-get nor dnf: leave out --package to install this program")
+	}
+	for _, file := range packages {
+		name, fits := strings.CutSuffix(filepath.Base(file), ending)
+		for _, other := range slices.Concat(processorNames...) {
+			fits = fits && (!strings.HasSuffix(name, other) || isSameProcessor(other, arch))
+		}
+		if fits {
+			return file, nil
+		}
+	}
+	return "", fmt.Errorf("it needs a %s package for %s: add one with --package", ending, arch)
+}
+
+func (r *Remote) unpackPackage(packages []string) error {
+	file, err := choosePackage(packages, r.manager, r.arch)
+	if err != nil {
+		return err
+	}
+	r.packageFile, r.program = "weir"+filepath.Ext(file), "."+PackagedProgram
+	if err := r.uploadFile(file, r.packageFile); err != nil {
+		return err
+	}
+	script := "dpkg-deb --fsys-tarfile weir.deb | tar -x " + r.program
+	if r.manager == "dnf" {
+		script = "rpm2archive - <weir.rpm | tar -xz --wildcards '*usr/bin/weir'"
+	}
+	if _, err := r.shell.Run(script); err != nil {
+		return fmt.Errorf("%s is not a whole package of weir: %w", file, err)
+	}
+	return nil
+}
+
+func (r *Remote) uploadFile(path, name string) error {
+	f, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return r.shell.Upload(name, f, info.Size())
+}
+
+// Send has the machine's weir do what a request says, and returns what it has printed.
+func (r *Remote) Send(req Request) (string, error) {
+	text, err := json.Marshal(req)
+	if err != nil {
+		return "", err
+	}
+	// printf is built into sh, so the keys appear in no arguments and no file.
+	return r.shell.Run(fmt.Sprintf("printf %%s %s | %s setup remote", sshshell.Quote(string(text)), r.program))
+}
+
+// aptGet waits for other runs of apt, as on a cloud's machine that has just booted.
+const aptGet = "DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l apt-get -qq -y -o DPkg::Lock::Timeout=600"
+
+// Install installs what Prepare has copied. A new worker also gets the programs that the package
+// recommends; the text says which of them could not be installed.
+func (r *Remote) Install(isWorker bool) (said string, err error) {
+	install, refresh := "dnf -q -y install", ":"
+	onlyWeir := install + " --setopt=install_weak_deps=False"
+	if r.manager == "apt-get" {
+		install, refresh = aptGet+" install --no-remove", aptGet+" update"
+		onlyWeir = install + " --no-install-recommends"
+	}
+	switch {
+	case r.packageFile != "":
+		_, err = r.shell.Run(onlyWeir + " ./" + r.packageFile)
+	case r.program != r.installed:
+		_, err = r.Send(Request{Step: StepInstallProgram})
+	}
+	if err != nil {
+		return "", fmt.Errorf("install weir: %w", err)
+	}
+	if !isWorker || r.isWorker || r.manager == "" {
+		return "", nil
+	}
+	return r.shell.Run(`refreshed=
+for name in git runc slirp4netns; do
+	! command -v $name >/dev/null || continue
+	[ -n "$refreshed" ] || ` + refresh + ` >log 2>&1 || :
+	refreshed=yes
+	` + install + ` $name >log 2>&1 || echo "warning: could not install $name: $(tail -n 1 log)"
+done`)
+}

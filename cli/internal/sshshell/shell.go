@@ -1,0 +1,246 @@
+// Package sshshell runs scripts as root on another machine, through the user's own ssh and its
+// configuration.
+//
+// It keeps one connection with one sh at its end, so that the user is asked for each password once, and
+// the login shell has nothing to interpret. Scripts and files travel on standard input, never in
+// arguments. If the connection breaks, the running script ends undisturbed, and sh removes its directory.
+package sshshell
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+)
+
+const (
+	loginTimeout = 3 * time.Minute // the user may have to type a passphrase
+	closeTimeout = 2 * time.Second
+	maxOutput    = 32 << 10 // bytes that are kept of what a script or ssh says
+)
+
+// AskPassword returns the password for sudo. isRetry means that sudo has refused the last one.
+type AskPassword func(isRetry bool) (string, error)
+
+// Shell is a root shell on another machine. It is not safe for concurrent use.
+type Shell struct {
+	// Dir is a new directory on the machine that only root may enter, and in which programs can run.
+	// Scripts start in it.
+	Dir string
+
+	ssh       *exec.Cmd
+	in        io.WriteCloser
+	out       *bufio.Reader
+	complaint tail   // of ssh; read it only after end
+	marker    string // begins the lines that are ours, among what login scripts and programs print
+	kill      context.CancelCauseFunc
+	ctx       context.Context
+	hasEnded  bool
+}
+
+// Open logs in, and becomes root with sudo if necessary. The caller must call Close.
+func Open(ctx context.Context, d Destination, ask AskPassword) (*Shell, error) {
+	s, err := open(ctx, d, ask, false)
+	if err != nil && strings.Contains(err.Error(), "must have a tty") { // sudo's requiretty
+		return open(ctx, d, ask, true)
+	}
+	return s, err
+}
+
+func open(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool) (_ *Shell, err error) {
+	s := &Shell{marker: "weir-" + rand.Text()}
+	s.ctx, s.kill = context.WithCancelCause(ctx)
+	// Every login shell, also fish and csh, reads these commands alike.
+	terminal, command := "-T", "sh -c 'echo "+s.marker+" login; exec sh'"
+	if hasTerminal {
+		terminal, command = "-tt", "sh -c 'stty raw -echo; echo "+s.marker+" login; cat | sh 2>&1 | cat'"
+	}
+	s.ssh = exec.CommandContext(s.ctx, "ssh", slices.Concat(d.options,
+		[]string{terminal, "-e", "none", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "--", d.Text, command})...)
+	s.ssh.Stderr, s.ssh.WaitDelay = &s.complaint, time.Second // a ControlMaster or ProxyCommand may keep the pipe open
+	var out io.ReadCloser
+	if s.in, err = s.ssh.StdinPipe(); err == nil {
+		out, err = s.ssh.StdoutPipe()
+	}
+	if err == nil {
+		err = s.ssh.Start()
+	}
+	if err != nil {
+		s.kill(nil)
+		return nil, fmt.Errorf("start ssh: %w", err)
+	}
+	s.out = bufio.NewReader(out)
+	context.AfterFunc(s.ctx, func() { _ = out.Close() }) // ends a read that ssh's children would hold up
+	if err = s.awaitLogin(); err == nil {
+		err = s.becomeRoot(ask)
+	}
+	if err == nil {
+		err = s.makeDir()
+	}
+	if err != nil {
+		s.end()
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Shell) awaitLogin() error {
+	late := time.AfterFunc(loginTimeout, func() {
+		s.kill(fmt.Errorf("no shell after %v: check that no login script waits for input", loginTimeout))
+	})
+	defer late.Stop()
+	if _, _, err := s.readReply(); err != nil {
+		return fmt.Errorf("cannot log in: %w", err)
+	}
+	return nil
+}
+
+func (s *Shell) becomeRoot(ask AskPassword) error {
+	reply, _, err := s.exchange(fmt.Sprintf(`{ exec 2>&1; export LC_ALL=C; [ "$(id -u)" != 0 ] || exec %[1]s; exec sudo -S -p '%[2]s password
+' %[1]s; }`, "sh -c 'echo "+s.marker+" root; exec sh'", s.marker))
+	for isRetry := false; err == nil && reply == "password"; isRetry = true {
+		var password string
+		if password, err = ask(isRetry); err == nil {
+			reply, _, err = s.exchange(password)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot become root: %w", err)
+	}
+	return nil
+}
+
+// makeDir prepares the shell. Many machines mount /tmp, or /var/tmp too, with noexec.
+func (s *Shell) makeDir() error {
+	reply, said, err := s.exchange(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
+trap '' HUP PIPE; trap 'rm -rf "$dir"' EXIT
+for parent in /var/tmp /tmp /usr/local /var/lib; do
+	dir=$(mktemp -d "$parent/weir-setup.XXXXXXXXXX") && cd "$dir" && echo : >probe && chmod 700 probe && ./probe && break
+	cd /; rm -rf "$dir"; dir=
+done; echo "` + s.marker + ` $dir"; }`)
+	if s.Dir = reply; err == nil && reply == "" {
+		err = fmt.Errorf("found no directory in which root can write and run a program:\n%s", said)
+	}
+	return err
+}
+
+// Run runs a script with sh -e, and returns all that it prints. If it fails, that is the error's text.
+func (s *Shell) Run(script string) (string, error) {
+	code, said, err := s.exchange(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; echo \"%s $code\"; }", script, s.marker))
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("lost the connection: %w", err)
+	case code != "0" && said == "":
+		return "", fmt.Errorf("a command has failed with exit code %s", code)
+	case code != "0":
+		return "", errors.New(said)
+	}
+	return said, nil
+}
+
+// Upload writes size bytes to an executable file in Dir.
+func (s *Shell) Upload(name string, data io.Reader, size int64) error {
+	// sh reads ahead, so the bytes must wait until it has begun the command. If the disk is full, the
+	// second cat takes the rest of them, which sh would otherwise run.
+	_, _, err := s.exchange(fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
+		s.marker, size, Quote(name)))
+	if err == nil {
+		if _, err = io.CopyN(s.in, data, size); err != nil {
+			s.end()
+			err = errors.Join(err, s.explainEnd(""))
+		}
+	}
+	var code, said string
+	if err == nil {
+		code, said, err = s.readReply()
+	}
+	if err == nil && code != "0" {
+		err = errors.New(said)
+	}
+	if err != nil {
+		return fmt.Errorf("copy %s to %s: %w", name, s.Dir, err)
+	}
+	return nil
+}
+
+// Close removes Dir, and ends the connection.
+func (s *Shell) Close() {
+	if !s.hasEnded {
+		_, _, _ = s.exchange(`{ cd /; rm -rf "$dir"; echo ` + s.marker + " closed; exit; }") // otherwise the trap removes it
+	}
+	s.end()
+}
+
+// end waits for ssh to exit, and kills it if it does not.
+func (s *Shell) end() {
+	if s.hasEnded {
+		return
+	}
+	s.hasEnded = true
+	_ = s.in.Close() // it fails only if ssh has gone
+	late := time.AfterFunc(closeTimeout, func() { s.kill(nil) })
+	defer late.Stop()
+	_ = s.ssh.Wait() // what it has said explains more than its exit code
+	s.kill(nil)
+}
+
+// exchange sends a line. Commands are in braces, so that sh runs none that has arrived only in part.
+func (s *Shell) exchange(line string) (reply, said string, err error) {
+	_, _ = io.WriteString(s.in, line+"\n") // if ssh has gone, readReply says why
+	return s.readReply()
+}
+
+// readReply reads up to the next marker. It returns the rest of that line, and what came before.
+func (s *Shell) readReply() (reply, said string, err error) {
+	var read tail
+	for {
+		piece, err := s.out.ReadSlice('\n')
+		read.add(string(piece))
+		if errors.Is(err, bufio.ErrBufferFull) {
+			continue
+		}
+		if err != nil {
+			s.end()
+			return "", "", s.explainEnd(read.String())
+		}
+		if before, reply, isOurs := strings.Cut(read.text, s.marker+" "); isOurs {
+			return strings.TrimSpace(reply), (&tail{before}).String(), nil
+		}
+	}
+}
+
+// explainEnd returns the last words of the other side and of ssh, which has ended.
+func (s *Shell) explainEnd(said string) error {
+	if cause := context.Cause(s.ctx); !errors.Is(cause, context.Canceled) {
+		return cause
+	}
+	lines := strings.Split(strings.TrimSpace(said+"\n"+s.complaint.String()), "\n")
+	if text := strings.Join(lines[max(0, len(lines)-5):], "\n"); text != "" {
+		return errors.New(text)
+	}
+	return fmt.Errorf("ssh has ended (%v)", s.ssh.ProcessState)
+}
+
+// Quote returns text as one word for sh.
+func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+
+// tail keeps the last maxOutput bytes of a text.
+type tail struct{ text string }
+
+func (t *tail) add(text string) {
+	t.text += text
+	t.text = t.text[max(0, len(t.text)-maxOutput):]
+}
+
+func (t *tail) Write(p []byte) (int, error) {
+	t.add(string(p))
+	return len(p), nil
+}
+
+func (t *tail) String() string { return strings.TrimSpace(strings.ReplaceAll(t.text, "\r", "")) }
