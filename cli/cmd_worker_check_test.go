@@ -23,7 +23,8 @@ func TestMachineReport(t *testing.T) {
 		t.Errorf("%v, want exit code 1", err)
 	}
 	want := "git        ok       git version 2.39\nrunc       missing  not found\n           to fix:  install runc\n\n" +
-		"command    jobs can run\nsandbox    jobs cannot run; missing: runc\n\nPrivate networks (--network private) work.\n"
+		"command    jobs can run\nsandbox    jobs cannot run; missing: runc\n\nPrivate networks (--network private) work.\n" +
+		"\n--teams would work here.\n"
 	if out.String() != want {
 		t.Errorf("it says\n%s", out.String())
 	}
@@ -42,5 +43,17 @@ func TestMachineReportWithoutCgroups(t *testing.T) {
 	var out bytes.Buffer
 	if err := printMachineReport(&out, r); err != nil || !strings.Contains(out.String(), "no jobs with --cpu, --memory or --pids; missing: cgroups\n") {
 		t.Errorf("%v, and it says\n%s", err, out.String())
+	}
+}
+
+func TestMachineReportOnTeams(t *testing.T) {
+	for want, gaps := range map[string]machine.TeamsGaps{
+		"--teams would not work here: a; b.":                  {All: []string{"a", "b"}, Containers: []string{"c"}},
+		"--teams would work here only without containers: c.": {Containers: []string{"c"}},
+	} {
+		var out bytes.Buffer
+		if err := printMachineReport(&out, &machine.Report{Teams: gaps}); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("got %v and %q, want %q", err, out.String(), want)
+		}
 	}
 }

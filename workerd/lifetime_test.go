@@ -6,8 +6,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/proto"
 
@@ -77,6 +79,33 @@ func TestIdleWorkerExits(t *testing.T) {
 	b := startWithLifetime(t, 12, Lifetime{ExitWhenIdle: 50 * time.Millisecond, ForgetOnExit: true})
 	b.confirmLeave()
 	b.mustStop()
+}
+
+func TestIdleTimeStartsAtAdmission(t *testing.T) {
+	b := newFixture(t)
+	cfg := b.config()
+	cfg.ExitWhenIdle = time.Minute
+	w, err := Open(cfg, scripted(b.script), hclog.NewNullLogger())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.close()
+	synctest.Test(t, func(t *testing.T) {
+		w.drain, w.retire = newSignal(), newSignal() // only the bubble's channels let its clock advance
+		go w.retireWhenIdle(t.Context())
+		if time.Sleep(time.Hour); w.retire.isRaised() {
+			t.Fatal("a worker that no leader has admitted counts as idle")
+		}
+		if err := (host{w}).Welcome(b.Welcome); err != nil {
+			t.Fatal(err)
+		}
+		if time.Sleep(59 * time.Second); w.retire.isRaised() {
+			t.Error("the time before its admission counts")
+		}
+		if time.Sleep(5 * time.Second); !w.retire.isRaised() {
+			t.Error("it is not idle a minute after its admission")
+		}
+	})
 }
 
 func TestHandBack(t *testing.T) {

@@ -43,7 +43,9 @@ func newRunbook(w *world) *runbook {
 				continue
 			}
 			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
-				r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
+				if !strings.HasPrefix(found[1], "weir setup ssh ") { // cli/release/packages runs these
+					r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
+				}
 			}
 		}
 	}

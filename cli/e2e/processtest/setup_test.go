@@ -44,3 +44,19 @@ func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 		t.Errorf("the log of the test build: %+v", a)
 	}
 }
+
+func TestSetupPlanReplacesLostWorkerFile(t *testing.T) {
+	t.Parallel()
+	w, dir := &world{t: t}, t.TempDir()
+	plan := func() answer {
+		return w.launch(exec.Command(binary, "setup", "plan", "--dir", dir, "127.0.0.1"), "").wait()
+	}
+	w.checkSucceeded(plan())
+	w.must(os.Remove(dir + "/worker.cap"))
+	w.checkAnswer(plan(), 0, "worker.cap was missing")
+	w.must(os.Rename(dir+"/worker.cap", dir+"/admin.cap")) // now the cluster may know the old one
+	w.checkAnswer(plan(), 0, "copy /etc/weir/worker.cap back")
+	if _, err := os.Stat(dir + "/worker.cap"); err == nil {
+		t.Error("it has written a capability that the cluster will never know")
+	}
+}

@@ -224,7 +224,8 @@ func (r *Remote) Install(isWorker bool) (said string, err error) {
 	onlyWeir := install + " --setopt=install_weak_deps=False"
 	if r.manager == "apt-get" {
 		install, refresh = aptGet+" install --no-remove", aptGet+" update"
-		onlyWeir = install + " --no-install-recommends"
+		// After an interrupted installation, apt refuses to work until dpkg has finished it.
+		onlyWeir = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a || :; ` + install + " --no-install-recommends"
 	}
 	switch {
 	case r.packageFile != "":

@@ -150,3 +150,69 @@ func TestInstallWorkerReplacesNothing(t *testing.T) {
 		t.Errorf("slots is %q", slots)
 	}
 }
+
+func TestInstallWorkerExtendsOnlyItsOwnConfiguration(t *testing.T) {
+	plain := Worker{Capability: must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{{1}}))}
+	named, better := plain, plain
+	named.Name, better.Teams, better.Containers = "w1", true, true
+	m := newMachine(t)
+	wantError(t, m.InstallWorker(named), "")
+	if !must(m.CheckWorker(better)) {
+		t.Error("new settings need no restart")
+	}
+	wantError(t, m.InstallWorker(better), "")
+	wantError(t, m.InstallWorker(plain), "")
+	for key, want := range map[string]string{"name": "w1", "teams": "true", "allow-sandbox": "true", "allow-obuilder": "true"} {
+		if got, _ := m.Setting(WorkerConfig, key); got != want {
+			t.Errorf("%s is %q", key, got)
+		}
+	}
+
+	edited := strings.ReplaceAll(workerConfig(Worker{Containers: true}).text, "allow-sandbox: true", "allow-sandbox: false")
+	m = newMachine(t, configDir+"/"+WorkerConfig, edited)
+	wantError(t, m.InstallWorker(better), "without `teams: true`")
+	better.Teams = false
+	wantError(t, m.InstallWorker(better), "")
+	if got, _ := m.Setting(WorkerConfig, "allow-sandbox"); got != "false" {
+		t.Errorf("the operator has turned containers off, and allow-sandbox is %q", got)
+	}
+}
+
+func TestAddedNodesJoin(t *testing.T) {
+	f := newNodeFile(newAuthority(), "n1")
+	before := nodeConfig(f).text
+	for _, c := range [][2]string{{"203.0.113.202", "n2"}, {"203.0.113.9", "n4"}, {"n4.example.org", "n5"}, {"n4.example.org", "n5"}} {
+		if n, _, err := f.FindOrAddNode(c[0]); n.Name != c[1] || err != nil {
+			t.Errorf("%s is node %q: %v", c[0], n.Name, err)
+		}
+	}
+	if after := nodeConfig(f).text; after != before {
+		t.Errorf("the configuration of n1 has become\n%s", after)
+	}
+	f.Name = "n5"
+	if text := nodeConfig(must(ParseNodeFile(Encode(f)))).text; strings.Contains(text, "bootstrap") || strings.Count(text, "  - ") != 4 {
+		t.Errorf("the configuration of n5 is\n%s", text)
+	}
+	_, _, err := f.FindOrAddNode("n1=203.0.113.10")
+	wantError(t, err, "two nodes are called n1")
+}
+
+func TestUnitsAreThoseOfTheExamples(t *testing.T) {
+	for _, s := range []Service{NodeService, WorkerService} {
+		name := s.Unit + ".service"
+		if string(must(units.ReadFile("units/"+name))) != string(must(os.ReadFile("../../../examples/systemd/"+name))) {
+			t.Errorf("copy examples/systemd/%s to cli/internal/setup/units", name)
+		}
+	}
+}
+
+func TestChoosePackage(t *testing.T) {
+	packages := []string{"d/weir_1.2.3_amd64.deb", "weir_1.2.3_arm64.deb", "weir-1.2.3-1.aarch64.rpm"}
+	for machine, want := range map[[2]string]string{
+		{"apt-get", "x86_64"}: packages[0], {"apt-get", "aarch64"}: packages[1], {"dnf", "aarch64"}: packages[2], {"dnf", "x86_64"}: "", {"", "x86_64"}: "",
+	} {
+		if got, err := choosePackage(packages, machine[0], machine[1]); got != want || (err == nil) != (want != "") {
+			t.Errorf("%v: got %q, %v", machine, got, err)
+		}
+	}
+}

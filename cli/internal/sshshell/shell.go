@@ -3,7 +3,7 @@
 //
 // It keeps one connection with one sh at its end, so that the user is asked for each password once, and
 // the login shell has nothing to interpret. Scripts and files travel on standard input, never in
-// arguments. If the connection breaks, the running script ends undisturbed, and sh removes its directory.
+// arguments. If the connection breaks, sh lets the running script end, and removes its directory.
 package sshshell
 
 import (
@@ -116,12 +116,16 @@ func (s *Shell) becomeRoot(ask AskPassword) error {
 	return nil
 }
 
-// makeDir prepares the shell. Many machines mount /tmp, or /var/tmp too, with noexec.
+// makeDir prepares the shell. Many machines mount /tmp, or /var/tmp too, with noexec. It also removes
+// the directories of shells that were killed, as by a power cut, or by sudo when its terminal has gone.
 func (s *Shell) makeDir() error {
 	reply, said, err := s.exchange(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
 trap '' HUP PIPE; trap 'rm -rf "$dir"' EXIT
 for parent in /var/tmp /tmp /usr/local /var/lib; do
-	dir=$(mktemp -d "$parent/weir-setup.XXXXXXXXXX") && cd "$dir" && echo : >probe && chmod 700 probe && ./probe && break
+	for old in "$parent"/weir-setup.??????????; do
+		[ -L "$old" ] || [ ! -O "$old" ] || [ ! -s "$old/shell-pid" ] || [ -d "/proc/$(cat "$old/shell-pid")" ] || rm -rf "$old"
+	done
+	dir=$(mktemp -d "$parent/weir-setup.XXXXXXXXXX") && cd "$dir" && echo $$ >shell-pid && echo : >probe && chmod 700 probe && ./probe && break
 	cd /; rm -rf "$dir"; dir=
 done; echo "` + s.marker + ` $dir"; }`)
 	if s.Dir = reply; err == nil && reply == "" {

@@ -35,7 +35,10 @@ func bootMachine(t *testing.T, name string, files ...string) *machine {
 	for _, file := range files {
 		m.must(os.Link(file, filepath.Join(m.dir, filepath.Base(file))))
 	}
-	c := exec.Command("unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child", "sh", "testdata/boot.sh", m.dir)
+	controllers, groups := ownVersion1Groups(t)
+	c := exec.Command("sh", "-ec", `for group in $GROUPS_V1; do echo $$ >"$group/cgroup.procs"; done; exec "$@"`, "sh",
+		"unshare", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net", "--fork", "--kill-child", "sh", "testdata/boot.sh", m.dir)
+	c.Env = append(os.Environ(), "CONTROLLERS="+strings.Join(controllers, " "), "GROUPS_V1="+strings.Join(groups, " "))
 	c.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: ownGroup(t)}
 	m.must(c.Start())
 	t.Cleanup(func() {
@@ -52,6 +55,27 @@ func bootMachine(t *testing.T, name string, files ...string) *machine {
 		return m.pid != ""
 	})
 	return m
+}
+
+// ownVersion1Groups makes a separate cgroup in each hierarchy of version 1, if this machine has any.
+func ownVersion1Groups(t *testing.T) (controllers, groups []string) {
+	own, err := os.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for line := range strings.Lines(string(own)) {
+		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)
+		if fields[1] == "" || fields[1] == "cpuset" { // a new group of cpuset has no processors
+			continue
+		}
+		group, err := os.MkdirTemp(filepath.Join("/sys/fs/cgroup", strings.TrimPrefix(fields[1], "name="), fields[2]), "weir-packages-")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { run(t, exec.Command("find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", "+")) })
+		controllers, groups = append(controllers, fields[1]), append(groups, group)
+	}
+	return controllers, groups
 }
 
 // connectMachines waits for the machines, and puts them on a network of their own, as NAME.example.org.

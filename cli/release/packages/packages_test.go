@@ -72,6 +72,15 @@ func TestOnDebian(t *testing.T) {
 		testenv.Need(t, "ip", "iproute2")
 		checkSetup(t, program, filepath.Join(dir, "old.deb"))
 	})
+	t.Run("ssh", func(t *testing.T) {
+		t.Parallel()
+		for program, debianPackage := range map[string]string{
+			"ip": "iproute2", "/usr/sbin/sshd": "openssh-server", "sudo": "sudo", "tcsh": "tcsh", "runc": "runc", "slirp4netns": "slirp4netns", "make": "make",
+		} {
+			testenv.Need(t, program, debianPackage)
+		}
+		checkSetupOverSSH(t, program, filepath.Join(dir, "old.deb"))
+	})
 	t.Run("upgrade", func(t *testing.T) {
 		t.Parallel()
 		checkUpgrade(t, dir)

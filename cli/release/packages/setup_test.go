@@ -12,7 +12,7 @@ import (
 // step is a command of the manual, and the machine that it runs on.
 type step struct{ machine, command string }
 
-// readInstallSteps returns the commands of the manual's first page. They run on the operator's own
+// readInstallSteps returns the commands of the manual's first page that need no ssh. They run on the operator's own
 // machine, unless a comment in their block names another.
 func readInstallSteps(t *testing.T) (steps []step) {
 	page, err := os.ReadFile("../../../docs/operate/install.md")
@@ -25,7 +25,7 @@ func readInstallSteps(t *testing.T) (steps []step) {
 			line = strings.TrimSpace(line)
 			if name, ok := strings.CutPrefix(line, "# on "); ok {
 				on = name
-			} else if i%2 == 1 && line != "" {
+			} else if i%2 == 1 && line != "" && !strings.HasPrefix(line, sshCommand) {
 				steps = append(steps, step{on, line})
 			}
 		}
@@ -56,14 +56,14 @@ func checkSetup(t *testing.T, program, deb string) {
 	for _, s := range steps {
 		m := named[s.machine]
 		if file, ok := strings.CutPrefix(s.command, "weir setup apply "); ok {
-			own.copyTo(m, "weir-cluster/"+file)
+			own.copyTo(m, "weir-cluster/"+strings.Fields(file)[0])
 			if m.name == "n3" {
 				checkRefusals(own, m)
 			}
 		}
 		m.run(s.command)
 	}
-	own.expect("weir submit --connect weir-cluster/ci.cap --pool linux --label isolate/tmp=yes --wait-limit 1m -- id -un", 0, "weir-build")
+	own.expect("weir submit --connect weir-cluster/ci.cap --pool linux --label isolate/tmp=yes --wait-limit 1m -- id -un", 0, "weir-job-70000")
 	own.expect("find weir-cluster -type f -perm /077 ! -name ca.pem ! -name node.pem ! -path '*/.issued/*' | wc -l", 0, "0\n")
 	key := strings.Fields(own.run("sed -n 2p weir-cluster/tls/ca-key.pem"))[0]
 	for _, m := range all[1:] {

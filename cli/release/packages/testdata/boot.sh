@@ -12,15 +12,29 @@ cd root
 mount -t proc proc proc
 mount --bind proc/sys proc/sys # the kernel's settings are the machine's
 mount -o remount,bind,ro proc/sys
+mount --bind proc/sys/net proc/sys/net # except those of the network, which has its own namespace
+mount -o remount,bind,rw proc/sys/net
 mount -t sysfs -o ro sysfs sys
-mount -t cgroup2 cgroup2 sys/fs/cgroup
+if [ -z "${CONTROLLERS:-}" ]; then
+	mount -t cgroup2 cgroup2 sys/fs/cgroup
+else # the machine's kernel has these in cgroups of version 1
+	mount -t tmpfs -o mode=755 tmpfs sys/fs/cgroup
+	mkdir sys/fs/cgroup/unified
+	mount -t cgroup2 cgroup2 sys/fs/cgroup/unified
+	for options in $CONTROLLERS; do
+		mkdir "sys/fs/cgroup/${options#name=}"
+		mount -t cgroup -o "$options" cgroup "sys/fs/cgroup/${options#name=}"
+	done
+fi
 mount -t tmpfs tmpfs run
 mount -t tmpfs tmpfs tmp
 mount -t tmpfs -o mode=755 tmpfs dev
-mkdir dev/shm dev/pts
+mkdir dev/shm dev/pts dev/net
+mount -t devpts -o newinstance,ptmxmode=666,mode=620,gid=5 devpts dev/pts
 ln -s /proc/self/fd dev/fd
 ln -s pts/ptmx dev/ptmx
-for device in null zero full random urandom tty; do
+for device in null zero full random urandom tty net/tun; do
+	[ -e /dev/$device ] || continue
 	touch dev/$device
 	mount --bind /dev/$device dev/$device
 done

@@ -62,8 +62,12 @@ build=$!
 until_ grep begun build
 worker=$(pid weir-worker)
 server=$(pid weir-server)
+has_home() { tr '\0' '\n' <"/proc/$(pid weir-worker)/environ" | grep ^HOME=/root; }
+has_home
+rm /etc/weir/.worker-home-checked # as if the old package were of a release whose worker had no home
 dpkg -i new.deb >said
 cat said
+grep "still ignores root's docker login" said
 grep 'weir-worker takes no new builds and restarts as 1.3.0' said
 grep 'systemctl restart weir-server' said
 [ "$(pid weir-worker) $(pid weir-server)" = "$worker $server" ]
@@ -74,6 +78,13 @@ submit 'echo another' | grep another
 [ "$(pid weir-worker)" != "$worker" ]
 [ "$(readlink "/proc/$(pid weir-worker)/exe")" = /usr/bin/weir ]
 [ "$(pid weir-server)" = "$server" ]
+not has_home
+cp /etc/systemd/system/weir-worker.service.d/00-no-home.conf /root/
+rm /etc/systemd/system/weir-worker.service.d/00-no-home.conf
+/var/lib/dpkg/info/weir.postinst configure # a later upgrade respects that
+systemctl restart weir-worker
+until_ has_home
+cp /root/00-no-home.conf /etc/systemd/system/weir-worker.service.d/
 web_restarted() { [ "$(pid weir-web)" != "$web" ] && visit http://localhost:7080/jobs; }
 until_ web_restarted
 systemctl restart weir-server
@@ -88,6 +99,6 @@ grep 'bootstrap-expect: 1' /etc/weir/node.yaml
 [ -s /var/lib/weir/log.db ]
 [ -s /var/lib/weir-worker/instance-key ]
 dpkg --purge weir
-for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/lib/weir-web /var/log/weir; do
+for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/lib/weir-web /var/log/weir /etc/systemd/system/weir-worker.service.d; do
 	not [ -e $dir ]
 done

@@ -1,0 +1,30 @@
+package cli
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The states are those of nodes while n3 accepts no connections from the others.
+func TestFinishNamesTheBlockedNode(t *testing.T) {
+	const unanswered = "catching up: waiting for the leader to report its last entry"
+	for want, states := range map[string][]*pb.NodeStatus{
+		"n1 and n2 cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
+			{Name: "n1", LeaderName: "n3", Why: unanswered}, {Name: "n2", LeaderName: "n3", Why: unanswered}, {Name: "n3", State: "leader", Ready: true},
+		},
+		"the leader, n1, cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
+			{Name: "n1", State: "leader", Ready: true, Members: []*pb.Member{{Name: "n3", Health: "silent"}}}, {Name: "n2", Ready: true}, {Name: "n3"},
+		},
+	} {
+		var reports []client.NodeReport
+		for _, s := range states {
+			reports = append(reports, client.NodeReport{Address: s.Name + ":7100", Status: s})
+		}
+		if got := listNodeProblems(reports); !slices.Equal(got, []string{want}) {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}

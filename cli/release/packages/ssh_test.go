@@ -1,0 +1,184 @@
+//go:build linux
+
+package packages
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const (
+	sshCommand = "weir setup ssh "
+	asAdmin    = " --connect weir-cluster/admin.cap"
+)
+
+// readSSHCommands returns the operator's manual's commands that use ssh, in the order of its pages.
+func readSSHCommands(t *testing.T) (commands []string) {
+	pages, _ := filepath.Glob("../../../docs/operate/*.md")
+	for _, page := range pages {
+		commands = append(commands, regexp.MustCompile(sshCommand+"[^`\n]*").FindAllString(readText(t, page), -1)...)
+	}
+	if len(commands) != 3 {
+		t.Fatalf("the test knows a new cluster, a new worker and a new node, but the manual has %q", commands)
+	}
+	return commands
+}
+
+func readText(t *testing.T, file string) string {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// quirks makes each machine awkward in its own way. All have sshd and the user admin.
+var quirks = map[string]string{
+	"n1": `sed -i '1i echo Welcome; printf "no newline"; echo oops >&2' /root/.bashrc`,
+	"n2": `for dir in /tmp /var/tmp; do mount -t tmpfs -o noexec tmpfs $dir; done; echo 'umask 077' >>/etc/profile`,
+	"n3": `echo 'Defaults requiretty' >>/etc/sudoers.d/admin`,
+	"n4": `hostname n1; echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; echo admin:open-sesame | chpasswd`,
+	"w1": `usermod --shell /usr/bin/tcsh admin; echo 'echo Welcome' >/home/admin/.cshrc; hostname clone`,
+	"w2": `mv "$(command -v runc)" /root/runc; hostname clone`,
+	"w3": `groupadd -f docker; useradd --system --groups docker weir-build`,
+}
+
+const sshConfig = `Host n1
+  User root
+Host n2
+  ProxyJump n1
+Host w1
+  RequestTTY force
+  RemoteCommand tmux attach
+Host w1-again
+  HostName w1.example.org
+Host n? w?
+  HostName %h.example.org
+Host *
+  User admin
+  StrictHostKeyChecking accept-new
+`
+
+// bootSSHMachines returns the operator's machine, and bare machines that it reaches with ssh.
+func bootSSHMachines(t *testing.T, program, deb string) (own *machine, named map[string]*machine) {
+	own, named = bootMachine(t, "own", program, deb), map[string]*machine{}
+	all := []*machine{own}
+	for name := range quirks {
+		named[name] = bootMachine(t, name)
+		all = append(all, named[name])
+	}
+	connectMachines(t, all)
+	key := own.run(fmt.Sprintf(`cp /srv/packages/%s weir_1.2.3_amd64.deb; mount -t tmpfs -o mode=700 tmpfs /root; mkdir /root/.ssh
+		printf %%s '%s' >/root/.ssh/config; ssh-keygen -q -t ed25519 -N '' -f /root/.ssh/id_ed25519; cat /root/.ssh/id_ed25519.pub`, filepath.Base(deb), sshConfig))
+	for name, m := range named {
+		// Containers need a disk of a kind that can map ids.
+		m.run(fmt.Sprintf(`mount -t tmpfs -o mode=700 tmpfs /root; echo >/root/.bashrc; rm -rf /etc/apt/sources.list* /etc/ssh/sshd_config.d /run/nologin
+			for dir in weir-worker weir-work; do mkdir -p /srv/packages/$dir /var/lib/$dir; mount --bind /srv/packages/$dir /var/lib/$dir; done
+			useradd --create-home admin; echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin
+			echo '%s' >/etc/ssh/keys; printf 'AuthorizedKeysFile /etc/ssh/keys\nUsePAM yes\nPasswordAuthentication no\n' >/etc/ssh/sshd_config
+			%s
+			mkdir -p /run/sshd; ssh-keygen -A; systemd-run --quiet --property Type=notify /usr/sbin/sshd -D`, strings.TrimSpace(key), quirks[name]))
+	}
+	return own, named
+}
+
+// checkSetupOverSSH runs the manual's commands with a real ssh, sshd and sudo.
+func checkSetupOverSSH(t *testing.T, program, deb string) {
+	own, named := bootSSHMachines(t, program, deb)
+	commands := readSSHCommands(t)
+	create, addWorker, addNode := commands[0], commands[1], commands[2]
+	checkRefusalsOverSSH(own, named)
+
+	// The command is killed while it installs. Then n3 admits only the operator's machine to its port.
+	own.run(create + ` >log 2>&1 & until grep -q 'installing weir' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.05; done; kill -9 $!`)
+	named["n3"].run("ip rule add to 203.0.113.1 lookup main pref 1; ip rule add ipproto tcp sport 7000 blackhole pref 2")
+	own.expect(create+" --wait 8s", 3, "cannot reach node n3 at n3.example.org:7000: open TCP port 7000")
+	named["n3"].run("ip rule del pref 2")
+	said := own.expect(create, 0, "The cluster works")
+	t.Log(said)
+	for _, want := range []string{"worker w1 takes command, obuilder, sandbox jobs, and keeps clients apart", "worker w2 takes command jobs", "install runc"} {
+		if !strings.Contains(said, want) {
+			t.Errorf("it does not say %q", want)
+		}
+	}
+
+	// A repeat restarts only the worker that can now run containers.
+	const describe = "systemctl show --property MainPID weir-server weir-worker; cat /etc/weir/*.yaml"
+	before := named["n1"].run(describe) + named["w1"].run(describe)
+	named["w2"].run("cp /root/runc /usr/sbin/")
+	own.expect(create, 0, "worker w2 takes command, obuilder, sandbox jobs")
+	for _, other := range []string{"n1", "w1", "w3 --worker n1", "w3 --worker w1"} {
+		own.expect(sshCommand+"--dir other "+other, 2, "belongs to another cluster")
+	}
+	if after := named["n1"].run(describe) + named["w1"].run(describe); after != before {
+		t.Errorf("n1 or w1 has changed from\n%s\nto\n%s", before, after)
+	}
+
+	own.expect(addWorker, 2, "--teams would not work on this machine: job user weir-build is in the group docker")
+	named["w3"].run("gpasswd --delete weir-build docker")
+	own.expect(addWorker, 0, "worker w3 takes command, obuilder, sandbox jobs, and keeps clients apart")
+	own.expect(addNode, 2, "sudo wants a password")
+	own.expect(`printf 'wrong\nopen-sesame\n' | script --quiet --return --command '`+addNode+"' typescript", 0, "that was wrong")
+	own.run("grep -q n4.example.org weir-cluster/ci.cap")
+
+	checkNothingIsLeft(own, named)
+	own.run("weir worker pause linux w2" + asAdmin + "; weir worker pause linux w3" + asAdmin)
+	checkJobExamples(own, named["w1"])
+	checkAutoscaledWorker(own, named["w3"])
+	own.await("weir raft list" + asAdmin + " | grep 'n4 .* voter'")
+}
+
+// checkRefusalsOverSSH runs while all machines are bare, and leaves them so.
+func checkRefusalsOverSSH(own *machine, named map[string]*machine) {
+	own.run("cp weir_1.2.3_amd64.deb weir_1.2.3_s390x.deb; head -c 100000 weir_1.2.3_amd64.deb >short.deb")
+	for arguments, says := range map[string]string{
+		"-- -oProxyCommand=id":              "not a destination for ssh",
+		"--worker w1":                       "there is no cluster in weir-cluster",
+		"n1 n2 n1":                          "named twice",
+		"n1 --worker w1 --worker w1-again":  "w1-again: it is the same machine as w1",
+		"n1 --worker w9":                    "w9: cannot log in: ssh: Could not resolve hostname w9.example.org",
+		"n1=203.0.113.99":                   "--behind-nat",
+		"n1 --package weir_1.2.3_s390x.deb": "n1: it needs a .deb package for ",
+		"n1 --package short.deb":            "not a whole package",
+	} {
+		own.expect(sshCommand+arguments, 2, says)
+	}
+	own.run("[ ! -e weir-cluster ]")
+	for _, name := range []string{"n1", "w1"} {
+		named[name].run("[ ! -e /etc/weir ]; [ ! -e /usr/local/bin/weir ]; [ ! -e /usr/bin/weir ]")
+	}
+}
+
+// checkNothingIsLeft looks for the directories of set-up, and for keys outside /etc/weir.
+func checkNothingIsLeft(own *machine, named map[string]*machine) {
+	keys := strings.Fields(own.run(`cd weir-cluster; for key in tls/ca-key.pem tls/*/node-key.pem; do sed -n 3p $key; done; grep -o 'AGE-SECRET-KEY-[A-Z0-9]*' worker.cap`))
+	for _, m := range named {
+		m.await("! ls -d /tmp/weir-setup.* /var/tmp/weir-setup.* /usr/local/weir-setup.* 2>/dev/null | grep .")
+		m.expect("journalctl >/tmp/journal; grep -rlF -D skip -e "+strings.Join(keys, " -e ")+" /tmp /var/tmp /root /home/admin /run", 1, "")
+		m.expect("grep -rlF -e "+keys[0]+" /etc/weir", 1, "")
+	}
+}
+
+// checkAutoscaledWorker installs the manual's drop-in, with a file in the place of the power switch.
+func checkAutoscaledWorker(own, w *machine) {
+	blocks := strings.Split(readText(own.t, "../../../docs/operate/autoscaling.md"), "```")
+	dropIn := blocks[slices.IndexFunc(blocks, func(b string) bool { return strings.Contains(b, "[Service]") })]
+	dropIn = strings.ReplaceAll(dropIn, "systemctl poweroff", "touch /run/powered-off")
+	if strings.Contains(dropIn, "poweroff") {
+		own.t.Fatalf("the test does not know this way to power off:%s", dropIn)
+	}
+	const file = "/etc/systemd/system/weir-worker.service.d/autoscale.conf"
+	w.run("mkdir -p " + filepath.Dir(file) + "; cat >" + file + " <<'END'" + dropIn + "END\nsystemctl daemon-reload; systemctl restart weir-worker")
+	w.await("weir health")
+	w.run("sed -i s/=10m/=1s/ " + file + "; systemctl daemon-reload; [ ! -e /run/powered-off ]; systemctl stop weir-worker; [ ! -e /run/powered-off ]; systemctl start weir-worker")
+	w.await("[ -e /run/powered-off ]")
+
+	w.run("rm " + file + ` "$(command -v runc)"; systemctl daemon-reload; systemctl restart weir-worker`)
+	w.await("systemctl is-failed weir-worker") // and is not started again
+	w.expect("systemctl show --property ExecMainStatus weir-worker", 0, "=2\n")
+}

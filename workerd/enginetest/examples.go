@@ -1,0 +1,34 @@
+//go:build linux
+
+package enginetest
+
+import (
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+
+	"github.com/weirbuild/weir/workerd/internal/container/fetchtest"
+)
+
+// PushExampleImages pushes small stand-ins for the images of the manual to a registry without TLS. The make
+// of golang runs build.sh, and postgres answers at its port.
+func PushExampleImages(t testing.TB, host string) {
+	t.Helper()
+	PushBusyboxWith(t, host+"/golang:1.26", []fetchtest.Entry{fetchtest.File("bin/make", "#!/bin/sh\nexec sh build.sh\n", 0o755)})
+	postgres, err := mutate.Config(Busybox(t), v1.Config{
+		Env: []string{"PATH=/bin"}, Cmd: []string{"busybox", "httpd", "-f", "-p", "5432"}, ExposedPorts: map[string]struct{}{"5432/tcp": {}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	ref, err := name.ParseReference(host+"/postgres:16", name.Insecure)
+	if err == nil {
+		err = remote.Write(ref, postgres)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
