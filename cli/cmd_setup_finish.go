@@ -163,10 +163,10 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 // listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
 // begins only when all its nodes are there.
 func listNodeProblems(reports []client.NodeReport) (problems []string) {
-	if blocked := listBlockedNodes(reports); len(blocked) > 0 {
+	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
+	if blocked := listBlockedNodes(reports); allAnswer && len(blocked) > 0 {
 		return blocked
 	}
-	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
 	for _, r := range reports {
 		switch {
 		case r.Err != nil:
@@ -185,29 +185,32 @@ func listNodeProblems(reports []client.NodeReport) (problems []string) {
 // listBlockedNodes lists the nodes that answer here, but that other nodes seem unable to connect to.
 // Connections that such a node opens itself still work, so it may even lead.
 func listBlockedNodes(reports []client.NodeReport) (problems []string) {
-	i := slices.IndexFunc(reports, func(r client.NodeReport) bool { return r.Status.GetState() == "leader" })
-	if i < 0 {
-		return nil
-	}
-	blame := func(from string, to client.NodeReport) {
-		_, port, _ := net.SplitHostPort(to.Address)
-		problems = append(problems, fmt.Sprintf("%s cannot reach node %s at %s: open TCP port %s there for the other nodes", ui.Clean(from), ui.Clean(to.Status.Name), to.Address, port))
-	}
-	leader := reports[i]
-	var unanswered []string // followers that hear the leader, and get no answer when they call it
-	for _, r := range reports {
-		switch s := r.Status; {
-		case r.Err != nil, s.Ready:
-		case s.LeaderName == leader.Status.Name && strings.Contains(s.Why, "waiting for the leader to report"):
-			unanswered = append(unanswered, s.Name)
-		case s.LeaderName == "" && slices.ContainsFunc(leader.Status.Members, func(m *pb.Member) bool { return m.Name == s.Name && m.Health == "silent" }):
-			blame("the leader, "+leader.Status.Name+",", r)
+	for _, to := range reports {
+		var callers []string
+		for _, from := range reports {
+			if to.Err == nil && from.Err == nil && isBlocked(from.Status, to) {
+				callers = append(callers, from.Status.Name)
+			}
+		}
+		if _, port, _ := net.SplitHostPort(to.Address); len(callers) > 0 {
+			problems = append(problems, ui.Clean(fmt.Sprintf("%s cannot reach node %s at %s: open TCP port %s there for the other nodes",
+				strings.Join(callers, " and "), to.Status.Name, to.Address, port)))
 		}
 	}
-	if len(unanswered) > 0 {
-		blame(strings.Join(unanswered, " and "), leader)
-	}
 	return problems
+}
+
+// isBlocked reports whether a node's state shows that its calls to another get no answer.
+func isBlocked(from *pb.NodeStatus, to client.NodeReport) bool {
+	switch {
+	case from.State == "leader":
+		return !to.Status.Ready && to.Status.LeaderName == "" &&
+			slices.ContainsFunc(from.Members, func(m *pb.Member) bool { return m.Name == to.Status.Name && m.Health == "silent" })
+	case from.LeaderName == to.Status.Name:
+		return strings.Contains(from.Why, "waiting for the leader to report")
+	}
+	_, why, _ := strings.Cut(from.Why, "cannot reach "+to.Address+": ") // before it has joined
+	return strings.HasPrefix(why, "no answer") || strings.HasPrefix(why, "connect: ")
 }
 
 // explainUnreachable says why a node of a new cluster does not answer, and what to do.

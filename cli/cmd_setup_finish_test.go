@@ -15,7 +15,10 @@ func TestFinishNamesTheBlockedNode(t *testing.T) {
 		"n1 and n2 cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
 			{Name: "n1", LeaderName: "n3", Why: unanswered}, {Name: "n2", LeaderName: "n3", Why: unanswered}, {Name: "n3", State: "leader", Ready: true},
 		},
-		"the leader, n1, cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
+		"n2 cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
+			{Name: "n1", Why: "cannot reach n2:7100: lookup n2: no such host"}, {Name: "n2", Why: "cannot reach n3:7100: no answer"}, {Name: "n3"},
+		},
+		"n1 cannot reach node n3 at n3:7100: open TCP port 7100 there for the other nodes": {
 			{Name: "n1", State: "leader", Ready: true, Members: []*pb.Member{{Name: "n3", Health: "silent"}}}, {Name: "n2", Ready: true}, {Name: "n3"},
 		},
 	} {
