@@ -64,6 +64,9 @@ func open(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool)
 	s.ssh = exec.CommandContext(s.ctx, "ssh", slices.Concat(d.options,
 		[]string{terminal, "-e", "none", "-o", "RemoteCommand=none", "-o", "ClearAllForwardings=yes", "--", d.Text, command})...)
 	s.ssh.Stderr, s.ssh.WaitDelay = &s.complaint, time.Second // a ControlMaster or ProxyCommand may keep the pipe open
+	if hasTerminal {
+		endWithCaller(s.ssh)
+	}
 	var out io.ReadCloser
 	if s.in, err = s.ssh.StdinPipe(); err == nil {
 		out, err = s.ssh.StdoutPipe()

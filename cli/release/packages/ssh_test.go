@@ -174,7 +174,7 @@ func checkAutoscaledWorker(own, w *machine) {
 	}
 	const file = "/etc/systemd/system/weir-worker.service.d/autoscale.conf"
 	w.run("mkdir -p " + filepath.Dir(file) + "; cat >" + file + " <<'END'" + dropIn + "END\nsystemctl daemon-reload; systemctl restart weir-worker")
-	w.await("weir health")
+	w.await("/usr/local/bin/weir health")
 	w.run("sed -i s/=10m/=1s/ " + file + "; systemctl daemon-reload; [ ! -e /run/powered-off ]; systemctl stop weir-worker; [ ! -e /run/powered-off ]; systemctl start weir-worker")
 	w.await("[ -e /run/powered-off ]")
 
