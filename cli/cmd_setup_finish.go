@@ -115,15 +115,19 @@ func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 // Then it makes the admin capability.
 func (f setupFinisher) createAdmin(ctx context.Context) error {
 	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
-	cl, err := f.clientAsNode(tlsDir, setup.Plan{Nodes: f.nodes}.Addresses(), f.wait)
+	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
+	cl, err := f.clientAsNode(tlsDir, addresses, f.wait)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(cl.Survey(ctx)) }); err != nil {
+	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
+		return r.Err != nil && !slices.Contains(addresses, r.Address)
+	}
+	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)) }); err != nil {
 		return err
 	}
-	f.printStatus("all nodes are ready")
+	f.printStatus("the nodes are ready")
 	if _, err := os.Stat(f.adminFile()); err == nil {
 		return nil
 	}

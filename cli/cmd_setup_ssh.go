@@ -40,7 +40,7 @@ func newSetupSSH(e *env) *cobra.Command {
 			"After a failure, run the command again. Later, in the same directory, it adds the machines that you name. It " +
 			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
-			"  weir setup ssh admin@n1=10.0.1.5 --worker admin@w1 --package weir_1.2.3_arm64.deb\n" +
+			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
 			"  weir setup ssh --worker w3",
 		RunE: func(c *cobra.Command, nodes []string) error {
 			s := &sshSetup{env: e, sshOptions: o, dir: clusterDir(o.dir)}

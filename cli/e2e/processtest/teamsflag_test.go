@@ -32,6 +32,10 @@ func TestTeamsFlag(t *testing.T) {
 	w.checkAnswer(w.weir(w.adminAt, "status"), 0, "1 worker does not keep them apart")
 	w.must(plain.Stop())
 
+	pod := w.startWorker([]string{"setpriv", "--bounding-set", "-sys_admin"}, "linux", "pod", workerCap, 1, "--isolate")
+	w.awaitOutput("worker show linux pod", "not kept apart: jobs have no namespaces here")
+	w.must(pod.Stop())
+
 	teams := []string{"--teams", "--job-uids", "70930-70931"}
 	for flags, says := range map[string]string{
 		"--isolate=false":         "needs --isolate",

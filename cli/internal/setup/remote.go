@@ -172,20 +172,24 @@ func choosePackage(packages []string, manager, arch string) (string, error) {
 	return "", fmt.Errorf("it needs a %s package for %s: add one with --package", ending, arch)
 }
 
+// unpackRPM prints the program in weir.rpm. Small installations have either cpio or tar.
+const unpackRPM = `if command -v cpio >/dev/null; then rpm2cpio weir.rpm | cpio -i --quiet --to-stdout '*usr/bin/weir'
+else rpm2archive - <weir.rpm | tar -xzO --wildcards '*usr/bin/weir'; fi`
+
 func (r *Remote) unpackPackage(packages []string) error {
 	file, err := choosePackage(packages, r.manager, r.arch)
 	if err != nil {
 		return err
 	}
-	r.packageFile, r.program = "weir"+filepath.Ext(file), "."+PackagedProgram
+	r.packageFile, r.program = "weir"+filepath.Ext(file), "./weir"
 	if err := r.uploadFile(file, r.packageFile); err != nil {
 		return err
 	}
-	script := "dpkg-deb --fsys-tarfile weir.deb | tar -x " + r.program
+	script := "dpkg-deb --fsys-tarfile weir.deb | tar -xO ." + PackagedProgram
 	if r.manager == "dnf" {
-		script = "rpm2archive - <weir.rpm | tar -xz --wildcards '*usr/bin/weir'"
+		script = unpackRPM
 	}
-	if _, err := r.shell.Run(script); err != nil {
+	if _, err := r.shell.Run(script + " >weir; [ -s weir ]; chmod 755 weir"); err != nil {
 		return fmt.Errorf("%s is not a whole package of weir: %w", file, err)
 	}
 	return nil
