@@ -31,6 +31,7 @@ type Entry struct {
 	Link    string      // a Symlink's target, or the name of a HardLink's File
 
 	offset int64 // of its header in the tar stream
+	stamp  uint64
 }
 
 const tarSticky = 0o1000
@@ -81,6 +82,9 @@ func decodeMode(bits int64) fs.FileMode {
 	}
 	return fs.FileMode(bits).Perm()
 }
+
+// CompareNames is the order of entries.
+func CompareNames(a, b string) int { return compareNames(a, b) }
 
 // compareNames orders names component by component, so that "a/b" comes before "a.txt".
 func compareNames(a, b string) int {

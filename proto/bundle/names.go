@@ -1,6 +1,7 @@
 package bundle
 
 import (
+	"crypto/rand"
 	"fmt"
 	"os"
 	"runtime"
@@ -23,6 +24,19 @@ func (e *NameError) Error() string {
 	}
 	return fmt.Sprintf("cannot unpack %q: this system does not allow that name", e.Names[0])
 }
+
+// CheckNames returns a *NameError if Unpack would refuse to write all of the entries into root.
+func CheckNames(root *os.Root, entries []Entry) error {
+	u := &unpacker{root: root, entries: entries, selected: slices.Repeat([]bool{true}, len(entries)), tempName: newTempName()}
+	return u.checkNames()
+}
+
+// IsSafeName reports whether a name from elsewhere stays in its directory on this system, and out of every .git.
+func IsSafeName(name string) bool {
+	return isValidName(name) && !slices.ContainsFunc(strings.Split(name, "/"), func(base string) bool { return !isLocalName(base) || IsGitName(base) })
+}
+
+func newTempName() string { return ".weir-" + rand.Text()[:12] + ".tmp" }
 
 // checkNames refuses the selected names that are dangerous, impossible, or would replace each other.
 func (u *unpacker) checkNames() error {

@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"io"
 	"io/fs"
@@ -27,6 +28,10 @@ type PackOptions struct {
 	Progress func(bytes int64)
 	// CheckFile, if set, can refuse each regular file once it is open.
 	CheckFile func(fs.FileInfo) error
+	// Open, if set, is asked for the content of each file. If it returns nil, the file is read from the root.
+	Open func(*Entry) (io.ReadCloser, error)
+	// Digested, if set, gets the SHA-256 of each file as it was packed.
+	Digested func(name string, sum [sha256.Size]byte)
 }
 
 // Packed is a bundle in a scratch file. It is valid while that file is open.
@@ -57,7 +62,7 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 		return nil, err
 	}
 	defer pieces.close()
-	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, checkFile: options.CheckFile}
+	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, options: options}
 	defer p.cursor.close()
 	offsets := make([]int64, len(selection.Entries))
 	for i, e := range selection.Entries {
@@ -125,11 +130,11 @@ func (o PackOptions) adjustEntry(e Entry) Entry {
 }
 
 type packer struct {
-	cursor    *cursor
-	tar       *tar.Writer
-	copier    *copier
-	checkFile func(fs.FileInfo) error
-	added     map[string][]byte
+	cursor  *cursor
+	tar     *tar.Writer
+	copier  *copier
+	options PackOptions
+	added   map[string][]byte
 }
 
 func (p *packer) writeEntry(ctx context.Context, e Entry) error {
@@ -151,7 +156,15 @@ func (p *packer) writeEntry(ctx context.Context, e Entry) error {
 
 func (p *packer) writeContent(ctx context.Context, e *Entry) error {
 	if content, isAdded := p.added[e.Name]; isAdded {
-		return p.copier.copyBytes(ctx, p.tar, bytes.NewReader(content), e.Size)
+		return p.copier.copyAndDigest(ctx, p.tar, bytes.NewReader(content), e, p.options.Digested)
+	}
+	if p.options.Open != nil {
+		if content, err := p.options.Open(e); err != nil {
+			return err
+		} else if content != nil {
+			defer content.Close()
+			return p.copier.copyAndDigest(ctx, p.tar, content, e, p.options.Digested)
+		}
 	}
 	dir, base, err := p.cursor.enterParent(e.Name)
 	if err != nil {
@@ -169,7 +182,7 @@ func (p *packer) writeContent(ctx context.Context, e *Entry) error {
 		return err
 	}
 	defer f.Close()
-	if err := p.copier.copyBytes(ctx, p.tar, f, e.Size); err != nil {
+	if err := p.copier.copyAndDigest(ctx, p.tar, f, e, p.options.Digested); err != nil {
 		return err
 	}
 	// This also finds a link or pipe that took the file's place just before it was opened.
@@ -177,8 +190,8 @@ func (p *packer) writeContent(ctx context.Context, e *Entry) error {
 	if err == nil && (!os.SameFile(before, after) || !after.Mode().IsRegular() || after.Size() != e.Size) {
 		return ErrChanged
 	}
-	if err == nil && p.checkFile != nil {
-		return p.checkFile(after)
+	if err == nil && p.options.CheckFile != nil {
+		return p.options.CheckFile(after)
 	}
 	return err
 }
@@ -216,4 +229,17 @@ func (c *copier) copyBytes(ctx context.Context, w io.Writer, r io.Reader, size i
 		}
 	}
 	return nil
+}
+
+// copyAndDigest copies a file's content, and reports its digest if digested is not nil.
+func (c *copier) copyAndDigest(ctx context.Context, to io.Writer, from io.Reader, e *Entry, digested func(string, [sha256.Size]byte)) error {
+	if digested == nil {
+		return c.copyBytes(ctx, to, from, e.Size)
+	}
+	sum := sha256.New()
+	err := c.copyBytes(ctx, io.MultiWriter(to, sum), from, e.Size)
+	if err == nil {
+		digested(e.Name, [sha256.Size]byte(sum.Sum(nil)))
+	}
+	return err
 }

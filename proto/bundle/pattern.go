@@ -182,13 +182,20 @@ func markEntries(entries []Entry, patterns []string) (marks []bool, set *pattern
 	if len(set.include) == 0 {
 		set.include = []*pattern{{glob: ".", matched: true}}
 	}
-	marks = make([]bool, len(entries))
+	return markWithParents(entries, func(name string) bool {
+		selected, _ := set.classify(name)
+		return selected
+	}), set, nil
+}
+
+func markWithParents(entries []Entry, isSelected func(name string) bool) []bool {
+	marks := make([]bool, len(entries))
 	var next string // the marked entry that follows
 	for i := len(entries) - 1; i >= 0; i-- {
 		name := entries[i].Name
-		if selected, _ := set.classify(name); selected || isWithin(next, name) {
+		if isSelected(name) || isWithin(next, name) {
 			marks[i], next = true, name
 		}
 	}
-	return marks, set, nil
+	return marks
 }

@@ -93,6 +93,38 @@ func (r *Reader) OpenFile(ctx context.Context, name string) (io.ReadCloser, Entr
 	}{io.LimitReader(pieces, e.Size), pieces}, e, nil
 }
 
+// ReadFiles calls read with the content of each wanted regular file, in their order. It fetches only the
+// pieces that hold them.
+func (r *Reader) ReadFiles(ctx context.Context, isWanted func(name string) bool, read func(*Entry, io.Reader) error) error {
+	entries, err := r.Entries(ctx)
+	if err != nil {
+		return err
+	}
+	var wanted, plan []int
+	for i := range entries {
+		if entries[i].Type == File && isWanted(entries[i].Name) {
+			wanted, plan = append(wanted, i), r.planRange(plan, entries[i].offset, r.entryEnd(entries, i))
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	pieces, err := r.openPieces(ctx, plan)
+	if err != nil {
+		return err
+	}
+	defer pieces.Close()
+	for _, i := range wanted {
+		if err := r.readHeader(pieces, entries, i); err != nil {
+			return err
+		}
+		if err := read(&entries[i], io.LimitReader(pieces, entries[i].Size)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // entryEnd returns the offset after the content and padding of entry i.
 func (r *Reader) entryEnd(entries []Entry, i int) int64 {
 	if i+1 < len(entries) {

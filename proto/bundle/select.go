@@ -24,6 +24,8 @@ type Selection struct {
 	// Ignored is what was left out by rule: for Match, each .git that no pattern names; for WorkingTree,
 	// what git ignores. A directory stands for all that is in it.
 	Ignored []string
+	// Repositories are the directories of a working tree that have a .git, each before those in it; "" is the top.
+	Repositories []string
 
 	added map[string][]byte // see AddFile
 }
@@ -121,6 +123,8 @@ type selector struct {
 	// lacksModes is set on Windows, whose files are only writable or not, and never executable.
 	lacksModes      bool
 	skipsUnreadable bool // otherwise a selected file that cannot be read is an error
+	listsIgnored    bool
+	stampsBefore    time.Time // files that have not changed since then get a stamp
 }
 
 func newSelector(root *os.Root, limits Limits) *selector {
@@ -218,7 +222,7 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 		s.skipName(name, "there is no permission to read it")
 		return nil
 	case mode.IsRegular():
-		e.Type, e.Size = File, info.Size()
+		e.Type, e.Size, e.stamp = File, info.Size(), s.stampFile(name, info)
 		if s.lacksModes {
 			e.Mode &= 0o644
 		}

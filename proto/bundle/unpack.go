@@ -3,11 +3,9 @@ package bundle
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"slices"
@@ -20,6 +18,8 @@ var errDirectoryInTheWay = errors.New("a directory with that name exists and is 
 type UnpackOptions struct {
 	// Patterns selects entries (see CheckPattern). Without any that include, all are included.
 	Patterns []string
+	// Only, if set, selects entries instead of Patterns. The directories above them are selected too.
+	Only func(name string) bool
 	// KeepOutsideLinks also makes the symbolic links that point out of the root. Otherwise they are
 	// skipped and reported, which is right for a download to somebody's own machine.
 	KeepOutsideLinks bool
@@ -66,7 +66,7 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 	}
 	u := &unpacker{
 		reader: r, root: root, cursor: newCursor(root), options: options, entries: entries,
-		tempName: ".weir-" + rand.Text()[:12] + ".tmp", standIns: map[int]string{}, skippedLate: map[string]bool{},
+		tempName: newTempName(), standIns: map[int]string{}, skippedLate: map[string]bool{},
 	}
 	defer u.cursor.close()
 	if err := u.applyPatterns(); err != nil {
@@ -117,6 +117,10 @@ type unfinishedDir struct {
 }
 
 func (u *unpacker) applyPatterns() error {
+	if u.options.Only != nil {
+		u.selected = markWithParents(u.entries, u.options.Only)
+		return nil
+	}
 	selected, set, err := markEntries(u.entries, u.options.Patterns)
 	if err != nil {
 		return err
@@ -234,7 +238,7 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			err = u.copyAndDigest(ctx, copier, f, pieces, e)
+			err = copier.copyAndDigest(ctx, f, pieces, e, u.options.Digested)
 			return cmp.Or(err, f.Chmod(e.Mode), f.Close(), setTime(dir, u.tempName, u.limitTime(e.ModTime)), u.setOwner(dir, u.tempName))
 		})
 		if err != nil {
@@ -246,16 +250,6 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 		return u.reader.readTrailer(pieces)
 	}
 	return nil
-}
-
-func (u *unpacker) copyAndDigest(ctx context.Context, c *copier, to io.Writer, from io.Reader, e *Entry) error {
-	if u.options.Digested == nil {
-		return c.copyBytes(ctx, to, from, e.Size)
-	}
-	sum := sha256.New()
-	err := c.copyBytes(ctx, io.MultiWriter(to, sum), from, e.Size)
-	u.options.Digested(e.Name, [sha256.Size]byte(sum.Sum(nil)))
-	return err
 }
 
 func (u *unpacker) makeHardLink(e *Entry) error {

@@ -11,12 +11,28 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/gitcmd"
 )
 
 // WorkingTree selects the files in dir that git tracks or would add, also in submodules and nested
 // repositories. Like git, it leaves out .git and empty directories. If dir is in no repository, or
 // its repository ignores all of it, it is treated like the top of a new one.
 func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, error) {
+	return WorkingTreeWith(ctx, dir, limits, TreeOptions{ListIgnored: true})
+}
+
+// TreeOptions are the options of WorkingTreeWith.
+type TreeOptions struct {
+	// Include has patterns (see CheckPattern) of further files to select, although git ignores them.
+	Include     []string
+	ListIgnored bool // fill in Selection.Ignored
+	Stamps      bool // see Entry.Stamp
+}
+
+// WorkingTreeWith is WorkingTree with options.
+func WorkingTreeWith(ctx context.Context, dir string, limits Limits, o TreeOptions) (*Selection, error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return nil, err
@@ -24,11 +40,17 @@ func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, er
 	defer root.Close()
 	s := newSelector(root, limits)
 	defer s.cursor.close()
-	s.hardLinks = nil
+	s.hardLinks, s.listsIgnored = nil, o.ListIgnored
+	if o.Stamps {
+		s.stampsBefore = time.Now().Add(-stampAge)
+	}
 	if _, lookErr := exec.LookPath("git"); lookErr != nil {
 		err = s.addWithoutGit(ctx, dir)
 	} else {
 		err = s.addRepository(ctx, dir, "")
+	}
+	if err == nil && len(o.Include) > 0 {
+		err = s.addIncluded(root, o.Include)
 	}
 	if err != nil {
 		return nil, err
@@ -36,11 +58,47 @@ func WorkingTree(ctx context.Context, dir string, limits Limits) (*Selection, er
 	return s.selection, nil
 }
 
-// addRepository adds what git lists in the directory prefix of top.
-func (s *selector) addRepository(ctx context.Context, top, prefix string) error {
-	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix))
+// addIncluded adds what some patterns match, except in .git.
+func (s *selector) addIncluded(root *os.Root, patterns []string) error {
+	set, err := parsePatterns(patterns)
 	if err != nil {
 		return err
+	}
+	more := newSelector(root, s.limits)
+	defer more.cursor.close()
+	more.hardLinks, more.stampsBefore = nil, s.stampsBefore
+	err = more.walkDir("", true, func(name string) (selected, search bool) {
+		if hasComponent(name, ".git") {
+			return false, false
+		}
+		return set.classify(name)
+	})
+	if err != nil {
+		return err
+	}
+	all, listed := s.selection, s.selection.Entries
+	for _, e := range more.selection.Entries {
+		if _, found := findEntry(listed, e.Name); !found {
+			all.Entries, all.Bytes = append(all.Entries, e), all.Bytes+e.contentBytes()
+		}
+	}
+	slices.SortFunc(all.Entries, func(a, b Entry) int { return compareNames(a.Name, b.Name) })
+	all.Unmatched, all.Skipped = listUnmatched(set.include), append(all.Skipped, more.selection.Skipped...)
+	all.Ignored = slices.DeleteFunc(all.Ignored, func(name string) bool {
+		_, found := findEntry(all.Entries, name)
+		return found
+	})
+	return s.limits.Check(all.Files(), all.Bytes)
+}
+
+// addRepository adds what git lists in the directory prefix of top.
+func (s *selector) addRepository(ctx context.Context, top, prefix string) error {
+	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix), s.listsIgnored)
+	if err != nil {
+		return err
+	}
+	if hasFile(filepath.Join(top, prefix), ".git") {
+		s.selection.Repositories = append(s.selection.Repositories, prefix)
 	}
 	for _, name := range ignored {
 		s.selection.Ignored = append(s.selection.Ignored, joinName(prefix, name))
@@ -115,7 +173,7 @@ func hasFile(dir, base string) bool {
 
 // listGitFiles returns the sorted names of the files, submodules and nested repositories in dir, and of
 // what git ignores there.
-func listGitFiles(ctx context.Context, dir string) (names, ignored []string, err error) {
+func listGitFiles(ctx context.Context, dir string, withIgnored bool) (names, ignored []string, err error) {
 	place, err := runGit(ctx, dir, "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
 	if err != nil && !isOutsideRepository(err) {
@@ -132,7 +190,9 @@ func listGitFiles(ctx context.Context, dir string) (names, ignored []string, err
 			isIgnored = err == nil
 		}
 		if !isIgnored {
-			ignored, err = listIgnored(ctx, dir, nil)
+			if withIgnored {
+				ignored, err = listIgnored(ctx, dir, nil)
+			}
 			return names, ignored, err
 		}
 	}
@@ -148,7 +208,7 @@ func listGitFiles(ctx context.Context, dir string) (names, ignored []string, err
 		return nil, nil, err
 	}
 	asNewRepository := []string{"--git-dir=" + gitDir, "--work-tree=."}
-	if names, err = runLsFiles(ctx, dir, asNewRepository, "--cached"); err == nil {
+	if names, err = runLsFiles(ctx, dir, asNewRepository, "--cached"); err == nil && withIgnored {
 		ignored, err = listIgnored(ctx, dir, asNewRepository)
 	}
 	return names, ignored, err
@@ -200,16 +260,8 @@ func runLsFiles(ctx context.Context, dir string, gitOptions []string, options ..
 	return names, err
 }
 
-// repositoryVariables are set in git's hooks, and would point git at another directory's repository.
-var repositoryVariables = []string{"GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_OBJECT_DIRECTORY", "GIT_PREFIX"}
-
 func runGit(ctx context.Context, dir string, args ...string) (string, error) {
-	cmd := exec.CommandContext(ctx, "git", append([]string{"-c", "core.fsmonitor="}, args...)...)
-	cmd.Dir = dir
-	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), func(variable string) bool {
-		name, _, _ := strings.Cut(variable, "=")
-		return slices.Contains(repositoryVariables, name)
-	}), "LC_ALL=C")
+	cmd := gitcmd.New(ctx, dir, args...)
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()

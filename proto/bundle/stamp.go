@@ -1,0 +1,31 @@
+package bundle
+
+import (
+	"io/fs"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// stampAge is how old a file must be to get a stamp. A second edit within one tick of the file system's
+// clock would not change it, and FAT counts in steps of two seconds.
+const stampAge = 2 * time.Second
+
+// Stamp returns a number that changes whenever the file does, even if an edit keeps its size and its time. It is 0 if
+// only the content can tell, and without TreeOptions.Stamps.
+func (e *Entry) Stamp() uint64 { return e.stamp }
+
+func (s *selector) stampFile(name string, info fs.FileInfo) uint64 {
+	if s.stampsBefore.IsZero() {
+		return 0
+	}
+	dir, base, err := s.cursor.enterParent(name)
+	if err != nil {
+		return 0
+	}
+	changed, inode, ok := readChangeTime(dir, base, info)
+	if !ok || changed >= s.stampsBefore.UnixNano() || !info.ModTime().Before(s.stampsBefore) {
+		return 0
+	}
+	return fsutil.Stamp(info.Size(), info.ModTime().UnixNano(), changed, inode)
+}
