@@ -112,6 +112,14 @@ func All(root *os.Root, limits Limits) (*Selection, error) {
 	return s.selection, nil
 }
 
+// AllWithStamps is like All, but lists each name of a file as a file of its own, with an Entry.Stamp.
+func AllWithStamps(root *os.Root) (*Selection, error) {
+	s := newSelector(root, Limits{})
+	defer s.cursor.close()
+	s.hardLinks, s.stampsBefore = nil, time.Now().Add(-stampAge)
+	return s.selection, s.walkDir("", true, func(string) (bool, bool) { return true, true })
+}
+
 type fileID struct{ device, inode uint64 }
 
 // selector builds a selection from names that arrive in order.

@@ -22,8 +22,8 @@ func IsWorkspaceHint(hint string) bool { return strings.HasPrefix(hint, workspac
 // CacheHint returns the hint by which a job is scheduled. A job that has caches and no hint of its
 // own gets that of its repository. A job with a workspace has that as its hint.
 func CacheHint(spec *pb.JobSpec) string {
-	if w := spec.GetWorkspace(); w != nil { // each image has a directory of its own
-		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+spec.GetSandbox().GetImage())))
+	if w := spec.GetWorkspace(); w != nil { // each image and user has a directory of its own
+		return fmt.Sprintf("%s%.8x", workspaceHintPrefix, sha256.Sum256([]byte(w.Id+spec.GetSandbox().GetImage()+" "+spec.GetSandbox().GetUser())))
 	}
 	if spec.GetCacheHint() != "" || len(spec.GetCaches()) == 0 {
 		return spec.GetCacheHint()

@@ -41,7 +41,7 @@ func WithFiles(next Executor) Executor { return withFiles{next} }
 type withFiles struct{ next Executor }
 
 func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, error) {
-	if len(t.Spec.GetArtifacts()) == 0 {
+	if len(t.Spec.GetArtifacts()) == 0 && !t.Spec.GetWorkspace().GetWriteBack() {
 		return e.next.Run(ctx, t, out)
 	}
 	if t.Files == nil {

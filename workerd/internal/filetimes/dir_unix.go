@@ -24,7 +24,8 @@ func OpenDir(root *os.Root, name string) (Dir, error) {
 	return Dir{f, int(f.Fd())}, nil
 }
 
-func (d Dir) openBelow(base string) (Dir, error) {
+// OpenBelow opens an entry that is a directory.
+func (d Dir) OpenBelow(base string) (Dir, error) {
 	fd, err := unix.Openat(d.fd, base, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return Dir{}, &fs.PathError{Op: "open", Path: base, Err: err}
@@ -35,7 +36,8 @@ func (d Dir) openBelow(base string) (Dir, error) {
 // Close closes the directory.
 func (d Dir) Close() { _ = d.file.Close() } // nothing was written to it
 
-func (d Dir) listNames() ([]string, error) { return d.file.Readdirnames(0) }
+// ListNames returns the names of the entries, in any order.
+func (d Dir) ListNames() ([]string, error) { return d.file.Readdirnames(0) }
 
 // Stat describes an entry.
 func (d Dir) Stat(base string) (Stat, error) {

@@ -15,12 +15,14 @@ func OpenDir(root *os.Root, name string) (Dir, error) {
 	return Dir{below}, err
 }
 
-func (d Dir) openBelow(base string) (Dir, error) { return OpenDir(d.root, base) }
+// OpenBelow opens an entry that is a directory.
+func (d Dir) OpenBelow(base string) (Dir, error) { return OpenDir(d.root, base) }
 
 // Close closes the directory.
 func (d Dir) Close() { _ = d.root.Close() } // nothing was written to it
 
-func (d Dir) listNames() ([]string, error) {
+// ListNames returns the names of the entries, in any order.
+func (d Dir) ListNames() ([]string, error) {
 	f, err := d.root.Open(".")
 	if err != nil {
 		return nil, err

@@ -43,7 +43,7 @@ func Walk(root *os.Root, visit func(dir Dir, name string, stat Stat) error) erro
 }
 
 func walkEntries(dir Dir, prefix string, visit func(Dir, string, Stat) error) error {
-	bases, err := dir.listNames()
+	bases, err := dir.ListNames()
 	if err != nil {
 		return err
 	}
@@ -55,7 +55,7 @@ func walkEntries(dir Dir, prefix string, visit func(Dir, string, Stat) error) er
 		}
 		if err == nil && stat.Mode.IsDir() {
 			var below Dir
-			if below, err = dir.openBelow(base); err == nil {
+			if below, err = dir.OpenBelow(base); err == nil {
 				err = walkEntries(below, prefix+base+"/", visit)
 				below.Close()
 			}

@@ -3,6 +3,7 @@ package jobdir
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -77,13 +78,18 @@ func Open(s Settings, use Use) (a *Area, err error) {
 func (a *Area) HasClone(name string) bool { return a.Source != nil && a.Source.HasClone(name) }
 
 // makeAttemptDir makes an attempt's directory. On the host it has the lowest free number, so that paths
-// repeat. Health checks take 0, which leaves the jobs' numbers alone.
-func (a *Area) makeAttemptDir(lease uint64) (string, error) {
-	n := lease
-	if a.use == Host {
-		if n = 1; lease == executor.HealthcheckLease {
-			n = 0
-		}
+// repeat. Health checks take 0, which leaves the jobs' numbers alone. A workspace begins at a number of its
+// own, since its path must not change.
+func (a *Area) makeAttemptDir(t executor.Task) (string, error) {
+	n := t.Lease
+	switch {
+	case a.use != Host:
+	case t.Lease == executor.HealthcheckLease:
+		n = 0
+	case t.Spec.GetWorkspace() != nil:
+		n = 1<<32 + uint64(crc32.ChecksumIEEE([]byte(t.Spec.Workspace.Id)))
+	default:
+		n = 1
 	}
 	for ; ; n++ {
 		dir := filepath.Join(a.WorkDir, fmt.Sprint("attempt-", n))

@@ -8,7 +8,9 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -33,6 +35,7 @@ type Attempt struct {
 	scratch    []string
 	caches     *jobfiles.Caches
 	hasStarted bool
+	graceEnd   atomic.Pointer[time.Time] // nil: nobody has asked the program to stop
 
 	sources     filetimes.Sources // those whose times weir sets
 	indexes     []gitIndex        // until they are dated
@@ -55,6 +58,11 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		outcome, err = executor.BlameJob(outcome, err)
 	}
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
+	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
+	defer t.Files.CloseWorkspace(ctx, end)
+	if scanErr := t.Files.ScanWorkspace(end, out); scanErr != nil {
+		outcome, err = executor.BlameJob(nil, scanErr)
+	}
 	if attempt.hasStarted && err == nil {
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
@@ -70,7 +78,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 }
 
 func (a *Area) beginAttempt(t executor.Task) (*Attempt, error) {
-	dir, err := a.makeAttemptDir(t.Lease)
+	dir, err := a.makeAttemptDir(t)
 	if err != nil {
 		return nil, fmt.Errorf("make work directory: %w", err)
 	}
@@ -159,7 +167,10 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 	if a.caches, err = a.Task.Files.OpenCaches(ctx, place, out); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(a.dateSources(ctx, out), a.markStart(ctx)); err != nil {
+	if err := a.finishSource(ctx, place.Owner, out); err != nil {
+		return nil, err
+	}
+	if err := a.markStart(ctx); err != nil {
 		return nil, err
 	}
 	a.hasStarted = true
@@ -167,6 +178,23 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 		return nil, nil
 	}
 	return a.caches.Mounts, nil
+}
+
+// BeginGrace notes that the program is asked to stop, and is killed after a time, which it returns.
+func (a *Attempt) BeginGrace(grace time.Duration) time.Duration {
+	a.graceEnd.CompareAndSwap(nil, new(time.Now().Add(grace)))
+	return grace
+}
+
+// wasKilled reports whether the program was stopped, and had no time to clean up.
+func (a *Attempt) wasKilled() bool {
+	end := a.graceEnd.Load()
+	select {
+	case <-a.Task.Kill:
+		return end != nil
+	default:
+		return end != nil && !time.Now().Before(*end)
+	}
 }
 
 // removeFiles removes at once what may hold credentials, and discards the rest.

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
@@ -24,14 +26,18 @@ type Contents struct {
 	DirTitle string // what messages call it; "": the working directory
 	// WithoutGit leaves out .git, which differs between checkouts of one commit.
 	WithoutGit bool
+	SeenAs     string // the checkout's path for the program, if that can differ between attempts
 }
 
 // Prepare makes the job's source, which is a repository, an uploaded directory or nothing, and unpacks
 // its inputs.
 func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err error) {
-	if a.Task.Spec.GetGit() != nil {
+	switch {
+	case a.Task.Spec.GetGit() != nil:
 		err = a.checkOutRepository(ctx, !c.WithoutGit, out)
-	} else {
+	case a.Task.Files.HasWorkspace():
+		err = a.openWorkspace(ctx, c, out)
+	default:
 		err = a.unpackUpload(ctx, out)
 	}
 	if err == nil {
@@ -46,7 +52,28 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 	if a.newestInput, err = a.Task.Files.UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out); err != nil || a.area.use != BuildContext {
 		return err
 	}
-	return a.dateSources(ctx, out) // no Start follows
+	return a.finishSource(ctx, nil, out) // no Start follows
+}
+
+// openWorkspace makes the checkout and the home of a job whose worker keeps them.
+func (a *Attempt) openWorkspace(ctx context.Context, c Contents, out io.Writer) error {
+	owner := a.owner()
+	place := jobfiles.WorkspacePlace{Dir: a.Dir, SeenAs: c.SeenAs, WorkingDir: filepath.ToSlash(c.Dir), Owner: owner, Notice: a.Task.Console.ShowNotice}
+	if err := a.Task.Files.OpenWorkspace(ctx, place, &a.sources, out); err != nil || owner == nil {
+		return err
+	}
+	return errors.Join(os.Lchown(a.Tmp(), owner.UID, owner.GID), os.Lchown(a.Dir, owner.UID, owner.GID))
+}
+
+// finishSource dates the sources, and writes what depends on their times. owner may be nil.
+func (a *Attempt) finishSource(ctx context.Context, owner *bundle.Owner, out io.Writer) error {
+	if err := a.dateSources(ctx, out); err != nil {
+		return err
+	}
+	if a.Task.Files.HasWorkspace() { // which has a record of its own
+		a.sources = filetimes.Sources{}
+	}
+	return a.Task.Files.FinishSource(ctx, a.tree, owner)
 }
 
 // unpackUpload makes the source of a job without a repository: its uploaded directory, or an empty one.

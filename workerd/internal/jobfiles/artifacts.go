@@ -49,6 +49,7 @@ func (x *Artifacts) Close() {
 type selected struct {
 	root *os.Root
 	*bundle.Selection
+	open func(*bundle.Entry) (io.ReadCloser, error) // see bundle.PackOptions
 }
 
 // PackArtifacts packs the files that the job's patterns match. None of its processes may be left. A
@@ -108,11 +109,11 @@ func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
 			x.Notes = append(x.Notes, x.attempt.removeForeign(from, root, selection, from.Foreign.HasFailed || len(x.Missing) > 0)...)
 		}
 		if selection.Files() > 0 {
-			parts = append(parts, selected{root, selection})
+			parts = append(parts, selected{root: root, Selection: selection})
 		}
 	}
 	if len(parts) == 0 {
-		return nil
+		return x.packResult(ctx, selected{Selection: &bundle.Selection{}})
 	}
 	for _, text := range unusedExclusions {
 		x.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
@@ -121,7 +122,18 @@ func (x *Artifacts) selectAndPack(ctx context.Context, from Tree) error {
 		return x.packTogether(ctx, parts)
 	}
 	x.noteDeadLinks(parts[0].Selection)
-	return x.packSelection(ctx, parts[0])
+	return x.packResult(ctx, parts[0])
+}
+
+// packResult packs all that is stored for the job, if there is anything.
+func (x *Artifacts) packResult(ctx context.Context, s selected) error {
+	switch {
+	case x.attempt.hasChanges():
+		return x.packWithChanges(ctx, s)
+	case s.Files() == 0:
+		return nil
+	}
+	return x.packSelection(ctx, s)
 }
 
 func (x *Artifacts) packSelection(ctx context.Context, s selected) (err error) {
@@ -164,7 +176,7 @@ func (x *Artifacts) packTogether(ctx context.Context, parts []selected) error {
 		return err
 	}
 	x.noteDeadLinks(all)
-	return x.packSelection(ctx, selected{root, all})
+	return x.packResult(ctx, selected{root: root, Selection: all})
 }
 
 // checkNamesDiffer refuses files that would replace each other.
@@ -187,7 +199,7 @@ func (m *Manager) packToScratch(ctx context.Context, s selected) (*os.File, *bun
 	if err != nil {
 		return nil, nil, err
 	}
-	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{CheckFile: newFileCheck(s.root)})
+	packed, err := bundle.Pack(ctx, s.root, s.Selection, file, bundle.PackOptions{CheckFile: newFileCheck(s.root), Open: s.open})
 	if err != nil {
 		return nil, nil, errors.Join(err, file.Close())
 	}
@@ -199,7 +211,9 @@ func (m *Manager) packToScratch(ctx context.Context, s selected) (*os.File, *bun
 // is a refusal, such as a limit.
 func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 	if x.file == nil {
-		writeLine(log, "No artifacts were stored")
+		if len(x.attempt.grant.Spec.GetArtifacts()) > 0 {
+			writeLine(log, "No artifacts were stored")
+		}
 		return nil
 	}
 	defer phase.Begin(ctx, phase.Uploading)()

@@ -56,7 +56,7 @@ func (a *Attempt) HasCaches() bool { return a != nil && len(a.grant.Spec.GetCach
 // OpenCaches puts the job's caches in their places, and logs where each came from. Files that the checkout
 // or the image has there stay, and replace those of the cache.
 func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*Caches, error) {
-	if !a.HasCaches() {
+	if !a.HasCaches() && !a.HasWorkspace() {
 		return nil, nil
 	}
 	var paths []cachePath
@@ -68,6 +68,18 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 		paths = append(paths, p)
 	}
 	c := &Caches{attempt: a, place: place}
+	open := c.openAll
+	if a.HasWorkspace() {
+		open = c.openWorkspaceCaches
+	}
+	if err := open(ctx, paths, log); err != nil {
+		return nil, fmt.Errorf("prepare the job's caches: %w", err)
+	}
+	return c, nil
+}
+
+func (c *Caches) openAll(ctx context.Context, paths []cachePath, log io.Writer) error {
+	a, place := c.attempt, c.place
 	a.discardCleared()
 	for i, p := range paths {
 		o := &openCache{cachePath: p, owner: place.Owner}
@@ -79,13 +91,13 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 			c.open = append(c.open, o)
 		}
 	}
-	if err := c.placeAll(ctx, log); err != nil {
+	err := c.placeAll(ctx, log)
+	if err != nil {
 		for _, o := range c.open {
 			a.manager.store.discardCopies(o.copy)
 		}
-		return nil, fmt.Errorf("prepare the job's caches: %w", err)
 	}
-	return c, nil
+	return err
 }
 
 // findOuterPath returns another cache that contains paths[i], or "".
@@ -151,6 +163,8 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		place := c.moveIntoPlace
 		if o.isMount {
 			place = c.mountIntoPlace
+		} else if c.attempt.HasWorkspace() && o.label == fromNowhere { // the user's own directory would not have it either
+			continue
 		}
 		err := place(o)
 		if unusable, ok := errors.AsType[unusableError](err); ok {
@@ -227,7 +241,10 @@ func (c *Caches) ForDating() (caches []filetimes.Cache) {
 	return caches
 }
 
-// holdsName reports whether a name in the checkout is in a cache, and not one of the job's own files.
+// holdsName reports whether a name in the checkout is in a cache or a workspace, and not one of the job's own files.
 func (c *Caches) holdsName(name string) bool {
+	if c != nil && c.attempt.workspace != nil {
+		return !c.attempt.update.Has(name)
+	}
 	return c != nil && !c.place.Sources.Has(name) && slices.ContainsFunc(c.open, func(o *openCache) bool { return o.inCheckout != "" && isWithin(name, o.inCheckout) })
 }

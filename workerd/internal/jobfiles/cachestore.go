@@ -272,6 +272,14 @@ func (s *cacheStore) takeCopy(matches func(*cacheCopy) bool) *cacheCopy {
 	return c
 }
 
+// markInUse follows removeIdle for a copy that nobody reads. A crash then drops it.
+func (s *cacheStore) markInUse(c *cacheCopy) error {
+	if err := os.Remove(c.recordFile()); err != nil || c.Unsynced != "" {
+		return err
+	}
+	return fsutil.SyncDir(c.dir)
+}
+
 // changeKey makes a copy that is in use one of another cache.
 func (s *cacheStore) changeKey(c *cacheCopy, key cacheKey) {
 	s.forgetCopy(c)

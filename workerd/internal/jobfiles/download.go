@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -35,7 +36,9 @@ var ErrFilesAway = errors.New("the job must wait for its files")
 func (a *Attempt) HasUpload() bool { return a != nil && a.grant.Files.GetSource() != "" }
 
 // HasUploadTimes reports whether the uploaded files get their times in the order that they had for the client.
-func (a *Attempt) HasUploadTimes() bool { return a.HasUpload() && a.grant.Files.UploadDetails != "" }
+func (a *Attempt) HasUploadTimes() bool {
+	return a.HasUpload() && (a.grant.Files.UploadDetails != "" || a.grant.Spec.GetLayers() != nil)
+}
 
 // HasInputs reports whether the job starts from the artifacts of other jobs.
 func (a *Attempt) HasInputs() bool { return a != nil && len(a.grant.Files.GetInputs()) > 0 }
@@ -45,6 +48,9 @@ func (a *Attempt) HasInputs() bool { return a != nil && len(a.grant.Files.GetInp
 func (a *Attempt) UnpackSource(ctx context.Context, dir string, sources *filetimes.Sources, log io.Writer) error {
 	if !a.HasUpload() {
 		return nil
+	}
+	if a.grant.Spec.GetLayers() != nil {
+		return a.unpackLayers(ctx, dir, sources, log)
 	}
 	details, err := a.readDetails(ctx, log)
 	if err != nil {
@@ -106,7 +112,8 @@ func (d digestList) describeEntry(e bundle.Entry, dir string, origin filetimes.O
 	case bundle.Dir:
 		s.Mode = fs.ModeDir
 	case bundle.Symlink:
-		s.Mode, s.Digest = fs.ModeSymlink, []byte(e.Link)
+		sum := sha256.Sum256([]byte(e.Link))
+		s.Mode, s.Digest = fs.ModeSymlink, sum[:]
 	case bundle.HardLink:
 		s.Digest, s.SameFile = d[e.Link], path.Join(dir, e.Link)
 	}
@@ -169,14 +176,29 @@ func (a *Attempt) unpackNeeded(ctx context.Context, id, what string, into Tree, 
 
 // readNeeded reads a bundle without which the job cannot run. It tries again while the cluster is away.
 func (a *Attempt) readNeeded(ctx context.Context, id, what string, log io.Writer, read func(context.Context, *bundle.Reader) error) error {
+	return a.readAllNeeded(ctx, []string{id}, what, log, func(ctx context.Context, readers []*bundle.Reader) error { return read(ctx, readers[0]) })
+}
+
+// readAllNeeded is readNeeded for several bundles.
+func (a *Attempt) readAllNeeded(ctx context.Context, ids []string, what string, log io.Writer, read func(context.Context, []*bundle.Reader) error) error {
 	defer phase.Begin(ctx, phase.Downloading)()
 	try := func(ctx context.Context, cluster Cluster) error {
-		reader, record, err := cluster.OpenBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_Id{Id: id}, Proof: a.grant.Proof})
-		if err == nil {
-			err = read(ctx, reader)
+		readers, records := make([]*bundle.Reader, len(ids)), make([]*pb.Bundle, len(ids))
+		var lookups errgroup.Group
+		for i, id := range ids {
+			lookups.Go(func() (err error) {
+				readers[i], records[i], err = cluster.OpenBundle(ctx, &pb.FindBundleRequest{By: &pb.FindBundleRequest_Id{Id: id}, Proof: a.grant.Proof})
+				return err
+			})
 		}
+		err := lookups.Wait()
 		if err == nil {
-			countBytes(a.manager.metrics.downloaded, record)
+			err = read(ctx, readers)
+		}
+		if err == nil && (!a.HasWorkspace() || a.update.IsCold()) { // a kept workspace reads only a small part
+			for _, record := range records {
+				countBytes(a.manager.metrics.downloaded, record)
+			}
 		}
 		return err
 	}

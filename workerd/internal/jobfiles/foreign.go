@@ -48,12 +48,19 @@ func (a *Attempt) removeForeign(from Tree, root *os.Root, s *bundle.Selection, h
 		s.Entries = nil
 	}
 	if len(cached) > 0 {
-		notes = append(notes, fmt.Sprintf("left out %s, which came unchanged from a cache", describeNames(cached)))
+		notes = append(notes, fmt.Sprintf("left out %s, which came unchanged from %s", describeNames(cached), a.describeKeeper()))
 	}
 	if len(reports) > 0 {
 		notes = append(notes, fmt.Sprintf("left out %s: test reports that came unchanged from an input are another job's", describeNames(reports)))
 	}
 	return notes
+}
+
+func (a *Attempt) describeKeeper() string {
+	if a.HasWorkspace() {
+		return "an earlier command"
+	}
+	return "a cache"
 }
 
 func describeNames(names []string) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/trash"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
 // DirName is the name of the manager's directory in a worker's work directory.
@@ -87,14 +88,17 @@ type Grant struct {
 	Spec       *pb.JobSpec
 	Files      *pb.GrantFiles
 	CacheScope string
+	Client     string
 }
 
 // Attempt handles the files of one attempt. A nil Attempt has no source, inputs or caches.
 type Attempt struct {
 	manager    *Manager
 	grant      Grant
-	project    string          // after UnpackSource: see pb.UploadDetails
-	inputFiles map[string]bool // the XML files of its inputs, by their names in the checkout
+	project    string            // after UnpackSource: see pb.UploadDetails
+	inputFiles map[string]bool   // the XML files of its inputs, by their names in the checkout
+	update     *workspace.Update // of an upload in layers
+	workspace  *openWorkspace
 
 	mu            sync.Mutex
 	saves         []*saveRequest // for Finish

@@ -18,7 +18,7 @@ import (
 // Close takes the caches back, once none of the job's processes is left. outcome is nil if the program did
 // not end by itself.
 func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
-	if c == nil {
+	if c == nil || c.attempt.HasWorkspace() { // which has got copies of its own
 		return
 	}
 	a, store := c.attempt, c.attempt.manager.store

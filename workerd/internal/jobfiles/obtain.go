@@ -33,7 +33,9 @@ func (a *Attempt) offerSaved(b *pb.Bundle) offer {
 func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	a, store := c.attempt, c.attempt.manager.store
 	isBusy := slices.ContainsFunc(o.names, func(name string) bool { return store.hasCache(a.ownKey(name).id()) })
-	c.takeOwnCopy(ctx, o)
+	if isBusy = isBusy && !a.HasWorkspace(); !a.HasWorkspace() {
+		c.takeOwnCopy(ctx, o)
+	}
 	var trouble error
 	o.saved, trouble = a.findFirstSaved(ctx, a.grant.CacheScope, o.names, o.copy != nil)
 	isPartial := trouble != nil
@@ -93,6 +95,9 @@ func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 // A large one is not worth its transfer while that copy is recent.
 func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) {
 	a, own := c.attempt, o.copy
+	if a.HasWorkspace() { // it leaves this worker's copy to other jobs
+		offers = c.listIdle(o, a.grant.CacheScope)
+	}
 	if saved := a.offerSaved(o.saved); o.saved != nil && (own == nil || o.prefersSaved(saved)) {
 		offers = append(offers, saved)
 	}
@@ -133,17 +138,23 @@ func (c *Caches) listReadable(ctx context.Context, o *openCache) (offers []offer
 	if scope == "" {
 		return nil
 	}
-	for _, name := range o.names {
-		key := a.keyIn(scope, name)
-		if idle, record := a.manager.store.findIdle(func(idle *cacheCopy) bool { return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0 }); idle != nil {
-			offers = append(offers, offer{key: key, lease: record.newestLease(), bytes: record.countBytes(), idle: idle})
-			break
-		}
-	}
+	offers = c.listIdle(o, scope)
 	if saved, _ := a.findFirstSaved(ctx, scope, o.names, o.copy != nil); saved != nil {
 		offers = append(offers, a.offerSaved(saved))
 	}
 	return offers
+}
+
+// listIdle returns this worker's version of a cache in a scope, if it has one.
+func (c *Caches) listIdle(o *openCache, scope string) []offer {
+	a := c.attempt
+	for _, name := range o.names {
+		key := a.keyIn(scope, name)
+		if idle, record := a.manager.store.findIdle(func(idle *cacheCopy) bool { return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0 }); idle != nil {
+			return []offer{{key: key, lease: record.newestLease(), bytes: record.countBytes(), idle: idle}}
+		}
+	}
+	return nil
 }
 
 // newEmptyCopy returns an empty copy under the most specific name that a cache has so far.

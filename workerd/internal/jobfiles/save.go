@@ -267,7 +267,7 @@ func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir str
 		}
 	}
 	if err == nil {
-		p.file, p.packed, err = s.manager.packToScratch(ctx, selected{root, all})
+		p.file, p.packed, err = s.manager.packToScratch(ctx, selected{root: root, Selection: all})
 	}
 	return err
 }

@@ -140,7 +140,7 @@ func (a *attempt) prepareAndRun(ctx context.Context, out io.Writer) (*pb.Outcome
 			return nil, err
 		}
 	}
-	if err := a.Prepare(ctx, jobdir.Contents{Dir: filepath.Clean(a.program.Dir)}, out); err != nil {
+	if err := a.Prepare(ctx, jobdir.Contents{Dir: filepath.Clean(a.program.Dir), SeenAs: a.jobPath(a.Checkout())}, out); err != nil {
 		return nil, err
 	}
 	if _, err := a.Start(ctx, jobdir.View{Checkout: a.jobPath(a.Checkout())}, out); err != nil {
@@ -170,7 +170,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		User:   a.User,
 		Stdin:  a.program.Stdin,
 		Result: a.program.Result,
-		Grace:  func(cause error) time.Duration { return executor.Grace(cause, a.grace) },
+		Grace:  func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, a.grace)) },
 		Kill:   a.Task.Kill,
 		Hide:   a.area.Hide,
 		Keep:   a.visibleDirs(),

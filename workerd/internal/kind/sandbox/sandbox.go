@@ -156,7 +156,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		Binds:   binds,
 		Secrets: secrets,
 		Options: options,
-		Grace:   func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) },
+		Grace:   func(cause error) time.Duration { return a.BeginGrace(executor.Grace(cause, e.cfg.Grace)) },
 		Kill:    t.Kill,
 
 		Streams:     t.Console.Streams(),

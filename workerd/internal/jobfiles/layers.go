@@ -1,0 +1,64 @@
+package jobfiles
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// readLayers calls use with the tree of a job whose upload has layers. It may call it again if the cluster was away.
+func (a *Attempt) readLayers(ctx context.Context, log io.Writer, use func(context.Context, *layers.Tree) error) error {
+	spec := a.grant.Spec.GetLayers()
+	a.project = spec.GetProject()
+	ids := append([]string{a.grant.Files.GetSource()}, a.grant.Files.GetMoreLayers()...)
+	return a.readAllNeeded(ctx, ids, "the uploaded directory", log, func(ctx context.Context, readers []*bundle.Reader) error {
+		limits := a.limits()
+		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes // .git comes on top
+		tree, err := layers.Open(ctx, spec, readers, limits)
+		if err != nil {
+			return err
+		}
+		return use(ctx, tree)
+	})
+}
+
+// unpackLayers unpacks an upload in layers into an empty directory.
+func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetimes.Sources, log io.Writer) error {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return fmt.Errorf("unpack the uploaded directory: %w", err)
+	}
+	defer root.Close()
+	err = a.readLayers(ctx, log, func(ctx context.Context, tree *layers.Tree) (err error) {
+		a.update, err = workspace.Apply(ctx, root, &workspace.Record{}, tree, nil, nil)
+		return err
+	})
+	if err == nil {
+		writeLine(log, "Unpacked the uploaded directory: %s", describeSize(a.update.Written, a.update.Bytes))
+		a.update.AddSources(sources)
+	}
+	return err
+}
+
+// FinishSource is the last step before the job uses its checkout, once the sources have their times.
+func (a *Attempt) FinishSource(ctx context.Context, t Tree, owner *bundle.Owner) error {
+	if a == nil || a.update == nil {
+		return nil
+	}
+	root, err := t.OpenCheckout()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	err = a.update.Begin(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
+	if a.workspace == nil {
+		a.update = nil
+	}
+	return err
+}

@@ -1,0 +1,220 @@
+package workspace
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha1"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"hash"
+	"io"
+	"os"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// The client sends the entries of git's index, and the worker writes the file, see gitformat-index(5). An index
+// has the times of the files on its own machine: with other times, git diff-index reports all as modified.
+
+// Flags of an entry in the index.
+const (
+	extendedFlags = 0x4000 // 16 more bits of flags follow, which are the next two
+	skipWorktree  = 0x4000
+	intentToAdd   = 0x2000
+)
+
+type indexEntry struct {
+	name     string
+	id       []byte
+	mode     uint32
+	stage    uint16
+	extended uint16
+}
+
+// writeIndexes writes the index of each repository, unless it would say nothing new.
+func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool) error {
+	isStale := u.IsCold() || u.hasNewIndex || u.last.IsIndexStale || isReowned
+	if !isStale && len(u.redated) == 0 {
+		return nil
+	}
+	for i := range u.files {
+		prefix, isIndexDir := strings.CutSuffix(u.files[i].Name, ".git/"+layers.IndexDir)
+		if !isIndexDir || prefix != "" && !strings.HasSuffix(prefix, "/") {
+			continue
+		}
+		x := gitIndex{root: root, prefix: prefix, files: u.files}
+		err := x.readEntries(u.files[i:])
+		if err == nil && (isStale || x.hasCleanFile(u.redated)) {
+			err = x.writeFile(owner)
+		}
+		if err != nil {
+			return fmt.Errorf("write %s.git/index: %w", prefix, err)
+		}
+	}
+	return nil
+}
+
+type gitIndex struct {
+	root    *os.Root
+	prefix  string // of the names in its working tree
+	files   []layers.File
+	entries []indexEntry
+	idBytes int
+}
+
+// readEntries reads the parts in a directory, with which a list of files begins.
+func (x *gitIndex) readEntries(files []layers.File) error {
+	x.idBytes = sha1.Size
+	if config, _ := readSmallFile(x.root, x.prefix+".git/config"); bytes.Contains(config, []byte("objectformat = sha256")) {
+		x.idBytes = sha256.Size
+	}
+	for i := 1; i < len(files) && path.Dir(files[i].Name) == files[0].Name; i++ {
+		text, err := readSmallFile(x.root, files[i].Name)
+		if err != nil {
+			return err
+		}
+		for line := range strings.SplitSeq(string(text), "\x00") {
+			if line == "" {
+				continue
+			}
+			e, ok := parseIndexEntry(line)
+			if !ok || len(e.id) != x.idBytes {
+				return fmt.Errorf("%s is damaged", files[i].Name)
+			}
+			x.entries = append(x.entries, e)
+		}
+	}
+	return nil
+}
+
+// parseIndexEntry reads a line such as "H 100644 ID 0<tab>NAME".
+func parseIndexEntry(line string) (e indexEntry, ok bool) {
+	head, name, _ := strings.Cut(line, "\t")
+	if len(head) < len("H 100644 0 0") || name == "" {
+		return e, false
+	}
+	mode, modeErr := strconv.ParseUint(head[2:8], 8, 32)
+	id, idErr := hex.DecodeString(head[9 : len(head)-2])
+	e = indexEntry{name: name, id: id, mode: uint32(mode), stage: uint16(head[len(head)-1]-'0') & 3}
+	switch head[0] {
+	case 'S':
+		e.extended = skipWorktree
+	case 'N':
+		e.extended = intentToAdd
+	}
+	return e, modeErr == nil && idErr == nil
+}
+
+func (x *gitIndex) newHash() hash.Hash {
+	if x.idBytes == sha256.Size {
+		return sha256.New()
+	}
+	return sha1.New()
+}
+
+// hasCleanFile reports whether one of some files is as the index has it.
+func (x *gitIndex) hasCleanFile(files []*layers.File) bool {
+	byName := map[string]*layers.File{}
+	for _, f := range files {
+		if name, isBelow := strings.CutPrefix(f.Name, x.prefix); isBelow {
+			byName[name] = f
+		}
+	}
+	return slices.ContainsFunc(x.entries, func(e indexEntry) bool { return x.isClean(byName[e.name], e) })
+}
+
+// isClean reports whether a file, which may be nil, has the content of an entry.
+func (x *gitIndex) isClean(f *layers.File, e indexEntry) bool {
+	if f == nil || f.Type == bundle.Dir || e.stage != 0 || e.extended != 0 {
+		return false
+	}
+	if f.GitID == [20]byte{} {
+		f.GitID = x.identifyFile(f)
+	}
+	if f.GitID == [20]byte(e.id) {
+		return true
+	}
+	pointer := fmt.Sprintf("version https://git-lfs.github.com/spec/v1\noid sha256:%x\nsize %d\n", f.Digest, f.Size)
+	return x.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == [20]byte(e.id)
+}
+
+// identifyFile returns zeros for a file that it cannot read. git then looks for itself.
+func (x *gitIndex) identifyFile(f *layers.File) [20]byte {
+	if f.Type == bundle.Symlink {
+		target, _ := x.root.Readlink(f.Name)
+		return x.identifyBlob(strings.NewReader(target), int64(len(target)))
+	}
+	file, info, err := openRegular(x.root, f.Name)
+	if err != nil {
+		return [20]byte{}
+	}
+	defer file.Close()
+	return x.identifyBlob(file, info.Size())
+}
+
+func (x *gitIndex) identifyBlob(content io.Reader, size int64) [20]byte {
+	sum := x.newHash()
+	_, _ = fmt.Fprintf(sum, "blob %d\x00", size) // a hash takes everything
+	if _, err := io.CopyN(sum, content, size); err != nil {
+		return [20]byte{}
+	}
+	return [20]byte(sum.Sum(nil))
+}
+
+func (x *gitIndex) writeFile(owner *bundle.Owner) error {
+	slices.SortFunc(x.entries, func(a, b indexEntry) int {
+		return cmp.Or(strings.Compare(a.name, b.name), cmp.Compare(a.stage, b.stage))
+	})
+	order, version := binary.BigEndian, uint32(2)
+	if slices.ContainsFunc(x.entries, func(e indexEntry) bool { return e.extended != 0 }) {
+		version = 3
+	}
+	index := order.AppendUint32(order.AppendUint32([]byte("DIRC"), version), uint32(len(x.entries)))
+	disk := statter{root: x.root}
+	defer disk.close()
+	for _, e := range x.entries {
+		var stat filetimes.Stat
+		if f := layers.Find(x.files, x.prefix+e.name); x.isClean(f, e) {
+			stat, _ = disk.statName(f.Name) // without it, git compares the content
+		}
+		index = appendIndexEntry(index, e, stat)
+	}
+	sum := x.newHash()
+	sum.Write(index)
+	name := x.prefix + ".git/index"
+	if err := x.root.RemoveAll(name); err != nil { // the last job may have left a link
+		return err
+	}
+	err := x.root.WriteFile(name, sum.Sum(index), 0o644)
+	if owner != nil {
+		err = errors.Join(err, x.root.Lchown(name, owner.UID, owner.GID))
+	}
+	return err
+}
+
+func appendIndexEntry(index []byte, e indexEntry, s filetimes.Stat) []byte {
+	order, start := binary.BigEndian, len(index)
+	for _, n := range [...]uint32{
+		uint32(s.Changed / 1e9), uint32(s.Changed % 1e9), uint32(s.Modified / 1e9), uint32(s.Modified % 1e9),
+		0 /* the device */, uint32(s.Inode), e.mode, s.UID, s.GID, uint32(s.Size),
+	} {
+		index = order.AppendUint32(index, n)
+	}
+	index = append(index, e.id...)
+	if flags := e.stage<<12 | uint16(min(len(e.name), 0xfff)); e.extended == 0 {
+		index = order.AppendUint16(index, flags)
+	} else {
+		index = order.AppendUint16(order.AppendUint16(index, flags|extendedFlags), e.extended)
+	}
+	index = append(index, e.name...)
+	return append(index, make([]byte, 8-(len(index)-start)%8)...)
+}

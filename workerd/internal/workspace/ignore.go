@@ -1,0 +1,88 @@
+package workspace
+
+import (
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// ignoreRules are the patterns of one .gitignore, see gitignore(5). The worker cannot ask git: the job may have
+// configured it to run any program. The client has the last word about what comes back.
+type ignoreRules struct {
+	prefix   string // of the names in its directory
+	patterns []ignorePattern
+	outer    *ignoreRules
+}
+
+type ignorePattern struct {
+	glob       string
+	isNegated  bool
+	isAnchored bool // otherwise it matches the last component of a name
+	isForDirs  bool
+}
+
+// toDoublestar rewrites what that package reads differently.
+var toDoublestar = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", `\{`, "}", `\}`,
+	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F")
+
+// readIgnoreRules returns outer if the file cannot be read.
+func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ignoreRules {
+	text, err := readSmallFile(root, file)
+	if err != nil {
+		return outer
+	}
+	rules := &ignoreRules{prefix: prefix, outer: outer}
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
+		line = strings.TrimRight(line, "\r\n")
+		glob := strings.TrimRight(line, " ")
+		if glob == "" || glob[0] == '#' {
+			continue
+		}
+		if strings.HasSuffix(glob, `\`) && len(glob) < len(line) {
+			glob += " "
+		}
+		var p ignorePattern
+		glob, p.isNegated = strings.CutPrefix(glob, "!")
+		glob, p.isForDirs = strings.CutSuffix(glob, "/")
+		if p.isAnchored = strings.Contains(glob, "/"); strings.HasSuffix(glob, "/**") {
+			glob += "/*" // not the directory itself
+		}
+		if p.glob = toDoublestar.Replace(strings.TrimPrefix(glob, "/")); doublestar.ValidatePattern(p.glob) {
+			rules.patterns = append(rules.patterns, p)
+		}
+	}
+	return rules
+}
+
+// ignores reports whether git ignores an untracked name, by itself or with a directory above it. r may be nil.
+func (r *ignoreRules) ignores(name string, isDir bool) bool {
+	for ; name != "."; name, isDir = path.Dir(name), true {
+		if r.matches(name, isDir) {
+			return true
+		}
+	}
+	return false
+}
+
+// matches lets the last pattern of the innermost file decide.
+func (r *ignoreRules) matches(name string, isDir bool) bool {
+	for ; r != nil; r = r.outer {
+		below, isBelow := strings.CutPrefix(name, r.prefix)
+		if !isBelow {
+			continue
+		}
+		for _, p := range slices.Backward(r.patterns) {
+			subject := below
+			if !p.isAnchored {
+				subject = path.Base(below)
+			}
+			if (isDir || !p.isForDirs) && doublestar.MatchUnvalidated(p.glob, subject) {
+				return !p.isNegated
+			}
+		}
+	}
+	return false
+}

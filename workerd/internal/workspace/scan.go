@@ -1,0 +1,258 @@
+package workspace
+
+import (
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// Changes are what a job has done to the files that git tracks or would add.
+type Changes struct {
+	Written []bundle.Entry // files and links, in order
+	Removed []string       // in order, with directories
+	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
+	// belong to another state of the repository than the user's.
+	HasMovedHead bool
+}
+
+// IsEmpty reports whether no file has changed.
+func (c *Changes) IsEmpty() bool { return len(c.Written)+len(c.Removed) == 0 }
+
+// End looks at the directory after the job. It brings the record up to date, and returns the job's changes.
+func (u *Update) End(root *os.Root, clockDir string) (*Changes, error) {
+	top, err := filetimes.OpenDir(root, ".")
+	if err != nil {
+		return nil, err
+	}
+	defer top.Close()
+	s := &scanner{root: root, startedAt: u.startedAt, all: u.files, before: u.files, after: make([]layers.File, 0, len(u.files)+len(u.files)/64)}
+	if err := s.scanDir(top, "", place{}); err != nil {
+		return nil, err
+	}
+	for i := range s.before {
+		s.noteRemoved(&s.before[i])
+	}
+	u.files, u.HasChanges, u.IsIndexStale = s.after, !s.changes.IsEmpty(), s.hasChangedGit || s.indexes != s.repositories
+	u.Ended, err = filetimes.Now(clockDir)
+	return &s.changes, err
+}
+
+// scanner walks a directory and its record side by side.
+type scanner struct {
+	root      *os.Root
+	startedAt int64
+	all       []layers.File
+	before    []layers.File // those that the walk has not reached yet
+	after     []layers.File
+	changes   Changes
+
+	hasChangedGit         bool
+	repositories, indexes int // the latter only if untouched
+}
+
+// place is what a directory passes on to its entries.
+type place struct {
+	rules   *ignoreRules
+	isInGit bool
+	isNew   bool // it is no source, and the job has made, moved or filled it
+}
+
+func (s *scanner) scanDir(dir filetimes.Dir, prefix string, p place) error {
+	bases, err := dir.ListNames()
+	if err != nil {
+		return err
+	}
+	slices.Sort(bases)
+	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit {
+		if layers.Find(s.all, prefix+".git") != nil {
+			p.rules = readIgnoreRules(s.root, prefix+".git/info/exclude", prefix, nil)
+			s.repositories++
+		} else if prefix != "" && layers.Find(s.all, strings.TrimSuffix(prefix, "/")) == nil {
+			return nil // the job has cloned it, and git would add none of its files
+		}
+	}
+	if _, hasRules := slices.BinarySearch(bases, ".gitignore"); hasRules && !p.isInGit {
+		p.rules = readIgnoreRules(s.root, prefix+".gitignore", prefix, p.rules)
+	}
+	for _, base := range bases {
+		stat, err := dir.Stat(base)
+		if err == nil {
+			err = s.scanEntry(dir, prefix+base, stat, p)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// takeRecorded returns the recorded file with a name, or nil. Those before it are gone.
+func (s *scanner) takeRecorded(name string) *layers.File {
+	for len(s.before) > 0 {
+		f := &s.before[0]
+		if f.Name != name && bundle.CompareNames(f.Name, name) > 0 {
+			break
+		}
+		if s.before = s.before[1:]; f.Name == name {
+			return f
+		}
+		s.noteRemoved(f)
+	}
+	return nil
+}
+
+func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat, p place) error {
+	old, base := s.takeRecorded(name), path.Base(name)
+	f := layers.File{Name: name, Type: typeOf(stat.Mode), Layer: noLayer}
+	p.isInGit = p.isInGit || base == ".git"
+	switch {
+	case old != nil && old.Type == f.Type:
+		f = *old
+	case old != nil:
+		s.noteRemoved(old)
+		p.isNew = true
+	case p.isInGit && base == "index" && f.Type == bundle.File && path.Base(path.Dir(name)) == ".git":
+		if stat.Changed < s.startedAt {
+			s.indexes++
+		}
+		return nil
+	case p.isInGit: // the next update removes it
+	case p.rules.ignores(name, f.Type == bundle.Dir), f.Type != bundle.Dir && !p.isNew && stat.Changed < s.startedAt:
+		return nil
+	}
+	switch {
+	case f.Type == 0: // such as a socket
+		return nil
+	case f.Type != bundle.Dir:
+		return s.scanFile(f, stat, p.isInGit)
+	}
+	isSource := f.Layer != noLayer
+	p.isNew = p.isNew || !isSource && stat.Changed >= s.startedAt
+	s.after = append(s.after, f)
+	count := len(s.after)
+	below, err := dir.OpenBelow(base)
+	if err == nil {
+		err = s.scanDir(below, name+"/", p)
+		below.Close()
+	}
+	if !isSource && !p.isInGit && len(s.after) == count { // git knows no empty directories
+		if s.after = s.after[:count-1]; errors.Is(err, fs.ErrPermission) {
+			return nil
+		}
+	}
+	return err
+}
+
+func typeOf(mode fs.FileMode) bundle.Type {
+	switch mode.Type() {
+	case 0:
+		return bundle.File
+	case fs.ModeDir:
+		return bundle.Dir
+	case fs.ModeSymlink:
+		return bundle.Symlink
+	}
+	return 0
+}
+
+// scanFile compares a file or link with what the record has of it.
+func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (err error) {
+	f := old
+	if f.Stamp = stampOf(stat); f.Stamp == old.Stamp {
+		s.after = append(s.after, f)
+		return nil
+	}
+	e := bundle.Entry{Name: f.Name, Type: f.Type, Mode: stat.Mode.Perm(), ModTime: time.Unix(0, stat.Modified)}
+	if f.Type == bundle.Symlink {
+		e.Link, err = s.root.Readlink(f.Name)
+		e.Link = filepath.ToSlash(e.Link)
+		f.Digest = sha256.Sum256([]byte(e.Link))
+	} else if e.Size, f.Size = stat.Size, stat.Size; !isInGit || old.Stamp != 0 {
+		f.Digest, err = digestFile(s.root, f.Name)
+		f.IsExecutable = stat.Mode&0o100 != 0 || runtime.GOOS == "windows" && old.IsExecutable
+	}
+	if old.Stamp == 0 || !f.HasSameContent(&old) {
+		f.Layer, f.Flags, f.GitID = noLayer, isOutput|isEcho, [20]byte{}
+		if isInGit {
+			s.noteGitChange(f.Name)
+		} else {
+			s.changes.Written = append(s.changes.Written, e)
+		}
+	}
+	s.after = append(s.after, f)
+	return err
+}
+
+func (s *scanner) noteRemoved(f *layers.File) {
+	if layers.IsInGit(f.Name) {
+		s.noteGitChange(f.Name)
+	} else {
+		s.changes.Removed = append(s.changes.Removed, f.Name)
+	}
+}
+
+// noteGitChange notices a change of HEAD, of the branch that it names, or of the stash.
+func (s *scanner) noteGitChange(name string) {
+	s.hasChangedGit = true
+	top, inGit, _ := strings.Cut("/"+name, "/.git/")
+	gitDir := strings.TrimPrefix(top+"/.git/", "/")
+	if layers.Find(s.all, gitDir+"HEAD") == nil {
+		return
+	}
+	head, _ := readSmallFile(s.root, gitDir+"HEAD") // without it, HEAD counts as changed anyway
+	if inGit == "HEAD" || inGit == "refs/stash" || "ref: "+inGit+"\n" == string(head) {
+		s.changes.HasMovedHead = true
+	}
+}
+
+// openRegular opens a regular file. A job may have left a pipe in its place, which would block.
+func openRegular(root *os.Root, name string) (*os.File, fs.FileInfo, error) {
+	file, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, nil, err
+	}
+	info, err := file.Stat()
+	if err == nil && !info.Mode().IsRegular() {
+		err = &fs.PathError{Op: "open", Path: name, Err: bundle.ErrNotFile}
+	}
+	if err != nil {
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	return file, info, nil
+}
+
+func digestFile(root *os.Root, name string) (digest [sha256.Size]byte, err error) {
+	file, _, err := openRegular(root, name)
+	if err != nil {
+		return digest, err
+	}
+	defer file.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, file)
+	return [sha256.Size]byte(sum.Sum(nil)), err
+}
+
+// maxSmallFileBytes limits what is read of a .gitignore, or of a part of git's index.
+const maxSmallFileBytes = 4 << 20
+
+func readSmallFile(root *os.Root, name string) ([]byte, error) {
+	file, _, err := openRegular(root, name)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	return io.ReadAll(io.LimitReader(file, maxSmallFileBytes))
+}

@@ -1,0 +1,215 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"runtime"
+	"slices"
+	"syscall"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// ErrOtherFiles means that the layers do not make the directory that the client has described.
+var ErrOtherFiles = errors.New("its layers do not add up to the client's files: run the command again, and report this if it stays")
+
+// Update is a directory on its way from one record to the next.
+type Update struct {
+	*Record              // the next
+	Written, Bytes int64 // files and links
+
+	last    *Record
+	request *pb.Workspace
+	written map[string]bool
+	touched map[string]bool // equal, but with another time on the client
+	// overwritten is the latest time of a file that has got other content of the same size.
+	overwritten int64
+	redated     []*layers.File
+	hasNewIndex bool
+	startedAt   int64
+}
+
+// Apply makes the directory at root, which last describes, equal to a tree. Files that are in neither stay.
+// owner and request may be nil. After an error the directory is of no use.
+func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
+	u := &Update{Record: &Record{State: last.State, files: tree.Files}, last: last, request: request, written: map[string]bool{}, touched: map[string]bool{}}
+	u.Layers = tree.Layers
+	if err := u.digestDoubtful(ctx, tree); err != nil {
+		return nil, err
+	}
+	if err := u.makeWay(root, u.compareFiles()); err != nil {
+		return nil, err
+	}
+	if err := u.checkNames(root); err != nil {
+		return nil, err
+	}
+	for i, reader := range tree.Readers {
+		if err := u.writeLayer(ctx, root, uint8(i), reader, owner); err != nil {
+			return nil, err
+		}
+	}
+	if layers.Digest(u.files) != tree.Digest {
+		return nil, ErrOtherFiles
+	}
+	return u, nil
+}
+
+// IsCold reports whether the directory was empty.
+func (u *Update) IsCold() bool { return u.last.Ended == 0 }
+
+// digestDoubtful finds the digests of the files that may be on disk already. If such a file comes from the
+// same layer as before, it is; otherwise only its content can tell.
+func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
+	doubtful := make([]map[string]*layers.File, len(tree.Readers))
+	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
+		switch {
+		case old == nil || f == nil || old.Type != bundle.File || f.Type != bundle.File || old.Size != f.Size:
+		case int(old.Layer) < len(u.last.Layers) && u.last.Layers[old.Layer] == u.Layers[f.Layer]:
+			f.Digest = old.Digest
+		case doubtful[f.Layer] == nil:
+			doubtful[f.Layer] = map[string]*layers.File{f.Name: f}
+		default:
+			doubtful[f.Layer][f.Name] = f
+		}
+	})
+	buffer := make([]byte, 64<<10)
+	for i, files := range doubtful {
+		if files == nil {
+			continue
+		}
+		err := tree.Readers[i].ReadFiles(ctx, func(name string) bool { return files[name] != nil }, func(e *bundle.Entry, content io.Reader) error {
+			sum := sha256.New()
+			_, err := io.CopyBuffer(sum, content, buffer)
+			sum.Sum(files[e.Name].Digest[:0])
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// compareFiles decides what to write, and returns what to remove first.
+func (u *Update) compareFiles() (gone []*layers.File) {
+	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
+		if f != nil && old != nil && f.HasSameContent(old) {
+			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&isOutput
+			isWriteBack := old.Flags&isEcho != 0 && f.Time <= u.request.GetWrittenBackNs()
+			if f.Type == bundle.File && f.Time != old.Time && !isWriteBack {
+				u.touched[f.Name] = true
+			}
+			return
+		}
+		if old != nil && (f == nil || f.Type != old.Type) {
+			gone = append(gone, old)
+		}
+		if f != nil {
+			u.written[f.Name] = true
+		}
+		if changed := cmp.Or(f, old); path.Base(path.Dir(changed.Name)) == layers.IndexDir && layers.IsInGit(changed.Name) {
+			u.hasNewIndex = true
+		}
+	})
+	return gone
+}
+
+// makeWay removes what has left the upload, and what stands where a new file belongs. As with git, a
+// directory stays while it has ignored files.
+func (u *Update) makeWay(root *os.Root, gone []*layers.File) error {
+	if u.IsCold() {
+		return nil
+	}
+	for _, f := range slices.Backward(gone) {
+		remove := root.Remove
+		if path.Base(f.Name) == ".git" {
+			remove = root.RemoveAll
+		}
+		if err := remove(f.Name); err != nil && f.Type != bundle.Dir && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	disk := statter{root: root}
+	defer disk.close()
+	for i := range u.files {
+		f := &u.files[i]
+		if !u.written[f.Name] || f.Type == bundle.Dir {
+			continue
+		}
+		if stat, err := disk.statName(f.Name); err == nil && stat.Mode.IsDir() {
+			if err := root.RemoveAll(f.Name); err != nil {
+				return err
+			}
+		} else if err == nil && stat.Size == f.Size && !layers.IsInGit(f.Name) {
+			u.overwritten = max(u.overwritten, stat.Modified)
+		}
+	}
+	return nil
+}
+
+// checkNames refuses names of different layers that this file system takes for the same. Linux tells all apart.
+func (u *Update) checkNames(root *os.Root) error {
+	if runtime.GOOS == "linux" || len(u.written) == 0 {
+		return nil
+	}
+	entries := make([]bundle.Entry, len(u.files))
+	for i, f := range u.files {
+		entries[i] = bundle.Entry{Name: f.Name, Type: f.Type}
+	}
+	return bundle.CheckNames(root, entries)
+}
+
+func (u *Update) writeLayer(ctx context.Context, root *os.Root, layer uint8, reader *bundle.Reader, owner *bundle.Owner) error {
+	wanted := map[string]*layers.File{}
+	for i := range u.files {
+		if f := &u.files[i]; f.Layer == layer && u.written[f.Name] {
+			wanted[f.Name] = f
+		}
+	}
+	if len(wanted) == 0 {
+		return nil
+	}
+	unpacked, err := reader.Unpack(ctx, root, bundle.UnpackOptions{
+		KeepOutsideLinks: true, Owner: owner,
+		Only:     func(name string) bool { return wanted[name] != nil },
+		Digested: func(name string, sum [sha256.Size]byte) { wanted[name].Digest = sum },
+	})
+	if err == nil {
+		u.Written, u.Bytes = u.Written+unpacked.Files, u.Bytes+unpacked.Bytes
+	}
+	return err
+}
+
+// Begin is the last step before the job runs, after the sources have their times. It writes git's index, and
+// notes how the files are now. isReowned means that all of them have changed their owner.
+func (u *Update) Begin(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
+	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
+		return err
+	}
+	disk := statter{root: root}
+	defer disk.close()
+	for i := range u.files {
+		if f := &u.files[i]; f.Type != bundle.Dir && (f.Stamp == 0 || isReowned) {
+			stat, err := disk.statName(f.Name)
+			if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
+				return err
+			}
+			f.Stamp = stampOf(stat)
+		}
+	}
+	now, err := filetimes.Now(clockDir)
+	if err == nil {
+		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1) // the clock's next tick, so that every write shows
+	}
+	u.last, u.written, u.touched, u.redated = &Record{State: u.last.State}, nil, nil, nil // they may be large
+	return err
+}
