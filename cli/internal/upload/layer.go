@@ -1,0 +1,140 @@
+package upload
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// sendLayer adds a layer with the pending files, and if withListing with the pending times and removals.
+func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListing bool) error {
+	selection := s.selectPending(entries)
+	var listing []byte
+	if withListing {
+		var err error
+		if listing, err = (proto.MarshalOptions{Deterministic: true}).Marshal(s.listPending()); err != nil {
+			return err
+		}
+		selection.Entries = append(selection.Entries, bundle.Entry{Name: ".git", Type: bundle.Dir}, bundle.Entry{Name: layers.ListingName, Type: bundle.File, Size: int64(len(listing))})
+		slices.SortStableFunc(selection.Entries, func(a, b bundle.Entry) int { return bundle.CompareNames(a.Name, b.Name) })
+		selection.Entries = slices.CompactFunc(selection.Entries, func(a, b bundle.Entry) bool { return a.Name == b.Name })
+	}
+	scratch, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	if err != nil {
+		return fmt.Errorf("make a scratch file: %w", err)
+	}
+	defer scratch.Close()
+	options := bundle.PackOptions{
+		NoTimes: true,
+		Open: func(e *bundle.Entry) (io.ReadCloser, error) {
+			if e.Name == layers.ListingName {
+				return io.NopCloser(bytes.NewReader(listing)), nil
+			} else if f := layers.Find(s.files, e.Name); f.Flags&isConverted != 0 {
+				return openFile(s.root, f)
+			}
+			return nil, nil
+		},
+		Digested: func(name string, sum [sha256.Size]byte) { // what was packed counts, whatever the file is by now
+			if f := layers.Find(s.files, name); f != nil {
+				f.Digest = sum
+			}
+		},
+	}
+	if s.packing != nil && selection.Bytes > 0 {
+		options.Progress = func(bytes int64) { s.packing(min(bytes, selection.Bytes), selection.Bytes) }
+	}
+	packed, err := bundle.Pack(ctx, s.root, selection, scratch, options)
+	if err == nil {
+		err = s.store.Put(ctx, packed, s.sending)
+	}
+	if err != nil {
+		return err
+	}
+	for i := range s.files {
+		f := &s.files[i]
+		if f.Layer == pending {
+			f.Layer = uint8(len(s.layers))
+		}
+		if f.TimeLayer == pending && withListing {
+			f.TimeLayer = uint8(len(s.layers))
+		}
+	}
+	s.layers = append(s.layers, packed.Manifest)
+	return nil
+}
+
+// selectPending returns the entries of the pending files, and of the directories above them.
+func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
+	selection := &bundle.Selection{}
+	parent, files := "", s.files // of the entry that was selected last
+	for _, e := range slices.Backward(entries) {
+		for len(files) > 0 && bundle.CompareNames(files[len(files)-1].Name, e.Name) > 0 {
+			files = files[:len(files)-1]
+		}
+		if last := len(files) - 1; last >= 0 && files[last].Name == e.Name && files[last].Layer == pending {
+			if e.Size, e.Mode = files[last].Size, e.Mode&^0o111; files[last].IsExecutable {
+				e.Mode |= 0o111
+			}
+		} else if e.Name != parent {
+			continue
+		}
+		if e.Type == bundle.Symlink {
+			e.Mode = os.ModePerm
+		}
+		selection.Entries, selection.Bytes, parent = append(selection.Entries, e), selection.Bytes+e.Size, path.Dir(e.Name)
+	}
+	slices.Reverse(selection.Entries)
+	return selection
+}
+
+func (s *stack) listPending() *pb.LayerListing {
+	listing, last := &pb.LayerListing{}, int64(0)
+	for i := range s.files {
+		switch f := &s.files[i]; {
+		case f.TimeLayer != pending:
+		case f.Type == 0:
+			listing.Removed = append(listing.Removed, []byte(f.Name))
+		case !s.isGit:
+			listing.Dated, listing.TimeSteps, last = append(listing.Dated, []byte(f.Name)), append(listing.TimeSteps, f.Time-last), f.Time
+		}
+	}
+	return listing
+}
+
+// digestWhole returns the digest that the directory would have as one upload. It sends nothing.
+func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (string, error) {
+	root, err := os.OpenRoot(s.dir)
+	if err != nil {
+		return "", err
+	}
+	defer root.Close()
+	scratch, err := fsutil.CreateNameless(filepath.Dir(s.file), "layer-")
+	if err != nil {
+		return "", fmt.Errorf("make a scratch file: %w", err)
+	}
+	defer scratch.Close()
+	isSame := true
+	packed, err := bundle.Pack(ctx, root, selection, scratch, bundle.PackOptions{NoTimes: true, Digested: func(name string, sum [sha256.Size]byte) {
+		isSame = isSame && layers.Find(s.files, name).Digest == sum
+	}})
+	if err != nil {
+		return "", err
+	}
+	if !isSame { // the id would stand for other files than the job has
+		return "", bundle.ErrChanged
+	}
+	return bundle.Digest(packed.Manifest), nil
+}

@@ -1,0 +1,177 @@
+package upload
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/gitcmd"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+)
+
+// repository is the tree's own, a submodule or a nested one, with the settings that make its files differ
+// from those of a commit.
+type repository struct {
+	dir              string
+	prefix           string // of its names in the tree
+	convertsLineEnds bool   // core.autocrlf
+	ignoresModes     bool   // core.fileMode=false
+}
+
+func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
+	for _, name := range names {
+		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
+		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode)$`) // it fails if neither is set
+		for line := range strings.Lines(out) {
+			if key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key == "core.autocrlf" {
+				r.convertsLineEnds = value != "false"
+			} else {
+				r.ignoresModes = value == "false"
+			}
+		}
+		all = append(all, r)
+	}
+	return all, ctx.Err()
+}
+
+// DescribeSettings names the settings that make the files in a repository differ from those of a commit, or returns "".
+func DescribeSettings(ctx context.Context, dir string) string {
+	var names []string
+	if all, err := readRepositories(ctx, dir, []string{""}); err == nil {
+		if all[0].convertsLineEnds {
+			names = append(names, "core.autocrlf (line ends are CRLF)")
+		}
+		if all[0].ignoresModes {
+			names = append(names, "core.fileMode=false (scripts may not be executable)")
+		}
+	}
+	return strings.Join(names, " and ")
+}
+
+// findRepository returns the innermost repository that has a name, or nil.
+func findRepository(all []repository, name string) *repository {
+	for i := len(all) - 1; i >= 0; i-- {
+		if strings.HasPrefix(name, all[i].prefix) {
+			return &all[i]
+		}
+	}
+	return nil
+}
+
+// undoSettings makes the stack send files as git would commit them.
+func (s *stack) undoSettings(all []repository) {
+	s.repositories = all
+	for _, r := range all {
+		if r.convertsLineEnds { // the same file is then sent with other content, so it is remembered apart
+			s.file += "-lf"
+			break
+		}
+	}
+}
+
+// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk.
+func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error {
+	for _, r := range s.repositories {
+		if !r.ignoresModes {
+			continue
+		}
+		out, err := runGit(ctx, r.dir, nil, "ls-files", "-z", "--stage")
+		if err != nil {
+			return err
+		}
+		for line := range strings.SplitSeq(out, "\x00") {
+			_, name, _ := strings.Cut(line, "\t")
+			if f := layers.Find(files, r.prefix+name); f != nil && f.Type == bundle.File {
+				f.IsExecutable = strings.HasPrefix(line, "100755 ")
+			}
+		}
+	}
+	return nil
+}
+
+// convertLineEnds marks those of some files whose CRLF git would commit as LF, and corrects their sizes.
+func (s *stack) convertLineEnds(ctx context.Context, files []*layers.File) error {
+	const maxNamed = 100 // a command line has a limit; without names, git reads all files
+	for i := range s.repositories {
+		r := &s.repositories[i]
+		if !r.convertsLineEnds {
+			continue
+		}
+		byName := map[string]*layers.File{}
+		for _, f := range files {
+			if findRepository(s.repositories, f.Name) == r {
+				byName[f.Name[len(r.prefix):]] = f
+			}
+		}
+		args := []string{"--literal-pathspecs", "ls-files", "-z", "--eol", "--cached", "--others", "--exclude-standard", "--"}
+		if len(byName) == 0 {
+			continue
+		} else if len(byName) <= maxNamed {
+			args = slices.AppendSeq(args, maps.Keys(byName))
+		}
+		out, err := runGit(ctx, r.dir, nil, args...)
+		if err != nil {
+			return err
+		}
+		for line := range strings.SplitSeq(out, "\x00") {
+			if about, name, _ := strings.Cut(line, "\t"); byName[name] != nil && isCommittedWithLF(strings.Fields(about)) {
+				if err := markConverted(s.root, byName[name]); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// isCommittedWithLF reads what git ls-files --eol says of a file. One with eol=crlf has CRLF on every system.
+func isCommittedWithLF(about []string) bool {
+	has := func(words ...string) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return slices.Contains(about, word) })
+	}
+	return has("w/crlf", "w/mixed") && !has("attr/-text", "eol=crlf") && (has("attr/text") || !has("i/crlf", "i/mixed"))
+}
+
+func markConverted(root *os.Root, f *layers.File) error {
+	f.Flags |= isConverted
+	content, err := openFile(root, f)
+	if err != nil {
+		return err
+	}
+	defer content.Close()
+	f.Size, err = io.Copy(io.Discard, content)
+	return err
+}
+
+func toLF(text []byte) []byte { return bytes.ReplaceAll(text, []byte("\r\n"), []byte("\n")) }
+
+func toCRLF(text []byte) []byte { return bytes.ReplaceAll(toLF(text), []byte("\n"), []byte("\r\n")) }
+
+// runGit returns the output of git, also with an error. input has the lines of its standard input.
+func runGit(ctx context.Context, dir string, input []string, args ...string) (string, error) {
+	cmd := gitcmd.New(ctx, dir, append([]string{"--no-replace-objects"}, args...)...)
+	if len(input) > 0 {
+		end := "\n"
+		if slices.Contains(args, "-z") {
+			end = "\x00"
+		}
+		cmd.Stdin = strings.NewReader(strings.Join(input, end) + end)
+	}
+	var out, message strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &message
+	err := cmd.Run()
+	if ctx.Err() != nil {
+		return "", ctx.Err()
+	} else if err != nil {
+		command := args[slices.IndexFunc(args, func(arg string) bool { return !strings.HasPrefix(arg, "-") })]
+		return out.String(), fmt.Errorf("git %s in %s: %w: %s", command, dir, err, strings.TrimSpace(message.String()))
+	}
+	return out.String(), nil
+}

@@ -1,0 +1,243 @@
+package upload
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// stack is the layers in which the cluster has a directory. For each name only its last mention counts, so
+// any layer can be dropped if the next one repeats what still counts of it.
+type stack struct {
+	store            Store
+	dir              string
+	file             string // where it is remembered
+	most             int    // layers
+	isGit            bool   // it has only the names in .git, and no times
+	repositories     []repository
+	packing, sending func(bytes, total int64)
+
+	root   *os.Root
+	layers []*pb.Manifest
+	files  []layers.File // with those that were removed while a layer has them
+}
+
+// layerTimeout is how long the cluster keeps an upload that no job uses.
+const layerTimeout = 24 * time.Hour
+
+// pending is the layer of what has not been sent yet.
+const pending = 0xff
+
+// isConverted is the flag of a file that is sent with LF in place of CRLF.
+const isConverted = 1
+
+// sendChanges makes the stack equal to a directory's entries, with at most one new layer.
+func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err error) {
+	if s.root, err = os.OpenRoot(s.dir); err != nil {
+		return err
+	}
+	defer s.root.Close()
+	var last []layers.File
+	if data, err := os.ReadFile(s.file); err == nil {
+		if last, err = layers.Decode(data, &s.layers); err != nil {
+			s.layers = nil
+		}
+	}
+	isLost := make([]bool, len(s.layers))
+	info, err := os.Stat(s.file)
+	hasExpired := err == nil && time.Since(info.ModTime()) > layerTimeout
+	var renewals errgroup.Group
+	for i, m := range s.layers {
+		if isLost[i] = hasExpired; hasExpired { // asking would reserve room for it
+			continue
+		}
+		renewals.Go(func() error {
+			isThere, err := s.store.Renew(ctx, m)
+			isLost[i] = !isThere
+			return err
+		})
+	}
+	hasNews, err := s.compareFiles(ctx, last, entries)
+	if err = cmp.Or(renewals.Wait(), err); err != nil {
+		return err
+	}
+	s.dropLayers(isLost)
+	if len(s.layers) == 0 && !s.isGit {
+		hasNews = true
+		if err := s.sendLayer(ctx, entries, false); err != nil { // as without layers, so equal trees are stored once
+			return err
+		}
+	}
+	if slices.ContainsFunc(s.files, isPending) {
+		if hasNews, err = true, s.sendLayer(ctx, entries, true); err != nil {
+			return err
+		}
+	}
+	// If this fails, the next upload is larger.
+	if !hasNews && !slices.Contains(isLost, true) {
+		_ = os.Chtimes(s.file, time.Time{}, time.Now())
+	} else if data, err := layers.Encode(s.layers, s.files); err == nil {
+		_ = fsutil.ReplaceFile(s.file, data)
+	}
+	return nil
+}
+
+func isPending(f layers.File) bool { return f.Layer == pending || f.TimeLayer == pending }
+
+// compareFiles lists the files, and marks what has changed as pending. It reads only those whose stamp
+// cannot tell, and reports whether it has learnt new stamps.
+func (s *stack) compareFiles(ctx context.Context, last []layers.File, entries []bundle.Entry) (hasNews bool, err error) {
+	now := make([]layers.File, 0, len(entries))
+	for i := range entries {
+		e := &entries[i]
+		f := layers.FileOf(e)
+		if f.Stamp, f.Layer, f.TimeLayer = e.Stamp(), pending, pending; !s.isGit {
+			f.Time = e.ModTime.UnixNano()
+		} else if !layers.IsInGit(f.Name) {
+			continue
+		}
+		now = append(now, f)
+	}
+	if err := s.applyIndexModes(ctx, now); err != nil {
+		return false, err
+	}
+	var unknown []*layers.File
+	layers.Pair(last, now, func(old, f *layers.File) {
+		switch {
+		case f == nil || f.Type != bundle.File:
+		case old != nil && f.Stamp != 0 && f.Stamp == old.Stamp:
+			f.Size, f.Digest, f.Flags = old.Size, old.Digest, old.Flags
+		default:
+			unknown, hasNews = append(unknown, f), hasNews || f.Stamp != 0
+		}
+	})
+	if err := s.convertLineEnds(ctx, unknown); err != nil {
+		return false, err
+	}
+	for _, f := range unknown {
+		if old := layers.Find(last, f.Name); old != nil && old.Type == bundle.File && old.Size == f.Size {
+			if f.Digest, err = digestFile(s.root, f); err != nil || ctx.Err() != nil {
+				return false, cmp.Or(ctx.Err(), err)
+			}
+		}
+	}
+	var removed []layers.File
+	layers.Pair(last, now, func(old, f *layers.File) {
+		switch {
+		case old == nil:
+		case f == nil && old.Type == 0:
+			removed = append(removed, *old)
+		case f == nil:
+			removed = append(removed, layers.File{Name: old.Name, Layer: pending, TimeLayer: pending})
+		case f.HasSameContent(old):
+			if f.Layer = old.Layer; f.Time == old.Time {
+				f.TimeLayer = old.TimeLayer
+			}
+		}
+	})
+	if s.files = append(now, removed...); len(removed) > 0 {
+		layers.Sort(s.files)
+	}
+	return hasNews, nil
+}
+
+// entryCost is about what a name adds to a layer.
+const entryCost = 100
+
+// dropLayers gives up the layers that are lost, those that are mostly out of date, and the smallest one if
+// there is no room for a new one. What still counts of them becomes pending.
+func (s *stack) dropLayers(isDropped []bool) {
+	const negligibleBytes = 1 << 20
+	live, hasChanges := make([]int64, len(s.layers)), false
+	for i := range s.files {
+		f := &s.files[i]
+		if hasChanges = hasChanges || isPending(*f); f.Layer != pending {
+			live[f.Layer] += f.Size + entryCost
+		}
+		if f.TimeLayer != pending && f.TimeLayer != f.Layer {
+			live[f.TimeLayer] += entryCost
+		}
+	}
+	count, smallest := 0, -1
+	for i, m := range s.layers {
+		isEmpty := live[i] == 0 && len(s.files) > 0
+		if isDropped[i] = isDropped[i] || isEmpty || m.Bytes-live[i] > max(2*live[i], negligibleBytes); !isDropped[i] {
+			if count++; smallest < 0 || live[i] <= live[smallest] {
+				smallest = i
+			}
+		}
+	}
+	if count >= s.most && hasChanges {
+		isDropped[smallest] = true
+	}
+	next, kept := slices.Repeat([]uint8{pending}, pending+1), s.layers[:0]
+	for i, m := range s.layers {
+		// Without the first layer, little is left to save, and the stack can begin again.
+		if !isDropped[i] && (!isDropped[0] || live[0] < slices.Max(live)) {
+			next[i], kept = uint8(len(kept)), append(kept, m)
+		}
+	}
+	s.layers = kept
+	for i := range s.files {
+		f := &s.files[i]
+		if f.Layer, f.TimeLayer = next[f.Layer], next[f.TimeLayer]; f.Layer == pending {
+			f.TimeLayer = pending
+		}
+	}
+	if len(kept) == 0 {
+		s.files = slices.DeleteFunc(s.files, func(f layers.File) bool { return f.Type == 0 })
+	}
+}
+
+// isWhole reports whether the first layer is just what an upload without layers would be.
+func (s *stack) isWhole() bool {
+	return int64(len(s.files)) == s.layers[0].Files && !slices.ContainsFunc(s.files, func(f layers.File) bool { return f.Layer != 0 || f.Type == 0 })
+}
+
+func (s *stack) listDigests() (digests []string) {
+	for _, m := range s.layers {
+		digests = append(digests, bundle.Digest(m))
+	}
+	return digests
+}
+
+// openFile returns a file's content as it is sent.
+func openFile(root *os.Root, f *layers.File) (io.ReadCloser, error) {
+	file, err := root.OpenFile(f.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("read %q: %w", f.Name, bundle.ErrChanged)
+	}
+	if err != nil || f.Flags&isConverted == 0 {
+		return file, err
+	}
+	defer file.Close()
+	text, err := io.ReadAll(file)
+	return io.NopCloser(bytes.NewReader(toLF(text))), err
+}
+
+func digestFile(root *os.Root, f *layers.File) (digest [sha256.Size]byte, err error) {
+	content, err := openFile(root, f)
+	if err != nil {
+		return digest, err
+	}
+	defer content.Close()
+	sum := sha256.New()
+	_, err = io.CopyBuffer(sum, struct{ io.Reader }{content}, make([]byte, min(max(f.Size, 512), 64<<10)))
+	return [sha256.Size]byte(sum.Sum(nil)), err
+}

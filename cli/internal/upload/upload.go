@@ -1,0 +1,173 @@
+package upload
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// maxTries is how often a directory is read while somebody changes its files.
+	maxTries = 3
+	// stateTimeout is how long what is known of a directory outlasts its last upload.
+	stateTimeout = 14 * 24 * time.Hour
+
+	maxFileLayers = 10
+	maxGitLayers  = 4
+)
+
+// Store keeps the layers of one client in one pool.
+type Store interface {
+	// Put stores a layer. progress may be nil.
+	Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error
+	// Renew puts off the expiry of a layer, and reports whether all of it is still there.
+	Renew(ctx context.Context, m *pb.Manifest) (bool, error)
+}
+
+// Options say what to upload.
+type Options struct {
+	Dir     string
+	Place   string // names the store: its cluster, pool and client
+	Limits  bundle.Limits
+	Include []string // patterns of ignored files to send too
+	// WithGit adds what git needs to describe the tree. Dir must be the top of a repository.
+	WithGit bool
+	// AsCommitted undoes what core.autocrlf and core.fileMode have made of the files.
+	AsCommitted bool
+	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
+	NeedsStableID bool
+	ListsIgnored  bool // in the selection
+
+	Selected         func(*bundle.Selection) error // before any file is read; may be nil
+	Packing, Sending func(bytes, total int64)      // may be nil
+}
+
+// Result describes an upload.
+type Result struct {
+	ID     string // for pb.JobSpec.Upload
+	Layers *pb.UploadLayers
+
+	dir          string
+	files        []layers.File // as they were sent
+	repositories []repository
+}
+
+// Send uploads what the store lacks of a directory.
+func Send(ctx context.Context, store Store, o Options) (*Result, error) {
+	dir, err := filepath.Abs(o.Dir)
+	if err == nil {
+		o.Dir, err = filepath.EvalSymlinks(dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	stateDir, release, err := claimStateDir(ctx, o.Dir+"\x00"+o.Place)
+	if err != nil {
+		return nil, fmt.Errorf("make a scratch directory: %w", err)
+	}
+	defer release()
+	for try := 1; ; try++ {
+		r, err := sendOnce(ctx, store, o, stateDir)
+		if !errors.Is(err, bundle.ErrChanged) || try == maxTries {
+			return r, err
+		}
+	}
+}
+
+func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Result, error) {
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, o.Limits, bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, Stamps: true})
+	if err == nil && o.Selected != nil {
+		err = o.Selected(selection)
+	}
+	if err != nil {
+		return nil, err
+	}
+	r := &Result{dir: o.Dir, Layers: &pb.UploadLayers{}}
+	files := &stack{store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, packing: o.Packing, sending: o.Sending}
+	if o.AsCommitted {
+		if r.repositories, err = readRepositories(ctx, o.Dir, selection.Repositories); err != nil {
+			return nil, err
+		}
+		files.undoSettings(r.repositories)
+	}
+	git := &stack{store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers, isGit: true}
+	var gitState string
+	sends, sendCtx := errgroup.WithContext(ctx)
+	sends.Go(func() error { return files.sendChanges(sendCtx, selection.Entries) })
+	if o.WithGit {
+		sends.Go(func() (err error) {
+			gitState, err = sendGit(sendCtx, git, o.Dir, selection.Repositories)
+			return err
+		})
+	}
+	if err := sends.Wait(); err != nil {
+		return nil, err
+	}
+	r.files, r.Layers.Files, r.Layers.Git = files.files, files.listDigests(), git.listDigests()
+	r.Layers.Tree = layers.Digest(files.files, git.files)
+	switch r.ID = r.Layers.Tree; {
+	case files.isWhole() && !o.WithGit:
+		r.ID = r.Layers.Files[0]
+	case o.NeedsStableID && o.WithGit: // which packs git's objects are in says nothing
+		r.ID = fmt.Sprintf("%x", sha256.Sum256([]byte(layers.Digest(files.files)+gitState)))
+	case o.NeedsStableID:
+		r.ID, err = files.digestWhole(ctx, selection)
+	}
+	return r, err
+}
+
+// claimStateDir locks and returns the directory with what is known of a tree. Without a cache directory it
+// makes a temporary one.
+func claimStateDir(ctx context.Context, key string) (dir string, release func(), err error) {
+	all, err := makeCacheDir("uploads")
+	if err == nil {
+		dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(key))))
+		if err = os.Mkdir(dir, 0o700); err == nil {
+			removeExpired(all, isStateDir, stateTimeout)
+		}
+		now := time.Now()
+		if err = os.Chtimes(dir, now, now); err == nil {
+			release, err = fsutil.Lock(ctx, filepath.Join(dir, "lock"), fsutil.Exclusive, func() error { return nil })
+		}
+	}
+	if err == nil || ctx.Err() != nil {
+		return dir, release, err
+	}
+	dir, err = os.MkdirTemp("", "weir-upload-")
+	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system removes what stays
+}
+
+var isStateDir = owndir.Named(`[0-9a-f]{32}`)
+
+// makeCacheDir makes a directory in weir's part of the user's cache.
+func makeCacheDir(name string) (string, error) {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(cache, "weir", name)
+	return dir, os.MkdirAll(dir, 0o700)
+}
+
+// removeExpired removes weir's own entries of a directory that have not changed for some time.
+func removeExpired(dir string, isOwn func(path string) bool, timeout time.Duration) {
+	entries, _ := os.ReadDir(dir) // the next command tries again
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if info, err := e.Info(); err == nil && isOwn(path) && time.Since(info.ModTime()) > timeout {
+			_ = owndir.RemoveAll(path)
+		}
+	}
+}

@@ -1,0 +1,379 @@
+package upload
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// backupTimeout is how long the copies of replaced files are kept.
+	backupTimeout = 24 * time.Hour
+	maxListBytes  = 256 << 20
+)
+
+var isBackupDir = owndir.Named(`job-\d+-\d+`)
+
+// Applied says what a write-back has done to the working tree.
+type Applied struct {
+	Changed, Made, Deleted []string
+	Skipped                []bundle.Skipped
+	BackupDir              string // has what was replaced or deleted; "": nothing was
+
+	newest time.Time
+}
+
+// WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
+// a later time than newest. After an error, the result says what was done so far.
+func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
+	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job}
+	written, removed, err := readChanges(ctx, artifacts)
+	if err != nil || len(written)+len(removed) == 0 {
+		return w.Applied, err
+	}
+	if w.root, err = os.OpenRoot(r.dir); err != nil {
+		return w.Applied, err
+	}
+	defer w.root.Close()
+	if err := w.findIgnored(ctx, slices.AppendSeq(slices.Clone(removed), maps.Keys(written))); err != nil {
+		return w.Applied, err
+	}
+	for _, name := range slices.Backward(removed) { // first, since a file may take the place of a directory
+		if _, isReplaced := written[name]; !isReplaced || w.wasDir(name) {
+			if err := w.removeFile(name); err != nil {
+				return w.Applied, fmt.Errorf("delete %q: %w", name, err)
+			}
+		}
+	}
+	slices.Reverse(w.Deleted)
+	w.chooseTimes(written)
+	isWanted := func(name string) bool { return written[strings.TrimPrefix(name, layers.ChangedFiles+"/")].Name == name }
+	err = artifacts.ReadFiles(ctx, isWanted, w.writeFile)
+	for _, name := range slices.Sorted(maps.Keys(written)) { // links come last, so that no file can be written through one
+		if e := written[name]; err == nil && e.Type == bundle.Symlink {
+			err = w.writeFile(&e, nil)
+		}
+	}
+	return w.Applied, err
+}
+
+// readChanges returns the entries of the written files by their names in the tree, and the removed names.
+func readChanges(ctx context.Context, artifacts *bundle.Reader) (written map[string]bundle.Entry, removed []string, err error) {
+	entries, err := artifacts.Entries(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	written = map[string]bundle.Entry{}
+	for _, e := range entries {
+		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange && (e.Type == bundle.File || e.Type == bundle.Symlink) {
+			written[name] = e
+		}
+	}
+	list := &pb.WorkspaceChanges{}
+	err = artifacts.ReadFiles(ctx, func(name string) bool { return name == layers.ChangeList }, func(_ *bundle.Entry, content io.Reader) error {
+		data, err := io.ReadAll(io.LimitReader(content, maxListBytes))
+		return cmp.Or(err, proto.Unmarshal(data, list))
+	})
+	for _, name := range list.Removed {
+		removed = append(removed, string(name))
+	}
+	return written, removed, err
+}
+
+type writeBack struct {
+	*Result
+	*Applied
+	job       uint64
+	root      *os.Root
+	times     map[string]time.Time
+	isIgnored map[string]bool
+}
+
+func (w *writeBack) skipName(name, reason string) {
+	w.Skipped = append(w.Skipped, bundle.Skipped{Name: name, Reason: reason})
+}
+
+// findSent returns a file as it was uploaded, or nil.
+func (w *writeBack) findSent(name string) *layers.File {
+	if f := layers.Find(w.files, name); f != nil && f.Type != 0 {
+		return f
+	}
+	return nil
+}
+
+func (w *writeBack) wasDir(name string) bool {
+	sent := w.findSent(name)
+	return sent != nil && sent.Type == bundle.Dir
+}
+
+// findObstacle says why a name must not be written or deleted, whatever is there, or returns "".
+func (w *writeBack) findObstacle(name string) string {
+	if !bundle.IsSafeName(name) {
+		return "it is in .git, or this system does not allow its name"
+	}
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if info, err := w.root.Lstat(dir); err == nil && info.Mode().Type() != fs.ModeDir {
+			return fmt.Sprintf("%q is a link or a file here", dir)
+		}
+	}
+	return ""
+}
+
+// findIgnored asks git which of some names it would not add: those of --include, unless the worker errs.
+func (w *writeBack) findIgnored(ctx context.Context, names []string) error {
+	asked := map[*repository][]string{}
+	for _, name := range names {
+		// git refuses to look behind a link. One that the job has replaced with a directory was not ignored.
+		if r := findRepository(w.repositories, name); r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
+			asked[r] = append(asked[r], "./"+name[len(r.prefix):]) // so that a colon is no magic
+		}
+	}
+	w.isIgnored = map[string]bool{}
+	for r, input := range asked {
+		out, err := runGit(ctx, r.dir, input, "check-ignore", "-z", "--stdin")
+		if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || exit.ExitCode() != 1) { // 1: there is none
+			return err
+		}
+		for name := range strings.SplitSeq(out, "\x00") {
+			w.isIgnored[r.prefix+strings.TrimPrefix(name, "./")] = true
+		}
+	}
+	return nil
+}
+
+// chooseTimes keeps the order in which the job has written the files, which make compares.
+func (w *writeBack) chooseTimes(written map[string]bundle.Entry) {
+	names := slices.SortedFunc(maps.Keys(written), func(a, b string) int { return written[b].ModTime.Compare(written[a].ModTime) })
+	w.times = map[string]time.Time{}
+	t := w.newest
+	for i, name := range names {
+		if i > 0 && !written[name].ModTime.Equal(written[names[i-1]].ModTime) {
+			t = t.Add(-time.Microsecond)
+		}
+		w.times[name] = t
+	}
+}
+
+// readLocal describes what has a name in the tree now, as it would be sent. Its type is 0 if there is nothing.
+func (w *writeBack) readLocal(name string) (f layers.File, mode fs.FileMode, err error) {
+	f.Name = name
+	info, err := w.root.Lstat(name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return f, 0, nil
+	case err != nil:
+		return f, 0, err
+	case info.Mode().IsRegular():
+		f.Type, f.Size, f.IsExecutable = bundle.File, info.Size(), info.Mode()&0o100 != 0
+		if sent := w.findSent(name); sent != nil {
+			if f.Flags = sent.Flags; w.ignoresModes(name) {
+				f.IsExecutable = sent.IsExecutable
+			}
+		}
+		f.Digest, err = digestFile(w.root, &f)
+	case info.Mode().Type() == fs.ModeSymlink:
+		var target string
+		target, err = w.root.Readlink(name)
+		f.Type, f.Digest = bundle.Symlink, sha256.Sum256([]byte(filepath.ToSlash(target)))
+	default:
+		f.Type = bundle.Dir
+	}
+	return f, info.Mode().Perm(), err
+}
+
+func (w *writeBack) ignoresModes(name string) bool {
+	r := findRepository(w.repositories, name)
+	return r != nil && r.ignoresModes || runtime.GOOS == "windows"
+}
+
+func (w *writeBack) removeFile(name string) error {
+	sent := w.findSent(name)
+	if sent == nil || w.findObstacle(name) != "" {
+		return nil // the job never had it from here
+	}
+	local, _, err := w.readLocal(name)
+	switch {
+	case err != nil || local.Type == 0:
+		return err
+	case !local.HasSameContent(sent):
+		w.skipName(name, "the command has deleted it, but you have changed it meanwhile")
+		return nil
+	case local.Type == bundle.Dir:
+		_ = w.root.Remove(name) // it stays while it has other files
+		return nil
+	case w.isIgnored[name]:
+		w.skipName(name, "the command has deleted it, but git ignores it here")
+		return nil
+	}
+	if err := w.backUpFile(&local); err != nil {
+		return err
+	}
+	if err = w.root.Remove(name); err == nil {
+		w.Deleted = append(w.Deleted, name)
+	}
+	return err
+}
+
+// writeFile replaces a file or link in one step, unless the user has changed it. content is nil for a link.
+func (w *writeBack) writeFile(e *bundle.Entry, content io.Reader) error {
+	name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
+	reason := w.findObstacle(name)
+	if w.isIgnored[name] {
+		reason = "git ignores it here; --artifact fetches such files"
+	}
+	if e.Type == bundle.Symlink && (path.IsAbs(e.Link) || !bundle.IsSafeName(path.Join(path.Dir(name), e.Link))) {
+		reason = fmt.Sprintf("it is a link to %q, which is not in your working tree", e.Link)
+	}
+	if reason != "" {
+		w.skipName(name, reason)
+		return nil
+	}
+	temp := path.Join(path.Dir(name), ".weir-"+rand.Text()[:12]+".tmp")
+	defer func() { _ = w.root.Remove(temp) }() // it is gone after a success
+	next, err := w.createFile(temp, name, e, content)
+	if err == nil {
+		err = w.replaceFile(temp, &next)
+	}
+	if err != nil {
+		return fmt.Errorf("write %q: %w", name, err)
+	}
+	return nil
+}
+
+// createFile writes the job's version of a file under a temporary name, with the line ends that the user has.
+func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Reader) (layers.File, error) {
+	next := layers.FileOf(e)
+	next.Name = name
+	if err := w.root.MkdirAll(path.Dir(name), 0o777); err != nil {
+		return next, err
+	}
+	if e.Type == bundle.Symlink {
+		return next, w.root.Symlink(e.Link, temp)
+	}
+	sum, mode := sha256.New(), fs.FileMode(0o666)
+	if content = io.TeeReader(content, sum); next.IsExecutable {
+		mode = 0o777
+	}
+	if sent := w.findSent(name); sent != nil && sent.Flags&isConverted != 0 {
+		text, err := io.ReadAll(content)
+		if err != nil {
+			return next, err
+		}
+		if content = bytes.NewReader(text); !bytes.Contains(text, []byte{0}) {
+			content = bytes.NewReader(toCRLF(text))
+		}
+	}
+	file, err := w.root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
+	if err != nil {
+		return next, err
+	}
+	_, err = io.Copy(file, content)
+	next.Digest = [sha256.Size]byte(sum.Sum(nil))
+	return next, cmp.Or(err, file.Close(), w.root.Chtimes(temp, time.Time{}, w.times[name]))
+}
+
+func (w *writeBack) replaceFile(temp string, next *layers.File) error {
+	name, sent := next.Name, w.findSent(next.Name)
+	local, mode, err := w.readLocal(name)
+	if local.Type == bundle.File && w.ignoresModes(name) {
+		next.IsExecutable = local.IsExecutable
+	}
+	switch {
+	case err != nil || local.HasSameContent(next):
+		return err
+	case local.Type == 0 && (sent == nil || sent.Type == bundle.Dir):
+		w.Made = append(w.Made, name)
+		return w.root.Rename(temp, name)
+	case sent == nil || !local.HasSameContent(sent) || local.Type == bundle.Dir:
+		w.skipName(name, fmt.Sprintf("you have changed it meanwhile; weir job download %d has the command's version in %s", w.job, layers.ChangedFiles))
+		return nil
+	}
+	if local.Type == bundle.File && next.Type == bundle.File {
+		if next.IsExecutable && !local.IsExecutable {
+			mode |= mode & 0o444 >> 2
+		} else if local.IsExecutable && !next.IsExecutable {
+			mode &^= 0o111
+		}
+		err = w.root.Chmod(temp, mode)
+	}
+	if err = cmp.Or(err, w.backUpFile(&local)); err != nil {
+		return err
+	}
+	if err = w.root.Rename(temp, name); err == nil {
+		w.Changed = append(w.Changed, name)
+	}
+	return err
+}
+
+// backUpFile copies a file or link into the job's backup directory.
+func (w *writeBack) backUpFile(f *layers.File) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("keep a copy of it: %w", err)
+		}
+	}()
+	if w.BackupDir == "" {
+		all, err := makeCacheDir("replaced")
+		if err != nil {
+			all = os.TempDir()
+		}
+		if w.BackupDir, err = os.MkdirTemp(all, fmt.Sprintf("job-%d-", w.job)); err != nil {
+			return err
+		}
+	}
+	to := filepath.Join(w.BackupDir, filepath.FromSlash(f.Name))
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
+	if f.Type == bundle.Symlink {
+		target, err := w.root.Readlink(f.Name)
+		if err != nil {
+			return err
+		}
+		return os.Symlink(target, to)
+	}
+	from, err := w.root.Open(f.Name)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	info, err := from.Stat()
+	if err != nil {
+		return err
+	}
+	file, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, from)
+	return errors.Join(err, file.Close())
+}
+
+// RemoveOldBackups removes the copies that write-backs have made over a day ago.
+func RemoveOldBackups() {
+	if cache, err := os.UserCacheDir(); err == nil {
+		removeExpired(filepath.Join(cache, "weir", "replaced"), isBackupDir, backupTimeout)
+	}
+}
