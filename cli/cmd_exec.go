@@ -1,20 +1,17 @@
 package cli
 
 import (
-	"context"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-
-	"github.com/weirbuild/weir/proto/client"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 type execOptions struct {
 	submitOptions
-	console consoleOptions
+	console   consoleOptions
+	workspace workspaceOptions
 }
 
 func newExec(e *env) *cobra.Command {
@@ -22,8 +19,9 @@ func newExec(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "exec [flags] -- COMMAND [ARG...]",
 		Short: "Run a command on your working tree, as if it ran here",
-		Long: "Upload the working tree of the current git repository, and run a command in the directory that matches the " +
-			"current one. The command gets your standard input, output and error, or your terminal. It is never repeated " +
+		Long: "Run a command on a worker, in a copy of your working tree that the worker keeps for the next command. Only what " +
+			"you have changed is sent, and what the command changes comes back, except for files that git ignores (see " +
+			"docs/exec.md).\n\nThe command gets your standard input, output and error, or your terminal. It is never repeated " +
 			"once it has started. Defaults come from $" + poolEnv + " and " + projectFile + ", as for `weir run`.\n\n" +
 			escapeHelp + "\n\n" + attachedExitHelp,
 		Example: "  weir exec -- make test\n" +
@@ -33,12 +31,13 @@ func newExec(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	o.addCommandFlags(c)
 	o.console.addFlags(c)
+	o.workspace.addFlags(c.Flags())
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c,
 		"What to run", keepKnownFlags(c, common),
 		ofKinds[0], ofKinds[1], // the network and services
 		"Input and output", consoleFlags,
-		"Files", "artifact require-artifacts download input cache cache-key",
+		"Files", workspaceFlags+" include artifact require-artifacts download cache cache-key",
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits", "timeout wait-limit log-limit cpu memory pids",
@@ -55,7 +54,7 @@ func newExec(e *env) *cobra.Command {
 }
 
 // unattachedFlags are those flags of weir run that make no sense for a command with the user's streams.
-const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes"
+const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes input"
 
 // addCommandFlags adds the flags of weir run that are left for a command that runs once, attached to this process.
 func (o *submitOptions) addCommandFlags(c *cobra.Command) {
@@ -92,8 +91,9 @@ func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 	if err := o.completeRequest(c.Context(), e, cl, run.request); err != nil {
 		return err
 	}
+	o.workspace.addToSpec(c.Context(), e, run.request.Spec, o.files.tree)
 	job, err := e.runAttached(c.Context(), cl, run)
-	return o.collectResults(c.Context(), e, cl, job, err)
+	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run.request.Spec.Workspace, job, err)
 }
 
 // describeJob turns the command line into a job, which still lacks its source.
@@ -101,7 +101,7 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 	if err := o.useWorkingTree(e, c.Flags()); err != nil {
 		return nil, err
 	}
-	o.files.quiet = true
+	o.files.quiet, o.files.forWorkspace = true, true
 	if err := o.files.checkFlags(c.Flags(), false); err != nil {
 		return nil, err
 	}
@@ -119,10 +119,4 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 	}
 	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.files.tree.top}
 	return run, run.chooseStreams(e)
-}
-
-// collectResults brings back what the job has left for the user. job is nil unless it has finished. It
-// returns the error that weir exits with, which is result unless something new has failed.
-func (o *execOptions) collectResults(ctx context.Context, e *env, cl *client.Client, job *pb.Job, result error) error {
-	return o.files.downloadResult(ctx, e, cl, job, result)
 }

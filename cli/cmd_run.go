@@ -49,8 +49,8 @@ type workingTree struct {
 	current string
 	jobDir  string // the job's working directory
 
-	startedAt time.Time               // before the files were listed
-	uploaded  map[string]bundle.Entry // the files as they were when they were uploaded
+	startedAt time.Time      // before the files were listed
+	uploaded  []bundle.Entry // the files as they were when they were uploaded
 }
 
 // findWorkingTree looks for the nearest .git, as git does.

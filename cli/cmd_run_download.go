@@ -10,11 +10,14 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-func (t *workingTree) rememberUpload(s *bundle.Selection) {
-	t.uploaded = map[string]bundle.Entry{}
-	for _, entry := range s.Entries {
-		t.uploaded[entry.Name] = entry
+func (t *workingTree) rememberUpload(s *bundle.Selection) { t.uploaded = s.Entries }
+
+func (t *workingTree) findUploaded(name string) (bundle.Entry, bool) {
+	i, found := slices.BinarySearchFunc(t.uploaded, name, func(e bundle.Entry, name string) int { return bundle.CompareNames(e.Name, name) })
+	if !found {
+		return bundle.Entry{}, false
 	}
+	return t.uploaded[i], true
 }
 
 // protectWork returns the options for a download into a directory in which the user went on working
@@ -48,7 +51,7 @@ func isSameVersion(a, b fs.FileInfo) bool {
 func (t *workingTree) findReasonToKeep(file string) string {
 	const advice = "; `weir job download` fetches the build's version"
 	inTree, _ := filepath.Rel(t.top, file) // on failure, it was not uploaded
-	before, wasUploaded := t.uploaded[filepath.ToSlash(inTree)]
+	before, wasUploaded := t.findUploaded(filepath.ToSlash(inTree))
 	switch now, err := os.Lstat(file); {
 	case wasUploaded && (err != nil || hasChanged(before, now)):
 		return "you have changed it since the upload" + advice
@@ -72,9 +75,9 @@ func (t *workingTree) chooseArtifactTime() time.Time {
 	if top, err := os.Stat(t.top); err == nil && top.ModTime().After(t.startedAt) { // it has a new file, or one less
 		keepBefore(top.ModTime())
 	}
-	for name, before := range t.uploaded {
+	for _, before := range t.uploaded {
 		// A deleted file shows in the time of its directory.
-		if now, err := os.Lstat(filepath.Join(t.top, filepath.FromSlash(name))); err == nil && hasChanged(before, now) {
+		if now, err := os.Lstat(filepath.Join(t.top, filepath.FromSlash(before.Name))); err == nil && hasChanged(before, now) {
 			keepBefore(now.ModTime())
 		}
 	}

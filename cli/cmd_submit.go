@@ -96,7 +96,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
-		"Files", "artifact download input cache cache-key",
+		"Files", "include artifact download input cache cache-key",
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
@@ -144,6 +144,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell,
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
+	o.files.includeGit = o.files.upload != "" && o.kindOptions.UseIncludeGit()
 	if err := o.kindOptions.Describe(job, argv); err != nil {
 		var unread *kinds.ReadError
 		if errors.As(err, &unread) {
@@ -206,7 +207,7 @@ func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.
 		return err
 	}
 	warnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
-	if err := o.files.uploadSource(ctx, e, cl, req); err != nil {
+	if err := o.files.uploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
 		return err
 	}
 	req.Key.CreatedMs = e.now().UnixMilli() // an upload can take longer than a key lasts
@@ -345,6 +346,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.
 		e.printStatus("its page: %s", page)
 	}
 	job, err := e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
+	o.files.explainFailedStart(ctx, e, job)
 	err = o.files.downloadResult(ctx, e, cl, job, err)
 	e.ci.finishJob(err)
 	return err

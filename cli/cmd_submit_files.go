@@ -3,9 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
-	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -14,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -32,9 +30,14 @@ type fileOptions struct {
 	download         destination
 	tree             *workingTree // of weir run; nil for weir submit
 	quiet            bool         // say only what is unusual
+	includes         []string
+	includeGit       bool
+	forWorkspace     bool
+	sent             *upload.Result // nil: the upload has no layers
 }
 
 func (o *fileOptions) addFlags(f *pflag.FlagSet) {
+	f.StringArrayVar(&o.includes, "include", nil, "also upload the files that match this `pattern`, although git ignores them, such as .env; may be repeated")
 	f.StringArrayVar(&o.artifacts, "artifact", nil, "keep the files that match this `pattern`, such as bin/app or '**/*.xml', also if the build fails; may be repeated")
 	f.BoolVar(&o.requireArtifacts, "require-artifacts", false, "fail the job if a pattern of --artifact matches nothing")
 	f.StringVar(&o.download.dir, "download", "", "download the artifacts into this `directory` when the build has finished")
@@ -55,8 +58,15 @@ func (o *fileOptions) checkFlags(f *pflag.FlagSet, detach bool) error {
 		return usageError("--download has no effect with --detach: use `weir job wait` and `weir job download` later")
 	case f.Changed("download") && len(o.artifacts) == 0:
 		return usageError("--download needs --artifact: say which files to keep")
+	case o.upload == "" && len(o.includes) > 0:
+		return usageError("--include needs --upload: a checkout has no ignored files")
 	case o.upload == "":
 		return nil
+	}
+	for _, text := range o.listIncludes() {
+		if err := bundle.CheckPattern(text); err != nil {
+			return usageError("--include: %w", err)
+		}
 	}
 	info, err := os.Stat(o.upload)
 	if err != nil {
@@ -143,72 +153,6 @@ func warnOfFailedInputs(ctx context.Context, e *env, cl *client.Client, inputs [
 	}
 }
 
-// uploadSource sends the directory of --upload, if there is one, and names it in the request.
-func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) error {
-	if o.upload == "" {
-		return nil
-	}
-	defer e.endProgress()
-	return runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
-		return cl.UploadDir(ctx, req, o.upload, client.UploadOptions{
-			Selected: func(s *bundle.Selection) error {
-				e.endProgress()
-				return o.announceUpload(e, s)
-			},
-			Packing: e.transferReporter("packing"),
-			Sending: e.transferReporter("sending"),
-		})
-	})
-}
-
-// largeFileBytes is the size from which the largest file of an upload is named.
-const largeFileBytes = 50 << 20
-
-func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
-	if t := o.tree; t != nil && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
-		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
-	}) {
-		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
-	}
-	if o.tree != nil {
-		o.tree.rememberUpload(s)
-	}
-	files, largest := 0, bundle.Entry{}
-	for _, entry := range s.Entries {
-		if entry.Type != bundle.Dir {
-			files++
-		}
-		if entry.Size > largest.Size {
-			largest = entry
-		}
-	}
-	if o.quiet {
-		e.printSkipped(s.Skipped)
-		return nil
-	}
-	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
-	if largest.Size >= largeFileBytes && files > 1 {
-		e.printStatus("%s alone is %s; if the build does not need it, list it in .gitignore", displayName(largest.Name), ui.Size(largest.Size))
-	}
-	e.printSkipped(s.Skipped)
-	o.reportLeftOut(e, s)
-	return nil
-}
-
-// reportLeftOut names what is in the directory, but will be missing in the job.
-func (o *fileOptions) reportLeftOut(e *env, s *bundle.Selection) {
-	if len(s.Ignored) > 0 {
-		e.printStatus("left out what git ignores: %s", owndir.List(s.Ignored))
-	}
-	var warnings []string
-	for _, link := range s.DeadLinks() {
-		if _, err := os.Stat(filepath.Join(o.upload, filepath.FromSlash(link.Name))); err == nil { // it works here
-			warnings = append(warnings, fmt.Sprintf("%q is a link to %q, which is not uploaded", link.Name, link.Link))
-		}
-	}
-	e.printWarnings(warnings)
-}
-
 // downloadResult downloads the artifacts of a finished job, if the user has asked for that. It
 // returns the command's error, which is the build's if that has failed.
 func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Client, job *pb.Job, result error) error {
@@ -221,8 +165,9 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 		}
 		return result
 	}
-	if o.tree != nil {
+	if only := o.download.options.Only; o.tree != nil {
 		o.download.options = o.tree.protectWork(o.download.String())
+		o.download.options.Only = only
 	}
 	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
 	if err == nil {

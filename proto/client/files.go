@@ -18,8 +18,9 @@ import (
 // maxPackTries is how often a directory is packed while somebody changes its files.
 const maxPackTries = 3
 
-// UploadOptions let the caller follow UploadDir. Each may be nil.
+// UploadOptions are the options of UploadDir. Each may be nil.
 type UploadOptions struct {
+	Include []string // patterns of files to send although git ignores them
 	// Selected gets the list of files before any of them is read. An error ends the upload.
 	Selected func(*bundle.Selection) error
 	Packing  func(bytes, total int64) // of the files
@@ -55,7 +56,7 @@ func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir strin
 		packed, selection, err = packDir(ctx, dir, limits, scratch, o)
 	}
 	if err != nil {
-		return describePackError(err, dir, req.Pool)
+		return ExplainUploadError(err, dir, req.Pool)
 	}
 	if _, err := c.UploadBundle(ctx, &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: req.Pool, Client: req.Client}, packed, o.Sending); err != nil {
 		return err
@@ -63,7 +64,7 @@ func (c *Client) UploadDir(ctx context.Context, req *pb.SubmitRequest, dir strin
 	req.Spec.Upload = bundle.Digest(packed.Manifest)
 	details := &pb.UploadDetails{TimeSteps: listTimeSteps(selection.Entries)}
 	if req.Spec.CacheHint == "" && len(req.Spec.Caches) > 0 {
-		req.Spec.CacheHint, details.Project = identifyProject(ctx, dir)
+		req.Spec.CacheHint, details.Project = IdentifyProject(ctx, dir)
 	}
 	req.UploadDetails, err = c.uploadDetails(ctx, req, details, scratch)
 	return err
@@ -75,7 +76,7 @@ func packDir(ctx context.Context, dir string, limits bundle.Limits, scratch *os.
 		return nil, nil, err
 	}
 	defer root.Close()
-	selection, err := bundle.WorkingTree(ctx, dir, limits)
+	selection, err := bundle.WorkingTreeWith(ctx, dir, limits, bundle.TreeOptions{Include: o.Include, ListIgnored: true})
 	if err == nil && o.Selected != nil {
 		err = o.Selected(selection)
 	}
@@ -90,8 +91,9 @@ func packDir(ctx context.Context, dir string, limits bundle.Limits, scratch *os.
 	return packed, selection, err
 }
 
-// describePackError names the pool's setting if the directory exceeds it.
-func describePackError(err error, dir, pool string) error {
+// ExplainUploadError describes an error in selecting or packing a directory. It names the pool's setting if the
+// directory exceeds it.
+func ExplainUploadError(err error, dir, pool string) error {
 	over, ok := errors.AsType[*bundle.LimitError](err)
 	if !ok || over.Limit == bundle.LimitIndex {
 		return fmt.Errorf("upload %s: %w", dir, err)

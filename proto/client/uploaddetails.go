@@ -31,9 +31,9 @@ func listTimeSteps(entries []bundle.Entry) (steps []int64) {
 	return steps
 }
 
-// identifyProject returns the hint that jobs from the directory's repository have too, and what tells the
+// IdentifyProject returns the hint that jobs from the directory's repository have too, and what tells the
 // directory from others with that hint: its place in the repository or, without a remote, on this machine.
-func identifyProject(ctx context.Context, dir string) (hint, project string) {
+func IdentifyProject(ctx context.Context, dir string) (hint, project string) {
 	askGit := func(args ...string) string {
 		out, _ := exec.CommandContext(ctx, "git", append([]string{"-C", dir}, args...)...).Output() // it may be in no repository
 		return strings.TrimSpace(string(out))

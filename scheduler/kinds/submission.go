@@ -116,6 +116,13 @@ func (o *Options) RunsCommand() bool {
 	return !slices.ContainsFunc(All, func(k *Kind) bool { return k.Command == nil && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
 }
 
+// UseIncludeGit returns --include-git for a job with an uploaded directory, for which all kinds take it.
+func (o *Options) UseIncludeGit() bool {
+	f := o.own[&docker].Lookup("include-git")
+	f.Changed = false
+	return f.Value.String() == "true"
+}
+
 // chooseKind returns the kind that the flags and the command ask for, and refuses flags of others.
 func (o *Options) chooseKind(argv []string) (*Kind, error) {
 	var chosen *Kind

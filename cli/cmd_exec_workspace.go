@@ -1,0 +1,131 @@
+package cli
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// workspaceOptions say how a command uses the directory that a worker keeps for the working tree.
+type workspaceOptions struct {
+	fresh, noWriteBack bool
+
+	state *upload.Workspace // nil: it cannot be remembered
+}
+
+const workspaceFlags = "fresh no-write-back"
+
+func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
+	f.BoolVar(&o.fresh, "fresh", false, "start again with an empty workspace")
+	f.BoolVar(&o.noWriteBack, "no-write-back", false, "leave your working tree as it is, whatever the command changes")
+}
+
+// addToSpec names the workspace in the spec of a job that is about to be submitted.
+func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSpec, tree *workingTree) {
+	upload.RemoveOldBackups()
+	o.state = upload.FindWorkspace(tree.top)
+	request, err := o.state.BeginCommand(ctx)
+	if err != nil {
+		e.printStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
+		o.state, request = nil, &pb.Workspace{Id: fmt.Sprintf("%.16x", sha256.Sum256([]byte(rand.Text()))), Command: 1}
+	}
+	request.Fresh, request.WriteBack, spec.Workspace = o.fresh, !o.noWriteBack, request
+}
+
+// collectResults brings back what a job has left for the user: its changes and its artifacts. job is nil unless it has
+// finished. It returns the error that weir exits with, which is result unless something new has failed.
+func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *client.Client, files *fileOptions, request *pb.Workspace, job *pb.Job, result error) error {
+	if job == nil {
+		return result
+	}
+	var applied *upload.Applied
+	var entries []bundle.Entry
+	var err error
+	if job.Artifacts != nil {
+		applied, entries, err = files.writeBack(ctx, e, cl, job.Id)
+	}
+	if err != nil {
+		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
+	}
+	o.noteEnd(context.WithoutCancel(ctx), request, job, applied)
+	// An artifact that git does not ignore has come back already.
+	isInTree := files.download.String() == filepath.Join(files.tree.top, filepath.FromSlash(files.tree.jobDir))
+	isChange := map[string]bool{}
+	for _, entry := range entries {
+		isChange[entry.Name] = isInTree && entry.Type != bundle.Dir
+	}
+	files.download.options.Only = func(name string) bool {
+		return !strings.HasPrefix(name+"/", layers.ChangesDir+"/") && !isChange[path.Join(layers.ChangedFiles, files.tree.jobDir, name)]
+	}
+	if job.Artifacts != nil && !slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return files.download.options.Only(entry.Name) }) {
+		return result
+	}
+	return files.downloadResult(ctx, e, cl, job, result)
+}
+
+// noteEnd remembers what the next command has to tell its worker. If that fails, the next one says more than is needed.
+func (o *workspaceOptions) noteEnd(ctx context.Context, request *pb.Workspace, job *pb.Job, applied *upload.Applied) {
+	switch attempts := job.Attempts; {
+	case o.state == nil:
+	case len(attempts) == 0:
+		_ = o.state.UndoCommand(ctx, request)
+	default:
+		_ = o.state.EndCommand(ctx, request, attempts[len(attempts)-1].Worker, applied)
+	}
+}
+
+// writeBack applies the changes among a job's artifacts, and returns the entries of all. applied is nil if there are no changes.
+func (o *fileOptions) writeBack(ctx context.Context, e *env, cl *client.Client, job uint64) (applied *upload.Applied, entries []bundle.Entry, err error) {
+	err = runTransfer(ctx, "it was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
+		reader, err := cl.OpenArtifacts(ctx, job)
+		if err == nil {
+			entries, err = reader.Entries(ctx)
+		}
+		if err == nil && slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangeList }) {
+			applied, err = o.sent.WriteBack(ctx, job, reader, o.tree.chooseArtifactTime())
+			e.printApplied(applied)
+		}
+		return err
+	})
+	return applied, entries, err
+}
+
+func (e *env) printApplied(a *upload.Applied) {
+	var parts []string
+	for i, names := range [][]string{a.Changed, a.Made, a.Deleted} {
+		if len(names) > 0 {
+			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+listNames(names))
+		}
+	}
+	if a.BackupDir != "" {
+		parts = append(parts, "your versions stay for a day in "+ui.CommandLine([]string{a.BackupDir}))
+	}
+	if len(parts) > 0 {
+		e.printStatus("%s", strings.Join(parts, "; "))
+	}
+	e.printSkipped(a.Skipped)
+}
+
+// listNames names the first files of a list, quoted where a shell would need that.
+func listNames(names []string) string {
+	const most = 10
+	text := ui.CommandLine(names[:min(most, len(names))])
+	if len(names) > most {
+		text += fmt.Sprintf(" and %d more", len(names)-most)
+	}
+	return text
+}

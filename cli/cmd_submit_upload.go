@@ -1,0 +1,184 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// uploadSource sends the directory of --upload, if there is one, and names it in the request. isKeyed means that
+// the cluster has to recognise a repetition of the request.
+func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest, isKeyed bool) error {
+	if o.upload == "" {
+		return nil
+	}
+	defer e.endProgress()
+	options := client.UploadOptions{
+		Include: o.listIncludes(),
+		Selected: func(s *bundle.Selection) error {
+			e.endProgress()
+			return o.announceUpload(e, s)
+		},
+		Packing: e.transferReporter("packing"),
+		Sending: e.transferReporter("sending"),
+	}
+	return runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+		pool, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool})
+		if err != nil {
+			return err
+		}
+		// A Dockerfile with --include-git has always run, and got no .git from an upload.
+		if needsLayers := o.forWorkspace || o.includeGit && req.Spec.GetDocker() == nil; needsLayers || pool.TakesLayers {
+			return o.uploadLayers(ctx, e, &layerStore{cl, req}, pool, options, isKeyed)
+		}
+		if o.includeGit {
+			e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or one of an older release", req.Pool)
+		}
+		return cl.UploadDir(ctx, req, o.upload, options)
+	})
+}
+
+// listIncludes returns the patterns of --include, as they match from the top of the uploaded directory.
+func (o *fileOptions) listIncludes() (patterns []string) {
+	for _, text := range o.includes {
+		glob, excludes := strings.CutPrefix(text, "!")
+		if o.tree != nil && !path.IsAbs(glob) && glob != "" {
+			glob = path.Join(o.tree.current, glob)
+		}
+		if excludes {
+			glob = "!" + glob
+		}
+		patterns = append(patterns, glob)
+	}
+	return patterns
+}
+
+func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStore, pool *pb.Pool, how client.UploadOptions, isKeyed bool) error {
+	spec := store.req.Spec
+	if !pool.TakesLayers {
+		if lacking, err := store.cl.Unsupported(ctx, jobkind.Layers); err != nil {
+			return err
+		} else if lacking != 0 {
+			return refusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
+		}
+	}
+	capability, err := e.loadCapability()
+	if err != nil {
+		return err
+	}
+	o.sent, err = upload.Send(ctx, store, upload.Options{
+		Dir: o.upload, Place: fmt.Sprintf("%s %d %s %s", pool.Name, pool.CreatedMs, store.req.Client, capability.Token().Hash()),
+		Limits:  bundle.Limits{Files: pool.Effective.GetMaxUploadFiles(), Bytes: pool.Effective.GetMaxUploadBytes()},
+		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
+		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
+	})
+	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
+		return err
+	} else if err != nil {
+		return client.ExplainUploadError(err, o.upload, pool.Name)
+	}
+	if spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers; spec.CacheHint == "" && len(spec.Caches) > 0 {
+		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.upload)
+	}
+	return nil
+}
+
+// layerStore is the cluster as the upload.Store for a request.
+type layerStore struct {
+	cl  *client.Client
+	req *pb.SubmitRequest
+}
+
+func (s *layerStore) describeLayer(m *pb.Manifest) *pb.BeginUploadRequest {
+	return &pb.BeginUploadRequest{Kind: pb.BundleKind_BUNDLE_SOURCE, Pool: s.req.Pool, Client: s.req.Client, Manifest: m}
+}
+
+func (s *layerStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
+	_, err := s.cl.UploadBundle(ctx, s.describeLayer(nil), packed, progress)
+	return err
+}
+
+func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
+	reply, err := s.cl.Files().BeginUpload(ctx, s.describeLayer(m))
+	if client.Reason(err) == reason.Full { // it is gone, and what replaces it may be smaller
+		return false, nil
+	}
+	return reply.GetBundle().GetCommitted() && len(reply.GetMissing()) == 0, err
+}
+
+// explainFailedStart names the settings of git that may have kept a script from starting.
+func (o *fileOptions) explainFailedStart(ctx context.Context, e *env, job *pb.Job) {
+	if code := job.GetOutcome().GetExitCode(); o.upload == "" || code != 126 && code != 127 {
+		return
+	}
+	if settings := upload.DescribeSettings(ctx, o.upload); settings != "" {
+		e.printStatus("the files were sent as they are on disk, and git has set %s; weir exec sends them as git would commit them", settings)
+	}
+}
+
+// largeFileBytes is the size from which the largest file of an upload is named.
+const largeFileBytes = 50 << 20
+
+func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
+	if len(s.Unmatched) > 0 {
+		return usageError("--include %q matches no file in %s", s.Unmatched[0], displayName(o.upload))
+	}
+	if t := o.tree; t != nil && !o.forWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
+		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
+	}) {
+		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
+	}
+	if o.tree != nil {
+		o.tree.rememberUpload(s)
+	}
+	files, largest := 0, bundle.Entry{}
+	for _, entry := range s.Entries {
+		if entry.Type != bundle.Dir {
+			files++
+		}
+		if entry.Size > largest.Size {
+			largest = entry
+		}
+	}
+	if o.quiet {
+		e.printSkipped(s.Skipped)
+		o.reportLeftOut(e, s)
+		return nil
+	}
+	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
+	if largest.Size >= largeFileBytes && files > 1 {
+		e.printStatus("%s alone is %s; if the build does not need it, list it in .gitignore", displayName(largest.Name), ui.Size(largest.Size))
+	}
+	e.printSkipped(s.Skipped)
+	o.reportLeftOut(e, s)
+	return nil
+}
+
+// reportLeftOut names what is in the directory, but will be missing in the job.
+func (o *fileOptions) reportLeftOut(e *env, s *bundle.Selection) {
+	if len(s.Ignored) > 0 {
+		e.printStatus("left out what git ignores: %s", owndir.List(s.Ignored))
+	}
+	var warnings []string
+	for _, link := range s.DeadLinks() {
+		if _, err := os.Stat(filepath.Join(o.upload, filepath.FromSlash(link.Name))); err == nil { // it works here
+			warnings = append(warnings, fmt.Sprintf("%q is a link to %q, which is not uploaded", link.Name, link.Link))
+		}
+	}
+	e.printWarnings(warnings)
+}
