@@ -86,6 +86,8 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		"\ufeffpool: p\r\nimage: i\r\nnetwork: host\r\ntimeout: 1d\r\ncache: [/go]\r\nenv: {A: 1}\r\ndownload: new/out/\r\n": isValid,
 		"image: i\nservice: [db=x]\nservice-env: ['db:A=1']":                                                                 isValid,
 		"image: i\nservice: [db=x]\nservice-port: ['pg:1']":                                                                  `no service "pg"`,
+		"image: i\nuser: node\nservice: [a=x, b=x]\nservice-after: ['a:b']\nservice-file: ['b:sql:/init']":                   isValid,
+		"image: i\nuser: 'a b'": "want USER or USER:GROUP",
 		"service: [db=x]":       "--service has no effect with a command",
 		"connect: other.cap":    `unknown key "connect"`,
 		"http-proxy: http://x":  `unknown key "http-proxy"`,
