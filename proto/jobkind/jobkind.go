@@ -90,6 +90,9 @@ func SealedTo(spec []byte) string {
 	return string(lastFieldValue(lastFieldValue(spec, sealedNumber), sealedKeyNumber))
 }
 
+// KeptOn returns the worker whose kept directory a marshalled job opens, or "".
+func KeptOn(spec []byte) string { return string(lastFieldValue(spec, keptOnNumber)) }
+
 // lastFieldValue returns the last value of a field in a marshalled message, or nil if the message is not
 // valid.
 func lastFieldValue(message []byte, field protowire.Number) (found []byte) {
@@ -112,6 +115,7 @@ func lastFieldValue(message []byte, field protowire.Number) (found []byte) {
 
 var (
 	sealedNumber    = new(pb.JobSpec).ProtoReflect().Descriptor().Fields().ByName("sealed").Number()
+	keptOnNumber    = new(pb.JobSpec).ProtoReflect().Descriptor().Fields().ByName("kept_on").Number()
 	sealedKeyNumber = new(pb.SealedSecrets).ProtoReflect().Descriptor().Fields().ByName("key").Number()
 )
 

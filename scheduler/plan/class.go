@@ -21,6 +21,7 @@ type class struct {
 	labels     []fsm.Label
 	features   jobkind.Features
 	avoid      []string // workers that its jobs avoid while others take jobs
+	worker     string   // the only one that can run its jobs; empty: any
 	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
 	jobs       int      // number of its jobs, in any place
 	capacity   capacity // cached for Why
@@ -56,7 +57,7 @@ func (p *Pool) classOf(n Need) *class {
 		p.removeEmptyClasses()
 	}
 	c := &class{
-		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid,
+		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid, worker: n.Worker,
 		waiting: newTree(backlogLess), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
 		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
 	}
@@ -96,8 +97,11 @@ func (c *class) fitsWorker(w *worker) bool {
 
 // couldRun is like fitsWorker, but ignores whether the worker is connected or avoided.
 func (c *class) couldRun(w *worker) bool {
-	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w)
+	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w) && c.allowsWorker(w.name)
 }
+
+// allowsWorker reports whether the class's jobs are not bound to another worker.
+func (c *class) allowsWorker(name string) bool { return c.worker == "" || c.worker == name }
 
 // isKindAccepted reports whether the worker takes jobs of the class's kind.
 func (c *class) isKindAccepted(w *worker) bool {

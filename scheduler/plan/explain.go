@@ -181,7 +181,7 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 	connected, takers := 0, 0
 	var willing, able []*worker
 	for _, w := range p.workers {
-		if !w.connected {
+		if !w.connected || !c.allowsWorker(w.name) {
 			continue
 		}
 		connected++
@@ -198,6 +198,8 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 		}
 	}
 	switch {
+	case connected == 0 && c.worker != "":
+		return nil, fmt.Sprintf("the job opens a directory on worker %q, which is not connected", c.worker)
 	case connected == 0:
 		return nil, "no worker of the pool is connected"
 	case takers == 0:

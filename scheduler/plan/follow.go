@@ -116,7 +116,8 @@ func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j)},
+		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j),
+			Worker: jobkind.KeptOn(j.Spec)},
 	}
 }
 

@@ -15,6 +15,7 @@ type Need struct {
 	Key      string           // id of the key that its secrets are encrypted to; empty: it has none
 	Avoid    []string         // workers that should not run it while others can; sorted
 	Features jobkind.Features // a worker must support all of them
+	Worker   string           // the only worker that can run it; empty: any
 }
 
 // Job holds the properties of a queued job that affect decisions.
@@ -74,7 +75,7 @@ func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features},
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker},
 	}
 }
 
@@ -102,7 +103,7 @@ func (j *job) slots() int { return j.class.slots }
 
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
-	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 {
+	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -120,6 +121,10 @@ func (n Need) classKey() string {
 	if n.Features != 0 {
 		key = append(key, "\x00\x00\x00"...)
 		key = strconv.AppendUint(key, uint64(n.Features), 16)
+	}
+	if n.Worker != "" {
+		key = append(key, "\x00@"...)
+		key = append(key, n.Worker...)
 	}
 	for _, name := range n.Avoid {
 		key = append(key, "\x00!"...)

@@ -95,7 +95,8 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker stri
 	if (spec.Upload != "" || len(spec.Inputs) > 0) && len(t.config.AwaitedFiles()) > 0 { // takeGrants decides
 		return "", 0, func(bool) {}
 	}
-	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec)}
+	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
+		Worker: spec.KeptOn}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]

@@ -1,0 +1,55 @@
+package api
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+	"github.com/weirbuild/weir/scheduler/internal/leader"
+)
+
+// MaxKeepFailed is the longest time for which a worker keeps a failed job's directory.
+const MaxKeepFailed = 24 * time.Hour
+
+// checkKept checks the fields with which a job keeps its directory, or looks into another job.
+func checkKept(s *pb.JobSpec) error {
+	switch {
+	case s.KeepFailedMs == 0 && s.Reopens == 0 && s.KeptOn == "":
+		return nil
+	case s.GetCommand() == nil && s.GetSandbox() == nil:
+		return invalidError("only a command, on the host or with --image, can keep its directory for a shell: leave out --keep-failed")
+	case s.KeepFailedMs < 0 || s.KeepFailedMs > MaxKeepFailed.Milliseconds():
+		return invalidError("--keep-failed is %v, want at most %v", time.Duration(s.KeepFailedMs)*time.Millisecond, MaxKeepFailed)
+	case s.Workspace != nil:
+		return invalidError("a job with a workspace keeps that, and no other directory")
+	case s.Reopens != 0 && s.KeepFailedMs != 0:
+		return invalidError("a job that looks into another keeps no directory of its own")
+	case s.KeptOn == "":
+		return nil
+	case s.Reopens == 0:
+		return invalidError("the job names the worker of a kept directory, but not the job that has left it")
+	}
+	if err := fsm.ValidateName("worker", s.KeptOn); err != nil {
+		return invalidError("%v", err)
+	}
+	return nil
+}
+
+// checkKeptRights refuses kept directories to all but a job's own client, and a job that would wait for a
+// worker which takes none. The worker gives a directory only to the client whose job has left it.
+func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
+	switch name := req.Spec.KeptOn; {
+	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):
+		return &fsm.Refusal{Kind: reason.Denied, Message: "a kept directory is private to its client: leave out --keep-failed, or use the client's own capability instead of --client"}
+	case name == "" || slices.ContainsFunc(s.Leader.Workers(req.Pool), func(w *pb.Worker) bool {
+		return w.Name == name && (w.State == "ready" || w.State == leader.Awaited)
+	}):
+		return nil
+	default:
+		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("the directory of job %d is on worker %s, which takes no jobs now", req.Spec.Reopens, name)}
+	}
+}
