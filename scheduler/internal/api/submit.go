@@ -68,6 +68,9 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkConsoleRights(id, req); err != nil {
 		return submission{}, err
 	}
+	if err := s.checkKeptRights(id, req); err != nil {
+		return submission{}, err
+	}
 	if err := s.checkMaySeeInputs(id, req.Spec.Inputs); err != nil {
 		return submission{}, err
 	}

@@ -24,7 +24,7 @@ func validateSpec(s *pb.JobSpec) error {
 	if s == nil {
 		return invalidError("the job has no spec")
 	}
-	for _, check := range []func(*pb.JobSpec) error{checkKind, checkGit, checkNeeds, checkBounds, checkSealed} {
+	for _, check := range []func(*pb.JobSpec) error{checkKind, checkGit, checkNeeds, checkBounds, checkKept, checkSealed} {
 		if err := check(s); err != nil {
 			return err
 		}

@@ -79,8 +79,11 @@ func (a *Area) HasClone(name string) bool { return a.Source != nil && a.Source.H
 
 // makeAttemptDir makes an attempt's directory. On the host it has the lowest free number, so that paths
 // repeat. Health checks take 0, which leaves the jobs' numbers alone. A workspace begins at a number of its
-// own, since its path must not change.
+// own, since its path must not change. For the same reason, the number of a kept directory is not free.
 func (a *Area) makeAttemptDir(t executor.Task) (string, error) {
+	if dir := a.reclaimKeptPath(t); dir != "" {
+		return dir, nil
+	}
 	n := t.Lease
 	switch {
 	case a.use != Host:
@@ -93,6 +96,9 @@ func (a *Area) makeAttemptDir(t executor.Task) (string, error) {
 	}
 	for ; ; n++ {
 		dir := filepath.Join(a.WorkDir, fmt.Sprint("attempt-", n))
+		if a.use == Host && t.Files.IsPathKept(filepath.Join(dir, "checkout")) {
+			continue
+		}
 		if err := os.Mkdir(dir, 0o700); a.use != Host || !errors.Is(err, fs.ErrExist) {
 			return dir, err
 		}

@@ -32,6 +32,7 @@ type Attempt struct {
 
 	area       *Area
 	tree       jobfiles.Tree // the working directory, after Prepare
+	seenAs     string        // see Contents
 	scratch    []string
 	caches     *jobfiles.Caches
 	hasStarted bool
@@ -51,6 +52,8 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		return nil, err
 	}
 	defer attempt.removeFiles()
+	t.Files.ForgetEarlierAttempt()
+	defer func() { t.Files.CloseKept(attempt.keptPlace()) }()
 	outcome, err := run(attempt)
 	if err != nil && ctx.Err() != nil {
 		outcome, err = executor.Ended(ctx)
@@ -70,7 +73,16 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		t.CollectArtifacts(attempt.tree) // first, since they may be in a cache
 	}
 	isOutOfSpace := hasFailed && (errors.Is(err, syscall.ENOSPC) || diskspace.Full(attempt.Dir) != "")
+	wantsKeeping := attempt.wantsKeeping(outcome)
+	if wantsKeeping && !isOutOfSpace {
+		attempt.caches.LeaveInCheckout()
+	}
 	executor.CloseCaches(attempt.caches, outcome, out)
+	if wantsKeeping && !isOutOfSpace {
+		t.Files.KeepDirectory(attempt.keptPlace(), out)
+	} else if wantsKeeping {
+		_, _ = fmt.Fprintln(out, "\nThe job's directory is not kept, since the disk is full") // the last line reports a broken log
+	}
 	if isOutOfSpace && t.Files.MakeRoom() {
 		_, _ = fmt.Fprintln(out, "\nCaches: the disk was full, so this worker has removed its idle caches; the job may fit now") // the last line reports a broken log
 	}

@@ -32,6 +32,10 @@ type Contents struct {
 // Prepare makes the job's source, which is a repository, an uploaded directory or nothing, and unpacks
 // its inputs.
 func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err error) {
+	a.seenAs = c.SeenAs
+	if isKept, err := a.openKept(c, out); isKept || err != nil {
+		return err
+	}
 	switch {
 	case a.Task.Spec.GetGit() != nil:
 		err = a.checkOutRepository(ctx, !c.WithoutGit, out)

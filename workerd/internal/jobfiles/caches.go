@@ -65,7 +65,9 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 		if err != nil {
 			return nil, err
 		}
-		paths = append(paths, p)
+		if a.kept == nil || p.inCheckout == "" { // a kept checkout still has its own
+			paths = append(paths, p)
+		}
 	}
 	c := &Caches{attempt: a, place: place}
 	open := c.openAll

@@ -71,6 +71,8 @@ type copyRecord struct {
 	IsPartial bool `json:"partial,omitempty"`
 	// IsRetired marks an empty copy that stands for a cache of release 0.3.0 with which a job has failed.
 	IsRetired bool `json:"retired,omitempty"`
+	// Expires is set for the kept directory of a failed job.
+	Expires time.Time `json:"expires,omitzero"`
 }
 
 // newestLease returns the lease after which a saved version has something that the copy lacks.

@@ -16,7 +16,7 @@ func (s *cacheStore) discardSurplus() {
 	s.discardCopies(s.removeIdle(func(c *cacheCopy) bool {
 		rank, age := better[c.Key], time.Since(c.Used)
 		better[c.Key]++
-		return rank >= maxCopies || age > cacheTimeout || rank > 0 && age > spareTimeout
+		return c.hasExpired() || rank >= maxCopies || age > cacheTimeout || rank > 0 && age > spareTimeout
 	})...)
 	if s.limit == 0 {
 		return
@@ -62,6 +62,7 @@ func (s *cacheStore) maintain(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
+			s.measureKept(ctx)
 			s.discardSurplus()
 		}
 		if err := s.syncCopies(); err != nil {

@@ -99,6 +99,7 @@ type Attempt struct {
 	inputFiles map[string]bool   // the XML files of its inputs, by their names in the checkout
 	update     *workspace.Update // of an upload in layers
 	workspace  *openWorkspace
+	kept       *cacheCopy // the failed job's directory that it has opened
 
 	mu            sync.Mutex
 	saves         []*saveRequest // for Finish

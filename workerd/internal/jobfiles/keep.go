@@ -22,6 +22,14 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		return
 	}
 	a, store := c.attempt, c.attempt.manager.store
+	if a.isReopening() {
+		for _, o := range c.open {
+			store.addNote(o.copy.Key, "the copy that job %d used was not kept, since that job looked into another", a.grant.Proof.GetJob())
+			store.discardCopies(o.copy)
+		}
+		c.open = nil
+		return
+	}
 	log = &afterOutput{to: log}
 	checkout, _ := c.place.Tree.OpenCheckout() // nil: the job has removed it
 	sources, rewrites := c.place.Sources.Record(checkout)

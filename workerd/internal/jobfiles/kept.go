@@ -1,0 +1,211 @@
+package jobfiles
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/jobkind"
+)
+
+// The directory of a job that has failed with --keep-failed is, like a workspace, a copy in the store of
+// caches, but one that expires. Its Project is the checkout's path for the job.
+
+// keptDirs are the parts of an attempt's directory that are kept. A container has only the first.
+var keptDirs = []string{"checkout", "home", "tmp"}
+
+// KeptPlace says where an attempt has its files.
+type KeptPlace struct {
+	Dir    string        // the attempt's
+	SeenAs string        // the checkout's path for the job; "": it runs in a container
+	Owner  *bundle.Owner // nil: the worker's user
+}
+
+func (p KeptPlace) listDirs() []string {
+	if p.SeenAs == "" {
+		return keptDirs[:1]
+	}
+	return keptDirs
+}
+
+// keptKey returns the key of a job's directory. Only the same client finds it, and only for the same kind of
+// job: what root has made in a container, such as a device, must not reach a job on the host.
+func (a *Attempt) keptKey(job uint64) cacheKey {
+	spec := a.grant.Spec
+	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser()))
+}
+
+func (r *copyRecord) hasExpired() bool { return !r.Expires.IsZero() && time.Now().After(r.Expires) }
+
+// isReopening reports whether the job looks into a finished one. Nothing that it does to a cache is kept.
+func (a *Attempt) isReopening() bool { return a != nil && a.grant.Spec.GetReopens() != 0 }
+
+// FindKeptPath returns the path that the checkout had in the directory which the job opens, or "".
+func (a *Attempt) FindKeptPath() string {
+	if !a.isReopening() {
+		return ""
+	}
+	key := a.keptKey(a.grant.Spec.Reopens)
+	_, record := a.manager.store.findIdle(func(c *cacheCopy) bool { return c.Key == key })
+	return record.Project
+}
+
+// IsPathKept reports whether a kept directory needs this path of a checkout when it is opened.
+func (a *Attempt) IsPathKept(checkout string) bool {
+	if a == nil {
+		return false
+	}
+	kept, _ := a.manager.store.findIdle(func(c *cacheCopy) bool { return !c.Expires.IsZero() && c.Project == checkout && !c.hasExpired() })
+	return kept != nil
+}
+
+// ForgetEarlierAttempt removes the directory that an earlier attempt at this job has left.
+func (a *Attempt) ForgetEarlierAttempt() {
+	if a != nil && a.grant.Spec.GetKeepFailedMs() > 0 {
+		store, key := a.manager.store, a.keptKey(a.grant.Proof.GetJob())
+		store.discardCopies(store.removeIdle(func(c *cacheCopy) bool { return c.Key == key })...)
+	}
+}
+
+// LeaveInCheckout gives up the caches that are in the checkout, so that they stay there when it is kept.
+func (c *Caches) LeaveInCheckout() {
+	if c == nil {
+		return
+	}
+	c.open = slices.DeleteFunc(c.open, func(o *openCache) bool {
+		if o.inCheckout != "" {
+			c.attempt.manager.store.addNote(o.copy.Key, "the copy that job %d used stayed in its kept directory", c.attempt.grant.Proof.GetJob())
+			c.dropCopy(o)
+		}
+		return o.inCheckout != ""
+	})
+}
+
+// KeepDirectory keeps the directory of a job that has failed. None of its processes may be left.
+func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
+	job, keepFor := a.grant.Proof.GetJob(), time.Duration(a.grant.Spec.KeepFailedMs)*time.Millisecond
+	log = &afterOutput{to: log}
+	kept, err := a.manager.store.newCopy(a.keptKey(job), 0)
+	if err == nil {
+		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
+		err = a.putKept(kept, p)
+	}
+	if err != nil {
+		writeLine(log, "The job's directory could not be kept: %v", err)
+		return
+	}
+	writeLine(log, "The job's directory is kept for %v: open it with weir shell %d", keepFor, job)
+}
+
+// putKept moves an attempt's files into a copy, and makes that idle. Otherwise it discards the copy.
+func (a *Attempt) putKept(kept *cacheCopy, p KeptPlace) error {
+	store := a.manager.store
+	err := cmp.Or(os.MkdirAll(kept.treeDir(), 0o700), allowChanges(p.Dir))
+	for _, name := range p.listDirs() {
+		from, to := filepath.Join(p.Dir, name), filepath.Join(kept.treeDir(), name)
+		switch {
+		case err != nil:
+		case name != "checkout" && !isDir(from): // the job has removed it
+			err = makeDir(to, p.Owner)
+		default:
+			if err = os.Rename(from, to); err == nil && !isDir(to) {
+				err = fmt.Errorf("%s is %w", name, errNotDirectory)
+			}
+		}
+	}
+	if kept.Contents = nil; err == nil { // see measureKept
+		err = store.putCopy(kept)
+	}
+	if err != nil {
+		store.discardCopies(kept)
+	}
+	return err
+}
+
+// OpenKept moves the directory that the job reopens into the attempt's, which only the worker may write yet,
+// and reports whether there is one. It tells the user either way. The caller must call CloseKept.
+func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer) (isOpen bool, err error) {
+	if !a.isReopening() || a.grant.Spec.KeptOn == "" {
+		return false, nil
+	}
+	tellUser := func(format string, args ...any) {
+		writeLine(log, "Kept directory: "+format, args...)
+		notice(fmt.Sprintf(format, args...))
+	}
+	store, job := a.manager.store, a.grant.Spec.Reopens
+	key := a.keptKey(job)
+	a.discardCleared()
+	store.discardSurplus()
+	kept := store.takeCopy(func(c *cacheCopy) bool { return c.Key == key })
+	if kept == nil {
+		why := cmp.Or(store.takeNote(key), "; it has expired, was cleared, or was never kept")
+		if store.hasCache(key.id()) {
+			why = "; another command is using it"
+		}
+		tellUser("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), job, why)
+		return false, nil
+	}
+	for _, name := range p.listDirs() {
+		from, to := filepath.Join(kept.treeDir(), name), filepath.Join(p.Dir, name)
+		_, reownErr := reownTree(from, p.Owner)
+		if err = cmp.Or(reownErr, os.RemoveAll(to), os.Rename(from, to)); err != nil {
+			store.discardCopies(kept)
+			return false, fmt.Errorf("open the directory of job %d: %w", job, err)
+		}
+	}
+	state := "as the failure left it; its processes and services are gone"
+	if kept.UsedBy != 0 {
+		state = "as your last command there left it"
+	}
+	tellUser("this is the directory of job %d %s", job, state)
+	if p.SeenAs != kept.Project {
+		tellUser("its path was %s, and is now %s", kept.Project, p.SeenAs)
+	}
+	a.kept, kept.UsedBy = kept, a.grant.Proof.GetLease()
+	return true, nil
+}
+
+// CloseKept puts a directory from OpenKept back, until it expires. None of the job's processes may be left.
+func (a *Attempt) CloseKept(p KeptPlace) {
+	if a == nil || a.kept == nil {
+		return
+	}
+	key := a.kept.Key
+	if err := a.putKept(a.kept, p); err != nil {
+		a.manager.store.addNote(key, "the last command there left it damaged")
+	}
+	a.kept = nil
+}
+
+// measureKept finds the sizes of kept directories, which no job waits for. From then on they count towards the limit.
+func (s *cacheStore) measureKept(ctx context.Context) {
+	for s.limit > 0 && ctx.Err() == nil {
+		kept, _ := s.findIdle(func(c *cacheCopy) bool { return !c.Expires.IsZero() && c.Contents == nil })
+		if kept == nil {
+			return
+		}
+		size := &contents{}
+		err := s.readCopy(ctx, func(c *cacheCopy) bool { return c == kept }, func(_ context.Context, dir string) error {
+			sum, err := scanContents(dir, cachePath{}, nil)
+			if err == nil {
+				size.Bytes = sum.Bytes
+			}
+			return err
+		})
+		if err != nil && !errors.Is(err, errTaken) && ctx.Err() == nil {
+			s.log.Warn("could not measure the directory of a failed job; it does not count towards --cache-limit", "dir", kept.dir, "error", err)
+		}
+		s.mu.Lock()
+		if slices.Contains(s.idle, kept) {
+			kept.Contents = size
+		}
+		s.mu.Unlock()
+	}
+}
