@@ -121,12 +121,21 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	return job, a.finish(job.GetOutcome(), err)
 }
 
-// submitJob does without a terminal that the user has not asked for, if the pool forbids it.
+// submitJob does without a terminal that the user has not asked for, if the pool forbids it, and
+// without a kept directory whose worker is away.
 func (j *attachedJob) submitJob(ctx context.Context, e *env, cl *client.Client) (*pb.SubmitReply, error) {
 	if err := j.sealWith.sealSecrets(ctx, e, cl, j.request, j.secrets); err != nil {
 		return nil, err
 	}
 	reply, err := cl.Submit(ctx, j.request)
+	if client.Reason(err) == reason.Expired && j.request.Spec.KeptOn != "" {
+		why := client.Message(err)
+		j.request.Spec.KeptOn = ""
+		if reply, err = j.submitJob(ctx, e, cl); err == nil {
+			e.printStatus("%s: starting from the job's source", why)
+		}
+		return reply, err
+	}
 	if client.Reason(err) != reason.Denied || j.request.Spec.Terminal == nil || j.console.forceTerminal {
 		return reply, err
 	}

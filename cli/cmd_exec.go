@@ -12,6 +12,7 @@ type execOptions struct {
 	submitOptions
 	console   consoleOptions
 	workspace workspaceOptions
+	job       string
 }
 
 func newExec(e *env) *cobra.Command {
@@ -25,23 +26,37 @@ func newExec(e *env) *cobra.Command {
 			"once it has started. Defaults come from $" + poolEnv + " and " + projectFile + ", as for `weir run`.\n\n" +
 			escapeHelp + "\n\n" + attachedExitHelp,
 		Example: "  weir exec -- make test\n" +
-			"  weir exec --image python:3.14 -- python3 <script.py >result.json",
+			"  weir exec --image python:3.14 -- python3 <script.py >result.json\n" +
+			"  weir exec --job 42 -- cat build/test.log",
 		RunE: func(c *cobra.Command, args []string) error { return runExec(c, e, &o, args) },
 	}
+	c.Flags().StringVar(&o.job, "job", "", "run the command in the job with this `id` instead, or where it ran (see weir shell)")
+	_ = c.RegisterFlagCompletionFunc("job", func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
+		return e.completeJobs(c, nil, word)
+	})
+	o.addExecFlags(c, e)
+	c.Flags().SetInterspersed(false)
+	return c
+}
+
+// addExecFlags adds what weir exec and weir shell share.
+func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
 	e.addClientFlags(c)
+	o.gitLogin.addFlags(c.Flags())
+	c.Flag("git-credentials").Usage = "`file` with the git credentials for a finished job's repository, as for weir submit"
 	o.addCommandFlags(c)
 	o.console.addFlags(c)
 	o.workspace.addFlags(c.Flags())
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c,
-		"What to run", keepKnownFlags(c, common),
+		"What to run", keepKnownFlags(c, "job "+common),
 		ofKinds[0], ofKinds[1], // the network and services
 		"Input and output", consoleFlags,
 		"Files", workspaceFlags+" include artifact require-artifacts download cache cache-key",
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits", "timeout wait-limit log-limit cpu memory pids",
-		"Secrets", "secret pool-key allow-shell",
+		"Secrets", "secret pool-key allow-shell git-credentials git-credentials-env",
 		"The cluster", "connect http-proxy retry-for",
 	)
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: the current branch)"
@@ -49,12 +64,10 @@ func newExec(e *env) *cobra.Command {
 	c.Flag("link").Usage = "`URL` of the pull request or other page behind the command"
 	_ = c.Flags().SetAnnotation("memory", checkedByCluster, []string{"yes"})
 	_ = c.RegisterFlagCompletionFunc("pool", e.completePools)
-	c.Flags().SetInterspersed(false)
-	return c
 }
 
 // unattachedFlags are those flags of weir run that make no sense for a command with the user's streams.
-const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes input"
+const unattachedFlags = "obuilder kind payload detach cancel-on-disconnect request-key ci-step ci client retry-exit-codes input keep-failed"
 
 // addCommandFlags adds the flags of weir run that are left for a command that runs once, attached to this process.
 func (o *submitOptions) addCommandFlags(c *cobra.Command) {
@@ -78,6 +91,12 @@ func keepKnownFlags(c *cobra.Command, names string) string {
 func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 	if len(argv) == 0 {
 		return usageError("nothing to run: give a command after --")
+	}
+	if c.Flags().Changed("job") {
+		return o.runInJob(c, e, o.job, argv)
+	}
+	if c.Flags().Changed("git-credentials") || c.Flags().Changed("git-credentials-env") {
+		return usageError("git credentials are only for a finished job: your working tree is uploaded")
 	}
 	run, err := o.describeJob(c, e, argv)
 	if err != nil {

@@ -37,6 +37,7 @@ func newJobShow(e *env) *cobra.Command {
 				showJob(t, j)
 				e.showWhyWaiting(c.Context(), cl, t, j)
 				e.showFailure(c.Context(), cl, t, j)
+				e.showShellOffer(c.Context(), cl, t, j)
 				if page := jobPageURL(c.Context(), cl, id); page != "" {
 					t.Line("\nlog and more: %s", page)
 				}

@@ -44,6 +44,7 @@ type submitOptions struct {
 	detach      bool
 	disconnect  bool
 	allowShell  bool
+	keepFailed  time.Duration
 	retryFor    time.Duration
 	requestKey  string
 	ciStep      string
@@ -96,7 +97,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
-		"Files", "include artifact download input cache cache-key",
+		"Files", "include artifact download input cache cache-key keep-failed",
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
@@ -118,6 +119,7 @@ func (o *submitOptions) addFlags(c *cobra.Command) {
 	o.kindOptions = kinds.AddFlags(f)
 	o.secrets.addFlags(f)
 	f.BoolVar(&o.allowShell, "allow-shell", false, "allow input, a terminal and weir shell in the running job; this trusts the nodes with its secrets")
+	f.DurationVar(&o.keepFailed, "keep-failed", 0, "if the build fails, keep its directory on the worker for this `time`, for weir shell; at most 24h")
 	f.Uint32Var(&o.slots, "slots", 1, "`number` of slots the build takes on its worker")
 	f.StringArrayVar(&o.labels, "label", nil, "label that the worker must have, as `NAME=VALUE`; may be repeated")
 	f.StringVar(&o.hint, "cache-hint", "", "prefer workers that have run builds with this `hint` (default with --cache: the repository)")
@@ -141,7 +143,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 	spec := &pb.JobSpec{
 		CacheHint: o.hint, Urgent: o.urgent, Slots: o.slots, Priority: o.priority,
 		TimeLimitMs: o.timeout.Milliseconds(), WaitLimitMs: o.wait.Milliseconds(), LogLimitBytes: o.logLimit,
-		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell,
+		CancelOnDisconnect: o.disconnect, AllowShell: o.allowShell, KeepFailedMs: o.keepFailed.Milliseconds(),
 	}
 	job := &kinds.Submission{Spec: spec, Stdin: e.stdin}
 	o.files.includeGit = o.files.upload != "" && o.kindOptions.UseIncludeGit()
@@ -169,6 +171,8 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 		return nil, usageError("--cancel-on-disconnect has no effect with --detach: nobody stays connected")
 	case o.timeout != 0 && o.timeout < time.Second:
 		return nil, usageError("--timeout %v: want at least 1s", o.timeout)
+	case o.keepFailed != 0 && o.keepFailed < time.Second:
+		return nil, usageError("--keep-failed %v: want at least 1s", o.keepFailed)
 	case o.wait < 0 || o.wait > 0 && o.wait < time.Second:
 		return nil, usageError("--wait-limit %v: want at least 1s", o.wait)
 	case o.repo != "" && len(o.commits) == 0:

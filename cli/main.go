@@ -124,7 +124,7 @@ func newRoot(e *env) *cobra.Command {
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
 	addToGroup(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
-	addToGroup(root, "build", newRun(e), newExec(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
+	addToGroup(root, "build", newRun(e), newExec(e), newShell(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
 	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
 	addToGroup(root, "set up", newSetup(e), newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))

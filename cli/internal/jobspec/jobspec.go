@@ -83,6 +83,8 @@ func (d *description) addFiles(s *pb.JobSpec) {
 	d.addIf(s.CacheKey != "", "cache key", s.CacheKey)
 	d.addLines("patterns", s.Artifacts...)
 	d.addIf(s.RequireArtifacts, "", "the job fails if one of them matches nothing")
+	d.addIf(s.KeepFailedMs != 0, "keep failed", ui.Short(time.Duration(s.KeepFailedMs)*time.Millisecond))
+	d.addIf(s.Reopens != 0, "looks into", fmt.Sprintf("job %d", s.Reopens))
 }
 
 func (d *description) addScheduling(s *pb.JobSpec) {

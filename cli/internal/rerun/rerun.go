@@ -11,6 +11,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // ErrSecrets is returned for a job that had secrets.
@@ -44,11 +45,16 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 	}
 	j.Spec.CancelOnDisconnect = false // nobody follows it now
 	j.Spec.Workspace = nil            // nor would its changes reach the working tree
+	j.Spec.KeptOn = ""                // it starts from its source
 	req := &pb.SubmitRequest{Pool: j.Pool, Spec: j.Spec, Client: j.Client, Key: key(j), UploadDetails: j.UploadDetails}
 	if req.About, err = describeRerun(ctx, cl, j, changes); err != nil {
 		return nil, fmt.Errorf("submit job %d again: %w", id, err)
 	}
 	r, err := cl.Submit(ctx, req)
+	if client.Reason(err) == reason.Denied && j.Spec.KeepFailedMs != 0 { // only the client itself gets a kept directory
+		j.Spec.KeepFailedMs = 0
+		r, err = cl.Submit(ctx, req)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("submit job %d again: %w", id, err)
 	}

@@ -39,6 +39,7 @@ type jobData struct {
 	Failure *failureData
 	Report  *failure.Report
 	History *history
+	Shell   *jobspec.ShellOffer
 }
 
 // LinkHost returns the site of the CI run that submitted the job.
@@ -81,6 +82,11 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 	d := &jobData{Job: j, Rows: jobspec.Describe(j.Spec), Source: sourceOf(j.Spec.GetGit()), Output: outputOf(r.Context(), v.connection, j)}
 	d.Title, d.Detail = chooseHeadline(j)
 	d.Preview = s.previewArtifacts(r.Context(), v.connection, j)
+	d.Shell = jobspec.OfferShell(j, time.Now(), func() (*pb.Pool, error) {
+		return queryOrStale(r.Context(), v.connection, "settings of pool "+j.Pool, func(ctx context.Context, cl *client.Client, stale bool) (*pb.Pool, error) {
+			return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: stale})
+		})
+	})
 	waits := j.State == pb.JobState_JOB_STATE_QUEUED || j.State == pb.JobState_JOB_STATE_BACKOFF
 	if waits && v.leaderless.Load() {
 		d.Why = "the cluster has no leader, and starts no jobs until it has one"

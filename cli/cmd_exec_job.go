@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/cli/internal/jobspec"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/shellcmd"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The flags that work for a command in another job. The rest would change what that job has chosen.
+const (
+	runningJobFlags  = "job connect http-proxy retry-for " + consoleFlags
+	finishedJobFlags = runningJobFlags + " secret pool-key allow-shell git-credentials git-credentials-env timeout"
+)
+
+// runInJob runs a command beside a running job's, or in a new job like a finished one. An empty argv is a shell.
+func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []string) error {
+	id, err := parseJobID(idText)
+	if err != nil {
+		return err
+	}
+	if name := findGivenFlagExcept(c.Flags(), finishedJobFlags); name != "" {
+		return usageError("--%s does not work in job %d, whose own settings apply: leave it out", name, id)
+	}
+	cl, err := e.newAttachingClient(o.retryFor)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	job, err := cl.Jobs().GetJob(c.Context(), &pb.GetJobRequest{Id: id})
+	switch {
+	case err != nil:
+		return err
+	case jobspec.CommandOf(job.Spec) == nil:
+		return refusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
+	case job.State == pb.JobState_JOB_STATE_SETTLED:
+		return o.reopenJob(c, e, cl, job, argv)
+	case job.State != pb.JobState_JOB_STATE_RUNNING:
+		return refusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
+	}
+	if name := findGivenFlagExcept(c.Flags(), runningJobFlags); name != "" {
+		return usageError("--%s does not work in job %d, which is still running: leave it out", name, id)
+	}
+	return e.attachGuest(c.Context(), cl, job, argv, o.console)
+}
+
+// findGivenFlagExcept returns a flag on the command line that is not among the space-separated names, or "".
+func findGivenFlagExcept(flags *pflag.FlagSet, names string) (found string) {
+	flags.Visit(func(f *pflag.Flag) {
+		if !slices.Contains(strings.Fields(names), f.Name) {
+			found = cmp.Or(found, f.Name)
+		}
+	})
+	return found
+}
+
+// reopenJob runs a command in a new job that is like a finished one.
+func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old *pb.Job, argv []string) error {
+	isShell := len(argv) == 0
+	if isShell {
+		argv = shellcmd.Unix()
+	}
+	spec := describeReopening(old, argv, e.now())
+	spec.AllowShell, spec.TimeLimitMs = o.allowShell, cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
+	secrets, err := o.secrets.readSecrets(e)
+	if err == nil {
+		err = o.gitLogin.addToJob(e, c.Flags(), spec, secrets)
+	}
+	if err != nil {
+		return err
+	}
+	if len(secrets) > 0 && !o.allowShell { // a node could have changed the old job's spec, or its kept directory
+		return usageError("secrets for a job that the cluster describes need --allow-shell, which trusts the nodes with them")
+	}
+	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.now()), UploadDetails: old.UploadDetails,
+		About: &pb.JobAbout{Name: fmt.Sprintf("a look into job %d", old.Id), Ref: old.About.GetRef()}}
+	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console}
+	if o.console.localPaths {
+		if tree, err := findWorkingTree(); err == nil {
+			run.localTop = tree.top
+		}
+	}
+	if err := cmp.Or(run.chooseStreams(e), checkText(req)); err != nil {
+		return err
+	}
+	if isShell {
+		e.introduceShell(old, spec, secrets)
+	}
+	if spec.KeptOn == "" {
+		e.printStatus("%s", explainFreshStart(old))
+	}
+	_, err = e.runAttached(c.Context(), cl, run)
+	return err
+}
+
+// describeReopening returns the spec of a job that runs argv where a finished job ran. It has no secrets,
+// and leaves nothing for other jobs.
+func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
+	spec := proto.CloneOf(old.Spec)
+	command := jobspec.CommandOf(spec)
+	command.Argv = argv
+	if !spec.Streams && !slices.ContainsFunc(command.Env, func(v *pb.EnvVar) bool { return v.Name == "CI" }) {
+		command.Env = append(command.Env, &pb.EnvVar{Name: "CI", Value: "true"}) // which a job with streams does not get by itself
+	}
+	spec.Reopens, spec.KeptOn, spec.KeepFailedMs = old.Id, "", 0
+	if jobspec.KeptUntil(old).After(now) {
+		spec.KeptOn = lastAttempt(old).GetWorker()
+	}
+	if spec.Sealed = nil; spec.Git != nil {
+		spec.Git.CredentialsSecret = ""
+	}
+	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes = nil, false, nil
+	spec.Workspace, spec.Urgent, spec.CancelOnDisconnect = nil, false, false
+	return spec
+}
+
+// introduceShell says what the finished job ran, and what its shell lacks.
+func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
+	e.printStatus("job %d %s%s; its command was:\n  %s", old.Id, ui.Outcome(old.Outcome), ui.Why(old.Outcome),
+		ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv)))
+	var flags []string
+	for _, id := range old.Spec.Sealed.GetIds() {
+		switch {
+		case secrets[id] != nil:
+		case id == old.Spec.Git.GetCredentialsSecret():
+			flags = append(flags, "--git-credentials FILE")
+		default:
+			flags = append(flags, "--secret "+ui.Clean(id)+":FILE")
+		}
+	}
+	if len(flags) > 0 {
+		e.printStatus("its secrets are not here; pass them again with --allow-shell %s", strings.Join(flags, " "))
+	}
+	if limit := time.Duration(spec.TimeLimitMs) * time.Millisecond; limit > 0 {
+		e.printStatus("the shell ends after %s; --timeout changes that", ui.Short(limit))
+	}
+}
+
+// explainFreshStart says why a command does not get the files that a finished job has left.
+func explainFreshStart(old *pb.Job) string {
+	switch {
+	case !jobspec.KeptUntil(old).IsZero():
+		return fmt.Sprintf("the directory of job %d has expired: starting from its source", old.Id)
+	case old.Spec.Workspace != nil:
+		return fmt.Sprintf("starting from the source of job %d; what it built is in your workspace (`weir shell`)", old.Id)
+	}
+	return fmt.Sprintf("starting from the source of job %d; --keep-failed keeps a failed job's files", old.Id)
+}
+
+// showShellOffer names the command that gets into a job, if that would work.
+func (e *env) showShellOffer(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
+	offer := jobspec.OfferShell(j, e.now(), func() (*pb.Pool, error) {
+		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
+	})
+	if offer != nil {
+		t.Line("\n%s, as client %s: %s", offer.What, j.Client, offer.Command)
+	}
+}

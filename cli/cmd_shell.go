@@ -1,0 +1,35 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/internal/shellcmd"
+)
+
+func newShell(e *env) *cobra.Command {
+	var o execOptions
+	c := &cobra.Command{
+		Use:   "shell [flags] [JOB]",
+		Short: "Open a shell in your workspace, or where a job ran",
+		Long: "Open bash, or sh if there is none, in the workspace of `weir exec`, or in one of your jobs (see docs/shell.md).\n\n" +
+			"A running job must be from `weir exec`, or have --allow-shell. For a finished job, weir starts a new one with the " +
+			"same source, image, variables, services, inputs and limits, but without its secrets. If the job failed with " +
+			"--keep-failed, you get its directory as the failure left it.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
+		Example:           "  weir shell\n  weir shell 42",
+		Args:              cobra.MaximumNArgs(1),
+		ValidArgsFunction: e.completeJobs,
+		RunE: func(c *cobra.Command, args []string) error {
+			// A shell that got pipes in place of the user's terminal would show no prompt.
+			o.console.forceTerminal = o.console.chooseTerminal(e) != nil
+			if len(o.secrets.files) > 0 && !o.allowShell {
+				return usageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
+			}
+			if len(args) == 0 {
+				return runExec(c, e, &o, shellcmd.Unix())
+			}
+			return o.runInJob(c, e, args[0], nil)
+		},
+	}
+	o.addExecFlags(c, e)
+	return c
+}

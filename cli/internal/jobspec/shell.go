@@ -1,0 +1,60 @@
+package jobspec
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// uploadRetention is how long the cluster keeps an upload after its last job has finished.
+const uploadRetention = 24 * time.Hour
+
+// CommandOf returns the command of a job on the host or with --image; nil for other kinds.
+func CommandOf(s *pb.JobSpec) *pb.CommandJob {
+	return cmp.Or(s.GetCommand(), s.GetSandbox().GetCommand())
+}
+
+// hasFailedItself reports whether a job has finished because its build failed or took too long.
+func hasFailedItself(j *pb.Job) bool {
+	kind := j.Outcome.GetKind()
+	return len(j.Attempts) > 0 && (kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT)
+}
+
+// KeptUntil returns when the directory of a job that failed with --keep-failed expires; zero if it has none.
+func KeptUntil(j *pb.Job) time.Time {
+	if !hasFailedItself(j) || j.Spec.GetKeepFailedMs() == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(j.SettledMs + j.Spec.KeepFailedMs)
+}
+
+// ShellOffer is a command with which a job's client gets into the job.
+type ShellOffer struct{ Command, What string }
+
+// OfferShell returns the offer for a job that runs or has failed; nil if the command would not work.
+func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *ShellOffer {
+	offer := &ShellOffer{Command: fmt.Sprint("weir shell ", j.Id)}
+	switch left := KeptUntil(j).Sub(now); {
+	case CommandOf(j.Spec) == nil:
+		return nil
+	case j.State == pb.JobState_JOB_STATE_RUNNING && jobkind.TakesGuests(j.Spec):
+		offer.What = "a shell in the running job"
+	case !hasFailedItself(j), j.Spec.Reopens != 0:
+		return nil
+	case j.Spec.Upload != "" && now.Sub(time.UnixMilli(j.SettledMs)) > uploadRetention:
+		return nil
+	case left > 0:
+		offer.What = fmt.Sprintf("a shell in its directory (%s left)", ui.Short(left))
+	default:
+		offer.What = "a shell with its source and settings"
+	}
+	// A cluster of an earlier release has no such setting, and no shells.
+	if pool, err := readPool(); err != nil || pool.Effective.GetTerminals() != pb.Switch_SWITCH_ON {
+		return nil
+	}
+	return offer
+}
