@@ -76,6 +76,9 @@ func TestOpenRefuses(t *testing.T) {
 		}, seal.ErrOtherJob},
 		"another repository": {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.Git = &pb.GitContext{Url: "https://evil"} }, seal.ErrOtherJob},
 		"another id":         {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.Sealed.Ids = []string{"x"} }, seal.ErrOtherJob},
+		"--allow-shell":      {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.AllowShell = true }, seal.ErrOtherJob},
+		"--keep-failed":      {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.KeepFailedMs = 1000 }, seal.ErrOtherJob},
+		"a kept directory":   {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.Reopens, s.KeptOn = 1, "w" }, seal.ErrOtherJob},
 		"a damaged box":      {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.Sealed.Box[len(s.Sealed.Box)-1] ^= 1 }, nil},
 		"no box":             {[]seal.Key{key}, "linux", func(s *pb.JobSpec) { s.Sealed.Box = nil }, nil},
 	} {

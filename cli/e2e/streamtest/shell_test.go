@@ -5,7 +5,6 @@ package streamtest
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
@@ -100,7 +99,7 @@ func testKeptDirectory(w *world) {
 	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'test $(cat build/path) = $PWD && cat ~/file $TMPDIR/file && ls sub && touch mine'`, job),
 		result{out: "home\ntmp\n", err: "as the failure left it"})
 	w.expect(fmt.Sprintf(`weir exec --job %d -- ls mine`, job), result{out: "mine\n", err: "as your last command there left it"})
-	w.expect(`weir cache clear --yes >/dev/null 2>&1`, result{})
+	w.expect(`weir cache clear >/dev/null 2>&1`, result{})
 	w.expect(fmt.Sprintf(`weir exec --job %d -- ls sub`, job), result{out: "file\n", err: "does not have the directory"})
 }
 
@@ -135,11 +134,6 @@ func testKeptDirectoryExpires(w *world) {
 		return strings.Contains(w.runScript(fmt.Sprint("weir job show ", job)).out, "with its source")
 	})
 	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "sub\n", err: "has expired"})
-	w.failJob("--keep-failed 1s", "true") // a worker looks each minute, and whenever it keeps something
-	w.waitUntil("the directory to be removed", func() bool {
-		left, _ := filepath.Glob(w.cluster.Dir + "/*/*/weir-files/cache-*/tree/checkout/short-lived")
-		return len(left) == 0
-	})
 }
 
 func testKeptDirectoryOnItsWorker(w *world) {

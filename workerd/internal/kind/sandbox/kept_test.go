@@ -1,0 +1,26 @@
+//go:build linux
+
+package sandbox_test
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container"
+	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
+)
+
+func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
+	b := newFixture(t, container.Limits{})
+	w := new(files.Cluster).NewWorker(t, b.executor, t.TempDir())
+	job := func(user, text string, reopens uint64) *pb.JobSpec {
+		spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: shell(text)}, Caches: []string{"build", "/cache"}, KeepFailedMs: 60_000}
+		if spec.GetSandbox().User = user; reopens != 0 {
+			spec.Reopens, spec.KeptOn, spec.KeepFailedMs = reopens, "w", 0
+		}
+		return spec
+	}
+	failed := w.Run(job("1000", "echo half >build/file; exit 1", 0)).Want(files.Failed, "", "is kept").Job
+	w.Run(job("", "test ! -e build/file", failed)).Want(files.Succeeded, "", "does not have the directory")
+	w.Run(job("1000", "test -O build/file -a -d /cache && cat build/file", failed)).Want(files.Succeeded, "", "as the failure left it", "half\n")
+}
