@@ -1,0 +1,215 @@
+//go:build linux
+
+package cachetest
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// TestWorkspaceHistory compares weir exec with the same commands in a local directory.
+func TestWorkspaceHistory(t *testing.T) {
+	testenv.Slow(t, "builds with several tools")
+	program := findProgram(t)
+	for name, c := range map[string]struct {
+		tool  tool
+		steps int
+	}{"make": {makeTool, 60}, "ninja": {ninjaTool, 15}, "cmake": {cmakeTool, 10}, "cargo": {cargoTool, 10}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c.tool.needPrograms(t)
+			d := newDesk(t, setting{program: program, tool: c.tool})
+			for range cmp.Or(*jobCount, c.steps) {
+				d.playStep()
+			}
+			t.Logf("compared %d results, and the units of %d", d.results, d.unitCounts)
+			if d.unitCounts == 0 {
+				t.Error("no command has found its workspace")
+			}
+		})
+	}
+}
+
+// desk is a working tree whose commands run through weir exec, and its twin, whose commands run here.
+type desk struct {
+	*cluster
+	random       *rand.Rand
+	remote, twin workingTree
+	revision     revision
+	branches     []revision // each is named after its position
+	// isInStep means that the workspace has built what the twin has.
+	isInStep            bool
+	steps               []string
+	results, unitCounts int
+}
+
+func newDesk(t *testing.T, s setting) *desk {
+	d := &desk{cluster: startCluster(t, s), random: rand.New(rand.NewPCG(*seed, 0)), revision: firstRevision}
+	d.remote.dir, d.twin.dir = d.path("desk"), d.path("twin")
+	for _, tree := range d.listTrees() {
+		testenv.Must(t, os.Mkdir(tree.dir, 0o755))
+	}
+	d.runInBoth(`git init -q && printf '/build/*\n!/build/notes.txt\n/result\n' >.gitignore`)
+	d.setRevision(firstRevision)
+	d.commitBranch()
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("seed %d:\n%s", *seed, strings.Join(d.steps, "\n"))
+		}
+	})
+	return d
+}
+
+func (d *desk) listTrees() []*workingTree { return []*workingTree{&d.remote, &d.twin} }
+
+func (d *desk) noteStep(format string, args ...any) {
+	d.steps = append(d.steps, fmt.Sprintf(format, args...))
+}
+
+func (d *desk) localCommand(tree *workingTree, script string) *exec.Cmd {
+	cmd := exec.CommandContext(d.t.Context(), "sh", "-c", script)
+	cmd.Dir, cmd.Env = tree.dir, append([]string{"PATH=" + systemPath, "HOME=" + d.path("twin-home"), "EMAIL=weir@localhost", "GIT_AUTHOR_NAME=weir", "GIT_COMMITTER_NAME=weir"}, gitVariables...)
+	return cmd
+}
+
+func (d *desk) remoteCommand(script string, flags ...string) *exec.Cmd {
+	cmd := d.weirCommand("ci", slices.Concat([]string{"exec", "--env", "PATH=" + systemPath}, flags, []string{"--", "sh", "-c", script})...)
+	cmd.Dir = d.remote.dir
+	return cmd
+}
+
+func (d *desk) runInBoth(script string) {
+	d.noteStep("%s", script)
+	for _, tree := range d.listTrees() {
+		d.mustRun(d.localCommand(tree, script))
+	}
+}
+
+func (d *desk) setRevision(r revision) {
+	d.noteStep("edit: %v", r)
+	for _, tree := range d.listTrees() {
+		tree.updateFiles(d.t, r.listFiles(d.tool))
+	}
+	d.revision = r
+}
+
+func (d *desk) commitBranch() {
+	d.runInBoth(fmt.Sprintf("git checkout -q -b b%d && git add -A && git commit -q --allow-empty -m next", len(d.branches)))
+	d.branches = append(d.branches, d.revision)
+}
+
+func (d *desk) switchBranch(n int) {
+	d.runInBoth(fmt.Sprintf("git checkout -q -f b%d && git clean -q -f -d", n))
+	d.revision = d.branches[n]
+	for _, tree := range d.listTrees() {
+		tree.files = d.revision.listFiles(d.tool)
+	}
+}
+
+func (d *desk) playStep() {
+	const build = "sh build.sh"
+	digit := 1 + d.random.IntN(3)
+	switch n := d.random.IntN(20); {
+	case n < 7:
+		d.setRevision(d.revision.withEdit(d.random))
+	case n < 8:
+		next := d.revision
+		next.broken = !next.broken
+		d.setRevision(next)
+	case n < 9:
+		d.runInBoth("touch " + []string{"src/common.txt", "src/table.txt", "src/input.txt"}[digit-1])
+	case n < 11:
+		d.commitBranch()
+	case n < 13:
+		d.switchBranch(d.random.IntN(len(d.branches)))
+	case n < 14 && d.tool.isMake: // make then writes a tracked file
+		d.runInBoth(fmt.Sprintf("echo %d >src/common.def", digit))
+	case n < 16: // a formatter, or a generator
+		d.compareCommand(fmt.Sprintf("echo %d >src/input.txt; rm -rf made; mkdir -p made/%[1]d; echo >made/%[1]d/file", digit))
+	case n < 17:
+		d.interruptCommand(fmt.Sprintf("[ %d = 1 ] || { echo %d >src/input.txt; echo >lost; }; %s", digit, 6+digit, build), func() {})
+	case n < 18:
+		d.interruptCommand("true", func() { d.compareCommand(build) })
+	case n < 19:
+		d.noteStep("kill a worker")
+		victim := d.random.IntN(len(d.workers))
+		d.workers[victim].Kill()
+		testenv.Must(d.t, os.RemoveAll(d.workers[victim].ownDir))
+		d.startWorker(victim, false)
+	}
+	d.compareCommand(build)
+}
+
+// interruptCommand runs a script remotely, then calls meanwhile, and then presses Ctrl-C.
+func (d *desk) interruptCommand(script string, meanwhile func()) {
+	d.noteStep("until Ctrl-C: %s", script)
+	cmd := d.remoteCommand("{ " + script + "; } >/dev/null 2>&1; echo waiting; exec sleep 600")
+	output, err := cmd.StdoutPipe()
+	testenv.Must(d.t, cmp.Or(err, cmd.Start()))
+	if line, err := bufio.NewReader(output).ReadString('\n'); line != "waiting\n" {
+		d.t.Fatalf("the command has printed %q: %v", line, err)
+	}
+	meanwhile()
+	testenv.Must(d.t, cmd.Process.Signal(syscall.SIGINT))
+	_, _ = io.Copy(io.Discard, output)
+	if cmd.Wait() == nil {
+		d.t.Fatal("an interrupted command has succeeded")
+	}
+	d.isInStep = false
+}
+
+var (
+	printedResult = regexp.MustCompile(`(?m)^result: .*`)
+	// coldLine is how weir says that a command does more than it would locally.
+	coldLine = regexp.MustCompile(`empty workspace|has missed a command|all sources count as changed`)
+)
+
+// compareCommand runs a script in both trees. It must have the same result, and leave the same files.
+func (d *desk) compareCommand(script string) {
+	d.t.Helper()
+	d.noteStep("run: %s", script)
+	const report = "; code=$?; git status --short --untracked-files=all | sed s/^/status:/; exit $code"
+	local, remote := d.localCommand(&d.twin, script+report), d.remoteCommand(script+report)
+	want, _ := local.CombinedOutput() // the exit codes are compared
+	got, _ := remote.CombinedOutput()
+	summary := func(cmd *exec.Cmd, output []byte) string {
+		return fmt.Sprintf("exit code %d, %s, %q", cmd.ProcessState.ExitCode(), printedResult.Find(output), regexp.MustCompile(`(?m)^status:.*`).FindAll(output, -1))
+	}
+	if d.results++; summary(remote, got) != summary(local, want) {
+		d.t.Fatalf("remotely:\n%s\n%s\nlocally:\n%s\n%s", summary(remote, got), got, summary(local, want), want)
+	}
+	if ours, theirs := d.readSources(&d.remote), d.readSources(&d.twin); !maps.Equal(ours, theirs) {
+		d.t.Fatalf("the working tree has %q\nits twin has %q\n%s", ours, theirs, got)
+	}
+	if d.isInStep = d.isInStep && !coldLine.Match(got); d.isInStep {
+		if d.unitCounts++; !slices.Equal(d.tool.findCompiledUnits(string(got)), d.tool.findCompiledUnits(string(want))) {
+			d.t.Fatalf("other units were compiled remotely:\n%s\nthan locally:\n%s", got, want)
+		}
+	}
+	d.isInStep = d.isInStep || printedResult.Match(got)
+}
+
+// readSources returns the files that git tracks or would add.
+func (d *desk) readSources(tree *workingTree) files {
+	all := files{}
+	for name := range strings.FieldsSeq(d.mustRun(d.localCommand(tree, "git ls-files --cached --others --exclude-standard"))) {
+		if text, err := os.ReadFile(filepath.Join(tree.dir, name)); err == nil {
+			all[name] = string(text)
+		}
+	}
+	return all
+}

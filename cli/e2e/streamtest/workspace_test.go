@@ -1,0 +1,115 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// inNewTree returns the world with a working tree of its own, in which a script has run.
+func (w *world) inNewTree(script string) *world {
+	own := *w
+	own.tree = w.TempDir()
+	own.expect("git init -q -b main && git config user.name weir && git config user.email weir@localhost && "+script, result{})
+	return &own
+}
+
+const commitAll = " && git add -A && git commit -qm one"
+
+func TestWorkspace(t *testing.T) {
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"keeps ignored files and the home until --fresh": func(w *world) {
+			w = w.inNewTree("echo kept >.gitignore")
+			w.expect(`weir exec -- sh -c 'echo 1 >kept; echo 2 >~/kept; exit 3'`, result{code: 3})
+			w.expect(`weir exec -- sh -c 'cat kept ~/kept'; ls`, result{out: "1\n2\n"})
+			w.expect(`weir exec --fresh -- sh -c 'ls . ~ | grep -c kept'`, result{out: "0\n", code: 1})
+		},
+		"goes with cache clear": func(w *world) {
+			w = w.inNewTree("echo kept >.gitignore && weir exec -- touch kept")
+			w.expect(`weir cache clear >/dev/null 2>&1; weir exec -- ls`, result{err: "starts with an empty workspace"})
+		},
+		"belongs to one client and one tree": func(w *world) {
+			w = w.inNewTree("echo kept >.gitignore && weir exec -- touch kept")
+			w.runAsAdmin("client", "add", "other", "--file", w.shared+"/other.cap")
+			w.expect(`weir exec --connect $SHARED/other.cap -- ls`, result{err: "empty workspace"})
+			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{err: "empty workspace"})
+			w.expect(`weir exec -- ls`, result{out: "kept\n", err: "has missed a command"})
+		},
+		"notices an edit that keeps size and time": func(w *world) {
+			w = w.inNewTree("echo 1 >a && touch -d 2020-01-01 a && sleep 2.1 && weir exec -- true")
+			w.expect(`echo 2 >a && touch -d 2020-01-01 a && weir exec -- cat a && weir run -- cat a 2>&1 | grep -x 2`, result{out: "2\n2\n"})
+		},
+		"makes a stale generated file again": func(w *world) {
+			w = w.inNewTree(`printf 'out: in\n\t@cp in out\n' >Makefile && echo 1 >in && weir exec -- make 2>/dev/null`)
+			w.expect(`echo old >out && touch -d 2020-01-01 out && weir exec -- make && cat out`, result{out: "1\n", err: "changed out"})
+		},
+		"runs in an ignored directory, and sends what --include names": func(w *world) {
+			w = w.inNewTree(`printf 'build\n.env\n' >.gitignore && mkdir build && echo 1 >.env`)
+			w.expect(`cd build && weir exec --include ../.env -- cat ../.env`, result{out: "1\n"})
+			w.expect(`weir exec --include .env -- sh -c 'echo 2 >.env' && cat .env`, result{out: "1\n", err: "git ignores it"})
+			w.expect(`weir exec -- test -e .env`, result{code: 1})
+			w.expect(`weir exec --include .typo -- true`, result{code: 255, err: "matches no file"})
+		},
+		"writes back, and keeps what it replaces": func(w *world) {
+			w = w.inNewTree("echo 1 >a && echo 1 >b && mkdir d && echo 1 >d/c && echo 1 >f && echo out >.gitignore" + commitAll)
+			w.expect(`weir exec --artifact out -- sh -c 'echo 2 >a; chmod +x b; rm -r d f; echo 2 >d; mkdir f; ln -s ../a f/l; echo 3 >out'`,
+				result{err: "changed a b; made d f/l; deleted d/c f; your versions stay"})
+			w.expect(`cat a d f/l out ~/.cache/weir/replaced/*/d/c && test -x b && ls -A`, result{out: "2\n2\n2\n3\n1\n.git\n.gitignore\na\nb\nd\nf\nout\n"})
+			w.expect(`weir exec --no-write-back -- rm a && weir exec -- cat a`, result{out: "2\n", err: "are undone"})
+		},
+		"leaves alone what was edited meanwhile": func(w *world) {
+			w = w.inNewTree("echo 1 >a && echo 1 >b")
+			w.expect(`mkfifo $SHARED/go && weir exec -- sh -c 'echo up; read; echo 2 >a; echo 2 >c; rm b' <>$SHARED/go | { read; echo mine | tee a b >c; echo >$SHARED/go; }; cat a b c`,
+				result{out: "mine\nmine\nmine\n", err: "you have changed it meanwhile"})
+		},
+		"returns nothing after Ctrl-C or a commit": func(w *world) {
+			w = w.inNewTree("echo 1 >a && echo kept >.gitignore" + commitAll)
+			c, _ := w.startSleeper("echo 2 >a; touch kept")
+			w.must(c.Process.Signal(syscall.SIGINT))
+			awaitExitCode(c)
+			w.expect(`cat a && weir exec -- cat a kept`, result{out: "1\n1\n", err: "are undone"})
+			const git = "git -c user.name=a -c user.email=a@localhost"
+			w.expect(`weir exec -- sh -c 'echo 3 >a; `+git+` commit -qam two' && cat a`, result{out: "1\n", err: "has moved HEAD"})
+			w.expect(`echo 4 >a && weir exec -- `+git+` stash -q 2>&1 | grep -c 'or the stash'; cat a`, result{out: "1\n4\n"})
+			w.expect(`weir exec -- sh -c 'git log --format=%s; git stash list; git status -s' 2>/dev/null`, result{out: "one\n M a\n"})
+		},
+		"sends files as git would commit them": func(w *world) {
+			w = w.inNewTree(`printf '#!/bin/sh\necho 1\n' >s && chmod +x s` + commitAll +
+				` && git config core.autocrlf true && git config core.fileMode false && rm s && git checkout -q s && chmod -x s`)
+			w.expect(`weir exec -- sh -c './s; git status -s; echo "# new" >>s' 2>/dev/null; cat s`, result{out: "1\n#!/bin/sh\r\necho 1\r\n# new\r\n"})
+			w.expect(`weir run -- ./s 2>&1 | grep -c 'core.autocrlf.*core.fileMode'`, result{out: "1\n"})
+		},
+		"gives git the local answers": checkGitAnswers,
+		"starts from caches, and never changes them": func(w *world) {
+			w = w.inNewTree(`echo out >.gitignore`)
+			const run = `weir run --cache out -- sh -c 'mkdir -p out; echo "had: $(cat out/f)"; echo 1 >out/f' 2>&1 | grep ^had`
+			w.expect(run+`; weir exec --cache out -- sh -c 'cat out/f; echo 2 >out/f'; weir exec -- cat out/f; `+run, result{out: "had: \n1\n2\nhad: 1\n"})
+		},
+		"recognises a repeated request in other layers": func(w *world) {
+			w = w.inNewTree(`echo 1 >a && echo 1 >b`)
+			const submit = "weir submit --upload . --detach --request-key layers -- true 2>/dev/null"
+			w.expect(`first=$(`+submit+`) && echo 2 >a && weir exec -- true && echo 1 >a && test $first = $(`+submit+`)`, result{})
+		},
+	})
+}
+
+func checkGitAnswers(w *world) {
+	w = w.inNewTree(`echo secret >old` + commitAll + ` && git rm -q old && echo 1 | tee a b c d >e` + commitAll + ` && git tag -a v1 -m v1 &&
+		git checkout -qb private && echo secret >p` + commitAll + ` && git checkout -q main && echo 2 >a` + commitAll + ` &&
+		git checkout -qb topic v1 && echo 2 >b` + commitAll + ` && git init -q sub && git -C sub -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m sub &&
+		git add sub 2>/dev/null && echo 2 >c && git add c && echo 3 >c && rm d && echo 1 | tee new hidden >later && git add -N later && echo hidden >>.git/info/exclude &&
+		git config secret.key secret && echo secret >.git/hooks/pre-push`)
+	w.must(os.WriteFile(w.shared+"/ask", []byte(`git diff-index HEAD; git describe --dirty; git status -sb; git diff HEAD; git diff --cached; git ls-files -s
+		git diff main; git diff main...; git -C sub log --format=%s; git rev-parse --short HEAD`), 0o644))
+	for _, change := range []string{"true", "echo 2 >e", "git checkout -q e", "git commit -qm two", "git tag v2 && git checkout -q --detach"} {
+		want := w.runScript(change + " && git status >/dev/null && sh $SHARED/ask")
+		w.expect("weir exec -- sh "+w.shared+"/ask", want)
+		if got := w.runScript("weir run --include-git -- sh " + w.shared + "/ask"); !strings.Contains(got.out, want.out) {
+			w.Errorf("after %s, weir run has printed\n%s\nwant\n%s", change, got.out, want.out)
+		}
+	}
+	w.expect(`weir exec -- sh -c 'git cat-file --batch-all-objects --batch | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
+}

@@ -1,0 +1,61 @@
+//go:build unix
+
+package upload
+
+import (
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func writeFiles(t *testing.T, dir, content string, names ...string) {
+	for _, name := range names {
+		name = filepath.Join(dir, name)
+		testenv.Must(t, errors.Join(os.MkdirAll(filepath.Dir(name), 0o755), os.WriteFile(name, []byte(content), 0o644)))
+	}
+}
+
+func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
+	store, around, sent := newStore(t), t.TempDir(), t.TempDir()
+	tree, files := filepath.Join(around, "tree"), filepath.Join(sent, layers.ChangedFiles)
+	writeFiles(t, around, "mine", "outside/file", "tree/real/file", "tree/.env")
+	writeFiles(t, tree, ".env\nignored\n", ".gitignore")
+	askGit(tree, "", "init", "--quiet")
+	testenv.Must(t, errors.Join(os.Symlink("../outside", tree+"/out"), os.Symlink("real", tree+"/in"), os.Symlink(".git", tree+"/git")))
+	r, err := Send(t.Context(), store, Options{Dir: tree, AsCommitted: true})
+	testenv.Must(t, err)
+
+	writeFiles(t, files, "theirs", ".git/hooks/pre-commit", ".GIT/config", "real/.git/config", "git/config", "out/file", "out/new", "in/file", ".env", "ignored/file")
+	list, err := proto.Marshal(&pb.WorkspaceChanges{Removed: [][]byte{[]byte("../outside/file"), []byte(".git/HEAD"), []byte("out/file"), []byte("in/file"), []byte(".env"), []byte("/"), nil}})
+	writeFiles(t, sent, string(list), layers.ChangeList)
+	testenv.Must(t, errors.Join(err, os.Symlink("../outside", files+"/escape"), os.Symlink(".git/hooks", files+"/hooks"), os.Symlink("/etc", files+"/absolute")))
+	root, err := os.OpenRoot(sent)
+	testenv.Must(t, err)
+	defer root.Close()
+	all, err := bundle.All(root, bundle.Limits{})
+	testenv.Must(t, err)
+	scratch, err := os.Create(filepath.Join(t.TempDir(), "scratch"))
+	testenv.Must(t, err)
+	defer scratch.Close()
+	packed, err := bundle.Pack(t.Context(), root, all, scratch, bundle.PackOptions{})
+	testenv.Must(t, err)
+	artifacts, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
+	testenv.Must(t, err)
+
+	before := readTree(t, around)
+	applied, err := r.WriteBack(t.Context(), 1, artifacts, time.Now())
+	testenv.Must(t, err)
+	if after := readTree(t, around); !maps.Equal(before, after) || len(applied.Skipped) != 12 {
+		t.Errorf("got %+v\nbefore: %q\nafter: %q", applied, before, after)
+	}
+}
