@@ -16,8 +16,9 @@ import (
 type Log struct {
 	to       io.Writer
 	atStart  bool
-	tail     *sidelog.Tail // for hints about a failure
-	writeErr error         // first error of the underlying writer
+	tail     *sidelog.Tail     // for hints about a failure
+	showHint func(line string) // may be nil
+	writeErr error             // first error of the underlying writer
 }
 
 // NewLog returns a log that writes to out.

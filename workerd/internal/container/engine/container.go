@@ -19,6 +19,9 @@ import (
 // Container is a private copy of a base image, in which one command can run. Close throws it away.
 type Container struct {
 	Base
+	// ShowHint repeats a hint about a failure to a user who does not see the log. It may be nil.
+	ShowHint func(line string)
+
 	session *Session
 	logins  *logins.Set
 	draft   container.Draft
@@ -74,6 +77,7 @@ func (c *Container) FindEntry(ctx context.Context) (*container.Entry, error) {
 // Run runs the command. A *jobfault.Failure means that its program cannot be started.
 func (c *Container) Run(ctx context.Context, command container.Command, out io.Writer) (container.Exit, error) {
 	log := NewLog(out)
+	log.showHint, command.Streams = c.ShowHint, log.watchStreams(command.Streams)
 	exit, err := c.session.sandbox.Run(ctx, c.Root(), command, log)
 	if err != nil {
 		return exit, c.ExplainMismatch(err)

@@ -4,10 +4,12 @@ package engine
 
 import (
 	"errors"
+	"io"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // hintLines is how many of a failed command's last lines are searched for a cause.
@@ -42,12 +44,33 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 	}
 	output := strings.ToLower(log.tail.String())
 	for _, hint := range listIsolationHints(isolation, c, output) {
-		err = errors.Join(err, log.WriteNote("[this worker's isolation may be the cause: %s]", hint))
+		err = errors.Join(err, log.writeHint("this worker's isolation may be the cause: "+hint))
 	}
 	if c.Network == "" && c.Join == nil && noNetworkSigns.MatchString(output) {
-		err = errors.Join(err, log.WriteNote("[the command ran without a network; if it needs one, %s]", getNetwork))
+		err = errors.Join(err, log.writeHint("the command ran without a network; if it needs one, "+getNetwork))
 	}
 	return err
+}
+
+func (l *Log) writeHint(hint string) error {
+	if l.showHint != nil {
+		l.showHint(hint)
+	}
+	return l.WriteNote("[%s]", hint)
+}
+
+// watchStreams returns streams whose errors are searched for causes too, although they bypass the log. s may be nil.
+func (l *Log) watchStreams(s *supervise.Streams) *supervise.Streams {
+	if s == nil {
+		return nil
+	}
+	watched := *s
+	if s.Terminal != nil {
+		watched.Stdout = io.MultiWriter(s.Stdout, l.tail)
+	} else {
+		watched.Stderr = io.MultiWriter(s.Stderr, l.tail)
+	}
+	return &watched
 }
 
 func listIsolationHints(on container.Isolation, c container.Command, output string) (hints []string) {

@@ -3,6 +3,7 @@
 package sandbox_test
 
 import (
+	"io"
 	"strings"
 	"testing"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/linux"
 	"github.com/weirbuild/weir/workerd/internal/container/runc"
@@ -38,5 +40,12 @@ func TestHintsFitTheFailure(t *testing.T) {
 		if hints := strings.Count("\n"+said, "\n["); hints != min(len(want), 1) || !strings.Contains(said, want) {
 			t.Errorf("%s: the log is\n%s\nwant a hint with %q", script, said, want)
 		}
+	}
+
+	var notices []string
+	task := b.task(shell("chown 95607 /tmp"))
+	task.Console = &executor.Console{Stdout: io.Discard, Stderr: io.Discard, Notice: func(line string) { notices = append(notices, line) }}
+	if _, err := b.executor.Run(t.Context(), task, io.Discard); err != nil || len(notices) != 1 || !strings.Contains(notices[0], "ids above 65535") {
+		t.Errorf("with a console: %q, %v", notices, err)
 	}
 }

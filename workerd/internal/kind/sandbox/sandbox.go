@@ -105,6 +105,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	defer func() {
 		around.jobHasFailed = outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
 		around.close()
+		if around.jobHasFailed && around.hasShownOutput() {
+			t.Console.ShowNotice("the services' last output is in the log: weir logs " + t.Job)
+		}
 	}()
 	if err != nil {
 		return nil, err
@@ -144,6 +147,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	for _, m := range mounts {
 		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
 	}
+	c.ShowHint = t.Console.ShowNotice
 	t.Console.ReportStart(Mount)
 	exit, err := c.Run(ctx, container.Command{
 		Argv:    job.GetCommand().GetArgv(),

@@ -254,6 +254,11 @@ func (v *service) describeWithOutput(what any) string {
 	return fmt.Sprintf("[%v; its last output follows]%s", what, strings.ReplaceAll("\n"+output, "\n", "\n"+v.name+" | "))
 }
 
+// hasShownOutput reports whether the log has output of a service.
+func (s *surroundings) hasShownOutput() bool {
+	return slices.ContainsFunc(s.services, func(v *service) bool { return v.isShown.Load() && v.output.String() != "" })
+}
+
 // findEnded returns why a service has ended, or nil if all run.
 func (s *surroundings) findEnded() error {
 	for _, v := range s.services {
