@@ -14,6 +14,8 @@ job-user: weir-build
 
 # Keep builds apart from each other and from this machine, as far as it allows.
 isolate: true
+# For clients that do not trust each other; see docs/security.md.
+# teams: true
 
 # Labels that builds can ask for with --label. The worker sets os, arch and others itself.
 # label:
