@@ -9,10 +9,10 @@ import (
 
 const module = "github.com/weirbuild/weir/"
 
-// layers says what each folder may import of the others: data crosses them from
+// allowedImports says what each folder may import of the others: data crosses them from
 // left to right, imports point left only. All may import the helpers in internal,
 // which import only each other.
-var layers = map[string][]string{
+var allowedImports = map[string][]string{
 	"internal":  {},
 	"proto":     {"proto"},
 	"fsm":       {"proto", "fsm"},
@@ -39,8 +39,8 @@ func TestImportsPointDown(t *testing.T) {
 		seen++
 		for _, imported := range strings.Fields(imports) {
 			other, ours := folderOf(imported)
-			if ours && other != "internal" && !slices.Contains(layers[folder], other) {
-				t.Errorf("%s imports %s: %s may import %v only", path, imported, folder, layers[folder])
+			if ours && other != "internal" && !slices.Contains(allowedImports[folder], other) {
+				t.Errorf("%s imports %s: %s may import %v only", path, imported, folder, allowedImports[folder])
 			}
 			if kind := kindOf(imported); kind != "" && kind != kindOf(path) && strings.HasPrefix(path, module+"workerd/internal/") {
 				t.Errorf("%s imports %s: move what they share to jobdir, container or executor", path, imported)

@@ -66,6 +66,8 @@ type Finder struct {
 	started bool // the worker's opening lines are over
 	dirs    enteredDirs
 
+	inProcesses bool // in the worker's list of processes at the time limit
+
 	goEvents    goEvents
 	isGoPackage bool // it reads the output of one package of go test -json
 	inSplitLine bool // the last event of that package had only a part of a line
@@ -120,7 +122,7 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
+	if len(line.text) == 0 || f.isAboutProcesses(line.text) || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
 		return
 	}
 	f.started = f.started || !IsWorkersLine(line.text)
@@ -131,6 +133,14 @@ func (f *Finder) addLine(text []byte) {
 	slot.number, slot.text = line.number, append(slot.text[:0], line.text...)
 	f.count++
 }
+
+// isAboutProcesses reports whether the next line belongs to a list of processes, whose arguments may look like errors.
+func (f *Finder) isAboutProcesses(text []byte) bool {
+	f.inProcesses = string(text) == "Processes that were still running:" || f.inProcesses && listedProcess.Match(text)
+	return f.inProcesses
+}
+
+var listedProcess = re(`^ *(\d+  |and \d+ more$)`)
 
 func (f *Finder) searchLine(line rawLine) {
 	f.dirs.addLine(line.text)
@@ -228,7 +238,7 @@ func IsWorkersLine(text []byte) bool {
 // isClosingLine reports whether a line is about the attempt's files, times or outcome.
 func isClosingLine(text []byte) bool {
 	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ", "Caches: ",
-		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ") ||
+		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ") ||
 		hasAnyPrefix(text, "Cache ") && cacheLine.Match(text)
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/cli/internal/web"
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/clustertest"
@@ -33,6 +34,7 @@ func TestJobPage(t *testing.T) {
 	v := w.newVisitor(at)
 	testCommitLinks(w, v, ci)
 	testSettings(w, v, ci)
+	testShellOffer(w, v, ci)
 	testDownloads(w, v, ci)
 	testStreams(w, v, ci)
 }
@@ -75,6 +77,19 @@ func testSettings(w *world, v *visitor, ci capability.Capability) {
 	}
 	if strings.Contains(text, "a-token") {
 		w.t.Error("the page shows the value of a variable")
+	}
+}
+
+func testShellOffer(w *world, v *visitor, ci capability.Capability) {
+	for verb, isOffered := range map[string]bool{"fail": true, "ok": false} {
+		id := w.submit(ci, clustertest.Job(verb, "1"))
+		testenv.WaitUntil(w.t, "the job to finish", func() bool {
+			job, _ := w.Client(ci).Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: id})
+			return job.GetOutcome() != nil
+		})
+		if _, _, text := v.request(fmt.Sprint("/job/", id), nil); strings.Contains(text, fmt.Sprintf("<code>weir shell %d</code>", id)) != isOffered {
+			w.t.Errorf("after %s, the page offers a shell: %t", verb, !isOffered)
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -226,7 +227,8 @@ func TestTimeLimit(t *testing.T) {
 		if o.GetKind() != pb.OutcomeKind_OUTCOME_TIMED_OUT {
 			t.Errorf("got %v", o)
 		}
-		if want := fmt.Sprintf("Building on w1\nbegun\n\nTime limit of %[1]v reached: stopping the job\nJob failed: time limit of %[1]v reached\n", limit); log != want {
+		log = regexp.MustCompile(`Processes that were still running:\n( *\d+  .*\n)+`).ReplaceAllString(log, "PROCESSES\n")
+		if want := fmt.Sprintf("Building on w1\nbegun\n\nTime limit of %[1]v reached: stopping the job\nPROCESSES\nJob failed: time limit of %[1]v reached\n", limit); log != want {
 			t.Errorf("log %q, want %q", log, want)
 		}
 		wantNothingLeft(t, e)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
@@ -51,6 +52,14 @@ func TestConsoleInGVisor(t *testing.T) {
 	job.CloseInput()
 	if job.WantExit(0); job.Stdout.String() != "ready\ntyped" || job.Stderr.String() != "e\n" {
 		t.Errorf("output %q, errors %q", &job.Stdout, &job.Stderr)
+	}
+	var log strings.Builder
+	for limit := time.Second; !strings.Contains(log.String(), "    sleep\n"); limit *= 3 { // a busy machine needs longer
+		task := kind.NewTask("sh", "-c", "/bin/sleep 1000; :")
+		task.TimeLimit = limit
+		if o, err := executor.Timed(b.executor).Run(t.Context(), task, &log); err != nil || limit > 20*time.Second {
+			t.Fatalf("%v, %v; log:\n%s", o, err, &log)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -50,6 +51,15 @@ func TestOutcomes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	t.Run("processes at the time limit", func(t *testing.T) {
+		var log strings.Builder
+		spec := &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: `((from busybox) (shell /bin/sh -c) (run (shell "sleep $((1000+3)); :")))`}}}
+		for limit := time.Second; !strings.Contains(log.String(), "    sleep 1003\n"); limit *= 3 { // a busy machine needs longer
+			if o, err := executor.Timed(e).Run(t.Context(), executor.Task{Lease: 7, Spec: spec, TimeLimit: limit}, &log); err != nil || limit > 20*time.Second {
+				t.Fatalf("%v, %v; log:\n%s", o, err, &log)
+			}
+		}
+	})
 	for name, c := range map[string]struct {
 		script string
 		cause  error // with which the attempt is stopped once it prints
