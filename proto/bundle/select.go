@@ -130,7 +130,8 @@ type selector struct {
 	hardLinks map[fileID]int // the first entry of each file with several names; nil to ignore them
 	// lacksModes is set on Windows, whose files are only writable or not, and never executable.
 	lacksModes      bool
-	skipsUnreadable bool // otherwise a selected file that cannot be read is an error
+	skipsUnreadable bool         // otherwise a selected file that cannot be read is an error
+	byPath          *pathStatter // if set, it describes names in place of the cursor
 	listsIgnored    bool
 	stampsBefore    time.Time // files that have not changed since then get a stamp
 }
@@ -187,6 +188,10 @@ func (s *selector) listDir(name string) ([]string, error) {
 }
 
 func (s *selector) statName(name string) (fs.FileInfo, error) {
+	if s.byPath != nil && len(name) < maxPathBytes && isLocalName(name) {
+		info, err := s.byPath.statName(name)
+		return info, describeError("read", name, err)
+	}
 	dir, base, err := s.cursor.enterParent(name)
 	if err != nil {
 		return nil, err

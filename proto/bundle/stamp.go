@@ -19,11 +19,7 @@ func (s *selector) stampFile(name string, info fs.FileInfo) uint64 {
 	if s.stampsBefore.IsZero() {
 		return 0
 	}
-	dir, base, err := s.cursor.enterParent(name)
-	if err != nil {
-		return 0
-	}
-	changed, inode, ok := readChangeTime(dir, base, info)
+	changed, inode, ok := readChangeTime(s.cursor, name, info)
 	if !ok || changed >= s.stampsBefore.UnixNano() || !info.ModTime().Before(s.stampsBefore) {
 		return 0
 	}

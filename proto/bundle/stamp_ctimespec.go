@@ -4,12 +4,11 @@ package bundle
 
 import (
 	"io/fs"
-	"os"
 	"syscall"
 )
 
 // readChangeTime returns the time of a file's last change of any kind, which no program can set.
-func readChangeTime(_ *os.Root, _ string, info fs.FileInfo) (changed int64, inode uint64, ok bool) {
+func readChangeTime(_ *cursor, _ string, info fs.FileInfo) (changed int64, inode uint64, ok bool) {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {
 		return 0, 0, false

@@ -2,14 +2,17 @@ package bundle
 
 import (
 	"io/fs"
-	"os"
 	"unsafe"
 
 	"golang.org/x/sys/windows"
 )
 
 // readChangeTime returns the time of a file's last change of any kind. Only an open file tells it.
-func readChangeTime(dir *os.Root, base string, _ fs.FileInfo) (changed int64, inode uint64, ok bool) {
+func readChangeTime(c *cursor, name string, _ fs.FileInfo) (changed int64, inode uint64, ok bool) {
+	dir, base, err := c.enterParent(name)
+	if err != nil {
+		return 0, 0, false
+	}
 	f, err := dir.Open(base)
 	if err != nil {
 		return 0, 0, false

@@ -40,7 +40,7 @@ func WorkingTreeWith(ctx context.Context, dir string, limits Limits, o TreeOptio
 	defer root.Close()
 	s := newSelector(root, limits)
 	defer s.cursor.close()
-	s.hardLinks, s.listsIgnored = nil, o.ListIgnored
+	s.hardLinks, s.listsIgnored, s.byPath = nil, o.ListIgnored, &pathStatter{top: dir}
 	if o.Stamps {
 		s.stampsBefore = time.Now().Add(-stampAge)
 	}

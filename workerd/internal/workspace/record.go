@@ -33,8 +33,9 @@ type State struct {
 
 // The flags of a record's files.
 const (
-	isOutput = 1 << iota // a job has written its content
-	isEcho               // the last job has, so the client's copy has the time of its write-back
+	isOutput   = 1 << iota // a job has written its content
+	isEcho                 // the last job has, so the client's copy has the time of its write-back
+	isComplete             // a directory has only recorded entries, so it need not be listed while its stamp stays
 )
 
 // noLayer is the layer of a file that a job has written.

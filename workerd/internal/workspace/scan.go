@@ -39,7 +39,11 @@ func (u *Update) End(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	defer top.Close()
 	s := &scanner{root: root, startedAt: u.startedAt, all: u.files, before: u.files, after: make([]layers.File, 0, len(u.files)+len(u.files)/64)}
-	if err := s.scanDir(top, "", place{}); err != nil {
+	bases, err := top.ListNames()
+	if err == nil {
+		_, err = s.scanDir(top, "", bases, place{})
+	}
+	if err != nil {
 		return nil, err
 	}
 	for i := range s.before {
@@ -66,37 +70,62 @@ type scanner struct {
 // place is what a directory passes on to its entries.
 type place struct {
 	rules   *ignoreRules
+	opened  int // the length of the prefix of the open directory, which may be further up
 	isInGit bool
 	isNew   bool // it is no source, and the job has made, moved or filled it
 }
 
-func (s *scanner) scanDir(dir filetimes.Dir, prefix string, p place) error {
-	bases, err := dir.ListNames()
-	if err != nil {
-		return err
-	}
+// scanDir scans the entries of a directory, and reports whether all of them are in the record now.
+func (s *scanner) scanDir(dir filetimes.Dir, prefix string, bases []string, p place) (hasAll bool, err error) {
 	slices.Sort(bases)
 	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit {
 		if layers.Find(s.all, prefix+".git") != nil {
 			p.rules = readIgnoreRules(s.root, prefix+".git/info/exclude", prefix, nil)
 			s.repositories++
 		} else if prefix != "" && layers.Find(s.all, strings.TrimSuffix(prefix, "/")) == nil {
-			return nil // the job has cloned it, and git would add none of its files
+			return false, nil // the job has cloned it, and git would add none of its files
 		}
 	}
 	if _, hasRules := slices.BinarySearch(bases, ".gitignore"); hasRules && !p.isInGit {
 		p.rules = readIgnoreRules(s.root, prefix+".gitignore", prefix, p.rules)
 	}
+	hasAll = true
 	for _, base := range bases {
-		stat, err := dir.Stat(base)
+		name, count := prefix+base, len(s.after)
+		stat, err := dir.Stat(name[p.opened:])
 		if err == nil {
-			err = s.scanEntry(dir, prefix+base, stat, p)
+			err = s.scanEntry(dir, name, stat, p)
 		}
 		if err != nil {
-			return err
+			return false, err
 		}
+		hasAll = hasAll && len(s.after) > count
 	}
-	return nil
+	return hasAll, nil
+}
+
+// scanBelow is scanDir for a directory in or below dir. In a large tree, opening them all would take most of the time.
+func (s *scanner) scanBelow(dir filetimes.Dir, name string, isKnown bool, p place) (hasAll bool, err error) {
+	const maxPathBytes = 512
+	prefix := name + "/"
+	var bases []string
+	if isKnown && len(name)-p.opened < maxPathBytes {
+		for i := 0; i < len(s.before) && strings.HasPrefix(s.before[i].Name, prefix); i++ {
+			if base := s.before[i].Name[len(prefix):]; !strings.Contains(base, "/") {
+				bases = append(bases, base)
+			}
+		}
+		return s.scanDir(dir, prefix, bases, p)
+	}
+	if dir, err = dir.OpenBelow(name[p.opened:]); err != nil {
+		return false, err
+	}
+	defer dir.Close()
+	if bases, err = dir.ListNames(); err != nil {
+		return false, err
+	}
+	p.opened = len(prefix)
+	return s.scanDir(dir, prefix, bases, p)
 }
 
 // takeRecorded returns the recorded file with a name, or nil. Those before it are gone.
@@ -141,12 +170,13 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 	}
 	isSource := f.Layer != noLayer
 	p.isNew = p.isNew || !isSource && stat.Changed >= s.startedAt
+	isKnown := f.Flags&isComplete != 0 && f.Stamp == stampOf(stat)
+	f.Stamp, f.Flags = stampOf(stat), 0
 	s.after = append(s.after, f)
 	count := len(s.after)
-	below, err := dir.OpenBelow(base)
-	if err == nil {
-		err = s.scanDir(below, name+"/", p)
-		below.Close()
+	hasAll, err := s.scanBelow(dir, name, isKnown, p)
+	if hasAll {
+		s.after[count-1].Flags = isComplete
 	}
 	if !isSource && !p.isInGit && len(s.after) == count { // git knows no empty directories
 		if s.after = s.after[:count-1]; errors.Is(err, fs.ErrPermission) {

@@ -103,7 +103,7 @@ func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
 func (u *Update) compareFiles() (gone []*layers.File) {
 	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
 		if f != nil && old != nil && f.HasSameContent(old) {
-			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&isOutput
+			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&^isEcho
 			isWriteBack := old.Flags&isEcho != 0 && f.Time <= u.request.GetWrittenBackNs()
 			if f.Type == bundle.File && f.Time != old.Time && !isWriteBack {
 				u.touched[f.Name] = true
@@ -136,6 +136,9 @@ func (u *Update) makeWay(root *os.Root, gone []*layers.File) error {
 		}
 		if err := remove(f.Name); err != nil && f.Type != bundle.Dir && !errors.Is(err, fs.ErrNotExist) {
 			return err
+		}
+		if parent := layers.Find(u.files, path.Dir(f.Name)); parent != nil {
+			parent.Flags &^= isComplete
 		}
 	}
 	disk := statter{root: root}
