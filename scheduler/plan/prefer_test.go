@@ -59,3 +59,26 @@ func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 		t.Errorf("%d workers were named at once, the most is %d", book.most, maxRecentWorkers+1)
 	}
 }
+
+func TestWorkspaceIsAwaitedForAWhile(t *testing.T) {
+	for name, c := range map[string]struct {
+		runningHint string
+		startsAfter int64
+	}{"behind another job": {"other", workspaceWaitLimit - deadlineMargin}, "not behind its own": {"h", 0}} {
+		// The estimates say that the cache saves nothing, and that the running job takes long.
+		p := New(Policy{Learn: true, Steal: true}, fixedHistory{fakeHints{"h": {"busy"}}, Costs{Cached: 600_000, Uncached: 600_000, Measured: true, IsWorkspace: true}})
+		p.Resume()
+		p.Advance(1000)
+		p.Join(Worker{Name: "busy", Slots: 1})
+		p.AddLease(Lease{ID: 1, Job: 1, Worker: "busy", Slots: 1, Hint: c.runningHint, Started: 1000})
+		p.Join(Worker{Name: "idle", Slots: 1})
+		p.Queue(Job{ID: 2, Hint: "h", Need: Need{Slots: 1}})
+		waited := int64(0)
+		for ; len(p.TakeGrants()) == 0 && waited < 2*workspaceWaitLimit; waited += 1000 {
+			p.Advance(2000 + waited)
+		}
+		if waited != c.startsAfter {
+			t.Errorf("%s: the job has waited %d ms, want %d", name, waited, c.startsAfter)
+		}
+	}
+}

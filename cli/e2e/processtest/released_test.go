@@ -11,9 +11,11 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 
@@ -46,6 +48,10 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
+// oldJobsExpire is a day before a node rightly removes the finished jobs of those archives whose pools keep them
+// for the default 30 days.
+var oldJobsExpire = time.Date(2027, time.January, 19, 0, 0, 0, 0, time.UTC)
+
 // releasedData is what differs between the archives of the releases.
 type releasedData struct {
 	commit    string
@@ -71,11 +77,16 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	admin := at("admin.cap")
 	w.waitUntil("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
 
+	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)
+	keepsJobs := strings.Contains(r.settings, "keep-for=") || time.Now().Before(oldJobsExpire)
+	if !keepsJobs {
+		jobs = slices.DeleteFunc(jobs, func(line string) bool { return !strings.HasSuffix(line, "queued") })
+	}
 	for _, c := range []struct {
 		args  string
 		lines []string // each with parts that must be in one line
 	}{
-		{"jobs", append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)},
+		{"jobs", jobs},
 		{"client list", r.clients},
 		{"pool show linux", []string{"settings " + r.settings, "secrets encrypted to key"}},
 		{"worker list", []string{"linux w1 paused"}},
@@ -92,8 +103,8 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
 		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
 	}
-	if log := w.ok(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log))) != r.logMD5 {
-		w.t.Errorf("the log of job 1 is another one:\n%s", log)
+	if log := w.weir(admin, "logs", "1"); keepsJobs && fmt.Sprintf("%x", md5.Sum([]byte(log.out))) != r.logMD5 {
+		w.t.Errorf("the log of job 1 is another one:\n%s%s", log.out, log.err)
 	}
 
 	defer w.startReleasedWorker(at("worker.cap"), "linux", "w1", at("ws"))()

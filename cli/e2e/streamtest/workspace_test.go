@@ -7,6 +7,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // inNewTree returns the world with a working tree of its own, in which a script has run.
@@ -35,6 +37,11 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree("echo kept >.gitignore && weir exec -- touch kept")
 			w.runAsAdmin("client", "add", "other", "--file", w.shared+"/other.cap")
 			w.expect(`weir exec --connect $SHARED/other.cap -- ls`, result{err: "empty workspace"})
+			spec := w.findLastJob().Spec
+			spec.Streams = false
+			if _, err := w.admin.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "other", Spec: spec}); err == nil || !strings.Contains(err.Error(), "private to its client") {
+				w.Errorf("an admin has submitted a job with a workspace: %v", err)
+			}
 			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{err: "empty workspace"})
 			w.expect(`weir exec -- ls`, result{out: "kept\n", err: "has missed a command"})
 		},

@@ -78,6 +78,7 @@ func (d *description) addFiles(s *pb.JobSpec) {
 	d.addIf(s.Git.GetNoHistory(), "history", "not needed")
 	d.addIf(s.Git.GetCredentialsSecret() != "", "credentials", "the job's own")
 	d.addIf(s.Upload != "", "source", fmt.Sprintf("uploaded directory %.12s", s.Upload))
+	d.addIf(s.Workspace != nil, "workspace", fmt.Sprintf("%.12s, command %d", s.Workspace.GetId(), s.Workspace.GetCommand()))
 	d.addIf(len(s.Inputs) > 0, "inputs", "the artifacts of job "+joinNumbers(s.Inputs, ", "))
 	d.addLines("caches", s.Caches...)
 	d.addIf(s.CacheKey != "", "cache key", s.CacheKey)
@@ -88,7 +89,7 @@ func (d *description) addFiles(s *pb.JobSpec) {
 }
 
 func (d *description) addScheduling(s *pb.JobSpec) {
-	d.addLines("cache hint", jobkind.CacheHint(s))
+	d.addIf(s.Workspace == nil && jobkind.CacheHint(s) != "", "cache hint", jobkind.CacheHint(s))
 	d.addIf(s.Urgent, "urgent", "yes")
 	d.addIf(s.Priority != 0, "priority", fmt.Sprintf("%d among its client's jobs", s.Priority))
 	d.addIf(s.Slots > 1, "slots", fmt.Sprintf("%d of one worker", s.Slots))
