@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -53,6 +54,8 @@ type attachedJob struct {
 	sealWith *secretOptions
 	console  consoleOptions
 	localTop string // the directory here that matches the job's checkout; empty: there is none
+
+	hasStarted atomic.Bool // the command
 }
 
 // chooseStreams decides between pipes and a terminal, and says so in the spec.
@@ -116,6 +119,11 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	local := a.newConsole(spec.Terminal != nil, j.localTop, j.console.localPaths)
 	if spec.Sealed != nil && !spec.AllowShell {
 		local.Stdin = nil
+	}
+	starting := local.Starting
+	local.Starting = func(checkout string) {
+		j.hasStarted.Store(true)
+		starting(checkout)
 	}
 	job, err := cl.Attach(ctx, reply, local)
 	return job, a.finish(job.GetOutcome(), err)

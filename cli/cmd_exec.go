@@ -112,7 +112,7 @@ func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 	}
 	o.workspace.addToSpec(c.Context(), e, run.request.Spec, o.files.tree)
 	job, err := e.runAttached(c.Context(), cl, run)
-	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run.request.Spec.Workspace, job, err)
+	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
 
 // describeJob turns the command line into a job, which still lacks its source.

@@ -48,8 +48,13 @@ func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSp
 
 // collectResults brings back what a job has left for the user: its changes and its artifacts. job is nil unless it has
 // finished. It returns the error that weir exits with, which is result unless something new has failed.
-func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *client.Client, files *fileOptions, request *pb.Workspace, job *pb.Job, result error) error {
-	if job == nil {
+func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *client.Client, files *fileOptions, run *attachedJob, job *pb.Job, result error) error {
+	// If the state cannot be written, the next command warns more than it needs to.
+	request := run.request.Spec.Workspace
+	if o.state != nil && !run.hasStarted.Load() {
+		_ = o.state.UndoCommand(context.WithoutCancel(ctx), request)
+	}
+	if job == nil || !run.hasStarted.Load() {
 		return result
 	}
 	var applied *upload.Applied
@@ -61,7 +66,9 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 	if err != nil {
 		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
 	}
-	o.noteEnd(context.WithoutCancel(ctx), request, job, applied)
+	if attempts := job.Attempts; o.state != nil && len(attempts) > 0 {
+		_ = o.state.EndCommand(context.WithoutCancel(ctx), request, attempts[len(attempts)-1].Worker, applied)
+	}
 	// An artifact that git does not ignore has come back already.
 	isInTree := files.download.String() == filepath.Join(files.tree.top, filepath.FromSlash(files.tree.jobDir))
 	isChange := map[string]bool{}
@@ -75,17 +82,6 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 		return result
 	}
 	return files.downloadResult(ctx, e, cl, job, result)
-}
-
-// noteEnd remembers what the next command has to tell its worker. If that fails, the next one says more than is needed.
-func (o *workspaceOptions) noteEnd(ctx context.Context, request *pb.Workspace, job *pb.Job, applied *upload.Applied) {
-	switch attempts := job.Attempts; {
-	case o.state == nil:
-	case len(attempts) == 0:
-		_ = o.state.UndoCommand(ctx, request)
-	default:
-		_ = o.state.EndCommand(ctx, request, attempts[len(attempts)-1].Worker, applied)
-	}
 }
 
 // writeBack applies the changes among a job's artifacts, and returns the entries of all. applied is nil if there are no changes.
