@@ -43,6 +43,7 @@ func testShellInWorkspace(w *world) {
 	t := w.startOnTerminal(*program, "shell")
 	t.typeAndAwait("cat ~/note; exit 4\n", "from-before")
 	t.expectExit(4)
+	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat sub/file; test ! -e ~/note'`, w.findLastJob().Id), result{out: "text\n", err: "what it built is in your workspace"})
 }
 
 func testShellInRunningJob(w *world) {
