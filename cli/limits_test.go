@@ -38,6 +38,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"labels of a job or a worker", number(fsm.MaxLabels), ""},
 		{"slots of a job or a worker", number(fsm.MaxSlots), ""},
 		{"running time of an attempt, if the pool sets no limit", inWords(scheduler.MaxTimeLimit.Milliseconds()), "`weir submit --timeout`"},
+		{"time for which a failed job's directory is kept", inWords(kinds.MaxKeepFailed.Milliseconds()), "`weir submit --keep-failed`"},
 		{"log of an attempt, if the pool sets no limit", sizeOf(scheduler.MaxLogLimit), "`weir submit --log-limit`"},
 		{"a client's own limits, for all pools or one pool", "the pool's limits", "`weir client set-limits`"},
 		{"running jobs with the same concurrency key in a pool", "set by the jobs, at most " + number(fsm.MaxConcurrency), "`weir submit --concurrency`"},

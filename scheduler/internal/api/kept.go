@@ -10,10 +10,8 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 	"github.com/weirbuild/weir/scheduler/internal/leader"
+	"github.com/weirbuild/weir/scheduler/kinds"
 )
-
-// MaxKeepFailed is the longest time for which a worker keeps a failed job's directory.
-const MaxKeepFailed = 24 * time.Hour
 
 // checkKept checks the fields with which a job keeps its directory, or looks into another job.
 func checkKept(s *pb.JobSpec) error {
@@ -22,8 +20,8 @@ func checkKept(s *pb.JobSpec) error {
 		return nil
 	case s.GetCommand() == nil && s.GetSandbox() == nil:
 		return invalidError("only a command, on the host or with --image, can keep its directory for a shell: leave out --keep-failed")
-	case s.KeepFailedMs < 0 || s.KeepFailedMs > MaxKeepFailed.Milliseconds():
-		return invalidError("--keep-failed is %v, want at most %v", time.Duration(s.KeepFailedMs)*time.Millisecond, MaxKeepFailed)
+	case s.KeepFailedMs < 0 || s.KeepFailedMs > kinds.MaxKeepFailed.Milliseconds():
+		return invalidError("--keep-failed is %v, want at most %v", time.Duration(s.KeepFailedMs)*time.Millisecond, kinds.MaxKeepFailed)
 	case s.Workspace != nil:
 		return invalidError("a job with a workspace keeps that, and no other directory")
 	case s.Reopens != 0 && s.KeepFailedMs != 0:

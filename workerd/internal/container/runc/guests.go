@@ -51,7 +51,7 @@ func (g guest) file(name string) string { return filepath.Join(g.bundle, g.dir, 
 // runGuest implements container.RunGuest.
 func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (container.Exit, error) {
 	g := guest{instance: k, dir: fmt.Sprint("guest-", k.next.Add(1))}
-	defer os.RemoveAll(g.file("")) // or it goes with the bundle
+	defer func() { _ = os.RemoveAll(g.file("")) }() // or it goes with the bundle
 	c, err := g.prepareCommand(wanted)
 	if err != nil {
 		return container.Exit{}, fmt.Errorf("prepare a second process: %w", err)

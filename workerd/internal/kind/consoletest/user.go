@@ -63,13 +63,13 @@ func NewUser(t *testing.T, hasTerminal bool) *User {
 	if hasTerminal {
 		u.Console.Terminal = &executor.Terminal{Term: "vt100", Size: executor.WindowSize{Rows: 24, Columns: 80}, Resized: u.sizes}
 	}
-	t.Cleanup(func() { keys.Close() })
+	t.Cleanup(u.CloseInput)
 	return u
 }
 
 func (u *User) end(outcome *pb.Outcome, err error) {
 	u.outcome, u.err = outcome, err
-	u.keys.Close()
+	u.CloseInput()
 	close(u.ended)
 }
 
@@ -104,7 +104,7 @@ func (u *User) Type(text string) {
 }
 
 // CloseInput ends the input.
-func (u *User) CloseInput() { u.keys.Close() }
+func (u *User) CloseInput() { _ = u.keys.Close() } // it never fails
 
 // Await waits for output after that which it has seen before.
 func (u *User) Await(text string) {
