@@ -41,7 +41,7 @@ var differences = []difference{
 	{probes: "hostname-file mount-table", places: []string{obuilderStep},
 		reason: "`/etc/hostname` and `/etc/mtab` are the image's, because a step's files become its result."},
 	{probes: "hostname-variable", places: []string{obuilderStep, hostJob},
-		reason: "`HOSTNAME` is only set for `--image` jobs."},
+		reason: "`HOSTNAME` is only set for container jobs."},
 	{probes: "make-device high-owner", places: []string{isolatedImageJob, isolatedStep, hostJob},
 		reason: "Only the machine's root can make device files, or give files to ids above 65535."},
 	{probes: "user capabilities change-owner change-user install add-host serve-port-80 user-binds-port-81 set-file-capability", places: []string{hostJob},
@@ -59,8 +59,8 @@ func TestManualListsTheDifferences(t *testing.T) {
 	for _, d := range differences {
 		want += fmt.Sprintf("| `%s` | %s | %s |\n", strings.ReplaceAll(d.probes, " ", "`, `"), strings.Join(d.places, ", "), d.reason)
 	}
-	manual, err := os.ReadFile("../../../../docs/containers.md")
+	manual, err := os.ReadFile("../../../../docs/reference/containers.md")
 	if err != nil || !strings.Contains(string(manual), "\n\n"+want+"\n") {
-		t.Errorf("docs/containers.md (%v) does not have this table:\n%s", err, want)
+		t.Errorf("docs/reference/containers.md (%v) does not have this table:\n%s", err, want)
 	}
 }
