@@ -83,3 +83,20 @@ func (t *workingTree) chooseArtifactTime() time.Time {
 	}
 	return newest
 }
+
+// protectSources extends the option Skip of a download into dir, so that it replaces no uploaded file.
+func (t *workingTree) protectSources(dir string, skip func(name string) string) func(name string) string {
+	dir, _ = filepath.Abs(dir) // on failure, nothing can be downloaded there either
+	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
+		dir = resolved
+	}
+	wasAsked := map[string]bool{} // the second question is only about a file that differs
+	return func(name string) string {
+		inTree, _ := filepath.Rel(t.top, filepath.Join(dir, filepath.FromSlash(name)))
+		if _, isSource := t.findUploaded(filepath.ToSlash(inTree)); isSource && wasAsked[name] {
+			return "it is one of your sources, which an artifact does not replace; `weir job download` fetches the command's version"
+		}
+		wasAsked[name] = true
+		return skip(name)
+	}
+}

@@ -167,7 +167,9 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 	}
 	if only := o.download.options.Only; o.tree != nil {
 		o.download.options = o.tree.protectWork(o.download.String())
-		o.download.options.Only = only
+		if o.download.options.Only = only; o.forWorkspace {
+			o.download.options.Skip = o.tree.protectSources(o.download.String(), o.download.options.Skip)
+		}
 	}
 	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
 	if err == nil {

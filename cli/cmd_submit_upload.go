@@ -84,7 +84,8 @@ func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStor
 	o.sent, err = upload.Send(ctx, store, upload.Options{
 		Dir: o.upload, Place: fmt.Sprintf("%s %d %s %s", pool.Name, pool.CreatedMs, store.req.Client, capability.Token().Hash()),
 		Limits:  bundle.Limits{Files: pool.Effective.GetMaxUploadFiles(), Bytes: pool.Effective.GetMaxUploadBytes()},
-		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
+		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace,
+		NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {

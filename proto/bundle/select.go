@@ -132,7 +132,7 @@ type selector struct {
 	lacksModes      bool
 	skipsUnreadable bool         // otherwise a selected file that cannot be read is an error
 	byPath          *pathStatter // if set, it describes names in place of the cursor
-	listsIgnored    bool
+	tree            TreeOptions
 	stampsBefore    time.Time // files that have not changed since then get a stamp
 }
 

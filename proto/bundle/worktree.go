@@ -2,6 +2,7 @@ package bundle
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,7 @@ type TreeOptions struct {
 	// Include has patterns (see CheckPattern) of further files to select, although git ignores them.
 	Include     []string
 	ListIgnored bool // fill in Selection.Ignored
+	EmptyDirs   bool // select them too, unless git ignores them
 	Stamps      bool // see Entry.Stamp
 }
 
@@ -40,7 +42,7 @@ func WorkingTreeWith(ctx context.Context, dir string, limits Limits, o TreeOptio
 	defer root.Close()
 	s := newSelector(root, limits)
 	defer s.cursor.close()
-	s.hardLinks, s.listsIgnored, s.byPath = nil, o.ListIgnored, &pathStatter{top: dir}
+	s.hardLinks, s.tree, s.byPath = nil, o, &pathStatter{top: dir}
 	if o.Stamps {
 		s.stampsBefore = time.Now().Add(-stampAge)
 	}
@@ -93,7 +95,7 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 
 // addRepository adds what git lists in the directory prefix of top.
 func (s *selector) addRepository(ctx context.Context, top, prefix string) error {
-	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix), s.listsIgnored)
+	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix), s.tree)
 	if err != nil {
 		return err
 	}
@@ -173,14 +175,18 @@ func hasFile(dir, base string) bool {
 
 // listGitFiles returns the sorted names of the files, submodules and nested repositories in dir, and of
 // what git ignores there.
-func listGitFiles(ctx context.Context, dir string, withIgnored bool) (names, ignored []string, err error) {
+func listGitFiles(ctx context.Context, dir string, o TreeOptions) (names, ignored []string, err error) {
 	place, err := runGit(ctx, dir, "rev-parse", "--is-inside-work-tree", "--show-prefix")
 	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
 	if err != nil && !isOutsideRepository(err) {
 		return nil, nil, err
 	}
 	if prefix, inRepository := strings.CutPrefix(place, "true\n"); inRepository {
-		names, err := runLsFiles(ctx, dir, nil, "--cached")
+		if o.EmptyDirs {
+			names, err = listWithEmptyDirs(ctx, dir)
+		} else {
+			names, err = runLsFiles(ctx, dir, nil, "--cached")
+		}
 		if err != nil {
 			return nil, nil, err
 		}
@@ -190,7 +196,7 @@ func listGitFiles(ctx context.Context, dir string, withIgnored bool) (names, ign
 			isIgnored = err == nil
 		}
 		if !isIgnored {
-			if withIgnored {
+			if o.ListIgnored {
 				ignored, err = listIgnored(ctx, dir, nil)
 			}
 			return names, ignored, err
@@ -208,10 +214,45 @@ func listGitFiles(ctx context.Context, dir string, withIgnored bool) (names, ign
 		return nil, nil, err
 	}
 	asNewRepository := []string{"--git-dir=" + gitDir, "--work-tree=."}
-	if names, err = runLsFiles(ctx, dir, asNewRepository, "--cached"); err == nil && withIgnored {
+	if names, err = runLsFiles(ctx, dir, asNewRepository, "--cached"); err == nil && o.ListIgnored {
 		ignored, err = listIgnored(ctx, dir, asNewRepository)
 	}
 	return names, ignored, err
+}
+
+// listWithEmptyDirs returns the files that git tracks or would add, and all untracked directories that it does not ignore.
+func listWithEmptyDirs(ctx context.Context, dir string) (names []string, err error) {
+	out, err := runGit(ctx, dir, "ls-files", "-z", "--cached", "--others", "--exclude-standard", "--directory")
+	var untracked []string
+	for name := range strings.SplitSeq(strings.TrimSuffix(out, "\x00"), "\x00") {
+		if name, isDir := strings.CutSuffix(name, "/"); isDir {
+			untracked = append(untracked, name)
+		} else if name != "" {
+			names = append(names, name)
+		}
+	}
+	const batch = 100 // a command line has a limit
+	for dirs := range slices.Chunk(untracked, batch) {
+		literal, paths := []string{"--literal-pathspecs"}, append([]string{"--"}, dirs...)
+		files, filesErr := runLsFiles(ctx, dir, literal, paths...)
+		ignored, ignoredErr := runLsFiles(ctx, dir, literal, append([]string{"--ignored", "--directory"}, paths...)...)
+		names, err = append(names, files...), cmp.Or(err, filesErr, ignoredErr)
+		for _, top := range dirs {
+			names = append(names, top)
+			_ = fs.WalkDir(os.DirFS(dir), top, func(name string, d fs.DirEntry, err error) error { // git has reported what cannot be read
+				if err != nil || !d.IsDir() {
+					return nil
+				}
+				if _, isIgnored := slices.BinarySearchFunc(ignored, name, compareNames); isIgnored || hasFile(filepath.Join(dir, name), ".git") {
+					return fs.SkipDir
+				}
+				names = append(names, name)
+				return nil
+			})
+		}
+	}
+	slices.SortFunc(names, compareNames)
+	return slices.Compact(names), err
 }
 
 // listIgnored returns what git ignores in dir, without the content of directories that it ignores whole.

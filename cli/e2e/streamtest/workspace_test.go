@@ -89,6 +89,27 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c './s; git status -s; echo "# new" >>s' 2>/dev/null; cat s`, result{out: "1\n#!/bin/sh\r\necho 1\r\n# new\r\n"})
 			w.expect(`weir run -- ./s 2>&1 | grep -c 'core.autocrlf.*core.fileMode'`, result{out: "1\n"})
 		},
+		"keeps an output that becomes ignored, and returns one that stops being so": func(w *world) {
+			w = w.inNewTree("echo b >.gitignore && weir exec -- sh -c 'mkdir d; echo 1 | tee d/a >b' 2>/dev/null")
+			w.expect(`echo d >.gitignore && weir exec -- cat d/a && cat b`, result{out: "1\n1\n", err: "made b"})
+		},
+		"returns moved directories, new repositories and tracked ignored files": func(w *world) {
+			w = w.inNewTree(`mkdir gen lib dist && touch gen/old lib/a dist/app && echo 1 >key && chmod 600 key` + commitAll + ` && printf 'dist\nbuild\n' >.gitignore && rm -r dist`)
+			w.expect(`weir exec -- sh -c 'mkdir -p build/gen; touch build/gen/new' &&
+				weir exec -- sh -c 'rm -r gen; mv build/gen .; mv lib pkg; git init -q pkg; mkdir dist; touch dist/app dist/other; mv key moved; git gc -q 2>&-; true'; stat -c %a moved`,
+				result{out: "600\n", err: "made dist/app gen/new moved pkg/a; deleted gen/old key lib/a"})
+			w.expect(`weir exec -- test -d pkg/.git`, result{})
+		},
+		"has the user's empty directories": func(w *world) {
+			w = w.inNewTree("echo skipped >.gitignore && mkdir -p a/b/c a/skipped/d && touch a/f")
+			w.expect(`weir exec -- find a | sort; rmdir a/b/c; weir exec -- ls a/b`, result{out: "a\na/b\na/b/c\na/f\n"})
+		},
+		"says when a change was left out, and lets no artifact replace a source": func(w *world) {
+			w = w.inNewTree("echo 1 >a && mkdir sub && git update-index --add --cacheinfo 160000,$(git hash-object a),sub")
+			w.expect(`weir exec -- sh -c 'touch sub/f b'; ls b sub`, result{out: "b\n\nsub:\n", err: "is not checked out here"})
+			w.expect(`weir exec -- ls sub`, result{err: "are undone"})
+			w.expect(`weir exec --no-write-back --artifact a -- sh -c 'echo 2 >a'; cat a`, result{out: "1\n", err: "one of your sources"})
+		},
 		"gives git the local answers": checkGitAnswers,
 		"starts from caches, and never changes them": func(w *world) {
 			w = w.inNewTree(`echo out >.gitignore`)

@@ -7,10 +7,12 @@ import (
 	"io"
 	"maps"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
@@ -72,6 +74,24 @@ func (s *stack) undoSettings(all []repository) {
 		if r.convertsLineEnds { // the same file is then sent with other content, so it is remembered apart
 			s.file += "-lf"
 			break
+		}
+	}
+}
+
+// saltStamps makes all files count as unknown when a .gitattributes changes, if that decides about their line ends.
+func (s *stack) saltStamps(files []layers.File) {
+	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.convertsLineEnds }) {
+		return
+	}
+	var salt uint64
+	for _, f := range files {
+		if path.Base(f.Name) == ".gitattributes" {
+			salt = fsutil.Stamp(f.Size, f.Time, 0, salt)
+		}
+	}
+	for i := range files {
+		if files[i].Stamp != 0 {
+			files[i].Stamp ^= salt
 		}
 	}
 }

@@ -114,6 +114,7 @@ func (s *stack) compareFiles(ctx context.Context, last []layers.File, entries []
 		}
 		now = append(now, f)
 	}
+	s.saltStamps(now)
 	if err := s.applyIndexModes(ctx, now); err != nil {
 		return false, err
 	}

@@ -48,6 +48,7 @@ type Options struct {
 	AsCommitted bool
 	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
 	NeedsStableID bool
+	EmptyDirs     bool // are sent too
 	ListsIgnored  bool // in the selection
 
 	Selected         func(*bundle.Selection) error // before any file is read; may be nil
@@ -87,7 +88,7 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 }
 
 func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Result, error) {
-	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, o.Limits, bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, Stamps: true})
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, o.Limits, bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true})
 	if err == nil && o.Selected != nil {
 		err = o.Selected(selection)
 	}

@@ -63,7 +63,9 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		if s.Worker = worker; applied != nil {
-			s.WrittenBack, s.WrittenBackNs = request.Command, applied.newest.UnixNano()
+			if s.WrittenBackNs = applied.newest.UnixNano(); !applied.isPartial {
+				s.WrittenBack = request.Command
+			}
 		}
 	})
 }

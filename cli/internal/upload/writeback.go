@@ -22,19 +22,12 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-const (
-	// backupTimeout is how long the copies of replaced files are kept.
-	backupTimeout = 24 * time.Hour
-	maxListBytes  = 256 << 20
-)
-
-var isBackupDir = owndir.Named(`job-\d+-\d+`)
+const maxListBytes = 256 << 20
 
 // Applied says what a write-back has done to the working tree.
 type Applied struct {
@@ -42,13 +35,14 @@ type Applied struct {
 	Skipped                []bundle.Skipped
 	BackupDir              string // has what was replaced or deleted; "": nothing was
 
-	newest time.Time
+	newest    time.Time
+	isPartial bool // a change was left out, and not in favour of the user's own
 }
 
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
-	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job}
+	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[[sha256.Size]byte]removedFile{}}
 	written, removed, err := readChanges(ctx, artifacts)
 	if err != nil || len(written)+len(removed) == 0 {
 		return w.Applied, err
@@ -57,6 +51,9 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 		return w.Applied, err
 	}
 	defer w.root.Close()
+	if err := w.findBareSubmodules(ctx); err != nil {
+		return w.Applied, err
+	}
 	if err := w.findIgnored(ctx, slices.AppendSeq(slices.Clone(removed), maps.Keys(written))); err != nil {
 		return w.Applied, err
 	}
@@ -105,10 +102,28 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (written map[str
 type writeBack struct {
 	*Result
 	*Applied
-	job       uint64
-	root      *os.Root
-	times     map[string]time.Time
-	isIgnored map[string]bool
+	job             uint64
+	root            *os.Root
+	times           map[string]time.Time
+	isBareSubmodule map[string]bool
+	removed         map[[sha256.Size]byte]removedFile
+	isIgnored       map[string]bool
+}
+
+// removedFile is what a file keeps if the job has renamed it.
+type removedFile struct {
+	mode  fs.FileMode
+	flags uint8
+}
+
+// refuseName leaves out a change that the tree must not get.
+func (w *writeBack) refuseName(name, reason string) {
+	w.isPartial = true
+	w.skipName(name, reason)
+}
+
+func (w *writeBack) adviseDownload() string {
+	return fmt.Sprintf("; weir job download %d has the command's version in %s", w.job, layers.ChangedFiles)
 }
 
 func (w *writeBack) skipName(name, reason string) {
@@ -137,8 +152,28 @@ func (w *writeBack) findObstacle(name string) string {
 		if info, err := w.root.Lstat(dir); err == nil && info.Mode().Type() != fs.ModeDir {
 			return fmt.Sprintf("%q is a link or a file here", dir)
 		}
+		if w.isBareSubmodule[dir] {
+			return fmt.Sprintf("the submodule %q is not checked out here", dir)
+		}
 	}
 	return ""
+}
+
+// findBareSubmodules finds the submodules that are not checked out. git neither lists nor adds files there.
+func (w *writeBack) findBareSubmodules(ctx context.Context) error {
+	w.isBareSubmodule = map[string]bool{}
+	for _, r := range w.repositories {
+		out, err := runGit(ctx, r.dir, nil, "ls-files", "-z", "--stage")
+		if err != nil {
+			return err
+		}
+		for line := range strings.SplitSeq(out, "\x00") {
+			if _, name, _ := strings.Cut(line, "\t"); strings.HasPrefix(line, "160000 ") {
+				w.isBareSubmodule[r.prefix+name] = findRepository(w.repositories, r.prefix+name+"/").prefix == r.prefix
+			}
+		}
+	}
+	return nil
 }
 
 // findIgnored asks git which of some names it would not add: those of --include, unless the worker errs.
@@ -213,7 +248,7 @@ func (w *writeBack) removeFile(name string) error {
 	if sent == nil || w.findObstacle(name) != "" {
 		return nil // the job never had it from here
 	}
-	local, _, err := w.readLocal(name)
+	local, mode, err := w.readLocal(name)
 	switch {
 	case err != nil || local.Type == 0:
 		return err
@@ -224,14 +259,14 @@ func (w *writeBack) removeFile(name string) error {
 		_ = w.root.Remove(name) // it stays while it has other files
 		return nil
 	case w.isIgnored[name]:
-		w.skipName(name, "the command has deleted it, but git ignores it here")
+		w.refuseName(name, "the command has deleted it, but git ignores it here")
 		return nil
 	}
 	if err := w.backUpFile(&local); err != nil {
 		return err
 	}
 	if err = w.root.Remove(name); err == nil {
-		w.Deleted = append(w.Deleted, name)
+		w.Deleted, w.removed[local.Digest] = append(w.Deleted, name), removedFile{mode, local.Flags}
 	}
 	return err
 }
@@ -241,13 +276,13 @@ func (w *writeBack) writeFile(e *bundle.Entry, content io.Reader) error {
 	name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
 	reason := w.findObstacle(name)
 	if w.isIgnored[name] {
-		reason = "git ignores it here; --artifact fetches such files"
+		reason = "git ignores it here" + w.adviseDownload()
 	}
 	if e.Type == bundle.Symlink && (path.IsAbs(e.Link) || !bundle.IsSafeName(path.Join(path.Dir(name), e.Link))) {
 		reason = fmt.Sprintf("it is a link to %q, which is not in your working tree", e.Link)
 	}
 	if reason != "" {
-		w.skipName(name, reason)
+		w.refuseName(name, reason)
 		return nil
 	}
 	temp := path.Join(path.Dir(name), ".weir-"+rand.Text()[:12]+".tmp")
@@ -276,22 +311,33 @@ func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Re
 	if content = io.TeeReader(content, sum); next.IsExecutable {
 		mode = 0o777
 	}
-	if sent := w.findSent(name); sent != nil && sent.Flags&isConverted != 0 {
-		text, err := io.ReadAll(content)
-		if err != nil {
-			return next, err
-		}
-		if content = bytes.NewReader(text); !bytes.Contains(text, []byte{0}) {
-			content = bytes.NewReader(toCRLF(text))
-		}
-	}
 	file, err := w.root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
 	if err != nil {
 		return next, err
 	}
 	_, err = io.Copy(file, content)
+	if err = errors.Join(err, file.Close()); err != nil {
+		return next, err
+	}
 	next.Digest = [sha256.Size]byte(sum.Sum(nil))
-	return next, cmp.Or(err, file.Close(), w.root.Chtimes(temp, time.Time{}, w.times[name]))
+	earlier, isRenamed := w.removed[next.Digest]
+	if sent := w.findSent(name); sent != nil {
+		earlier.flags = sent.Flags
+	} else if isRenamed && (earlier.mode&0o100 != 0) == next.IsExecutable {
+		err = w.root.Chmod(temp, earlier.mode|0o200)
+	}
+	if err == nil && earlier.flags&isConverted != 0 {
+		err = w.restoreLineEnds(temp)
+	}
+	return next, cmp.Or(err, w.root.Chtimes(temp, time.Time{}, w.times[name]))
+}
+
+func (w *writeBack) restoreLineEnds(name string) error {
+	text, err := w.root.ReadFile(name)
+	if err != nil || bytes.Contains(text, []byte{0}) { // it has become binary
+		return err
+	}
+	return w.root.WriteFile(name, toCRLF(text), 0o600)
 }
 
 func (w *writeBack) replaceFile(temp string, next *layers.File) error {
@@ -307,7 +353,7 @@ func (w *writeBack) replaceFile(temp string, next *layers.File) error {
 		w.Made = append(w.Made, name)
 		return w.root.Rename(temp, name)
 	case sent == nil || !local.HasSameContent(sent) || local.Type == bundle.Dir:
-		w.skipName(name, fmt.Sprintf("you have changed it meanwhile; weir job download %d has the command's version in %s", w.job, layers.ChangedFiles))
+		w.skipName(name, "you have changed it meanwhile"+w.adviseDownload())
 		return nil
 	}
 	if local.Type == bundle.File && next.Type == bundle.File {
@@ -325,55 +371,4 @@ func (w *writeBack) replaceFile(temp string, next *layers.File) error {
 		w.Changed = append(w.Changed, name)
 	}
 	return err
-}
-
-// backUpFile copies a file or link into the job's backup directory.
-func (w *writeBack) backUpFile(f *layers.File) (err error) {
-	defer func() {
-		if err != nil {
-			err = fmt.Errorf("keep a copy of it: %w", err)
-		}
-	}()
-	if w.BackupDir == "" {
-		all, err := makeCacheDir("replaced")
-		if err != nil {
-			all = os.TempDir()
-		}
-		if w.BackupDir, err = os.MkdirTemp(all, fmt.Sprintf("job-%d-", w.job)); err != nil {
-			return err
-		}
-	}
-	to := filepath.Join(w.BackupDir, filepath.FromSlash(f.Name))
-	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
-		return err
-	}
-	if f.Type == bundle.Symlink {
-		target, err := w.root.Readlink(f.Name)
-		if err != nil {
-			return err
-		}
-		return os.Symlink(target, to)
-	}
-	from, err := w.root.Open(f.Name)
-	if err != nil {
-		return err
-	}
-	defer from.Close()
-	info, err := from.Stat()
-	if err != nil {
-		return err
-	}
-	file, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(file, from)
-	return errors.Join(err, file.Close())
-}
-
-// RemoveOldBackups removes the copies that write-backs have made over a day ago.
-func RemoveOldBackups() {
-	if cache, err := os.UserCacheDir(); err == nil {
-		removeExpired(filepath.Join(cache, "weir", "replaced"), isBackupDir, backupTimeout)
-	}
 }

@@ -90,9 +90,9 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 func (a *Attempt) takeWorkspace(w *openWorkspace) (_ *workspace.Record, why string) {
 	store := a.manager.store
 	a.discardCleared()
-	// There are several after two commands ran at once. The oldest has seen the most.
+	// There are several after two commands ran at once. The oldest since --fresh has seen the most.
 	idle := store.removeIdle(func(c *cacheCopy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
-	slices.SortFunc(idle, func(x, y *cacheCopy) int { return x.Made.Compare(y.Made) })
+	slices.SortFunc(idle, func(x, y *cacheCopy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
 		w.copy, idle = idle[0], idle[1:]
 	}
@@ -135,7 +135,9 @@ func (a *Attempt) emptyWorkspace(w *openWorkspace) (err error) {
 	if w.copy, err = store.newCopy(w.key, 0); err != nil {
 		return err
 	}
-	w.copy.Project, w.isReowned = w.SeenAs, false
+	if w.copy.Project, w.isReowned = w.SeenAs, false; w.request.GetFresh() {
+		w.copy.Filled = a.grant.Proof.GetLease()
+	}
 	checkout, home := filepath.Join(w.Dir, "checkout"), filepath.Join(w.Dir, "home")
 	return errors.Join(os.Mkdir(w.copy.treeDir(), 0o700), owndir.RemoveAll(checkout), owndir.RemoveAll(home),
 		makeDir(checkout, w.Owner), os.Chmod(checkout, 0o755), makeDir(home, w.Owner), os.Chmod(home, 0o700))
@@ -174,7 +176,7 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 	case command != u.Command && command != u.Command+1:
 		w.tellUser(log, "the workspace on %s has missed a command of this working tree, so ignored files may be out of date; --fresh starts again", worker)
 	case u.HasLostChanges():
-		w.tellUser(log, "the last command's changes did not reach your tree, so they are undone, and all sources count as changed")
+		w.tellUser(log, "changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
 	}
 }
 

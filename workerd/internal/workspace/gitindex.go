@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"hash"
 	"io"
+	"iter"
 	"os"
 	"path"
 	"slices"
@@ -46,21 +47,30 @@ func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool
 	if !isStale && len(u.redated) == 0 {
 		return nil
 	}
-	for i := range u.files {
-		prefix, isIndexDir := strings.CutSuffix(u.files[i].Name, ".git/"+layers.IndexDir)
-		if !isIndexDir || prefix != "" && !strings.HasSuffix(prefix, "/") {
-			continue
-		}
-		x := gitIndex{root: root, prefix: prefix, files: u.files}
-		err := x.readEntries(u.files[i:])
+	for x, err := range readIndexes(root, u.files) {
 		if err == nil && (isStale || x.hasCleanFile(u.redated)) {
 			err = x.writeFile(owner)
 		}
 		if err != nil {
-			return fmt.Errorf("write %s.git/index: %w", prefix, err)
+			return fmt.Errorf("write %s.git/index: %w", x.prefix, err)
 		}
 	}
 	return nil
+}
+
+// readIndexes returns the index that the client has sent for each repository.
+func readIndexes(root *os.Root, files []layers.File) iter.Seq2[*gitIndex, error] {
+	return func(yield func(*gitIndex, error) bool) {
+		for i := range files {
+			prefix, isIndexDir := strings.CutSuffix(files[i].Name, ".git/"+layers.IndexDir)
+			if isIndexDir && (prefix == "" || strings.HasSuffix(prefix, "/")) {
+				x := &gitIndex{root: root, prefix: prefix, files: files}
+				if !yield(x, x.readEntries(files[i:])) {
+					return
+				}
+			}
+		}
+	}
 }
 
 type gitIndex struct {

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/weirbuild/weir/proto/layers"
 )
 
 // ignoreRules are the patterns of one .gitignore, see gitignore(5). The worker cannot ask git: the job may have
@@ -85,4 +87,27 @@ func (r *ignoreRules) matches(name string, isDir bool) bool {
 		}
 	}
 	return false
+}
+
+// ruleFinder finds the rules of single directories.
+type ruleFinder struct {
+	root  *os.Root
+	files []layers.File
+	byDir map[string]*ignoreRules
+}
+
+func (f ruleFinder) findRules(dir string) *ignoreRules {
+	rules, isKnown := f.byDir[dir]
+	if isKnown {
+		return rules
+	}
+	prefix := ""
+	if dir != "." {
+		prefix, rules = dir+"/", f.findRules(path.Dir(dir))
+	}
+	if layers.Find(f.files, prefix+".git") != nil {
+		rules = readIgnoreRules(f.root, prefix+".git/info/exclude", prefix, nil)
+	}
+	f.byDir[dir] = readIgnoreRules(f.root, prefix+".gitignore", prefix, rules)
+	return f.byDir[dir]
 }

@@ -62,6 +62,7 @@ type scanner struct {
 	before    []layers.File // those that the walk has not reached yet
 	after     []layers.File
 	changes   Changes
+	deleted   map[string]bool // tracked names that the upload lacks, with their directories; nil until it is needed
 
 	hasChangedGit         bool
 	repositories, indexes int // the latter only if untouched
@@ -72,7 +73,6 @@ type place struct {
 	rules   *ignoreRules
 	opened  int // the length of the prefix of the open directory, which may be further up
 	isInGit bool
-	isNew   bool // it is no source, and the job has made, moved or filled it
 }
 
 // scanDir scans the entries of a directory, and reports whether all of them are in the record now.
@@ -82,8 +82,6 @@ func (s *scanner) scanDir(dir filetimes.Dir, prefix string, bases []string, p pl
 		if layers.Find(s.all, prefix+".git") != nil {
 			p.rules = readIgnoreRules(s.root, prefix+".git/info/exclude", prefix, nil)
 			s.repositories++
-		} else if prefix != "" && layers.Find(s.all, strings.TrimSuffix(prefix, "/")) == nil {
-			return false, nil // the job has cloned it, and git would add none of its files
 		}
 	}
 	if _, hasRules := slices.BinarySearch(bases, ".gitignore"); hasRules && !p.isInGit {
@@ -152,14 +150,15 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 		f = *old
 	case old != nil:
 		s.noteRemoved(old)
-		p.isNew = true
 	case p.isInGit && base == "index" && f.Type == bundle.File && path.Base(path.Dir(name)) == ".git":
 		if stat.Changed < s.startedAt {
 			s.indexes++
 		}
 		return nil
+	case base == ".git" && name != base: // of a repository that the job has made
+		return nil
 	case p.isInGit: // the next update removes it
-	case p.rules.ignores(name, f.Type == bundle.Dir), f.Type != bundle.Dir && !p.isNew && stat.Changed < s.startedAt:
+	case p.rules.ignores(name, f.Type == bundle.Dir) && !s.isTracked(name):
 		return nil
 	}
 	switch {
@@ -169,7 +168,6 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 		return s.scanFile(f, stat, p.isInGit)
 	}
 	isSource := f.Layer != noLayer
-	p.isNew = p.isNew || !isSource && stat.Changed >= s.startedAt
 	isKnown := f.Flags&isComplete != 0 && f.Stamp == stampOf(stat)
 	f.Stamp, f.Flags = stampOf(stat), 0
 	s.after = append(s.after, f)
@@ -184,6 +182,25 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 		}
 	}
 	return err
+}
+
+// isTracked reports whether git's index has a name that the record lacks, or something below it. Such a file comes
+// back whatever git ignores.
+func (s *scanner) isTracked(name string) bool {
+	if s.deleted != nil {
+		return s.deleted[name]
+	}
+	s.deleted = map[string]bool{}
+	for x, err := range readIndexes(s.root, s.all) {
+		for _, e := range x.entries {
+			if name := x.prefix + e.name; err == nil && e.extended != skipWorktree && layers.Find(s.all, name) == nil {
+				for ; name != "." && name != "/"; name = path.Dir(name) {
+					s.deleted[name] = true
+				}
+			}
+		}
+	}
+	return s.deleted[name]
 }
 
 func typeOf(mode fs.FileMode) bundle.Type {
@@ -243,9 +260,27 @@ func (s *scanner) noteGitChange(name string) {
 		return
 	}
 	head, _ := readSmallFile(s.root, gitDir+"HEAD") // without it, HEAD counts as changed anyway
-	if inGit == "HEAD" || inGit == "refs/stash" || "ref: "+inGit+"\n" == string(head) {
+	switch {
+	case inGit == "HEAD" || inGit == "refs/stash" || inGit == "logs/refs/stash":
 		s.changes.HasMovedHead = true
+	case "ref: "+inGit+"\n" == string(head):
+		s.changes.HasMovedHead = s.changes.HasMovedHead || !s.isPackedUnchanged(gitDir, inGit)
 	}
+}
+
+// isPackedUnchanged reports whether git gc has moved a branch from its own file into packed-refs.
+func (s *scanner) isPackedUnchanged(gitDir, branch string) bool {
+	sent := layers.Find(s.all, gitDir+branch)
+	if _, err := s.root.Lstat(gitDir + branch); err == nil || sent == nil {
+		return false
+	}
+	packed, _ := readSmallFile(s.root, gitDir+"packed-refs") // without it, the branch is gone
+	for line := range strings.Lines(string(packed)) {
+		if commit, isBranch := strings.CutSuffix(line, " "+branch+"\n"); isBranch {
+			return sha256.Sum256([]byte(commit+"\n")) == sent.Digest
+		}
+	}
+	return false
 }
 
 // openRegular opens a regular file. A job may have left a pipe in its place, which would block.

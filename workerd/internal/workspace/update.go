@@ -11,6 +11,7 @@ import (
 	"path"
 	"runtime"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/weirbuild/weir/proto/bundle"
@@ -46,7 +47,8 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	if err := u.digestDoubtful(ctx, tree); err != nil {
 		return nil, err
 	}
-	if err := u.makeWay(root, u.compareFiles()); err != nil {
+	gone, undecided := u.compareFiles()
+	if err := cmp.Or(u.removeFiles(root, gone), u.makeWay(root)); err != nil {
 		return nil, err
 	}
 	if err := u.checkNames(root); err != nil {
@@ -60,7 +62,11 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	if layers.Digest(u.files) != tree.Digest {
 		return nil, ErrOtherFiles
 	}
-	return u, nil
+	// An output that the user has told git to ignore was not deleted.
+	rules := ruleFinder{root: root, files: u.files, byDir: map[string]*ignoreRules{}}
+	return u, u.removeFiles(root, slices.DeleteFunc(undecided, func(f *layers.File) bool {
+		return f.Type != bundle.Dir && rules.findRules(path.Dir(f.Name)).ignores(f.Name, false)
+	}))
 }
 
 // IsCold reports whether the directory was empty.
@@ -99,8 +105,9 @@ func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
 	return nil
 }
 
-// compareFiles decides what to write, and returns what to remove first.
-func (u *Update) compareFiles() (gone []*layers.File) {
+// compareFiles decides what to write. It returns what to remove first, and what only the new ignore rules can decide.
+func (u *Update) compareFiles() (gone, undecided []*layers.File) {
+	hasNewRules := false
 	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
 		if f != nil && old != nil && f.HasSameContent(old) {
 			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&^isEcho
@@ -112,23 +119,43 @@ func (u *Update) compareFiles() (gone []*layers.File) {
 		}
 		if old != nil && (f == nil || f.Type != old.Type) {
 			gone = append(gone, old)
+			if parent := layers.Find(u.files, path.Dir(old.Name)); parent != nil { // it may stay, unrecorded
+				parent.Flags &^= isComplete
+			}
 		}
 		if f != nil {
 			u.written[f.Name] = true
+			hasNewRules = hasNewRules || path.Base(f.Name) == ".gitignore" || strings.HasSuffix(f.Name, ".git/info/exclude")
 		}
 		if changed := cmp.Or(f, old); path.Base(path.Dir(changed.Name)) == layers.IndexDir && layers.IsInGit(changed.Name) {
 			u.hasNewIndex = true
 		}
 	})
-	return gone
+	if !hasNewRules {
+		return gone, nil
+	}
+	gone = slices.DeleteFunc(gone, func(f *layers.File) bool {
+		if f.Flags&isOutput == 0 && f.Type != bundle.Dir || layers.IsInGit(f.Name) || u.isReplaced(f.Name) {
+			return false
+		}
+		undecided = append(undecided, f)
+		return true
+	})
+	return gone, undecided
 }
 
-// makeWay removes what has left the upload, and what stands where a new file belongs. As with git, a
-// directory stays while it has ignored files.
-func (u *Update) makeWay(root *os.Root, gone []*layers.File) error {
-	if u.IsCold() {
-		return nil
+// isReplaced reports whether the upload has something else in place of a name, or of a directory above it.
+func (u *Update) isReplaced(name string) bool {
+	for above := name; above != "."; above = path.Dir(above) {
+		if f := layers.Find(u.files, above); f != nil {
+			return above == name || f.Type != bundle.Dir
+		}
 	}
+	return false
+}
+
+// removeFiles removes what has left the upload. As with git, a directory stays while it has ignored files.
+func (u *Update) removeFiles(root *os.Root, gone []*layers.File) error {
 	for _, f := range slices.Backward(gone) {
 		remove := root.Remove
 		if path.Base(f.Name) == ".git" {
@@ -137,9 +164,14 @@ func (u *Update) makeWay(root *os.Root, gone []*layers.File) error {
 		if err := remove(f.Name); err != nil && f.Type != bundle.Dir && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
-		if parent := layers.Find(u.files, path.Dir(f.Name)); parent != nil {
-			parent.Flags &^= isComplete
-		}
+	}
+	return nil
+}
+
+// makeWay removes the directories that stand where a new file belongs.
+func (u *Update) makeWay(root *os.Root) error {
+	if u.IsCold() {
+		return nil
 	}
 	disk := statter{root: root}
 	defer disk.close()
