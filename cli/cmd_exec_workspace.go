@@ -2,8 +2,6 @@ package cli
 
 import (
 	"context"
-	"crypto/rand"
-	"crypto/sha256"
 	"fmt"
 	"path"
 	"path/filepath"
@@ -41,7 +39,7 @@ func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSp
 	request, err := o.state.BeginCommand(ctx)
 	if err != nil {
 		e.printStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
-		o.state, request = nil, &pb.Workspace{Id: fmt.Sprintf("%.16x", sha256.Sum256([]byte(rand.Text()))), Command: 1}
+		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
 	}
 	request.Fresh, request.WriteBack, spec.Workspace = o.fresh, !o.noWriteBack, request
 }

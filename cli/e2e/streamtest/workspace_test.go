@@ -37,12 +37,14 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree("echo kept >.gitignore && weir exec -- touch kept")
 			w.runAsAdmin("client", "add", "other", "--file", w.shared+"/other.cap")
 			w.expect(`weir exec --connect $SHARED/other.cap -- ls`, result{err: "empty workspace"})
-			spec := w.findLastJob().Spec
+			job, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
+			w.must(err)
+			spec := job.Spec
 			spec.Streams = false
 			if _, err := w.admin.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "other", Spec: spec}); err == nil || !strings.Contains(err.Error(), "private to its client") {
 				w.Errorf("an admin has submitted a job with a workspace: %v", err)
 			}
-			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{err: "empty workspace"})
+			w.expect(`cp -r . $SHARED/copy && cd $SHARED/copy && weir exec -- ls`, result{})
 			w.expect(`weir exec -- ls`, result{out: "kept\n", err: "has missed a command"})
 		},
 		"notices an edit that keeps size and time": func(w *world) {
@@ -57,7 +59,7 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`printf 'build\n.env\n' >.gitignore && mkdir build && echo 1 >.env`)
 			w.expect(`cd build && weir exec --include ../.env -- cat ../.env`, result{out: "1\n"})
 			w.expect(`weir exec --include .env -- sh -c 'echo 2 >.env' && cat .env`, result{out: "1\n", err: "git ignores it"})
-			w.expect(`weir exec -- test -e .env`, result{code: 1})
+			w.expect(`weir exec -- test -e .env`, result{code: 1, err: "are undone"})
 			w.expect(`weir exec --include .typo -- true`, result{code: 255, err: "matches no file"})
 		},
 		"writes back, and keeps what it replaces": func(w *world) {
@@ -128,9 +130,9 @@ func checkGitAnswers(w *world) {
 	w = w.inNewTree(`echo secret >old` + commitAll + ` && git rm -q old && echo 1 | tee a b c d >e` + commitAll + ` && git tag -a v1 -m v1 &&
 		git checkout -qb private && echo secret >p` + commitAll + ` && git checkout -q main && echo 2 >a` + commitAll + ` &&
 		git checkout -qb topic v1 && echo 2 >b` + commitAll + ` && git init -q sub && git -C sub -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m sub &&
-		git add sub 2>/dev/null && echo 2 >c && git add c && echo 3 >c && rm d && echo 1 | tee new hidden >later && git add -N later && echo hidden >>.git/info/exclude &&
+		git submodule -q add ./sub sub >/dev/null 2>&1 && touch sub/f && git -C sub add f && echo 2 >c && git add c && echo 3 >c && rm d && echo 1 | tee new hidden >later && git add -N later && echo hidden >>.git/info/exclude &&
 		git config secret.key secret && echo secret >.git/hooks/pre-push`)
-	w.must(os.WriteFile(w.shared+"/ask", []byte(`git diff-index HEAD; git describe --dirty; git status -sb; git diff HEAD; git diff --cached; git ls-files -s
+	w.must(os.WriteFile(w.shared+"/ask", []byte(`git diff-index HEAD; git describe --dirty; git status -sb; git diff HEAD; git diff --cached; git ls-files -s --recurse-submodules
 		git diff main; git diff main...; git -C sub log --format=%s; git rev-parse --short HEAD`), 0o644))
 	for _, change := range []string{"true", "echo 2 >e", "git checkout -q e", "git commit -qm two", "git tag v2 && git checkout -q --detach"} {
 		want := w.runScript(change + " && git status >/dev/null && sh $SHARED/ask")

@@ -43,6 +43,11 @@ func sendGit(ctx context.Context, s *stack, top string, repositories []string) (
 			from: filepath.Join(top, filepath.FromSlash(name)), to: filepath.Join(s.dir, filepath.FromSlash(name), ".git"),
 			noteFile: filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(name)))),
 		}
+		for _, other := range repositories {
+			if below, isBelow := strings.CutPrefix("/"+other, strings.TrimSuffix("/"+name, "/")+"/"); isBelow && below != "" {
+				x.nested = append(x.nested, below)
+			}
+		}
 		one, err := x.updateExport(ctx)
 		if err != nil {
 			return "", fmt.Errorf("prepare .git for the job: %w", err)
@@ -63,8 +68,9 @@ func sendGit(ctx context.Context, s *stack, top string, repositories []string) (
 
 // export is the copy of one repository.
 type export struct {
-	from, to string // the working tree, and the copy's .git
-	noteFile string // says what the copy was made from
+	from, to string   // the working tree, and the copy's .git
+	noteFile string   // says what the copy was made from
+	nested   []string // the repositories in it
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
 }

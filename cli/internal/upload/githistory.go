@@ -229,8 +229,11 @@ func (x *export) addRefs(h *history) {
 	if r.objectFormat != "sha1" {
 		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
 	}
+	quote := strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace
+	for _, name := range x.nested {
+		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", quote(name))
+	}
 	if theirs, isOrigin := strings.CutPrefix(r.upstream, "refs/remotes/origin/"); isOrigin && r.branches[r.upstream] != "" {
-		quote := strings.NewReplacer(`"`, `\"`).Replace
 		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
 			quote(strings.TrimPrefix(r.branch, "refs/heads/")), quote(theirs))
 	}

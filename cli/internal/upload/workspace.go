@@ -20,6 +20,7 @@ type Workspace struct{ file, top string }
 
 type workspaceState struct {
 	ID            string `json:"id"`
+	Top           string `json:"top"` // a digest of the tree's path: a copy of the tree has the same file
 	Commands      uint64 `json:"commands"`
 	Worker        string `json:"worker"`
 	WrittenBack   uint64 `json:"written_back"`
@@ -37,15 +38,21 @@ func FindWorkspace(top string) *Workspace {
 	return &Workspace{file: filepath.Join(gitDir, "weir-workspace"), top: top}
 }
 
+// NewWorkspaceID returns a random pb.Workspace.Id.
+func NewWorkspaceID() string {
+	var id [16]byte
+	rand.Read(id[:])
+	return fmt.Sprintf("%x", id)
+}
+
 // BeginCommand counts a command, and returns the part of its spec that names the workspace.
 func (w *Workspace) BeginCommand(ctx context.Context) (request *pb.Workspace, err error) {
 	err = w.changeState(ctx, func(s *workspaceState) {
-		if s.Commands++; s.ID == "" {
-			s.ID = rand.Text()
+		if top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top))); s.Top != top {
+			*s = workspaceState{ID: NewWorkspaceID(), Top: top}
 		}
-		// A copy of the tree has the same file.
-		id := sha256.Sum256([]byte(s.ID + w.top))
-		request = &pb.Workspace{Id: fmt.Sprintf("%.16x", id), Command: s.Commands, LastWorker: s.Worker, WrittenBack: s.WrittenBack, WrittenBackNs: s.WrittenBackNs}
+		s.Commands++
+		request = &pb.Workspace{Id: s.ID, Command: s.Commands, LastWorker: s.Worker, WrittenBack: s.WrittenBack, WrittenBackNs: s.WrittenBackNs}
 	})
 	return request, err
 }

@@ -153,7 +153,7 @@ func (w *writeBack) findObstacle(name string) string {
 			return fmt.Sprintf("%q is a link or a file here", dir)
 		}
 		if w.isBareSubmodule[dir] {
-			return fmt.Sprintf("the submodule %q is not checked out here", dir)
+			return fmt.Sprintf("the submodule %q is not checked out here: run git submodule update --init", dir)
 		}
 	}
 	return ""
