@@ -123,7 +123,10 @@ func (s *selector) addRepository(ctx context.Context, top, prefix string) error 
 		}
 		info, err := s.statName(name)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
-			continue // tracked, but deleted
+			if err := s.addEmptiedDir(name); err != nil { // it is tracked, but deleted
+				return err
+			}
+			continue
 		}
 		if twin := twins[listed]; err == nil && twin != "" && s.hasOtherSpelling(name) {
 			s.skipName(name, fmt.Sprintf("git also has %q, and this file system keeps only one file for both names", joinName(prefix, twin)))
@@ -140,6 +143,16 @@ func (s *selector) addRepository(ctx context.Context, top, prefix string) error 
 		}
 		if err != nil {
 			return err
+		}
+	}
+	return nil
+}
+
+// addEmptiedDir adds the nearest directory above a deleted file, if empty ones are wanted.
+func (s *selector) addEmptiedDir(name string) error {
+	for dir, _ := splitName(name); s.tree.EmptyDirs && !isWithin(s.lastName(), dir); dir, _ = splitName(dir) {
+		if info, err := s.statName(dir); err == nil && info.IsDir() {
+			return s.addEntry(dir, info)
 		}
 	}
 	return nil

@@ -105,6 +105,7 @@ func TestWorkspace(t *testing.T) {
 		"has the user's empty directories": func(w *world) {
 			w = w.inNewTree("echo skipped >.gitignore && mkdir -p a/b/c a/skipped/d && touch a/f")
 			w.expect(`weir exec -- find a | sort; rmdir a/b/c; weir exec -- ls a/b`, result{out: "a\na/b\na/b/c\na/f\n"})
+			w.expect(`touch a/b/g && git add a && rm a/b/g && weir exec -- ls a/b`, result{})
 		},
 		"says when a change was left out, and lets no artifact replace a source": func(w *world) {
 			w = w.inNewTree("echo 1 >a && mkdir sub && git update-index --add --cacheinfo 160000,$(git hash-object a),sub")
