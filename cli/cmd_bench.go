@@ -47,7 +47,7 @@ func newBench(e *env) *cobra.Command {
 		"round-trip `times` between nodes for the distance section")
 	c.Flags().DurationVar(&o.LoadDuration, "load-for", 0, "`time` of full load at each distance (default 10s)")
 	c.Flags().IntSliceVar(&o.Workers, "workers", []int{2000, 10000}, "`numbers` of workers for the sizing section")
-	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression")
+	c.Flags().BoolVar(&o.Quick, "quick", false, "measure less, for a first impression; targets that need the full size are left out")
 	c.Flags().BoolVar(&o.Smoke, "smoke", false, "only check that the sections work")
 	_ = c.Flags().MarkHidden("smoke") // the flag exists
 	c.Flags().StringVar(&o.Dir, "dir", "", "`directory` for all data, which is then kept (default: a temporary one)")

@@ -130,6 +130,16 @@ func (b *bench) printFigure(f Figure) {
 	b.out.printFigure(f)
 }
 
+// printFullSizeFigure prints a figure whose target holds only for a full run. With the small inputs of a
+// quick one, fixed costs decide the result, so the figure has no target there.
+func (b *bench) printFullSizeFigure(f Figure) {
+	if b.Quick || b.Smoke {
+		before, _, _ := strings.Cut(f.comparison, "want ")
+		f.Want, f.Met, f.comparison = "", true, before+"not judged"
+	}
+	b.printFigure(f)
+}
+
 // printNote prints a remark.
 func (b *bench) printNote(format string, args ...any) {
 	fmt.Fprintf(b.Err, "("+format+")\n", args...)

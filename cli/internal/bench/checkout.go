@@ -83,7 +83,7 @@ func (b *bench) measureWarmJobs(ctx context.Context, c *gitCluster) error {
 	}
 	detail := fmt.Sprintf("%d files, %d commits; the limit is git clone from a local path, and checkout", size.files, size.commits)
 	for _, row := range rows {
-		b.printFigure(atMostOf(row.name, row.took.quantile(0.5), byHand.quantile(0.5), 1.3, detail))
+		b.printFullSizeFigure(atMostOf(row.name, row.took.quantile(0.5), byHand.quantile(0.5), 1.3, detail))
 		detail = ""
 	}
 	return nil

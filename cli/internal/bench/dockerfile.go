@@ -47,7 +47,7 @@ func (b *bench) measureDockerfile(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostOf("cached Dockerfile", got, limit, 1.2, "limit: git clone from a local path, and buildctl"))
+	b.printFullSizeFigure(atMostOf("cached Dockerfile", got, limit, 1.2, "limit: git clone from a local path, and buildctl"))
 	return nil
 }
 

@@ -158,7 +158,7 @@ func (b *bench) measureCaches(ctx context.Context, goProgram string) (err error)
 		}
 		onNewWorker = append(onNewWorker, took)
 	}
-	b.printFigure(atMostOf("the same on a new worker", onNewWorker.quantile(0.5), cold, 0.2,
+	b.printFullSizeFigure(atMostOf("the same on a new worker", onNewWorker.quantile(0.5), cold, 0.2,
 		fmt.Sprintf("the limit is the cold build; the cache has %d files and %d MB", saved.Files, saved.Bytes>>20)))
 	return nil
 }

@@ -17,6 +17,10 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
+// idleMB is the target for an idle node's resident memory. Three quarters of that are pages of the
+// program's file, so it grows with the program.
+const idleMB = 60
+
 // measureIdle measures idle nodes, first without jobs and then with finished ones.
 func (b *bench) measureIdle(ctx context.Context) (err error) {
 	r, err := b.startCluster(ctx, "idle", local.Config{Profile: "default"}, &pb.PoolConfig{KeepJobs: 100_000})
@@ -24,7 +28,7 @@ func (b *bench) measureIdle(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, r.close()) }()
-	if err := b.measureIdleNodes(ctx, r, "idle", 5*time.Second, 40, 2); err != nil {
+	if err := b.measureIdleNodes(ctx, r, "idle", 5*time.Second, idleMB, 2); err != nil {
 		return err
 	}
 	workers, err := b.startChild(ctx, "sim-workers", "--connect", r.workerCap, "--pool", poolName, "--workers", "1", "--slots", "256", "--log-bytes", "100")
@@ -66,20 +70,24 @@ func (b *bench) measureIdleNodes(ctx context.Context, r *benchCluster, what stri
 		busiest = append(busiest, cpu)
 	}
 	slices.Sort(busiest)
-	var worstMB float64
+	var worstMB, worstOwnMB float64
 	for _, n := range r.Nodes {
 		mb, err := residentMB(n.Process.Pid())
 		if err != nil {
 			return err
 		}
-		worstMB = max(worstMB, mb)
+		ownMB, err := readStatusMB(n.Process.Pid(), "RssAnon")
+		if err != nil {
+			return err
+		}
+		worstMB, worstOwnMB = max(worstMB, mb), max(worstOwnMB, ownMB)
 	}
-	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB", "Nomad: 97 MB, with 3,600 finished jobs 519 MB"))
+	b.printFigure(atMostNumber(what+", resident", worstMB, wantMB, " MB", fmt.Sprintf("%.0f MB of its own; the rest is mapped files, such as the program", worstOwnMB)))
 	name, cpu, detail := what+", processor", busiest[1], fmt.Sprintf("of a core; the busiest of three nodes, three times: %.2f to %.2f", busiest[0], busiest[2])
 	if wantCPU == 0 {
 		b.printFigure(plainFigure(name, cpu, " %", formatNumber(cpu)+" %", detail))
 	} else {
-		b.printFigure(atMostNumber(name, cpu, wantCPU, " %", detail))
+		b.printFullSizeFigure(atMostNumber(name, cpu, wantCPU, " %", detail))
 	}
 	return nil
 }

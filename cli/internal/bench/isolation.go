@@ -76,8 +76,8 @@ func (b *bench) measureIsolation(ctx context.Context) (err error) {
 	if plain, isolated, err = compareSides(ctx, sides, b.fullOrQuick(5, 1), image, "/go/bin/go", "build", target); err != nil {
 		return err
 	}
-	b.printFigure(atMostOf("a compile, time", isolated.elapsed, plain.elapsed, maxCompileCost, "go build "+target+"; limit: not isolated"))
-	b.printFigure(atMostOf("a compile, processor time", isolated.processor, plain.processor, maxCompileCost, ""))
+	b.printFullSizeFigure(atMostOf("a compile, time", isolated.elapsed, plain.elapsed, maxCompileCost, "go build "+target+"; limit: not isolated"))
+	b.printFullSizeFigure(atMostOf("a compile, processor time", isolated.processor, plain.processor, maxCompileCost, ""))
 	return nil
 }
 

@@ -54,7 +54,7 @@ func (b *bench) measureLogsOnce(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.printFigure(shareOf("a log to its follower", got, limit, " MB/s", 0.5,
+	b.printFullSizeFigure(shareOf("a log to its follower", got, limit, " MB/s", 0.5,
 		"limit: a plain gRPC stream of the same bytes, without storing them"))
 	if got, limit, err = r.compareLogThroughput(ctx, cl, leader, "noise", newNoise(), size, 0, b.fullOrQuick(3, 1)); err != nil {
 		return err

@@ -65,7 +65,7 @@ func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostOf("cached, the same commit", got, limit, 3, "limit: git fetch, checkout and clean in a kept directory"))
+	b.printFullSizeFigure(atMostOf("cached, the same commit", got, limit, 3, "limit: git fetch, checkout and clean in a kept directory"))
 	got, limit, err = b.compareJobs(ctx, c, spec, func() (err error) {
 		spec.Git.Commits[0], err = repo.commitFile(ctx, "notes", spec.Git.Commits[0])
 		return err
@@ -73,7 +73,7 @@ func (b *bench) measureOBuilder(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	b.printFigure(atMostOf("cached, a new commit", got, limit, 3, "the commit changes an excluded file"))
+	b.printFullSizeFigure(atMostOf("cached, a new commit", got, limit, 3, "the commit changes an excluded file"))
 	return nil
 }
 
