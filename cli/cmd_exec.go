@@ -49,7 +49,8 @@ func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
 	o.workspace.addFlags(c.Flags())
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c,
-		"What to run", keepKnownFlags(c, "job "+common),
+		everydayTitle, keepKnownFlags(c, "pool image env include artifact fresh job"),
+		"What to run", keepKnownFlags(c, common),
 		ofKinds[0], ofKinds[1], // the network and services
 		"Input and output", consoleFlags,
 		"Files", workspaceFlags+" include artifact require-artifacts download cache cache-key",

@@ -21,12 +21,11 @@ func newRun(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [flags] [-- COMMAND [ARG...]]",
 		Short: "Run a build on your working tree, with uncommitted changes",
-		Long: "Upload the working tree of the current git repository, without what git ignores, and run a build in the " +
-			"directory that matches the current one. The artifacts are downloaded to where a local command would have " +
-			"left them, and replace files with the same names, except those that you have edited or created meanwhile.\n\n" +
+		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. The " +
+			"artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + projectFile + ", which may set pool, image, " +
 			"user, network, env, cache, cache-key, artifact, download, timeout, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
-			"An empty --image, --cache or --artifact switches off the file's value. Everything else is as in `weir submit`.",
+			"An empty --image, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
@@ -37,7 +36,7 @@ func newRun(e *env) *cobra.Command {
 			return runSubmit(c, e, o, args)
 		},
 	}
-	o.addToCommand(c, e)
+	o.addToCommand(c, e, everydayTitle, "pool image env cache artifact service keep-failed timeout")
 	c.Flag("ref").Usage = "`branch` or tag that lists show (default: from --ci, or the current branch)"
 	return c
 }

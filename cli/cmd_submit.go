@@ -97,7 +97,7 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
-		"Files", "include artifact download input cache cache-key keep-failed",
+		"Files", "include artifact require-artifacts download input cache cache-key keep-failed",
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",

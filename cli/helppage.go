@@ -21,8 +21,11 @@ type FlagSection struct {
 
 const sectionsKey = "flag sections"
 
+// everydayTitle is the first heading of a command with many flags.
+const everydayTitle = "Everyday flags"
+
 // setFlagSections groups a command's flags in its help. It takes pairs: a title, and the names
-// of the flags below it.
+// of the flags below it. A flag that is named twice stands under the first of its titles.
 func setFlagSections(c *cobra.Command, titlesAndFlags ...string) {
 	if c.Annotations == nil {
 		c.Annotations = map[string]string{}
@@ -44,8 +47,10 @@ func FlagSections(c *cobra.Command) (sections []FlagSection) {
 		for pair := range slices.Chunk(strings.Split(text, "\n"), 2) {
 			s := FlagSection{pair[0], newFlagSet()}
 			for _, name := range strings.Fields(pair[1]) {
-				s.Flags.AddFlag(c.Flag(name))
-				placed[name] = true
+				if !placed[name] {
+					s.Flags.AddFlag(c.Flag(name))
+					placed[name] = true
+				}
 			}
 			sections = append(sections, s)
 		}

@@ -103,8 +103,10 @@ func newRoot(e *env) *cobra.Command {
 		Use:   "weir",
 		Short: "A highly available build cluster",
 		Long: "weir runs builds on a cluster that keeps working when any one of its machines fails.\n\n" +
-			exitHelp + "\n\n" + startHere,
-		Example: "  weir run --pool linux -- make test\n" +
+			startHere + "\n\n" + exitHelp,
+		Example: "  weir exec -- make test    # on a worker, as if it ran here\n" +
+			"  weir run -- make test     # a clean build of your working tree\n" +
+			"  weir shell 42             # look at job 42, which has failed\n" +
 			"  weir submit --pool linux --repo $REPO --commit $SHA -- make test",
 		Version:       Version,
 		SilenceUsage:  true,
@@ -116,7 +118,7 @@ func newRoot(e *env) *cobra.Command {
 	root.SetFlagErrorFunc(flagError)
 	root.SetHelpFunc(func(c *cobra.Command, _ []string) { printHelp(c.OutOrStdout(), c, e.helpWidth()) })
 	root.AddGroup(
-		&cobra.Group{ID: "build", Title: "Run builds:"},
+		&cobra.Group{ID: "build", Title: "Everyday commands:"},
 		&cobra.Group{ID: "try", Title: "Try weir on this machine:"},
 		&cobra.Group{ID: "watch", Title: "Watch a cluster:"},
 		&cobra.Group{ID: "manage", Title: "Manage a cluster:"},
@@ -124,11 +126,11 @@ func newRoot(e *env) *cobra.Command {
 		&cobra.Group{ID: "other", Title: "Other commands:"},
 	)
 	addToGroup(root, "try", withUsualUmask(newDev(e)), newSim(e), withUsualUmask(newBench(e)))
-	addToGroup(root, "build", newRun(e), newExec(e), newShell(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e), newOBuilder(e))
+	addToGroup(root, "build", newExec(e), newRun(e), newShell(e), newSubmit(e), newJobs(e), newJob(e), newLogs(e), newCache(e))
 	addToGroup(root, "watch", newStatus(e), newTop(e), newWeb(e), newEvents(e), newMonitor(e), newAudit(e), newHealth(e), newDebug(e))
 	addToGroup(root, "manage", newPool(e), newClient(e), newCap(e), newRaft(e), newGossip(e), newSnapshot(e), newOCluster(e))
 	addToGroup(root, "set up", newSetup(e), newTLS(e), newServer(e), newAdmin(e), withUsualUmask(newWorker(e)))
-	addToGroup(root, "other", newSchema(e))
+	addToGroup(root, "other", newOBuilder(e), newSchema(e))
 	root.SetCompletionCommandGroupID("other")
 	root.SetHelpCommandGroupID("other")
 	e.trackCommandStart(root)
