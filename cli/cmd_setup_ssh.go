@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -265,7 +266,7 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 			if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
 				apart = "keeps clients apart"
 			}
-			s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(w.Kinds, ", ")), apart)
+			s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
 		}
 	}
 	f.printFirstCommands()

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
@@ -22,7 +23,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 	c := machine.Config{Dir: usualStateDir(), JobUser: setup.BuildAccount, BuildkitAddr: engines.DefaultBuildkitAddr, MinFree: workerd.Default().MinFree}
 	var names []string
 	for _, k := range machine.Kinds() {
-		names = append(names, k.Name)
+		names = append(names, kindname.Format(k.Name))
 	}
 	cmd := &cobra.Command{
 		Use:   "check [KIND...]",
@@ -35,14 +36,14 @@ func newWorkerCheck(e *env) *cobra.Command {
 			"  1  it cannot run some of them\n" +
 			"  2  there is no such kind",
 		Example: "  weir worker check\n" +
-			"  weir worker check sandbox obuilder --state-dir /srv/weir",
+			"  weir worker check container obuilder --state-dir /srv/weir",
 		RunE: func(cmd *cobra.Command, kinds []string) error {
 			for _, name := range kinds {
-				if !slices.Contains(names, name) {
+				if !slices.Contains(names, kindname.Format(name)) {
 					return usageError("unknown kind of job %q: use %s", name, joinWithConjunction(names, "or"))
 				}
+				c.Kinds = append(c.Kinds, kindname.Parse(name))
 			}
-			c.Kinds = kinds
 			report, err := machine.Check(cmd.Context(), c)
 			if err != nil {
 				return err
@@ -79,12 +80,13 @@ func printMachineReport(w io.Writer, r *machine.Report) error {
 	fmt.Fprintln(w)
 	var cannot []string
 	for _, k := range r.Kinds {
+		name := kindname.Format(k.Name)
 		if len(k.Missing) == 0 {
-			fmt.Fprintf(w, "%-10s jobs can run\n", k.Name)
+			fmt.Fprintf(w, "%-10s jobs can run\n", name)
 			continue
 		}
-		fmt.Fprintf(w, "%-10s jobs cannot run; missing: %s\n", k.Name, strings.Join(k.Missing, ", "))
-		cannot = append(cannot, k.Name)
+		fmt.Fprintf(w, "%-10s jobs cannot run; missing: %s\n", name, strings.Join(k.Missing, ", "))
+		cannot = append(cannot, name)
 	}
 	printProtections(w, r.Protections)
 	if len(r.Missing) > 0 || r.Working != 0 {

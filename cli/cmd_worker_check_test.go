@@ -23,7 +23,7 @@ func TestMachineReport(t *testing.T) {
 		t.Errorf("%v, want exit code 1", err)
 	}
 	want := "git        ok       git version 2.39\nrunc       missing  not found\n           to fix:  install runc\n\n" +
-		"command    jobs can run\nsandbox    jobs cannot run; missing: runc\n\nPrivate networks (--network private) work.\n" +
+		"command    jobs can run\ncontainer  jobs cannot run; missing: runc\n\nPrivate networks (--network private) work.\n" +
 		"\n--teams would work here.\n"
 	if out.String() != want {
 		t.Errorf("it says\n%s", out.String())
@@ -55,5 +55,13 @@ func TestMachineReportOnTeams(t *testing.T) {
 		if err := printMachineReport(&out, &machine.Report{Teams: gaps}); err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("got %v and %q, want %q", err, out.String(), want)
 		}
+	}
+}
+
+func TestMachineReportKnowsBothNamesOfContainerJobs(t *testing.T) {
+	c := newWorkerCheck(&env{})
+	err := c.RunE(c, []string{"container", "sandbox", "nosuch"})
+	if err == nil || !strings.Contains(err.Error(), `"nosuch"`) || strings.Contains(err.Error(), "sandbox") {
+		t.Errorf("got %v", err)
 	}
 }

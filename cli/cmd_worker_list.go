@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -80,13 +81,14 @@ func formatKinds(t *ui.Table, w *pb.Worker) string {
 	if len(w.Kinds) == 0 {
 		return "-"
 	}
-	if all := strings.Join(w.Kinds, ","); t.Clip(all, kindsWidth) == all {
+	kinds := kindname.FormatAll(w.Kinds)
+	if all := strings.Join(kinds, ","); t.Clip(all, kindsWidth) == all {
 		return all
 	}
-	said := ui.Clip(w.Kinds[0], kindsWidth)
-	for i, k := range w.Kinds[1:] {
+	said := ui.Clip(kinds[0], kindsWidth)
+	for i, k := range kinds[1:] {
 		if len(said)+1+len(k) > kindsWidth {
-			return fmt.Sprintf("%s +%d", said, len(w.Kinds)-1-i)
+			return fmt.Sprintf("%s +%d", said, len(kinds)-1-i)
 		}
 		said += "," + k
 	}

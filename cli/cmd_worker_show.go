@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -48,7 +49,7 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	t.Row("state", workerState(w))
 	showPause(t, w.Pause)
 	showWrapped(t, "why", w.Why)
-	showWrapped(t, "takes", strings.Join(w.Kinds, " "))
+	showWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
 	for _, m := range w.Missing {
 		showWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)
 	}

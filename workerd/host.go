@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -117,7 +118,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	kind := cmp.Or(jobkind.Of(task.Spec), "unknown")
 	exec, ok := h.executors[kind]
 	if !ok {
-		return task, nil, errors.New("the worker does not run jobs of kind " + kind)
+		return task, nil, errors.New("the worker does not run jobs of kind " + kindname.Format(kind))
 	}
 	if err := h.checkFeatures(kind, task.Spec); err != nil {
 		return task, nil, err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/proto/jobkind"
 )
@@ -203,7 +204,7 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 	case connected == 0:
 		return nil, "no worker of the pool is connected"
 	case takers == 0:
-		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs%s", c.kind, p.adviseWorkerKinds(c))
+		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs%s", kindname.Format(c.kind), p.adviseWorkerKinds(c))
 	case len(willing) == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.secretsKey)
 	case len(able) == 0:
@@ -303,7 +304,7 @@ func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 		case c.isKindAccepted(w):
 			return "that has key " + c.secretsKey + " "
 		default:
-			what = fmt.Sprintf("that takes %s jobs ", c.kind)
+			what = fmt.Sprintf("that takes %s jobs ", kindname.Format(c.kind))
 		}
 	}
 	return what

@@ -19,7 +19,7 @@ var containerKinds = []*Kind{
 	{
 		Name: "sandbox", Needs: containerNeeds,
 		flags: func(_ *Engines, f *pflag.FlagSet) {
-			f.Bool("allow-sandbox", false, "run commands in containers from base images, for weir submit --image (root only)")
+			f.Bool("allow-sandbox", false, "run container jobs: commands in a base image, for weir submit --image (root only)")
 		},
 		open: (*Engines).openSandbox,
 	},

@@ -60,7 +60,7 @@ func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	w.must(os.Remove(own))
 	w.must(os.WriteFile(own, nil, 0o755)) // as a crash in the middle of an upgrade leaves it
 	w.waitUntil("the worker to be found sick", func() bool { return w.workerState("p", "boxes") == "not ready" })
-	if listed := w.ok(w.adminAt, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,obuilder,sandbox\n") {
+	if listed := w.ok(w.adminAt, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,container,obuilder\n") {
 		t.Errorf("weir worker list:\n%s", listed)
 	}
 	w.waitUntil("the worker's log to say so", func() bool {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/phasetext"
 )
@@ -90,7 +91,8 @@ func (v views) execute(w io.Writer, p *page) error {
 // templateFuncs are the functions available to templates.
 var templateFuncs = template.FuncMap{
 	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
-	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "join": strings.Join,
+	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "kindNames": kindname.FormatAll,
+	"join": strings.Join,
 	"clip": ui.Clip, "line": newJobLine,
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))

@@ -101,7 +101,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	named["n3"].run("ip rule del pref 2")
 	said := own.expect(create, 0, "The cluster works")
 	t.Log(said)
-	for _, want := range []string{"worker w1 takes command, obuilder, sandbox jobs, and keeps clients apart", "worker w2 takes command jobs", "install runc"} {
+	for _, want := range []string{"worker w1 takes command, container, obuilder jobs, and keeps clients apart", "worker w2 takes command jobs", "install runc"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("it does not say %q", want)
 		}
@@ -111,7 +111,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	const describe = "systemctl show --property MainPID weir-server weir-worker; cat /etc/weir/*.yaml"
 	before := named["n1"].run(describe) + named["w1"].run(describe)
 	named["w2"].run("cp /root/runc /usr/sbin/")
-	own.expect(create, 0, "worker w2 takes command, obuilder, sandbox jobs")
+	own.expect(create, 0, "worker w2 takes command, container, obuilder jobs")
 	for _, other := range []string{"n1", "w1", "w3 --worker n1", "w3 --worker w1"} {
 		own.expect(sshCommand+"--dir other "+other, 2, "belongs to another cluster")
 	}
@@ -121,7 +121,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 
 	own.expect(addWorker, 2, "--teams would not work on this machine: job user weir-build is in the group docker")
 	named["w3"].run("gpasswd --delete weir-build docker")
-	own.expect(addWorker, 0, "worker w3 takes command, obuilder, sandbox jobs, and keeps clients apart")
+	own.expect(addWorker, 0, "worker w3 takes command, container, obuilder jobs, and keeps clients apart")
 	own.expect(addNode, 2, "sudo wants a password")
 	own.expect(`printf 'wrong\nopen-sesame\n' | script --quiet --return --command '`+addNode+"' typescript", 0, "that was wrong")
 	own.run("grep -q n4.example.org weir-cluster/ci.cap")

@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/internal/retry"
 )
 
@@ -113,7 +114,7 @@ func (h *Checker) checkAllKinds(ctx context.Context) (why string, ended bool) {
 		h.passed.WithLabelValues(k.Name).Set(0)
 		h.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
 		if why == "" {
-			why = fmt.Sprintf("the health check for %s jobs fails: %s", k.Name, err)
+			why = fmt.Sprintf("the health check for %s jobs fails: %s", kindname.Format(k.Name), err)
 		}
 	}
 	return why, false

@@ -79,23 +79,23 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 		c.Limits.PIDs = DefaultPIDs
 	}
 	if _, err := exec.LookPath(c.Program); err != nil {
-		return nil, misconfig.Errorf("open sandbox: %w: install the package %s", err, filepath.Base(c.Program))
+		return nil, misconfig.Errorf("set up the container runtime: %w: install the package %s", err, filepath.Base(c.Program))
 	}
 	if strings.Contains(c.Program, "/") { // it runs in another directory
 		program, err := filepath.Abs(c.Program)
 		if err != nil {
-			return nil, fmt.Errorf("open sandbox: %w", err)
+			return nil, fmt.Errorf("set up the container runtime: %w", err)
 		}
 		c.Program = program
 	}
 	groups := cgroup.Here()
 	home, err := groups.Home()
 	if err != nil {
-		return nil, fmt.Errorf("open sandbox: %w", err)
+		return nil, fmt.Errorf("set up the container runtime: %w", err)
 	}
 	dir, err := filepath.Abs(c.Dir)
 	if err != nil {
-		return nil, fmt.Errorf("open sandbox: %w", err)
+		return nil, fmt.Errorf("set up the container runtime: %w", err)
 	}
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
@@ -103,18 +103,18 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	if s.gvisor = IsGVisor(c.Program); s.gvisor {
 		s.cfg.Protections, s.cfg.FastSync = Protections{}, false
 		if s.gvisorFlags, err = findGVisorFlags(ctx, c.Program); err != nil {
-			return nil, fmt.Errorf("open sandbox: %w", err)
+			return nil, fmt.Errorf("set up the container runtime: %w", err)
 		}
 	}
 	s.limitSwap = canLimitSwap(cgroup.Machine, filepath.Join("/", home, s.prefix+"swap"))
 	if err := os.MkdirAll(s.pathTo("state"), 0o700); err != nil {
-		return nil, fmt.Errorf("open sandbox: %w", err)
+		return nil, fmt.Errorf("set up the container runtime: %w", err)
 	}
 	if err := s.removeLeftovers(ctx); err != nil {
-		return nil, fmt.Errorf("clean sandbox: %w", err)
+		return nil, fmt.Errorf("remove leftover containers: %w", err)
 	}
 	if s.secrets, err = mountTmpfs(s.pathTo("secrets")); err != nil {
-		return nil, fmt.Errorf("open sandbox: %w", err)
+		return nil, fmt.Errorf("set up the container runtime: %w", err)
 	}
 	return s, nil
 }

@@ -78,7 +78,7 @@ func (e *Executor) Healthcheck(ctx context.Context) error { return e.cfg.Engine.
 // Run runs one attempt. See executor.Executor.
 func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	if t.Spec.GetSandbox() == nil {
-		return nil, errors.New("run a sandbox job: this job is of another kind")
+		return nil, errors.New("run a container job: this job is of another kind")
 	}
 	own, err := logins.Of(t.Secrets)
 	own = own.WithWorkerLogins(t.HasWorkerLogins)
