@@ -5,8 +5,10 @@ package cli
 import (
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -48,25 +50,76 @@ func TestCommandReferenceIsCurrent(t *testing.T) {
 	}
 }
 
-func describeCommands(page *strings.Builder, parent *cobra.Command) {
+const flagTableHeader = "\n| flag | meaning | default |\n|---|---|---|\n"
+
+// minSharingCommands is how many commands must have the same flag for it to be described only once.
+const minSharingCommands = 3
+
+// flagRow is a flag's line in a table.
+type flagRow struct{ name, text string }
+
+// listCommands returns all visible commands below a parent, each before its own subcommands.
+func listCommands(parent *cobra.Command) (all []*cobra.Command) {
 	for _, c := range parent.Commands() {
-		if !c.IsAvailableCommand() {
-			continue
+		if c.IsAvailableCommand() {
+			all = append(append(all, c), listCommands(c)...)
 		}
-		fmt.Fprintf(page, "\n## %s\n\n%s.\n", escapeMarkdown.Replace(parent.CommandPath()+" "+c.Use), escapeMarkdown.Replace(c.Short))
-		header := "\n| flag | meaning | default |\n|---|---|---|\n"
-		for _, section := range FlagSections(c) {
-			section.Flags.VisitAll(func(f *pflag.Flag) {
-				if f.Name == "help" || c.HasAvailableSubCommands() && !strings.Contains(c.Use, " ") {
-					return
-				}
-				value, usage := pflag.UnquoteUsage(f)
-				name := strings.ReplaceAll(strings.TrimSpace("--"+f.Name+" "+value), "|", `\|`)
-				fmt.Fprintf(page, "%s| `%s` | %s | %s |\n", header, name, escapeMarkdown.Replace(usage), referenceDefault(f))
-				header = ""
-			})
+	}
+	return all
+}
+
+func listFlagRows(c *cobra.Command) (rows []flagRow) {
+	if c.HasAvailableSubCommands() && !strings.Contains(c.Use, " ") {
+		return nil
+	}
+	for _, section := range FlagSections(c) {
+		section.Flags.VisitAll(func(f *pflag.Flag) {
+			if f.Name == "help" {
+				return
+			}
+			value, usage := pflag.UnquoteUsage(f)
+			name := strings.ReplaceAll(strings.TrimSpace("--"+f.Name+" "+value), "|", `\|`)
+			rows = append(rows, flagRow{f.Name, fmt.Sprintf("| `%s` | %s | %s |\n", name, escapeMarkdown.Replace(usage), referenceDefault(f))})
+		})
+	}
+	return rows
+}
+
+// findSharedRows returns the rows that many commands have, by the flag's name. Of several meanings, it takes the most common.
+func findSharedRows(commands []*cobra.Command) map[string]flagRow {
+	uses, shared := map[flagRow]int{}, map[string]flagRow{}
+	for _, c := range commands {
+		for _, row := range listFlagRows(c) {
+			if uses[row]++; uses[row] >= minSharingCommands && uses[row] > uses[shared[row.name]] {
+				shared[row.name] = row
+			}
 		}
-		describeCommands(page, c)
+	}
+	return shared
+}
+
+func describeCommands(page *strings.Builder, root *cobra.Command) {
+	commands := listCommands(root)
+	shared := findSharedRows(commands)
+	page.WriteString("\n## Shared flags\n\nEach command below names those of these flags that it takes.\n" + flagTableHeader)
+	for _, name := range slices.Sorted(maps.Keys(shared)) {
+		page.WriteString(shared[name].text)
+	}
+	for _, c := range commands {
+		fmt.Fprintf(page, "\n## %s\n\n%s.\n", escapeMarkdown.Replace(c.Parent().CommandPath()+" "+c.Use), escapeMarkdown.Replace(c.Short))
+		header := flagTableHeader
+		var names []string
+		for _, row := range listFlagRows(c) {
+			if shared[row.name] == row {
+				names = append(names, "`--"+row.name+"`")
+				continue
+			}
+			page.WriteString(header + row.text)
+			header = ""
+		}
+		if len(names) > 0 {
+			fmt.Fprintf(page, "\n[Shared flags](#shared-flags): %s.\n", strings.Join(names, ", "))
+		}
 	}
 }
 
