@@ -24,7 +24,7 @@ type gitCredentialOptions struct {
 
 func (o *gitCredentialOptions) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&o.file, "git-credentials", "", "`file` with a token, USER:PASSWORD or a private ssh key for --repo (- reads standard input); it is encrypted like a secret, and the build does not get it")
-	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable that holds them instead")
+	f.StringVar(&o.variable, "git-credentials-env", "", "`name` of an environment variable with the git credentials, instead of a file")
 }
 
 // addToJob reads the credentials, if a flag names them, and adds them to the job and its secrets.
