@@ -99,7 +99,7 @@ func TestHelpBeginsWithWhatPeopleNeed(t *testing.T) {
 			t.Errorf("%s: the exit codes come too early", c.CommandPath())
 		}
 		if _, commands, _ := strings.Cut(before, "make test\n\n"); !c.HasParent() {
-			if lines := strings.Split(commands, "\n"); !strings.HasPrefix(lines[1], "  run ") || !strings.HasPrefix(lines[2], "  submit ") {
+			if lines := strings.Split(commands, "\n"); !strings.HasPrefix(lines[1], "  exec ") || !strings.HasPrefix(lines[2], "  run ") {
 				t.Errorf("the first commands are %q", lines[:3])
 			}
 		}
