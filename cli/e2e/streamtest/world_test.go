@@ -1,6 +1,5 @@
 //go:build linux
 
-// Package streamtest tests the streams and terminals of weir exec, with real processes on loopback.
 package streamtest
 
 import (
