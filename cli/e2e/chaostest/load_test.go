@@ -61,6 +61,8 @@ type load struct {
 	storesFiles       atomic.Bool // all nodes have been upgraded
 	lastWithArtifacts atomic.Pointer[pb.Job]
 
+	streams []streamResult // read only after the clients have ended
+
 	mu       sync.Mutex
 	jobs     []uint64 // acknowledged
 	calls    map[uint64][]call
@@ -96,6 +98,7 @@ func (w *world) startLoad() *load {
 			}
 		})
 	}
+	l.startStreams(running)
 	w.t.Cleanup(l.stopAndWait)
 	return l
 }

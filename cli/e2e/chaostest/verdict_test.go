@@ -29,6 +29,10 @@ const (
 	wrongDiskUse  = "disks with other files than the state lists"
 	notLinear     = "histories not linearizable"
 	wrongTime     = "jobs with the time of a wrong clock"
+
+	streamDamaged  = "streams with lost or doubled bytes"
+	streamBroken   = "streams ended although their worker lived"
+	streamRepeated = "commands with streams started twice"
 )
 
 // verdict compares what the clients were told, what the builds recorded, and the cluster's final state.
@@ -70,6 +74,7 @@ func (v *verdict) checkAll() {
 		v.checkArtifacts(j)
 		v.checkOutcome(j, account[buildRecord{j.Id, lastAttempt(j).GetNumber(), "ends"}])
 	}
+	v.checkStreams()
 	if !isShortRun() { // deleting takes two minutes
 		v.checkDiskUse()
 	}
@@ -78,7 +83,9 @@ func (v *verdict) checkAll() {
 	row("faults not healed", v.faults-v.healed)
 	row("jobs acknowledged", len(v.load.jobs))
 	row("jobs whose artifacts were compared", v.artifactsCompared)
-	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, wrongDiskUse, notLinear, wrongTime} {
+	row("streams compared", len(v.load.streams))
+	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, wrongDiskUse, notLinear, wrongTime,
+		streamDamaged, streamBroken, streamRepeated} {
 		row(promise, v.counts[promise])
 	}
 	row("other failures", v.w.failures.Load())
