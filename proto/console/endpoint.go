@@ -50,9 +50,10 @@ type Control struct {
 type Endpoint struct {
 	delivered chan struct{} // closed when the other side has our last frame
 
-	mu      sync.Mutex
-	changed sync.Cond
-	closed  bool
+	mu sync.Mutex
+	// Separate conditions, since each needless wake-up delays the echo of a key.
+	hasRoom, hasFrame, hasMessage sync.Cond
+	closed                        bool
 
 	kept        []*pb.ConsoleFrame // sent or to be sent, and not consumed
 	firstKept   uint64
@@ -62,17 +63,18 @@ type Endpoint struct {
 	isCut       bool // some was
 	control     Control
 
-	inbox         []*pb.ConsoleFrame // received, and not consumed
-	inboxBytes    int
-	consumed      uint64
-	consumedBytes int64
-	hasEnd        bool
+	inbox        []*pb.ConsoleFrame // received, and not consumed
+	inboxBytes   int
+	consumed     uint64
+	unackedBytes int
+	acksDue      uint64 // how often unackedBytes has reached ackBytes
+	hasEnd       bool
 }
 
 // New returns an endpoint without a stream.
 func New() *Endpoint {
 	e := &Endpoint{delivered: make(chan struct{})}
-	e.changed.L = &e.mu
+	e.hasRoom.L, e.hasFrame.L, e.hasMessage.L = &e.mu, &e.mu, &e.mu
 	return e
 }
 
@@ -81,7 +83,9 @@ func (e *Endpoint) update(change func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	change()
-	e.changed.Broadcast()
+	e.hasRoom.Broadcast()
+	e.hasFrame.Broadcast()
+	e.hasMessage.Broadcast()
 }
 
 func frameCost(f *pb.ConsoleFrame) int {
@@ -134,7 +138,7 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for e.keptBytes >= Window && !e.closed && !e.mayDrop {
-		e.changed.Wait()
+		e.hasRoom.Wait()
 	}
 	switch {
 	case e.closed:
@@ -143,7 +147,7 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 		e.isCut = true
 	default:
 		e.keepFrame(f)
-		e.changed.Broadcast()
+		e.hasMessage.Broadcast()
 	}
 	return nil
 }
@@ -161,7 +165,7 @@ func (e *Endpoint) Next() (*pb.ConsoleFrame, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(e.inbox) == 0 && !e.closed {
-		e.changed.Wait()
+		e.hasFrame.Wait()
 	}
 	if len(e.inbox) == 0 {
 		return nil, ErrClosed
@@ -170,8 +174,10 @@ func (e *Endpoint) Next() (*pb.ConsoleFrame, error) {
 	e.inbox[0], e.inbox = nil, e.inbox[1:]
 	e.inboxBytes -= frameCost(f)
 	e.consumed++
-	e.consumedBytes += int64(frameCost(f))
-	e.changed.Broadcast()
+	if e.unackedBytes += frameCost(f); e.unackedBytes >= ackBytes {
+		e.unackedBytes, e.acksDue = 0, e.acksDue+1
+		e.hasMessage.Broadcast()
+	}
 	return f, nil
 }
 
@@ -192,7 +198,6 @@ func (e *Endpoint) Close() { e.update(func() { e.closed, e.kept, e.keptBytes = t
 func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	defer e.changed.Broadcast()
 	received := e.consumed + uint64(len(e.inbox))
 	switch {
 	case e.closed:
@@ -205,6 +210,7 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 	for ; e.firstKept < m.Consumed; e.firstKept++ {
 		e.keptBytes -= frameCost(e.kept[0])
 		e.kept[0], e.kept = nil, e.kept[1:]
+		e.hasRoom.Broadcast()
 	}
 	if m.HasEnd && !e.isDelivered {
 		e.isDelivered = true
@@ -217,7 +223,10 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 		f = withoutExtras(f)
 		e.inbox = append(e.inbox, f)
 		e.inboxBytes += frameCost(f)
-		e.hasEnd = f.GetEnd() != nil
+		e.hasFrame.Broadcast()
+		if e.hasEnd = f.GetEnd() != nil; e.hasEnd {
+			e.hasMessage.Broadcast()
+		}
 	}
 	return nil
 }

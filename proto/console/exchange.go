@@ -12,12 +12,12 @@ var ErrProtocol = errors.New("the other side of the console is broken")
 
 // exchange is what one stream has told the other side. The endpoint's lock guards it.
 type exchange struct {
-	over       bool
-	hasSent    bool
-	nextFrame  uint64
-	ackedBytes int64
-	toldEnd    bool
-	control    Control
+	over      bool
+	hasSent   bool
+	nextFrame uint64
+	acksSent  uint64
+	toldEnd   bool
+	control   Control
 }
 
 // Exchange sends and receives over a stream until that breaks, and returns why. It begins with the first frame
@@ -56,7 +56,7 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for !x.over && !e.closed && !e.hasNews(x) {
-		e.changed.Wait()
+		e.hasMessage.Wait()
 	}
 	if x.over || e.closed {
 		return nil
@@ -72,11 +72,11 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 			break
 		}
 	}
-	*x = exchange{hasSent: true, nextFrame: m.Offset + uint64(len(m.Frames)), ackedBytes: e.consumedBytes, toldEnd: e.hasEnd, control: e.control}
+	*x = exchange{hasSent: true, nextFrame: m.Offset + uint64(len(m.Frames)), acksSent: e.acksDue, toldEnd: e.hasEnd, control: e.control}
 	return m
 }
 
 func (e *Endpoint) hasNews(x *exchange) bool {
 	hasFrames := max(x.nextFrame, e.firstKept) < e.firstKept+uint64(len(e.kept))
-	return !x.hasSent || hasFrames || e.consumedBytes-x.ackedBytes >= ackBytes || x.toldEnd != e.hasEnd || x.control != e.control
+	return !x.hasSent || hasFrames || x.acksSent != e.acksDue || x.toldEnd != e.hasEnd || x.control != e.control
 }

@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -20,7 +21,7 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if t.Console == nil {
 		return e.next.Run(ctx, t, out)
 	}
-	user, log, secrets := *t.Console, &sharedWriter{to: out}, t.listMaskedValues()
+	user, log, secrets := *t.Console, &batchedWriter{to: out}, t.listMaskedValues()
 	defer user.reportStopAfter(ctx)()
 	// Each stream has a mask of its own, since the other one could split a secret in the log.
 	var masks []*mask.Writer
@@ -43,8 +44,12 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	t.Console = &echoing
 
 	outcome, err := e.next.Run(ctx, t, log)
+	var flushErr error
 	for _, m := range masks {
-		err = errors.Join(err, m.Flush())
+		flushErr = errors.Join(flushErr, m.Flush())
+	}
+	if flushErr = errors.Join(flushErr, log.Flush()); flushErr != nil {
+		err = errors.Join(err, fmt.Errorf("write log: %w", flushErr))
 	}
 	return outcome, err
 }

@@ -1,0 +1,56 @@
+package executor
+
+import (
+	"io"
+	"sync"
+	"time"
+)
+
+const (
+	// batchDelay keeps the log from being stored and copied to all nodes for each key that a terminal echoes.
+	batchDelay = 100 * time.Millisecond
+	batchBytes = 4 << 10
+)
+
+// batchedWriter gathers small writes. It is safe for concurrent use. Call Flush at the end.
+type batchedWriter struct {
+	to io.Writer
+
+	mu    sync.Mutex
+	held  []byte
+	timer *time.Timer // runs while something is held
+	err   error
+}
+
+func (w *batchedWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.held)+len(p) > batchBytes {
+		if w.writeHeld(); w.err != nil {
+			return 0, w.err
+		}
+		return w.to.Write(p)
+	}
+	if w.held = append(w.held, p...); w.timer == nil {
+		w.timer = time.AfterFunc(batchDelay, func() { _ = w.Flush() }) // the next call returns its error
+	}
+	return len(p), w.err
+}
+
+// Flush writes what is held.
+func (w *batchedWriter) Flush() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writeHeld()
+	return w.err
+}
+
+func (w *batchedWriter) writeHeld() {
+	if w.timer != nil {
+		w.timer.Stop()
+	}
+	if len(w.held) > 0 && w.err == nil {
+		_, w.err = w.to.Write(w.held)
+	}
+	w.held, w.timer = w.held[:0], nil
+}
