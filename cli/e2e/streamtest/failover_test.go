@@ -51,13 +51,18 @@ func (w *world) routeThroughProxies() *network {
 			}
 		})
 	}
+	w.useAddresses(addresses...)
+	return n
+}
+
+// useAddresses gives the user a capability with other addresses.
+func (w *world) useAddresses(addresses ...string) {
 	c, err := capability.Load(w.user)
 	w.must(err)
 	c, err = c.At(addresses, c.Pins())
 	w.must(err)
-	w.user += ".proxied"
+	w.user += "-" + addresses[0]
 	w.must(c.Save(w.user))
-	return n
 }
 
 func (n *network) passConnection(user net.Conn, to string) {

@@ -68,6 +68,9 @@ func testLog(w *world) {
 	if !strings.Contains(log, "problem\n1\n2\n") || !strings.Contains(log, "log limit") || strings.Contains(log, "typed-2") || len(log) > 2000 {
 		w.Errorf("the log:\n%.2000s", log)
 	}
+	if said := w.runAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
+		w.Errorf("a rerun without the input: %s", said)
+	}
 }
 
 func testSlowReader(w *world) {
