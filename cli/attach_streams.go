@@ -191,7 +191,7 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 	if a.stopped == nil && len(a.stops) > 0 { // it came when the process had ended
 		a.stopped = <-a.stops
 	}
-	wasStopped := outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_TIMED_OUT
+	wasStopped := outcome != nil && outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED && outcome.Kind != pb.OutcomeKind_OUTCOME_FAILED
 	switch {
 	case a.stopped != nil:
 		if a.stopped.problem != nil && outcome == nil {

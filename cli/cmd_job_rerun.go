@@ -131,16 +131,16 @@ func (o *rerunOptions) requestKey(e *env, j *pb.Job) *pb.RequestKey {
 func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client, ids []uint64) error {
 	again, before, skipped, refused := 0, 0, 0, 0
 	for _, id := range ids {
-		r, secret, err := o.resubmitJob(ctx, e, cl, id)
+		r, whySkipped, err := o.resubmitJob(ctx, e, cl, id)
 		switch {
 		case err != nil && (len(ids) == 1 || exitCode(err) != exitRefused):
 			return fmt.Errorf("%w (%s before it)", err, ui.Count(again, "job was submitted again", "jobs were submitted again"))
 		case err != nil:
 			refused++
 			fmt.Fprintf(e.stdout, "%d skipped: %s\n", id, errorMessage(err))
-		case secret:
+		case whySkipped != nil:
 			skipped++
-			fmt.Fprintf(e.stdout, "%d skipped: it had secrets; submit it with weir submit --secret\n", id)
+			fmt.Fprintf(e.stdout, "%d skipped: %v\n", id, whySkipped)
 		case r.Repeat:
 			before++
 			fmt.Fprintf(e.stdout, "%d was already submitted again as %d\n", id, r.Job)
@@ -158,14 +158,14 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client,
 	return nil
 }
 
-// resubmitJob submits a job again, unless it had secrets.
-func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, secret bool, err error) {
+// resubmitJob submits a job again, unless it had secrets or input.
+func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Client, id uint64) (r *pb.SubmitReply, whySkipped, err error) {
 	r, err = rerun.SubmitAs(ctx, cl, id, func(j *pb.Job) *pb.RequestKey { return o.requestKey(e, j) }, o.changes)
-	if errors.Is(err, rerun.ErrSecrets) {
-		return nil, true, nil
+	if errors.Is(err, rerun.ErrSecrets) || errors.Is(err, rerun.ErrStreams) {
+		return nil, err, nil
 	}
 	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
-		return nil, false, &codedError{exitRefused, running}
+		return nil, nil, &codedError{exitRefused, running}
 	}
-	return r, false, err
+	return r, nil, err
 }

@@ -160,7 +160,7 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 		return result
 	}
 	if job.Artifacts == nil {
-		if exitCode(result) != exitCancelled {
+		if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED {
 			e.printStatus("job %d has no artifacts, so nothing was downloaded", job.Id)
 		}
 		return result

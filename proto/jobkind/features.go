@@ -247,5 +247,8 @@ func (set Features) Remedy() string {
 	if set.Has(Limits) {
 		return "limits need an up-to-date worker that is root and can write to cgroups; run weir worker check on the workers"
 	}
+	if set == Terminal {
+		return "run the command with --no-tty, or add a worker that has terminals"
+	}
 	return "upgrade the workers"
 }

@@ -26,6 +26,9 @@ func Describe(s *pb.JobSpec) []kinds.Row {
 	d.addIf(s.Pull, "base images", "resolved again")
 	d.addIf(s.ShmBytes != 0, "/dev/shm", ui.Size(s.ShmBytes))
 	d.addIf(s.CancelOnDisconnect, "cancelled", "when its submitter disconnects")
+	d.addIf(s.Streams && s.Terminal == nil, "streams", "its client's input and output")
+	d.addIf(s.Terminal != nil, "streams", "its client's terminal")
+	d.addIf(s.AllowShell, "shell", "allowed while it runs")
 	d.addLines("secrets", strings.Join(s.Sealed.GetIds(), " "))
 	return d.rows
 }

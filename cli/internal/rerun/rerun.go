@@ -17,6 +17,9 @@ import (
 // ErrSecrets is returned for a job that had secrets.
 var ErrSecrets = errors.New("it had secrets; submit it with weir submit --secret")
 
+// ErrStreams is returned for a job that had its client's streams. Without that input, it might succeed at nothing.
+var ErrStreams = errors.New("it had its client's input, which is not kept; run it again with weir exec")
+
 // RunningError is returned for a job that is not finished.
 type RunningError struct{ Job *pb.Job }
 
@@ -42,6 +45,8 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 		return nil, fmt.Errorf("job %d has a spec that this version of weir cannot read: upgrade weir", id)
 	case j.Spec.Sealed != nil:
 		return nil, ErrSecrets
+	case j.Spec.Streams:
+		return nil, ErrStreams
 	}
 	j.Spec.CancelOnDisconnect = false // nobody follows it now
 	j.Spec.Workspace = nil            // nor would its changes reach the working tree

@@ -254,7 +254,7 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusForbidden, "Your capability does not allow this"
 	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
-	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets):
+	case errors.As(err, &runs), errors.Is(err, rerun.ErrSecrets), errors.Is(err, rerun.ErrStreams):
 		return http.StatusConflict, "The job was not submitted again"
 	case errors.Is(err, errTooManyStreams):
 		return http.StatusTooManyRequests, "Too many open logs"
