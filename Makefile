@@ -62,7 +62,7 @@ test-release: bin/vet ## as root, before a release: weir builds and installs its
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
 	set -o pipefail; WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(GO) test -json -vet=off -count=1 -p 1 -timeout 30m \
-	  -run 'BuildsItself|InstalledFromAGitURL|EveryBenchSection' ./cli/e2e/selftest ./cli/release ./cli/e2e/processtest | $(REPORT)
+	  -run 'BuildsItself|InstalledFromAGitURL|EveryBenchSection|TwoMinutesAway' ./cli/e2e/streamtest ./cli/e2e/selftest ./cli/release ./cli/e2e/processtest | $(REPORT)
 
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
 	@.ci/deps
@@ -116,6 +116,7 @@ bench: build ## measure everything against its limit; takes half an hour
 	@$(GO) test -run '^$$' -bench . -benchtime 20x ./workerd/internal/kind/obuilder
 	@$(GO) test -run '^$$' -bench RecordOfSources -benchtime 9x ./workerd/internal/kind/command
 	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/internal/web
+	@$(GO) test -run '^$$' -bench . -benchtime 1x ./cli/e2e/streamtest
 	@$(GO) test -count=1 -parallel 1 -run 'LostQuorum|FullDisk' ./cli/e2e/processtest -timed
 
 vm-test: ## containers, limits and isolation on Debian's kernel, with cgroups of version 2; up to half an hour
