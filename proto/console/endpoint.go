@@ -27,8 +27,9 @@ const (
 	ackBytes = Window / 4
 	// frameOverhead counts for each frame, so that tiny ones cannot fill the memory.
 	frameOverhead = 128
-	maxFrameBytes = 64 << 10
-	messageBytes  = 256 << 10
+	// messageBytes keeps a message within gRPC's buffers of 32 KiB. For a larger one it clears a megabyte, on every hop.
+	messageBytes  = 32<<10 - 256
+	maxFrameBytes = messageBytes - frameOverhead
 )
 
 // ErrClosed is the error of an endpoint after Close.

@@ -67,10 +67,10 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	}
 	room := messageBytes
 	for _, f := range e.kept[m.Offset-e.firstKept:] {
-		m.Frames = append(m.Frames, f)
-		if room -= frameCost(f); room <= 0 {
+		if room -= frameCost(f); room < 0 && len(m.Frames) > 0 {
 			break
 		}
+		m.Frames = append(m.Frames, f)
 	}
 	*x = exchange{hasSent: true, nextFrame: m.Offset + uint64(len(m.Frames)), acksSent: e.acksDue, toldEnd: e.hasEnd, control: e.control}
 	return m
