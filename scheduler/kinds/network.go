@@ -179,6 +179,8 @@ func checkServiceFiles(files []*pb.ServiceFile) error {
 			return fmt.Errorf("--service-file: give the source %s relative to the checkout, without '..'", Quote(source))
 		case !path.IsAbs(target) || strings.ContainsRune(target, 0):
 			return fmt.Errorf("--service-file: give the target %s as an absolute path", Quote(target))
+		case strings.Contains(f.GetTarget(), ":"):
+			return fmt.Errorf("--service-file: the target %s has a colon: leave out options such as :ro, since the service gets its own copy", Quote(f.GetTarget()))
 		case slices.ContainsFunc(mountedInServices, func(dir string) bool { return isWithin(path.Clean(target), dir) }):
 			return fmt.Errorf("--service-file: the container has its own %s: choose another target", Quote(target))
 		}

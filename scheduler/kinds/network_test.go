@@ -30,6 +30,8 @@ func TestNetworkAndServiceFlags(t *testing.T) {
 		db + "--service b=x --service-after db:b --service-after b:db":     "in a circle: db, b, db",
 		db + "--service-file db:sql":                                       "want NAME:SOURCE:/TARGET",
 		db + "--service-file db:../sql:/sql":                               "relative to the checkout",
+		db + "--service-file db:sql:/sql:ro":                               "leave out options such as :ro",
+		db + "--service-file db:sql:/sql/:rw,z":                            "leave out options such as :ro",
 		db + "--service-file db:/etc:/sql":                                 "relative to the checkout",
 		db + "--service-file db:sql:/dev/shm/a":                            "choose another target",
 		"--image x --user node:100":                                        "{user node:100 false} {network none false}] needs [user]",
