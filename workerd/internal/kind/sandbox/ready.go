@@ -24,7 +24,9 @@ func (s *surroundings) probeService(v *service) {
 	select {
 	case <-v.started:
 	case <-v.ended:
-		return
+		if !v.isDone {
+			return
+		}
 	}
 	for _, port := range v.ports {
 		if v.awaited.Store(port); !s.probePort(v, port) {

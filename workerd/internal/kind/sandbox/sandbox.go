@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"path"
 	"slices"
@@ -172,6 +173,10 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	outcome = executor.OnDisk(outcomeOf(exit, append(around.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
 		outcome.Message += around.describeLostService(ctx)
+	} else if ended := around.findEnded(); ended != nil {
+		warning := fmt.Sprintf("warning: %v while the job ran; only the job's own command decides its result", ended)
+		around.log.Note("[" + warning + "]")
+		t.Console.ShowNotice(warning)
 	}
 	return outcome, nil
 }

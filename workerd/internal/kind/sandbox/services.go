@@ -71,8 +71,9 @@ type service struct {
 	late          chan struct{} // closed at the timeout, for a last probe
 	silent        chan struct{} // closed if that fails
 
-	ended chan struct{}
-	err   error // once ended: why
+	ended  chan struct{}
+	err    error // once ended: why
+	isDone bool  // once ended: it has no port and has exited with 0, which is no failure
 }
 
 func isClosed(c <-chan struct{}) bool {
@@ -158,6 +159,7 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 	s.running.Go(func() {
 		defer close(v.ended)
 		exit, err := s.runService(containers, r, wanted, v)
+		v.isDone = err == nil && exit.Code == 0 && exit.OutOfMemory == 0 && len(v.ports) == 0
 		if v.err = v.explainEnd(exit, err); err == nil { // it has ended by itself, even if the job has ended since
 			s.log.Note(v.describeWithOutput(v.err))
 		} else if s.life.Err() == nil {
@@ -259,10 +261,10 @@ func (s *surroundings) hasShownOutput() bool {
 	return slices.ContainsFunc(s.services, func(v *service) bool { return v.isShown.Load() && v.output.String() != "" })
 }
 
-// findEnded returns why a service has ended, or nil if all run.
+// findEnded returns why a service has ended, or nil if all run or are done.
 func (s *surroundings) findEnded() error {
 	for _, v := range s.services {
-		if isClosed(v.ended) {
+		if isClosed(v.ended) && !v.isDone {
 			return v.err
 		}
 	}

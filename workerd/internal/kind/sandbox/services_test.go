@@ -270,6 +270,10 @@ func TestServicesBeforeTheJobStarts(t *testing.T) {
 			t.Errorf("with a service that has no port: %v, %v\n%s", o, err, &out)
 		}
 
+		// Service once has long ended when db answers.
+		b.mustSucceed(b.executor, b.taskWith("true", &pb.Service{Name: "once", Image: "busybox", Args: []string{"true"}},
+			&pb.Service{Name: "db", Image: "busybox", After: []string{"once"}, Ports: []uint32{80}, Args: []string{"sh", "-c", "sleep 0.5; exec nc -ll -p 80 -e true"}}))
+
 		// Service a answers once db has printed more than a pipe holds, and then the job waits for db.
 		ctx, stop := context.WithCancelCause(t.Context())
 		defer stop(nil)
