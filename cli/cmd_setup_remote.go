@@ -55,6 +55,9 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 			return err
 		case req.Step == setup.StepApply:
 			return e.applyNode(ctx, f, o)
+		case req.Step == setup.StepUpdateJoin:
+			m.Notify = e.printStatus
+			return m.UpdateJoin(f)
 		}
 		return errors.Join(m.CheckNode(f), e.checkNodeMachine(ctx, f, req.BehindNAT))
 	}

@@ -204,6 +204,7 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 // saveFiles writes the plan and its keys to the directory, and returns the real files.
 func (s *sshSetup) saveFiles() (setupFiles, error) {
 	var errs []error
+	s.rememberLogins()
 	if s.isNewPlan {
 		errs = append(errs, s.dir.writePlan(s.plan))
 	}
@@ -215,6 +216,11 @@ func (s *sshSetup) saveFiles() (setupFiles, error) {
 	}
 	if err := s.dir.savePlan(s.plan); err != nil {
 		return setupFiles{}, err
+	}
+	if len(s.added) > 0 { // the old files of the first nodes would let them begin a cluster
+		if err := s.dir.writePlan(s.plan); err != nil {
+			s.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
+		}
 	}
 	if s.isNewPlan {
 		s.printStatus("wrote %s; keep it, and keep it private: it has the cluster's keys", s.dir)

@@ -24,7 +24,7 @@ func nodeConfig(f NodeFile) config {
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
 	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
-	if !f.isAdded() {
+	if !f.hasGrown() {
 		fmt.Fprintf(&b, "bootstrap-expect: %d\n", len(f.Nodes))
 	}
 	if len(f.peers()) > 0 {
@@ -42,9 +42,53 @@ func nodeConfig(f NodeFile) config {
 func (m Machine) CheckNode(f NodeFile) error {
 	_, err := m.checkNodeKeys(f)
 	if err == nil {
-		_, err = m.checkConfig(nodeConfig(f))
+		_, err = m.checkNodeConfig(f)
 	}
 	return err
+}
+
+// checkNodeConfig is like checkConfig. A configuration from before the cluster grew is not an edited one.
+func (m Machine) checkNodeConfig(f NodeFile) (isEdited bool, err error) {
+	have, _ := m.readIfExists(configDir + "/" + NodeConfig) // checkConfig reports the error
+	for count := slices.Index(f.Added, f.Node()) + 1; count < len(f.Added); count++ {
+		earlier := f
+		if earlier.Added = f.Added[:count]; string(have) == nodeConfig(earlier).text {
+			return false, nil
+		}
+	}
+	isEdited, err = m.checkConfig(nodeConfig(f))
+	if _, joins := m.Setting(NodeConfig, "join"); err == nil && isEdited && f.hasGrown() && !joins {
+		err = fmt.Errorf("%s/%s has settings of its own, with which this node would not rejoin after losing its data: %s", configDir, NodeConfig, f.adviseOnJoin())
+	}
+	return isEdited, err
+}
+
+func (f NodeFile) adviseOnJoin() string {
+	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(Plan{Nodes: f.peers()}.Addresses(), `", "`))
+}
+
+func (m Machine) installNodeConfig(f NodeFile) error {
+	isEdited, err := m.checkNodeConfig(f)
+	if err != nil {
+		return err
+	}
+	if _, mayBegin := m.Setting(NodeConfig, "bootstrap-expect"); isEdited && f.hasGrown() && mayBegin {
+		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s", configDir, NodeConfig, f.adviseOnJoin())
+		return nil
+	}
+	return m.installConfig(nodeConfig(f), isEdited)
+}
+
+// UpdateJoin tells a node's configuration of the nodes that were added. That matters only when the node
+// starts without data, so it needs no restart.
+func (m Machine) UpdateJoin(f NodeFile) error {
+	if _, err := m.checkNodeKeys(f); err != nil {
+		return err
+	}
+	if _, err := os.Stat(m.path(tlsDir + "/" + certFile)); err != nil {
+		return fmt.Errorf("it is not node %s: %w", f.Name, err)
+	}
+	return m.installNodeConfig(f)
 }
 
 // Pins returns the fingerprints of the cluster's CAs.
@@ -56,12 +100,7 @@ func (m Machine) InstallNode(f NodeFile) error {
 	if err != nil {
 		return err
 	}
-	c := nodeConfig(f)
-	isEdited, err := m.checkConfig(c)
-	if err != nil {
-		return err
-	}
-	if err := m.installConfig(c, isEdited); err != nil {
+	if err := m.installNodeConfig(f); err != nil {
 		return err
 	}
 	if hasOwnKeys {
@@ -154,7 +193,7 @@ func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	var here *Node
 	for _, n := range append(f.peers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
-		if err != nil && (!f.isAdded() || n.Name == f.Name) { // an added node may take the place of one that is gone
+		if err != nil && (!f.hasGrown() || n.Name == f.Name) { // an added node may take the place of one that is gone
 			return err
 		}
 		if n.Name == f.Name {

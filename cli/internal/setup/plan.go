@@ -34,6 +34,8 @@ type Plan struct {
 
 	Added []Node `json:"added,omitempty"` // nodes that join the running cluster
 	Teams bool   `json:"teams,omitempty"` // weir setup ssh gives all workers --teams
+
+	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
 }
 
 // Node is a node of a plan.
@@ -181,14 +183,14 @@ func (f NodeFile) Node() Node {
 	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
 }
 
-// peers returns the nodes that the file's node joins: those that began the cluster, or were added before it.
+// peers returns the nodes that the file's node joins: all others.
 func (f NodeFile) peers() []Node {
-	self := f.Node()
-	return slices.DeleteFunc(slices.Concat(f.Nodes, f.Added[:slices.Index(f.Added, self)+1]), func(n Node) bool { return n == self })
+	return slices.DeleteFunc(f.AllNodes(), func(n Node) bool { return n.Name == f.Name })
 }
 
-// isAdded reports whether the file's node joins a running cluster.
-func (f NodeFile) isAdded() bool { return slices.Contains(f.Added, f.Node()) }
+// hasGrown reports whether nodes were added to the running cluster. From then on no node may begin a
+// cluster: the first nodes, with empty disks, would make a second one beside the added nodes.
+func (p Plan) hasGrown() bool { return len(p.Added) > 0 }
 
 // Encode returns the text of a Plan or NodeFile.
 func Encode[T Plan | NodeFile](v T) []byte {

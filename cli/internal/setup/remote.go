@@ -37,6 +37,9 @@ const (
 	StepApply          Step = "apply"
 )
 
+// StepUpdateJoin is the only step of a node that the command line does not name, when others are added.
+const StepUpdateJoin Step = "update-join"
+
 // RemoteProtocol is what weir setup remote prints if it is asked for its version.
 const RemoteProtocol = "weir setup protocol 1"
 
@@ -206,6 +209,17 @@ func (r *Remote) uploadFile(path, name string) error {
 		return err
 	}
 	return r.shell.Upload(name, f, info.Size())
+}
+
+// UpdateJoin has a node's own weir do Machine.UpdateJoin. It copies nothing to the machine.
+func (r *Remote) UpdateJoin(f *NodeFile) (said string, err error) {
+	if r.installed == "" || !r.isMember {
+		return "", fmt.Errorf("it is not node %s", f.Name)
+	}
+	if err := r.Prepare(nil); err != nil {
+		return "", err
+	}
+	return r.Send(Request{Step: StepUpdateJoin, Node: f})
 }
 
 // Send has the machine's weir do what a request says, and returns what it has printed.

@@ -3,6 +3,7 @@
 package setup
 
 import (
+	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -180,14 +181,10 @@ func TestInstallWorkerExtendsOnlyItsOwnConfiguration(t *testing.T) {
 
 func TestAddedNodesJoin(t *testing.T) {
 	f := newNodeFile(newAuthority(), "n1")
-	before := nodeConfig(f).text
 	for _, c := range [][2]string{{"203.0.113.202", "n2"}, {"203.0.113.9", "n4"}, {"n4.example.org", "n5"}, {"n4.example.org", "n5"}} {
 		if n, _, err := f.FindOrAddNode(c[0]); n.Name != c[1] || err != nil {
 			t.Errorf("%s is node %q: %v", c[0], n.Name, err)
 		}
-	}
-	if after := nodeConfig(f).text; after != before {
-		t.Errorf("the configuration of n1 has become\n%s", after)
 	}
 	f.Name = "n5"
 	if text := nodeConfig(must(ParseNodeFile(Encode(f)))).text; strings.Contains(text, "bootstrap") || strings.Count(text, "  - ") != 4 {
@@ -195,6 +192,30 @@ func TestAddedNodesJoin(t *testing.T) {
 	}
 	_, _, err := f.FindOrAddNode("n1=203.0.113.10")
 	wantError(t, err, "two nodes are called n1")
+}
+
+func TestFirstNodesOnlyJoinOnceTheClusterHasGrown(t *testing.T) {
+	for _, first := range []int{1, 3} {
+		f := newNodeFile(newAuthority(), "n1")
+		f.Nodes = f.Nodes[:first]
+		m, edited := newMachine(t), newMachine(t, configDir+"/"+NodeConfig, nodeConfig(f).text+"zone: a\n")
+		wantError(t, m.UpdateJoin(f), "it is not node n1")
+		wantError(t, errors.Join(m.InstallNode(f), edited.InstallNode(f)), "")
+		stale := f
+		for _, host := range []string{"203.0.113.8", "203.0.113.9"} {
+			_, _, err := f.FindOrAddNode(host)
+			wantError(t, errors.Join(err, m.UpdateJoin(f), m.InstallNode(stale)), "")
+			if text := string(must(m.readIfExists(configDir + "/" + NodeConfig))); strings.Contains(text, "bootstrap") || !strings.Contains(text, host) {
+				t.Errorf("the configuration of the first of %d nodes is\n%s", first, text)
+			}
+		}
+		var warning error
+		edited.Notify = func(format string, args ...any) { warning = fmt.Errorf(format, args...) }
+		err := edited.UpdateJoin(f)
+		if wantError(t, errors.Join(err, warning), "remove bootstrap-expect"); (err != nil) != (first == 1) {
+			t.Errorf("with %d first nodes, an edited configuration gives %v", first, err)
+		}
+	}
 }
 
 func TestUnitsAreThoseOfTheExamples(t *testing.T) {
