@@ -192,7 +192,8 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	whyNoContainers := explainNoContainers(report)
 	w.Containers = whyNoContainers == ""
 	needsRestart, err := m.CheckWorker(w)
-	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
+	needsRestart = needsRestart || w.Teams && setup.WorkerService.PredatesConfig(ctx, setup.WorkerConfig) // the operator may have added teams
+	if err == nil && needsRestart {                                                                       // stopping comes first, so that an interrupted run leaves no worker with old settings
 		e.printStatus("the worker restarts with its new settings when its running builds have ended")
 		err = setup.WorkerService.Stop(ctx)
 	}

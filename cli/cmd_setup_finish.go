@@ -53,16 +53,18 @@ func newSetupFinish(e *env) *cobra.Command {
 // setupFinisher takes the steps of weir setup finish.
 type setupFinisher struct {
 	*env
-	dir    clusterDir
-	plan   setup.Plan
-	client string
-	wait   time.Duration
-	nodes  []setup.Node // that must be ready
-	again  string       // the command that goes on after a failure
+	dir       clusterDir
+	plan      setup.Plan
+	client    string
+	wait      time.Duration
+	buildWait time.Duration // for the test build
+	nodes     []setup.Node  // that must be ready
+	again     string        // the command that goes on after a failure
+	isRepeat  bool          // an earlier run has made the admin capability
 }
 
 func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
-	f := setupFinisher{env: e, dir: clusterDir(o.dir), client: o.client, wait: o.wait}
+	f := setupFinisher{env: e, dir: clusterDir(o.dir), client: o.client, wait: o.wait, buildWait: max(o.wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
 		return usageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.dir)
 	}
@@ -73,6 +75,7 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 		return usageError("--client %s: %s.cap is another capability's file; choose another name", o.client, name)
 	}
 	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
+	f.isRepeat = hasFile(f.adminFile())
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
@@ -116,13 +119,13 @@ func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 func (f setupFinisher) createAdmin(ctx context.Context) error {
 	tlsDir := f.dir.tlsDir(f.nodes[len(f.nodes)-1]) // the newest certificate
 	addresses := setup.Plan{Nodes: f.nodes}.Addresses()
-	cl, err := f.clientAsNode(tlsDir, addresses, f.wait)
+	cl, err := f.clientAsNode(tlsDir, f.plan.Addresses(), f.wait) // all, to notice a second cluster
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
 	isOtherAndAway := func(r client.NodeReport) bool { // a new node may be there to replace it
-		return r.Err != nil && !slices.Contains(addresses, r.Address)
+		return (r.Err != nil || !r.Status.Ready) && !slices.Contains(addresses, r.Address)
 	}
 	if err := f.awaitStep(ctx, "the nodes", func() []string { return listNodeProblems(slices.DeleteFunc(cl.Survey(ctx), isOtherAndAway)) }); err != nil {
 		return err
@@ -167,6 +170,9 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 // listNodeProblems lists the nodes that do not answer, or else those that are not ready: a new cluster
 // begins only when all its nodes are there.
 func listNodeProblems(reports []client.NodeReport) (problems []string) {
+	if split := describeSplit(reports); split != "" {
+		return []string{split}
+	}
 	allAnswer := !slices.ContainsFunc(reports, func(r client.NodeReport) bool { return r.Err != nil })
 	if blocked := listBlockedNodes(reports); allAnswer && len(blocked) > 0 {
 		return blocked
@@ -184,6 +190,26 @@ func listNodeProblems(reports []client.NodeReport) (problems []string) {
 		}
 	}
 	return problems
+}
+
+// describeSplit says which nodes belong together if they are not all of one cluster; "": they are.
+func describeSplit(reports []client.NodeReport) string {
+	names := map[string][]string{} // by cluster
+	for _, r := range reports {
+		if id := r.Status.GetClusterId(); r.Err == nil && id != "" {
+			names[id] = append(names[id], ui.Clean(r.Status.Name))
+		}
+	}
+	if len(names) < 2 {
+		return ""
+	}
+	var groups []string
+	for _, group := range names {
+		groups = append(groups, "("+strings.Join(group, ", ")+")")
+	}
+	slices.Sort(groups)
+	return fmt.Sprintf("the nodes form %d separate clusters, %s: stop the nodes of the wrong one, move their data away, "+
+		"and start them with `join` and without `bootstrap-expect`", len(groups), strings.Join(groups, " and "))
 }
 
 // listBlockedNodes lists the nodes that answer here, but that other nodes seem unable to connect to.
@@ -264,13 +290,17 @@ func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) e
 	if err != nil {
 		return err
 	}
-	return f.mintCapability(f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
+	err = f.mintCapability(f.clientFile(), func(hash []byte) (*pb.NewCapability, error) {
 		made, err := admin.Admin().AddClient(ctx, &pb.AddClientRequest{Name: f.client, TokenSha256: hash})
 		if client.Reason(err) == reason.Conflict {
 			err = fmt.Errorf("%w; copy its capability to %s, or name another client with --client", err, f.clientFile())
 		}
 		return made, err
 	}, pins)
+	if err == nil && f.isRepeat {
+		f.printStatus("created client %s, because %s was missing. If you had removed that client, remove it again and keep the file", f.client, f.clientFile())
+	}
+	return err
 }
 
 func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) error {
@@ -298,14 +328,13 @@ func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error
 		return err
 	}
 	defer cl.Close()
-	limit := max(f.wait, time.Minute)
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", limit, f.plan.Pool))
+	ctx, cancel := context.WithTimeoutCause(ctx, f.buildWait, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.plan.Pool))
 	defer cancel()
 	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"echo", "Hello from weir"}}}}
 	var log testBuildLog
 	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.plan.Pool, Spec: spec}, &log)
 	if err != nil {
-		return fmt.Errorf("run the test build: %w", err)
+		return fmt.Errorf("run the test build with %s: %w", f.clientFile(), err)
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return &codedError{exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed: %s%s", job.Id, ui.Clean(job.Outcome.GetMessage()), log.String())}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/client"
@@ -29,5 +30,18 @@ func TestFinishNamesTheBlockedNode(t *testing.T) {
 		if got := listNodeProblems(reports); !slices.Equal(got, []string{want}) {
 			t.Errorf("got %q, want %q", got, want)
 		}
+	}
+}
+
+func TestFinishNoticesASecondCluster(t *testing.T) {
+	var reports []client.NodeReport
+	for _, n := range [][2]string{{"n1", "new"}, {"n2", "old"}, {"n3", "old"}} {
+		reports = append(reports, client.NodeReport{Status: &pb.NodeStatus{Name: n[0], ClusterId: n[1], Ready: true}})
+	}
+	if got := listNodeProblems(reports); len(got) != 1 || !strings.Contains(got[0], "2 separate clusters, (n1) and (n2, n3)") {
+		t.Errorf("got %q", got)
+	}
+	if got := listNodeProblems(reports[1:]); len(got) > 0 {
+		t.Errorf("one cluster has the problems %q", got)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 type sshOptions struct {
@@ -161,6 +162,9 @@ func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (
 // setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
 // after the pool exists, so that each has passed its own test builds when its step ends.
 func (s *sshSetup) setUpMachines(ctx context.Context) error {
+	if err := s.updateOtherNodes(ctx); err != nil {
+		return err
+	}
 	files, err := s.saveFiles()
 	if err != nil {
 		return err
@@ -175,7 +179,8 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, client: defaultSetupClient, wait: s.wait, again: "the command"}
+	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, client: defaultSetupClient, wait: s.wait, buildWait: s.wait, again: "the command",
+		isRepeat: hasFile(s.dir.adminFile())}
 	if err := s.startNodes(ctx, f, files); err != nil {
 		return err
 	}
@@ -257,7 +262,12 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 		fmt.Fprintf(s.stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
 		return nil
 	}
-	if err := f.runTestBuild(ctx, admin); err != nil {
+	if err := s.checkTeams(list.Workers); err != nil {
+		return err
+	}
+	err = f.runTestBuild(ctx, admin)
+	isClientGone := client.Reason(err) == reason.Unauthenticated // the operator's decision, and no fault
+	if err != nil && !isClientGone {
 		return err
 	}
 	for _, w := range list.Workers {
@@ -269,8 +279,30 @@ func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *clie
 			s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
 		}
 	}
+	if isClientGone {
+		fmt.Fprintf(s.stdout, "The machines are set up. No test build has run as a client, because\n%s no longer works: it was revoked, or client %s was removed.\n", f.clientFile(), f.client)
+		return nil
+	}
 	f.printFirstCommands()
 	return nil
+}
+
+// checkTeams looks for workers that do not keep clients apart in a pool that should. A worker that this
+// command was not asked about only gets a warning.
+func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
+	var errs []error
+	for _, w := range workers {
+		if !s.plan.Teams || !w.Connected || w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
+			continue
+		}
+		err := usageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.plan.Pool)
+		if s.teams || slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == w.Name }) {
+			errs = append(errs, err)
+		} else {
+			s.printStatus("warning: %v", err)
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // maxParallelMachines limits the uploads that share the operator's line.

@@ -97,6 +97,9 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 		m.Notify("kept %s, which has other settings", file)
 		return nil
 	}
+	if have, _ := m.readIfExists(file); string(have) == c.text { // its time tells whether the service has read it
+		return nil
+	}
 	if _, err := os.Stat(m.path(configDir)); errors.Is(err, fs.ErrNotExist) {
 		if err := errors.Join(os.MkdirAll(m.path(configDir), 0o755), os.Chmod(m.path(configDir), 0o755)); err != nil { // whatever the umask
 			return err

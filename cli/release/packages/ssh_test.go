@@ -125,10 +125,12 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	own.expect(addNode, 2, "sudo wants a password")
 	own.expect(`printf 'wrong\nopen-sesame\n' | script --quiet --return --command '`+addNode+"' typescript", 0, "that was wrong")
 	own.run("grep -q n4.example.org weir-cluster/ci.cap")
+	named["n2"].expect("grep -e bootstrap -e n4 /etc/weir/node.yaml | head -n 1", 0, "n4.example.org:7000")
 
 	checkNothingIsLeft(own, named)
 	own.run("weir worker pause linux w2" + asAdmin + "; weir worker pause linux w3" + asAdmin)
 	checkJobExamples(own, named["w1"])
+	checkChangesByHand(own, named["w1"])
 	checkAutoscaledWorker(own, named["w3"])
 	own.await("weir raft list" + asAdmin + " | grep 'n4 .* voter'")
 }
@@ -152,6 +154,18 @@ func checkRefusalsOverSSH(own *machine, named map[string]*machine) {
 	for _, name := range []string{"n1", "w1"} {
 		named[name].run("[ ! -e /etc/weir ]; [ ! -e /usr/local/bin/weir ]; [ ! -e /usr/bin/weir ]")
 	}
+}
+
+// checkChangesByHand repeats set-up after the operator has removed its client, and has turned teams on in the
+// file of a running worker.
+func checkChangesByHand(own, w1 *machine) {
+	own.run("weir client remove ci" + asAdmin)
+	w1.run("sed -i 's/^teams:.*/teams: false/' /etc/weir/worker.yaml; systemctl restart weir-worker")
+	own.await("weir worker show linux w1" + asAdmin + " | grep 'not kept apart'")
+	own.expect(sshCommand+"--worker w2 --teams", 2, "worker w1 does not keep clients apart")
+	w1.run("sed -i 's/^teams:.*/teams: true # now/' /etc/weir/worker.yaml")
+	own.expect(sshCommand+"--worker w1 --teams", 0, "weir-cluster/ci.cap no longer works")
+	own.expect("weir client list"+asAdmin+" | grep '^ci '", 1, "")
 }
 
 // checkNothingIsLeft looks for the directories of set-up, and for keys outside /etc/weir.
