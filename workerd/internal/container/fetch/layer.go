@@ -3,6 +3,7 @@
 package fetch
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -139,18 +140,25 @@ func (r *registry) blobURL(digest v1.Hash) string {
 	return page.String()
 }
 
-// grantsBlob reports whether the repository has a blob, and would send it with this login.
-func (r *registry) grantsBlob(ctx context.Context, digest v1.Hash) bool {
-	ask, err := http.NewRequestWithContext(ctx, http.MethodHead, r.blobURL(digest), nil)
-	if err != nil {
+// grantsBlob reports whether the repository sends the first bytes of a kept blob for this login. A status proves
+// nothing: some registries answer HEAD for every blob that they have, and others redirect to a sign-in page.
+func (r *registry) grantsBlob(ctx context.Context, digest v1.Hash, kept io.ReaderAt) bool {
+	want := make([]byte, 4096)
+	n, _ := kept.ReadAt(want, 0) // it may be shorter
+	ask, err := http.NewRequestWithContext(ctx, http.MethodGet, r.blobURL(digest), nil)
+	if err != nil || n == 0 {
 		return false
 	}
+	ask.Header.Set("Accept-Encoding", "identity")
+	ask.Header.Set("Range", fmt.Sprintf("bytes=0-%d", n-1))
 	answer, err := (&http.Client{Transport: r.transport, CheckRedirect: checkRedirect}).Do(ask)
 	if err != nil {
 		return false
 	}
-	_ = answer.Body.Close() // it is empty
-	return answer.StatusCode == http.StatusOK
+	defer answer.Body.Close()
+	got := make([]byte, n)
+	_, err = io.ReadFull(answer.Body, got)
+	return err == nil && (answer.StatusCode == http.StatusOK || answer.StatusCode == http.StatusPartialContent) && bytes.Equal(got, want[:n])
 }
 
 // openBlob requests a blob from an offset on.

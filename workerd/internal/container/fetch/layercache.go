@@ -59,9 +59,9 @@ func (c *LayerCache) openLayer(d *download) (io.ReadCloser, error) {
 		return nil, err
 	}
 	if kept := openIntact(file, d.digest.Hex); kept != nil {
-		if release(); !d.from.grantsBlob(d.ctx, d.digest) {
+		if release(); !d.from.grantsBlob(d.ctx, d.digest, kept) {
 			_ = kept.Close() // it was only read
-			return d, nil    // which fails with the registry's reason, unless only HEAD does not work
+			return d, nil    // which fails with the registry's reason, unless only ranges do not work
 		}
 		_ = os.Chtimes(file, time.Time{}, time.Now()) // at worst, it is pruned early
 		return kept, nil

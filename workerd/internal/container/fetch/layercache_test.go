@@ -26,14 +26,15 @@ func TestLayerCache(t *testing.T) {
 	size, _ := layers[0].Size()
 	var downloads atomic.Int32
 	var isDenied atomic.Bool
+	var deny atomic.Value // of http.HandlerFunc
 	watch := func(next http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if strings.HasSuffix(r.URL.Path, digest.Hex) {
 				if isDenied.Load() {
-					http.Error(w, "", http.StatusForbidden)
+					deny.Load().(http.HandlerFunc)(w, r)
 					return
 				}
-				if r.Method == http.MethodGet {
+				if r.Header.Get("Range") == "" {
 					downloads.Add(1)
 				}
 			}
@@ -71,7 +72,20 @@ func TestLayerCache(t *testing.T) {
 	kept := expect("four jobs at once", 1, 1)
 
 	isDenied.Store(true)
-	pull(first)
+	for _, how := range []http.HandlerFunc{
+		func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) },
+		func(w http.ResponseWriter, _ *http.Request) {
+			_, _ = io.WriteString(w, strings.Repeat("Sign in. ", 1000))
+		},
+		func(w http.ResponseWriter, r *http.Request) {
+			if r.Method != http.MethodHead {
+				w.WriteHeader(http.StatusNotFound)
+			}
+		},
+	} {
+		deny.Store(how)
+		pull(first)
+	}
 	isDenied.Store(false)
 
 	if err := os.WriteFile(kept[0], make([]byte, size), 0o600); err != nil {
