@@ -57,7 +57,7 @@ func (l resumableLayer) Compressed() (io.ReadCloser, error) {
 	if d.from.layers == nil {
 		return d, nil
 	}
-	return d.from.layers.openLayer(d)
+	return d.from.layers.openLayer(d), nil
 }
 
 // download reads a layer, with as many requests as necessary.

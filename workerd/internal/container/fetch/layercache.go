@@ -21,6 +21,9 @@ import (
 // partialSuffix ends the name of a layer that is being downloaded.
 const partialSuffix = ".partial"
 
+// maxSharedStall is how long a job waits for another job's download that makes no progress.
+const maxSharedStall = 3 * time.Second
+
 // LayerCache keeps downloaded layers, so that images which share one need not download it again.
 //
 // A digest is no secret, and anybody can write a manifest that names one. So a layer is kept under the host that
@@ -48,35 +51,44 @@ func OpenLayerCache(dir string, limit int64) (*LayerCache, error) {
 }
 
 // openLayer returns the kept copy of what d would download, or else d, whose content it then keeps.
-func (c *LayerCache) openLayer(d *download) (io.ReadCloser, error) {
+func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 	if d.size > c.limit {
-		return d, nil
+		return d
 	}
 	host := sha256.Sum256([]byte(d.from.ref.Context().RegistryStr()))
 	file := filepath.Join(c.dir, fmt.Sprintf("%x-%s", host[:16], d.digest.Hex))
-	release, err := c.claimFile(d.ctx, file)
-	if err != nil {
-		return nil, err
+	release := c.claimFile(d.ctx, file, d.from.log)
+	if release == nil {
+		return d
 	}
-	if kept := openIntact(file, d.digest.Hex); kept != nil {
-		if release(); !d.from.grantsBlob(d.ctx, d.digest, kept) {
+	if _, err := os.Stat(file); err == nil {
+		release()
+		kept := openIntact(file, d.digest.Hex)
+		switch {
+		case kept == nil && os.Remove(file) == nil:
+			return c.openLayer(d)
+		case kept == nil:
+			return d
+		case !d.from.grantsBlob(d.ctx, d.digest, kept):
 			_ = kept.Close() // it was only read
-			return d, nil    // which fails with the registry's reason, unless only ranges do not work
+			return d         // which fails with the registry's reason, unless only ranges do not work
 		}
 		_ = os.Chtimes(file, time.Time{}, time.Now()) // at worst, it is pruned early
-		return kept, nil
+		return kept
 	}
 	partial, err := os.OpenFile(file+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil { // the image does not need the copy
 		release()
-		return d, nil
+		return d
 	}
-	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}, nil
+	return &keptDownload{download: d, cache: c, file: file, partial: partial, release: release}
 }
 
-// claimFile waits until nobody else downloads to a file.
-func (c *LayerCache) claimFile(ctx context.Context, file string) (release func(), err error) {
-	for {
+// claimFile waits until nobody else downloads to a file. It returns nil if that download stalls or ctx ends.
+func (c *LayerCache) claimFile(ctx context.Context, file string, log io.Writer) (release func()) {
+	tick := time.NewTicker(maxSharedStall)
+	defer tick.Stop()
+	for seen := int64(0); ; {
 		c.mu.Lock()
 		done := c.busy[file]
 		if done == nil {
@@ -88,13 +100,22 @@ func (c *LayerCache) claimFile(ctx context.Context, file string) (release func()
 				defer c.mu.Unlock()
 				delete(c.busy, file)
 				close(done)
-			}), nil
+			})
 		}
 		c.mu.Unlock()
 		select {
 		case <-done:
+		case <-tick.C:
+			info, err := os.Stat(file + partialSuffix)
+			if err != nil || info.Size() == seen {
+				return nil
+			}
+			if seen == 0 {
+				fmt.Fprintln(log, "waiting for a layer that another job is downloading")
+			}
+			seen = info.Size()
 		case <-ctx.Done():
-			return nil, context.Cause(ctx)
+			return nil
 		}
 	}
 }

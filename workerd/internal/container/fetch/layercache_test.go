@@ -3,6 +3,7 @@
 package fetch_test
 
 import (
+	"context"
 	"io"
 	"net/http"
 	"os"
@@ -106,4 +107,40 @@ func TestLayerCache(t *testing.T) {
 		}
 		expect("after pruning", 0, files)
 	}
+}
+
+func TestLayerCacheDoesNotWaitForAStalledDownload(t *testing.T) {
+	testenv.NeedRoot(t)
+	t.Parallel()
+	img := fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", "text", 0o644)})
+	layers, _ := img.Layers()
+	digest, _ := layers[0].Digest()
+	var requests atomic.Int32
+	stalled, resume := make(chan struct{}), make(chan struct{})
+	ref := serve(t, "a:v1", img, func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.Method == http.MethodGet && strings.HasSuffix(r.URL.Path, digest.Hex) && requests.Add(1) == 1 {
+				close(stalled)
+				<-resume
+			}
+			next.ServeHTTP(w, r)
+		})
+	}) + "/a:v1"
+	cache, err := fetch.OpenLayerCache(t.TempDir(), 1<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+	defer cancel()
+	pull := func() {
+		if _, err := fetch.New(fetch.Config{Layers: cache}).Fetch(ctx, ref, nil, t.TempDir(), io.Discard); err != nil {
+			t.Error(err)
+		}
+	}
+	var first sync.WaitGroup
+	first.Go(pull)
+	<-stalled
+	pull()
+	close(resume)
+	first.Wait()
 }
