@@ -23,6 +23,7 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/remote/transport"
 
+	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -80,7 +81,12 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if err != nil {
 		return container.Image{}, err
 	}
-	if err := unpackImage(ctx, img, dir); err != nil {
+	err = unpackImage(ctx, img, dir)
+	if pulled, ok := img.(resumableImage); ok && pulled.from.layers != nil && syserr.IsDiskFull(err) {
+		fmt.Fprintln(out, "the disk is full: removing the kept layers, and downloading the image again")
+		err = unpackWithoutCache(ctx, pulled, dir)
+	}
+	if err != nil {
 		return container.Image{}, f.explainFetchError(ctx, ref, l, err)
 	}
 	return described, nil

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
 )
 
 // partialSuffix ends the name of a layer that is being downloaded.
@@ -23,6 +25,9 @@ const partialSuffix = ".partial"
 
 // maxSharedStall is how long a job waits for another job's download that makes no progress.
 const maxSharedStall = 3 * time.Second
+
+// freeSpacePerLayer is how many times its size must be free for a layer to be kept. Images and jobs come first.
+const freeSpacePerLayer = 10
 
 // LayerCache keeps downloaded layers, so that images which share one need not download it again.
 //
@@ -75,6 +80,10 @@ func (c *LayerCache) openLayer(d *download) io.ReadCloser {
 		}
 		_ = os.Chtimes(file, time.Time{}, time.Now()) // at worst, it is pruned early
 		return kept
+	}
+	if disk, err := fsutil.StatDisk(c.dir); err == nil && d.size > disk.Free/freeSpacePerLayer {
+		release()
+		return d
 	}
 	partial, err := os.OpenFile(file+partialSuffix, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil { // the image does not need the copy
@@ -168,6 +177,19 @@ func (k *keptDownload) Close() error {
 		_ = os.Remove(k.file + partialSuffix)
 	}
 	return k.download.Close()
+}
+
+// unpackWithoutCache starts again with an image that did not fit, and gives it the room of all kept layers.
+func unpackWithoutCache(ctx context.Context, img resumableImage, dir string) error {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+	}
+	if err := errors.Join(err, img.from.layers.removeOldest(func(fs.FileInfo, int64) bool { return true })); err != nil {
+		return err
+	}
+	img.from.layers = nil
+	return unpackImage(ctx, img, dir)
 }
 
 // PruneUntil removes layers that were last used before a time, the oldest first, until enough returns true.

@@ -3,16 +3,21 @@
 package fetch_test
 
 import (
+	"cmp"
 	"context"
+	"crypto/rand"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/internal/container/fetch"
@@ -143,4 +148,36 @@ func TestLayerCacheDoesNotWaitForAStalledDownload(t *testing.T) {
 	pull()
 	close(resume)
 	first.Wait()
+}
+
+func TestLayerCacheLeavesRoomForImages(t *testing.T) {
+	testenv.NeedRoot(t)
+	disk := t.TempDir()
+	runtime.LockOSThread() // never unlocked: only this thread has the mount
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		t.Skip("needs a mount namespace:", err)
+	}
+	if err := cmp.Or(unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""), unix.Mount("tmpfs", disk, "tmpfs", 0, "size=1m")); err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = unix.Unmount(disk, unix.MNT_DETACH) }()
+	cache, err := fetch.OpenLayerCache(disk+"/kept", 1<<30)
+	if err != nil {
+		t.Fatal(err)
+	}
+	noise := make([]byte, 600<<10)
+	_, _ = rand.Read(noise)
+	for _, c := range []struct {
+		content  string
+		wantKept int
+	}{{string(noise), 0}, {string(noise[:80<<10]), 1}, {strings.Repeat("x", 980<<10), 0}} {
+		ref := serve(t, "a:v1", fetchtest.Image(t, nil, []fetchtest.Entry{fetchtest.File("a", c.content, 0o644)}), func(h http.Handler) http.Handler { return h })
+		into, _ := os.MkdirTemp(disk, "")
+		_, err := fetch.New(fetch.Config{Layers: cache}).Fetch(t.Context(), ref+"/a:v1", nil, into, io.Discard)
+		text, _ := os.ReadFile(into + "/a")
+		if kept, _ := os.ReadDir(disk + "/kept"); err != nil || string(text) != c.content || len(kept) != c.wantKept {
+			t.Errorf("a file of %d bytes: got %d, %v; kept %v", len(c.content), len(text), err, kept)
+		}
+		_ = os.RemoveAll(into)
+	}
 }
