@@ -3,13 +3,16 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
+	"github.com/weirbuild/weir/workerd/internal/privatenet"
 )
 
 const portPollInterval = 50 * time.Millisecond
@@ -45,11 +48,13 @@ func (s *surroundings) probePort(v *service, port uint32) bool {
 	for ctx, p := s.life, uint16(port); ; {
 		isLate := isClosed(v.late)
 		switch {
-		case len(s.names) > 1 && !s.network.HasListener(v.listProcesses(), p): // another service may answer there
+		case !s.mayOwnPort(v, p):
 		case s.network.IsListeningOnAll(ctx, p):
 			return true
 		case s.network.IsListeningAtInterface(ctx, p):
-			v.isAtInterface = v.isAtInterface || !s.network.IsListening(ctx, p)
+			if !s.network.IsListening(ctx, p) {
+				v.isAtInterface.Store(true)
+			}
 			return true
 		case firstAnswer.IsZero() && !isLate:
 			if s.network.IsListening(ctx, p) {
@@ -79,18 +84,15 @@ func (s *surroundings) isListening(ctx context.Context, port uint32) bool {
 // awaitServices waits until all services are ready. For one that starts after others, the timeout begins anew.
 func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
-	for _, v := range s.services {
+	for i, v := range s.services {
 		if len(v.after) > 0 {
 			deadline = time.Now().Add(timeout)
 		}
-		switch err := s.awaitService(ctx, v, deadline); {
-		case ctx.Err() != nil:
-			s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to %s", v.name, v.describeAwaited())))
-			return context.Cause(ctx)
-		case errors.Is(err, errLate):
-			return s.explainLateness(ctx, v, timeout)
-		case err != nil:
-			return err
+		if err := s.awaitService(ctx, v, deadline); err != nil {
+			return s.explainUnready(ctx, v, err, timeout)
+		}
+		if silent, err := s.confirmServices(ctx, s.services[:i+1], deadline); err != nil {
+			return s.explainUnready(ctx, silent, err, timeout)
 		}
 		for _, port := range v.loopbackPorts {
 			s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: let it listen at all addresses]",
@@ -105,7 +107,73 @@ func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration)
 	return s.findEnded()
 }
 
-var errLate = errors.New("the service is not ready in time")
+var (
+	errLate   = errors.New("the service is not ready in time")
+	errSilent = errors.New("the service does not answer under its name")
+)
+
+// confirmServices waits until services answer at the same time: a server may have died, or may be restarting,
+// since it first answered. With an error, it returns the service that does not.
+func (s *surroundings) confirmServices(ctx context.Context, services []*service, deadline time.Time) (*service, error) {
+	tick := time.NewTicker(portPollInterval)
+	defer tick.Stop()
+	for {
+		i := slices.IndexFunc(services, func(v *service) bool { return !s.chooseAddress(ctx, v) })
+		if i < 0 {
+			return nil, nil
+		}
+		if err := cmp.Or(ctx.Err(), s.findEnded()); err != nil {
+			return services[i], err
+		}
+		if time.Now().After(deadline) {
+			return services[i], errSilent
+		}
+		<-tick.C
+	}
+}
+
+// chooseAddress lets a service's name lead to an address at which all its ports answer, and reports whether there is one.
+func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
+	answersAt := func(isListening func(context.Context, uint16) bool) bool {
+		return !slices.ContainsFunc(v.ports, func(port uint32) bool {
+			v.awaited.Store(port)
+			return !s.mayOwnPort(v, uint16(port)) || !isListening(ctx, uint16(port))
+		})
+	}
+	isAtLoopback := answersAt(s.network.IsListening)
+	if !isAtLoopback && !answersAt(s.network.IsListeningAtInterface) {
+		return false
+	}
+	v.isAtInterface.Store(!isAtLoopback)
+	return true
+}
+
+// mayOwnPort reports false if whatever answers on a port is another service.
+func (s *surroundings) mayOwnPort(v *service, port uint16) bool {
+	return len(s.names) == 1 || s.network.HasListener(v.listProcesses(), port)
+}
+
+// explainUnready logs the output of a service for which the job has waited in vain, and returns the job's error.
+func (s *surroundings) explainUnready(ctx context.Context, v *service, err error, timeout time.Duration) error {
+	switch {
+	case ctx.Err() != nil:
+		s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to %s", v.name, v.describeAwaited())))
+		return context.Cause(ctx)
+	case errors.Is(err, errLate):
+		return s.explainLateness(ctx, v, timeout)
+	case !errors.Is(err, errSilent):
+		return err
+	}
+	what := fmt.Sprintf("service %s has ports only at 127.0.0.1 and others only at %s", v.name, privatenet.InterfaceAddress())
+	advice := "its name can lead to only one address, so let it listen at all"
+	for _, port := range v.ports {
+		if !s.mayOwnPort(v, uint16(port)) || !s.isListening(ctx, port) {
+			what, advice = fmt.Sprintf("service %s stopped answering on port %d before the job could start", v.name, port), "see its output in the log"
+		}
+	}
+	s.log.Note(v.describeWithOutput(what))
+	return jobfault.Failed("%s: %s", what, advice)
+}
 
 // awaitService waits until a service is ready. It fails as soon as any service ends.
 func (s *surroundings) awaitService(ctx context.Context, v *service, deadline time.Time) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/kind/sandbox"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	world "github.com/weirbuild/weir/workerd/internal/privatenet/privatenettest"
 )
@@ -59,6 +60,27 @@ func TestServiceOutputFollowsAFailure(t *testing.T) {
 			stop(nil)
 			if err != nil || strings.HasSuffix(log.text.String(), "\n[service db ran until the job ended; its last output follows]\ndb | the cause\n") != isShown {
 				t.Errorf("%s: %v, %v\n%s", script, o, err, &log.text)
+			}
+		}
+	})
+}
+
+func TestServiceMustAnswerUnderItsNameWhenTheJobStarts(t *testing.T) {
+	world.Run(t, func(t *testing.T, _ *world.World) {
+		b := newFixture(t, container.Limits{})
+		*sandbox.SetupServerWait, b.config.ServiceTimeout = 0, 5*time.Second
+		b.open()
+		late := scriptService("late", "while nc db 80 </dev/null; do sleep 0.05; done; exec httpd -f -p 81", 81)
+		late.After = []string{"db"}
+		for want, services := range map[string][]*pb.Service{
+			"service db stopped answering on port 80": {scriptService("db", "timeout 2 httpd -f -p 80; exec sleep 600", 80), late},
+			"service db has ports only at 127.0.0.1": {
+				scriptService("db", "httpd -p "+privatenet.InterfaceAddress()+":80; exec httpd -f -p 127.0.0.1:81", 80, 81)},
+		} {
+			var out bytes.Buffer
+			o, err := b.executor.Run(t.Context(), b.taskWith("true", services...), &out)
+			if err != nil || !strings.HasPrefix(o.Message, want) || strings.Contains(out.String(), services[len(services)-1].Name+" answers") {
+				t.Errorf("%v, %v, want %q\n%s", o, err, want, &out)
 			}
 		}
 	})

@@ -66,7 +66,7 @@ type service struct {
 
 	ready         chan struct{} // closed when all its ports have answered
 	awaited       atomic.Uint32 // until then: the port that has not
-	isAtInterface bool          // once ready: a port answers only at the address of eth0
+	isAtInterface atomic.Bool   // once ready: a port answers only at the address of eth0
 	loopbackPorts []uint32      // once ready: those that answer only at 127.0.0.1
 	late          chan struct{} // closed at the timeout, for a last probe
 	silent        chan struct{} // closed if that fails
@@ -122,7 +122,7 @@ func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
 	}
 	join := container.JoinPrivate(s.network, s.names...)
 	for _, v := range ready {
-		if v.isAtInterface {
+		if v.isAtInterface.Load() {
 			join.Hosts = strings.Replace(join.Hosts, "127.0.0.1 "+v.name+"\n", privatenet.InterfaceAddress()+" "+v.name+"\n", 1)
 		}
 	}
