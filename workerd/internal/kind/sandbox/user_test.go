@@ -38,6 +38,12 @@ func TestUser(t *testing.T) {
 			}
 		}
 	}
+	b.publishService("homeless", v1.Config{}, fetchtest.File("etc/passwd", "root:x:0:0::/:/bin/sh\n", 0o644))
+	task := b.task(shell("echo $HOME"))
+	task.Spec.GetSandbox().Image, task.Spec.GetSandbox().User = "homeless", "root"
+	if log := b.mustSucceed(b.executor, task); !strings.HasSuffix(log, "\n/root\n") {
+		t.Errorf("as root, the log is\n%s", log)
+	}
 	job := shell("true")
 	job.User = "ada"
 	if o, _ := b.run(job); !strings.HasPrefix(o.Message, "--user ada: the image's") {
