@@ -18,8 +18,15 @@ func (n *Network) HasListener(pids []int, port uint16) bool {
 	if err != nil || len(sockets) == 0 {
 		return err != nil
 	}
-	for _, pid := range pids {
-		dir := fmt.Sprintf("/proc/%d/fd/", pid)
+	return slices.ContainsFunc(pids, func(pid int) bool { return mayHoldSocket(pid, sockets) })
+}
+
+// mayHoldSocket reports whether a process has one of the sockets, or the worker may not look. It asks every thread,
+// since /proc/PID/fd is empty once the first has exited.
+func mayHoldSocket(pid int, sockets []string) bool {
+	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	for _, thread := range threads {
+		dir := fmt.Sprintf("/proc/%d/task/%s/fd/", pid, thread.Name())
 		files, err := os.ReadDir(dir)
 		if errors.Is(err, fs.ErrPermission) {
 			return true
@@ -30,7 +37,7 @@ func (n *Network) HasListener(pids []int, port uint16) bool {
 			}
 		}
 	}
-	return false
+	return errors.Is(err, fs.ErrPermission)
 }
 
 // findListeners returns the sockets that listen on a TCP port, as the links in /proc/PID/fd name them.
