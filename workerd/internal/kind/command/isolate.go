@@ -19,7 +19,7 @@ type Isolation struct {
 	Tmp    bool               // each job has its own temporaryDirs
 	IPC    bool               // and its own System V objects and message queues
 	UIDs   isolation.UIDRange // and its own user; empty: all run as the job user
-	Shared []string           // paths below temporaryDirs that all jobs still see
+	Shared []string           // temporaryDirs, or paths below them, that all jobs still see
 }
 
 // temporaryDirs are the directories that every user may write to.
@@ -58,10 +58,15 @@ func makeDirWithMode(dir string, mode fs.FileMode) error {
 }
 
 func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []string) error {
-	var covered []string
+	var covered, sharedTargets []string
+	for _, path := range a.isolation.Shared {
+		if target, err := filepath.EvalSymlinks(path); err == nil {
+			sharedTargets = append(sharedTargets, target)
+		}
+	}
 	for _, tmp := range temporaryDirs {
 		target, err := filepath.EvalSymlinks(tmp.path)
-		if errors.Is(err, fs.ErrNotExist) || slices.Contains(covered, target) {
+		if errors.Is(err, fs.ErrNotExist) || slices.Contains(covered, target) || slices.Contains(sharedTargets, target) {
 			continue
 		}
 		mount := supervise.Mount{Target: target}
@@ -79,12 +84,7 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())
 	}
 	// Jobs can replace what is in a shared path with a link, so the supervisor must mount nothing from there.
-	shared := slices.Clone(view.Shared)
-	for _, path := range a.isolation.Shared {
-		if target, err := filepath.EvalSymlinks(path); err == nil {
-			shared = append(shared, target)
-		}
-	}
+	shared := slices.Concat(view.Shared, sharedTargets)
 	for _, file := range a.findProgramFiles(env) {
 		if isBelowAny(file, covered) && !isBelowAny(file, shared) {
 			view.Shared = append(view.Shared, file)

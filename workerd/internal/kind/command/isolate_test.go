@@ -142,6 +142,18 @@ func TestIsolatedJobsKeepSharedPathsAndTheirProgram(t *testing.T) {
 	}
 }
 
+func TestIsolatedJobsCanShareAWholeTemporaryDirectory(t *testing.T) {
+	for _, dir := range []string{"/run/lock", "/var/tmp"} {
+		file, err := os.CreateTemp(dir, "weir-test-")
+		if err != nil {
+			t.Log(err) // only root may write to some machines' /run/lock
+			continue
+		}
+		t.Cleanup(func() { _, _ = file.Close(), os.Remove(file.Name()) })
+		wantOutput(t, newIsolatedExecutor(t, dir), "ls "+file.Name(), file.Name()+"\n")
+	}
+}
+
 func TestNameOfProgramUncoversNoOtherFiles(t *testing.T) {
 	shared, host := makeHostTmpDir(t), makeHostTmpDir(t)
 	e, name := newIsolatedExecutor(t, shared), filepath.Base(host)
