@@ -87,6 +87,9 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 		gaps = isolation.ListRootAccess(x.jobUser, x.cfg.PassEnv)
 		add(x.jobUser == nil, "jobs run as the worker's own user")
 		add(!hasNamespaces, "jobs have no namespaces here, as in a pod without CAP_SYS_ADMIN")
+		for _, path := range x.isolation.SharedPaths { // users' ids are used again, so a file's mode protects nothing there
+			gaps = append(gaps, fmt.Sprintf("all jobs share %s (--shared-path)", path))
+		}
 	}
 	add(!x.isolation.Isolate, "isolate is off")
 	for _, p := range isolation.Protections {
@@ -102,6 +105,8 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 	}
 	add(!x.networks.policy.ReplacesHost && x.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
 	add(x.allowsKind("custom"), "custom jobs always have the host's network")
+	// Docker and Podman give FROM a stored image by its name, and BuildKit by its digest, without asking the registry.
+	add(x.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")
 	add(x.cfg.GitClients == nil, "git-credentials-for is not set")
 	add(x.cfg.RegistryClients == nil && x.allowsKind("sandbox", "obuilder"), "registry-logins-for is not set")
 	return append(gaps, x.engineGaps...)

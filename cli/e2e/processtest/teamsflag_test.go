@@ -41,6 +41,7 @@ func TestTeamsFlag(t *testing.T) {
 		"--isolate=false":         "needs --isolate",
 		"--host-network host":     "needs --host-network private",
 		"--isolate-except tmp":    "isolate/tmp is off",
+		"--shared-path /run/lock": "all jobs share /run/lock",
 		"--pass-env DOCKER_HOST":  "the engine of DOCKER_HOST",
 		"--custom say=/bin/echo":  "custom jobs always have the host's network",
 		"--custom say=/bin/none":  "install the program",
