@@ -17,6 +17,7 @@ import (
 	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/engines"
 	"github.com/weirbuild/weir/workerd/machine"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 func newWorkerCheck(e *env) *cobra.Command {
@@ -47,6 +48,9 @@ func newWorkerCheck(e *env) *cobra.Command {
 			report, err := machine.Check(cmd.Context(), c)
 			if err != nil {
 				return err
+			}
+			if _, err := supervise.LookupUser(c.JobUser); err != nil && c.JobUser != setup.BuildAccount { // set-up makes that one
+				report.Teams.All = append(report.Teams.All, err.Error())
 			}
 			return printMachineReport(e.stdout, report)
 		},

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/machine"
@@ -63,5 +64,16 @@ func TestMachineReportKnowsBothNamesOfContainerJobs(t *testing.T) {
 	err := c.RunE(c, []string{"container", "sandbox", "nosuch"})
 	if err == nil || !strings.Contains(err.Error(), `"nosuch"`) || strings.Contains(err.Error(), "sandbox") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestWorkerCheckLooksAtTheJobUser(t *testing.T) {
+	testenv.Slow(t, "makes namespaces or mounts")
+	testenv.NeedRoot(t)
+	for user, want := range map[string]string{"root": "jobs may not run as root", "nosuchuser": `look up job user "nosuchuser"`} {
+		_, out, _ := run(t, "worker", "check", "command", "--state-dir", t.TempDir(), "--job-user", user)
+		if out = strings.Join(strings.Fields(out), " "); !strings.Contains(out, "--teams would not work here") || !strings.Contains(out, want) {
+			t.Errorf("--job-user %s: %s", user, out)
+		}
 	}
 }

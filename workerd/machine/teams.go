@@ -28,8 +28,12 @@ func (k *checker) findTeamsGaps(r *Report) (gaps TeamsGaps) {
 	if why := r.Missing[jobkind.PrivateNetwork]; why != "" {
 		gaps.All = append(gaps.All, why)
 	}
+	u, err := supervise.LookupUser(k.JobUser)
+	if err == nil && u.UID == 0 {
+		gaps.All = append(gaps.All, "jobs may not run as root")
+	}
 	if k.isAsked("command", "custom") {
-		if u, err := supervise.LookupUser(k.JobUser); err == nil {
+		if err == nil && u.UID != 0 {
 			gaps.All = append(gaps.All, isolation.ListRootAccess(u, nil)...)
 		}
 		if err := isolation.DefaultJobUIDs(0).Check(0); err != nil {
