@@ -116,10 +116,10 @@ func (s *sshSetup) extendPlan() error {
 	return nil
 }
 
-// planWorkers names each worker after its destination: the hosts' own names are often all the same.
+// planWorkers names each worker after its destination: the hosts' own names are often all the same. The name has
+// the whole host and the port, since a later run may add a machine that differs only there.
 func (s *sshSetup) planWorkers(ctx context.Context) error {
-	var workers []*sshMachine
-	shortNames := map[string]int{}
+	taken := map[string]bool{}
 	for _, text := range s.workers {
 		d, err := sshshell.LookUp(ctx, text)
 		if err != nil {
@@ -129,23 +129,15 @@ func (s *sshSetup) planWorkers(ctx context.Context) error {
 		if i < 0 {
 			i, s.machines = len(s.machines), append(s.machines, &sshMachine{Destination: d})
 		}
-		short, _, _ := strings.Cut(d.Alias, ".")
-		shortNames[short]++
-		workers = append(workers, s.machines[i])
-	}
-	taken := map[string]bool{}
-	for _, m := range workers {
-		name, _, _ := strings.Cut(m.Alias, ".")
-		if shortNames[name] > 1 || net.ParseIP(m.Alias) != nil {
-			name = strings.Trim(strings.ReplaceAll(m.Alias, ":", "-"), "-")
-		}
+		hostAndPort := text[strings.LastIndexAny(text, "@/")+1:]
+		name := strings.Trim(strings.ReplaceAll(hostAndPort, ":", "-"), "-.")
 		if taken[name] {
 			return fmt.Errorf("worker %s is named twice: if these are different machines, give them aliases in ssh's configuration", name)
 		}
 		if err := fsm.ValidateName("worker", name); err != nil {
-			return err
+			return fmt.Errorf("%w: give the machine an alias in ssh's configuration", err)
 		}
-		m.workerName, taken[name] = name, true
+		s.machines[i].workerName, taken[name] = name, true
 	}
 	return nil
 }
