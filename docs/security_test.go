@@ -12,11 +12,15 @@ var (
 	testFunction = regexp.MustCompile(`(?m)^func (Test\w+)\(`)
 )
 
-// In the security page, each row of a table of what somebody cannot do names a test, and all named tests exist.
+// In the security pages, each row of a table of what somebody cannot do names a test, and all named tests exist.
 func TestSecurityPageNamesItsTests(t *testing.T) {
-	text, err := fs.ReadFile(repository, "docs/security.md")
-	if err != nil {
-		t.Fatal(err)
+	var text []byte
+	for _, name := range []string{"docs/security.md", "docs/reference/security.md"} {
+		page, err := fs.ReadFile(repository, name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text = append(text, page...)
 	}
 	promises, inTable := 0, false
 	for line := range strings.Lines(string(text)) {
@@ -36,13 +40,13 @@ func TestSecurityPageNamesItsTests(t *testing.T) {
 		}
 	}
 	if promises == 0 {
-		t.Fatal("the page has no table with tests")
+		t.Fatal("the pages have no table with tests")
 	}
 	sources := readTestSources(t)
 	for _, named := range namedTest.FindAllStringSubmatch(string(text), -1) {
 		source, exists := sources[named[1]]
 		if !exists || named[2] != "" && !strings.Contains(source, `"`+named[2]+`"`) {
-			t.Errorf("the page names %s, which does not exist", named[0])
+			t.Errorf("the pages name %s, which does not exist", named[0])
 		}
 	}
 }
