@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
+	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -61,7 +63,7 @@ type attachedJob struct {
 // chooseStreams decides between pipes and a terminal, and says so in the spec.
 func (j *attachedJob) chooseStreams(e *env) error {
 	spec := j.request.Spec
-	spec.Streams, spec.Terminal = true, nil
+	spec.Streams, spec.Terminal, spec.JoinsErrors = true, nil, isSameOutput(e.stdout, e.stderr)
 	const remedy = "add --allow-shell, which trusts the nodes with the secrets"
 	switch {
 	case len(j.secrets) == 0 || spec.AllowShell:
@@ -70,8 +72,24 @@ func (j *attachedJob) chooseStreams(e *env) error {
 		return usageError("a job with secrets gets no terminal: leave out --tty, or %s", remedy)
 	case hasPipedInput(e) && !j.sealWith.readsStdin():
 		return usageError("a job with secrets gets no input: run it with <%s, or %s", os.DevNull, remedy)
+	case tty.File(e.stdin) != nil && !j.sealWith.readsStdin():
+		e.printStatus("a job with secrets gets an empty input, not your keys: %s", remedy)
 	}
 	return nil
+}
+
+// isSameOutput reports whether two outputs lead to one file, pipe or terminal.
+func isSameOutput(a, b io.Writer) bool {
+	var infos []fs.FileInfo
+	for _, w := range []io.Writer{a, b} {
+		if f, isFile := w.(*os.File); isFile {
+			if info, err := f.Stat(); err == nil {
+				infos = append(infos, info)
+			}
+		}
+	}
+	// Windows cannot tell its pipes apart.
+	return len(infos) == 2 && os.SameFile(infos[0], infos[1]) && (runtime.GOOS != "windows" || infos[0].Mode().IsRegular())
 }
 
 // hasPipedInput reports whether standard input is a pipe or a file, and not a terminal or the null device.

@@ -33,16 +33,26 @@ func passExitCode(c *cobra.Command) {
 
 // commandExit is an exit code that a local command would have had too.
 type commandExit struct {
-	code int
-	err  error
+	code       int
+	err        error
+	interrupts interruptTarget
 }
+
+// interruptTarget says who gets SIGINT before weir exits. A shell goes on with its script or loop after Ctrl-C,
+// unless the command has died of that signal.
+type interruptTarget int
+
+const (
+	interruptSelf interruptTarget = iota + 1
+	interruptGroup
+)
 
 func (e *commandExit) Error() string { return e.err.Error() }
 func (e *commandExit) Unwrap() error { return e.err }
 
 // quietExit is a commandExit about which weir says nothing.
-func quietExit(code int) error {
-	return &commandExit{code, &quietError{fmt.Errorf("exit code %d", code)}}
+func quietExit(code int) *commandExit {
+	return &commandExit{code: code, err: &quietError{fmt.Errorf("exit code %d", code)}}
 }
 
 // exitCodeOf returns the exit code of a command of the command line.
@@ -69,11 +79,11 @@ func commandExitError(o *pb.Outcome) error {
 	case o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || code == 0:
 		return errors.New("the command " + describeEnd(o))
 	case code&0xff == 0: // of a worker on Windows; other systems keep only the last byte
-		return &commandExit{exitOwnFailure, errors.New(ui.Clean(o.Message))}
+		return &commandExit{code: exitOwnFailure, err: errors.New(ui.Clean(o.Message))}
 	case plainExit.MatchString(o.Message):
 		return quietExit(code)
 	}
-	return &commandExit{code, errors.New(ui.Clean(o.Message))}
+	return &commandExit{code: code, err: errors.New(ui.Clean(o.Message))}
 }
 
 func describeEnd(o *pb.Outcome) string {

@@ -35,7 +35,11 @@ func stopForSignal(s os.Signal) *stopRequest {
 	if number == syscall.SIGHUP {
 		return &stopRequest{why: "its client's terminal was closed", exit: quietExit(128 + int(number)), isUrgent: true}
 	}
-	return &stopRequest{why: cancelReason, exit: quietExit(128 + int(number))}
+	exit := quietExit(128 + int(number))
+	if number == syscall.SIGINT {
+		exit.interrupts = interruptSelf
+	}
+	return &stopRequest{why: cancelReason, exit: exit}
 }
 
 func stopForOutput(err error) *stopRequest {

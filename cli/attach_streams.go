@@ -7,6 +7,7 @@ import (
 	"io"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +31,8 @@ type attachment struct {
 	helpers  sync.WaitGroup
 	stopped  *stopRequest // nil: nobody has asked; read it only after helpers have ended
 
+	endsWithCtrlC atomic.Bool // the keys so far
+
 	mu         sync.Mutex
 	screen     *tty.Screen // nil: the process has not started, or has no terminal here
 	rewriters  []*localpaths.Writer
@@ -40,7 +43,7 @@ type attachment struct {
 // newConsole returns this process's side of the console. localTop may be empty.
 func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrites bool) client.Console {
 	e := a.env
-	stdout, stderr := &outputStream{a: a, to: e.stdout}, &outputStream{a: a, to: e.stderr}
+	stdout, stderr := &outputStream{a: a, to: patientWriter{e.stdout}}, &outputStream{a: a, to: patientWriter{e.stderr}}
 	local := client.Console{
 		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
 		Notice: a.printLine, Event: a.showWaiting, Detached: a.reportDetached,
@@ -82,7 +85,7 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	case keys == nil:
 		return optionalInput{a.env.stdin}
 	case hasTerminal:
-		return tty.WithEscape(keys, func() {
+		return tty.WithEscape(keyWatcher{keys, &a.endsWithCtrlC}, func() {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true})
 		})
 	default:
@@ -97,6 +100,33 @@ func (r optionalInput) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	if errors.Is(err, syscall.EBADF) {
 		err = io.EOF
+	}
+	return n, err
+}
+
+// patientWriter waits for a full pipe or terminal that another program has made non-blocking.
+type patientWriter struct{ io.Writer }
+
+func (w patientWriter) Write(p []byte) (written int, err error) {
+	for {
+		n, err := w.Writer.Write(p[written:])
+		if written += n; !errors.Is(err, syscall.EAGAIN) {
+			return written, err
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// keyWatcher notes whether the last key was Ctrl-C.
+type keyWatcher struct {
+	io.Reader
+	isCtrlC *atomic.Bool
+}
+
+func (w keyWatcher) Read(p []byte) (int, error) {
+	n, err := w.Reader.Read(p)
+	if n > 0 {
+		w.isCtrlC.Store(p[n-1] == 'C'-'@')
 	}
 	return n, err
 }
@@ -204,5 +234,9 @@ func (a *attachment) chooseExit(outcome *pb.Outcome, err error) error {
 		}
 		return errors.New(ui.Clean(errorMessage(err))) // it may quote the worker
 	}
-	return commandExitError(outcome)
+	err = commandExitError(outcome)
+	if exit, ok := errors.AsType[*commandExit](err); ok && exit.code == 128+int(syscall.SIGINT) && a.endsWithCtrlC.Load() {
+		exit.interrupts = interruptGroup // as the terminal would have, if it had not been raw
+	}
+	return err
 }

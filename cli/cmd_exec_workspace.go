@@ -71,7 +71,7 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 	isInTree := files.download.String() == filepath.Join(files.tree.top, filepath.FromSlash(files.tree.jobDir))
 	isChange := map[string]bool{}
 	for _, entry := range entries {
-		isChange[entry.Name] = isInTree && entry.Type != bundle.Dir
+		isChange[entry.Name] = applied != nil && isInTree && entry.Type != bundle.Dir
 	}
 	files.download.options.Only = func(name string) bool {
 		return !strings.HasPrefix(name+"/", layers.ChangesDir+"/") && !isChange[path.Join(layers.ChangedFiles, files.tree.jobDir, name)]

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -62,6 +63,9 @@ func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io
 	}
 	if exitCodeOf(c, err) == exitRefused && !slices.Equal(args, resolved) { // the synonym may not be what was meant
 		e.printStatus("the command was taken as `%s`", c.CommandPath())
+	}
+	if exit, ok := errors.AsType[*commandExit](err); ok && exit.interrupts != 0 && stdin == os.Stdin { // then weir is the whole process
+		dieOfInterrupt(exit.interrupts)
 	}
 	return exitCodeOf(c, err)
 }

@@ -89,7 +89,7 @@ var features = []struct {
 	{RequireArtifacts, "require-artifacts", 13, "--require-artifacts", (*pb.JobSpec).GetRequireArtifacts},
 	{Secrets, "secrets", 0, "secrets", func(s *pb.JobSpec) bool { return s.GetSealed() != nil }},
 	{CacheKey, "cache-key", 13, "--cache-key", func(s *pb.JobSpec) bool { return s.GetCacheKey() != "" }},
-	{Streams, "streams", 13, "weir exec", (*pb.JobSpec).GetStreams},
+	{Streams, "streams", 13, "weir exec", func(s *pb.JobSpec) bool { return s.GetStreams() || s.GetJoinsErrors() }},
 	{Terminal, "terminal", 13, "a terminal", func(s *pb.JobSpec) bool { return s.GetTerminal() != nil }},
 	{AllowShell, "allow-shell", 13, "--allow-shell", (*pb.JobSpec).GetAllowShell},
 	{ServiceOrder, "service-after", 13, "--service-after", usesServiceOrder},

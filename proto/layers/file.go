@@ -26,7 +26,7 @@ const (
 	ChangesDir = ".weir-changes"
 	// ChangedFiles is the directory with the files that the job has written, under their names in the checkout.
 	ChangedFiles = ChangesDir + "/files"
-	// ChangeList is the file with the pb.WorkspaceChanges.
+	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
 )
 

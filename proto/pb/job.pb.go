@@ -303,6 +303,7 @@ type JobSpec struct {
 	Workspace          *Workspace     `protobuf:"bytes,34,opt,name=workspace,proto3" json:"workspace,omitempty"`                                                // the job runs in a directory that its worker keeps; needs layers; from level 13
 	Streams            bool           `protobuf:"varint,36,opt,name=streams,proto3" json:"streams,omitempty"`                                                   // the command starts when its client has attached (ConsoleService), and uses that client's input and output
 	Terminal           *Terminal      `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                                                  // with streams: the command gets a terminal instead of pipes
+	JoinsErrors        bool           `protobuf:"varint,45,opt,name=joins_errors,json=joinsErrors,proto3" json:"joins_errors,omitempty"`                        // with streams: errors go to the output, in order, as with 2>&1
 	AllowShell         bool           `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`                           // its client may start a second process in it, and send it input although it has secrets
 	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
 	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
@@ -580,6 +581,13 @@ func (x *JobSpec) GetTerminal() *Terminal {
 		return x.Terminal
 	}
 	return nil
+}
+
+func (x *JobSpec) GetJoinsErrors() bool {
+	if x != nil {
+		return x.JoinsErrors
+	}
+	return false
 }
 
 func (x *JobSpec) GetAllowShell() bool {
@@ -3723,7 +3731,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xcb\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xee\n" +
 	"\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
@@ -3759,7 +3767,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06layers\x18! \x01(\v2\x15.weir.v1.UploadLayersR\x06layers\x120\n" +
 	"\tworkspace\x18\" \x01(\v2\x12.weir.v1.WorkspaceR\tworkspace\x12\x18\n" +
 	"\astreams\x18$ \x01(\bR\astreams\x12-\n" +
-	"\bterminal\x18% \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12\x1f\n" +
+	"\bterminal\x18% \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12!\n" +
+	"\fjoins_errors\x18- \x01(\bR\vjoinsErrors\x12\x1f\n" +
 	"\vallow_shell\x18& \x01(\bR\n" +
 	"allowShell\x12$\n" +
 	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +

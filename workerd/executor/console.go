@@ -20,7 +20,8 @@ type Console struct {
 	// A Read may still be blocked when the process has ended. The provider must make it return
 	// afterwards; what it returns then is dropped.
 	Stdin io.Reader
-	// Stdout and Stderr may be written at the same time. A terminal writes only to Stdout.
+	// Stdout and Stderr may be written at the same time. A terminal writes only to Stdout, and so do
+	// pipes if Stderr is nil.
 	Stdout, Stderr io.Writer
 	Terminal       *Terminal // nil: pipes
 

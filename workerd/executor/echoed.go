@@ -39,7 +39,9 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		return addMask(io.MultiWriter(log, to))
 	}
 	echoing := user
-	echoing.Stdout, echoing.Stderr = echo(user.Stdout), echo(user.Stderr)
+	if echoing.Stdout = echo(user.Stdout); user.Stderr != nil {
+		echoing.Stderr = echo(user.Stderr)
+	}
 	echoing.Notice = func(line string) { user.ShowNotice(mask.String(line, secrets...)) }
 	t.Console = &echoing
 

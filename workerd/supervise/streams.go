@@ -15,7 +15,7 @@ type Streams struct {
 	// Stdin may be nil. Its end closes the command's pipe, but not a terminal. A Read may still be
 	// blocked when the command has ended: the caller must make it return.
 	Stdin          io.Reader
-	Stdout, Stderr io.Writer // a terminal writes only to Stdout
+	Stdout, Stderr io.Writer // a terminal writes only to Stdout, and so do pipes if Stderr is nil
 	Terminal       *Terminal // nil: pipes
 
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
@@ -63,7 +63,7 @@ func startRelay(s *Streams, out io.Writer, kill func()) (r *relay, err error) {
 	case s.Terminal != nil:
 		err = r.awaitTerminal(s, out)
 	default:
-		if r.stdout, err = r.pipeOutput(s.Stdout); err == nil {
+		if r.stdout, err = r.pipeOutput(s.Stdout); err == nil && s.Stderr != nil {
 			r.stderr, err = r.pipeOutput(s.Stderr)
 		}
 		if err == nil && s.Stdin != nil {

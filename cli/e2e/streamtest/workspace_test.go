@@ -3,6 +3,7 @@
 package streamtest
 
 import (
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -82,6 +83,7 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`cat a && weir exec -- cat a kept`, result{out: "1\n1\n", err: "are undone"})
 			const git = "git -c user.name=a -c user.email=a@localhost"
 			w.expect(`weir exec -- sh -c 'echo 3 >a; `+git+` commit -qam two' && cat a`, result{out: "1\n", err: "has moved HEAD"})
+			w.expect(fmt.Sprint("weir job download ", w.findLastJob().Id, " $SHARED/saved 2>/dev/null; cat $SHARED/saved/.weir-changes/files/a"), result{out: "3\n"})
 			w.expect(`echo 4 >a && weir exec -- `+git+` stash -q 2>&1 | grep -c 'or the stash'; cat a`, result{out: "1\n4\n"})
 			w.expect(`weir exec -- sh -c 'git log --format=%s; git stash list; git status -s' 2>/dev/null`, result{out: "one\n M a\n"})
 		},
@@ -100,7 +102,7 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c 'mkdir -p build/gen; touch build/gen/new' &&
 				weir exec -- sh -c 'rm -r gen; mv build/gen .; mv lib pkg; git init -q pkg; mkdir dist; touch dist/app dist/other; mv key moved; git gc -q 2>&-; true'; stat -c %a moved`,
 				result{out: "600\n", err: "made dist/app gen/new moved pkg/a; deleted gen/old key lib/a"})
-			w.expect(`weir exec -- test -d pkg/.git`, result{})
+			w.expect(`weir exec -- test -d pkg/.git && rm -r pkg && weir exec -- test ! -e pkg`, result{})
 		},
 		"has the user's empty directories": func(w *world) {
 			w = w.inNewTree("echo skipped >.gitignore && mkdir -p a/b/c a/skipped/d && touch a/f")

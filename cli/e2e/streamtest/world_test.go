@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -231,5 +232,8 @@ func (w *world) startSleeper(script string, flags ...string) (c *exec.Cmd, outpu
 
 func awaitExitCode(c *exec.Cmd) int {
 	_ = c.Wait() // the code says it
+	if status := c.ProcessState.Sys().(syscall.WaitStatus); status.Signaled() && status.Signal() == syscall.SIGINT {
+		return 128 + int(syscall.SIGINT) // as a shell shows it
+	}
 	return c.ProcessState.ExitCode()
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -12,6 +13,9 @@ import (
 
 // maxGuests is how many second processes a job may have at a time.
 const maxGuests = 16
+
+// reattachLimit is how long a later attempt waits for its client.
+const reattachLimit = 15 * time.Second
 
 // Job holds the consoles of one attempt.
 type Job struct {
@@ -43,6 +47,12 @@ func (h *Hub) Open(t *executor.Task, cancel func(why string)) *Job {
 	if t.Spec.Streams {
 		j.command = newProcess(h.awayLimit, cancel)
 		t.Console = j.command.newConsole(t.Spec.Terminal)
+		if t.Spec.JoinsErrors {
+			t.Console.Stderr = nil
+		}
+		if t.Attempt > 1 { // its client is either waiting for it, or has gone with an earlier attempt
+			j.command.away.Reset(min(h.awayLimit, reattachLimit))
+		}
 		if !jobkind.TakesInput(t.Spec) {
 			t.Console.Stdin = nil
 		}

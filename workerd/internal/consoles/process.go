@@ -41,7 +41,7 @@ func newProcess(awayLimit time.Duration, cancel func(why string)) *process {
 		endpoint: console.New(), awayLimit: awayLimit, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
 		mayStart: make(chan struct{}), hungUp: make(chan struct{}), stopping: make(chan struct{}),
 	}
-	p.away = time.AfterFunc(awayLimit, func() { p.hangUp("its client has been away for two minutes") })
+	p.away = time.AfterFunc(awayLimit, func() { p.hangUp("its client has been away for too long") })
 	return p
 }
 

@@ -39,7 +39,9 @@ func (x *Artifacts) packWithChanges(ctx context.Context, s selected) error {
 		return err
 	}
 	all := &bundle.Selection{Entries: slices.DeleteFunc(s.Entries, func(e bundle.Entry) bool { return isWithin(e.Name, layers.ChangesDir) }), Bytes: s.Bytes}
-	all.Entries = append(all.Entries, bundle.Entry{Name: layers.ChangeList, Type: bundle.File, Mode: 0o644, Size: int64(len(text))})
+	if !w.isWithheld {
+		all.Entries = append(all.Entries, bundle.Entry{Name: layers.ChangeList, Type: bundle.File, Mode: 0o644, Size: int64(len(text))})
+	}
 	dirs := map[string]bool{layers.ChangesDir: true}
 	for _, e := range w.changes.Written {
 		e.Name = layers.ChangedFiles + "/" + e.Name

@@ -36,11 +36,12 @@ type WorkspacePlace struct {
 // openWorkspace is the workspace that an attempt is using.
 type openWorkspace struct {
 	WorkspacePlace
-	request   *pb.Workspace
-	key       cacheKey
-	copy      *cacheCopy
-	isReowned bool
-	changes   *workspace.Changes // after the job; nil: none go back to the client
+	request    *pb.Workspace
+	key        cacheKey
+	copy       *cacheCopy
+	isReowned  bool
+	changes    *workspace.Changes // after the job; nil: none are stored
+	isWithheld bool               // they are stored only for the user to look at
 }
 
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
@@ -210,13 +211,24 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 		}
 	case changes.IsEmpty() || !w.request.WriteBack:
 	case changes.HasMovedHead:
-		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back", describeChanges(changes))
+		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case !hasEnded:
-		w.tellUser(log, "the command was stopped, so its changes to %s do not come back", describeChanges(changes))
+		w.tellUser(log, "the command was stopped, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	default:
 		w.changes = changes
 	}
 	return nil
+}
+
+// withholdChanges stores the files that a job has written, but not for write-back: they may be typed by hand. It
+// returns words that say so.
+func (a *Attempt) withholdChanges(changes *workspace.Changes, kind pb.OutcomeKind) string {
+	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
+	if !hasResult || len(changes.Written) == 0 {
+		return ""
+	}
+	a.workspace.changes, a.workspace.isWithheld = changes, true
+	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), layers.ChangedFiles)
 }
 
 func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {

@@ -160,6 +160,8 @@ func (u *Update) removeFiles(root *os.Root, gone []*layers.File) error {
 		remove := root.Remove
 		if path.Base(f.Name) == ".git" {
 			remove = root.RemoveAll
+		} else if f.Type == bundle.Dir && layers.Find(u.last.files, f.Name+"/.git") == nil {
+			_ = root.RemoveAll(f.Name + "/.git") // of a clone that a job has made; most directories have none
 		}
 		if err := remove(f.Name); err != nil && f.Type != bundle.Dir && !errors.Is(err, fs.ErrNotExist) {
 			return err

@@ -65,7 +65,7 @@ func (l *Log) watchStreams(s *supervise.Streams) *supervise.Streams {
 		return nil
 	}
 	watched := *s
-	if s.Terminal != nil {
+	if s.Terminal != nil || s.Stderr == nil {
 		watched.Stdout = io.MultiWriter(s.Stdout, l.tail)
 	} else {
 		watched.Stderr = io.MultiWriter(s.Stderr, l.tail)

@@ -65,7 +65,9 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 		return nil, nil
 	}
 	streams := *k.Streams
-	streams.Stdout, streams.Stderr = watch(streams.Stdout), watch(streams.Stderr)
+	if streams.Stdout = watch(streams.Stdout); streams.Stderr != nil {
+		streams.Stderr = watch(streams.Stderr)
+	}
 	if streams.Stdin != nil {
 		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, ended: k.ended}
 	}

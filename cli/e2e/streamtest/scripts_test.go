@@ -1,0 +1,28 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestCallingScripts(t *testing.T) {
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"2>&1 keeps the order": func(w *world) {
+			const script = `sh -c 'for i in $(seq 200); do echo out $i; echo error $i >&2; done' 2>&1`
+			w.expect("weir exec -- "+script, w.runScript(script))
+		},
+		"Ctrl-C ends the script too": func(w *world) {
+			c, output := w.command("bash", "-c", "weir exec -- sh -c 'echo up; exec sleep 600'; echo next"), &sharedText{}
+			c.Stdout, c.SysProcAttr = output, &syscall.SysProcAttr{Setpgid: true}
+			w.must(c.Start())
+			w.waitUntil("the command to start", func() bool { return strings.Contains(output.String(), "up") })
+			w.must(syscall.Kill(-c.Process.Pid, syscall.SIGINT))
+			if awaitExitCode(c); output.String() != "up\n" {
+				w.Errorf("the script has printed %q", output)
+			}
+		},
+	})
+}

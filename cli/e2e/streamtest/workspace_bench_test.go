@@ -1,0 +1,118 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// inLargeTree returns the world with a repository that is shaped like a package index: each file has a directory.
+func (w *world) inLargeTree(b *testing.B, files int) *world {
+	own := *w
+	own.TB = b
+	w = own.inNewTree("echo 1 >edited")
+	for i := range files {
+		dir := filepath.Join(w.tree, fmt.Sprintf("packages/p%d/p%[1]d.%d", i/5, i%5))
+		w.must(os.MkdirAll(dir, 0o755))
+		w.must(os.WriteFile(dir+"/opam", []byte(strings.Repeat(fmt.Sprintln("version:", i), 40)), 0o644))
+	}
+	w.expect("git config gc.auto 0"+commitAll+" && sleep 2 && weir exec -- true", result{})
+	return w
+}
+
+const editLine = "echo $RANDOM >>edited && "
+
+func BenchmarkBesideRsync(b *testing.B) {
+	testenv.Need(b, "rsync", "rsync")
+	cluster := startWorld(b, 3, 2)
+	ssh := cluster.startSSH()
+	rsync := fmt.Sprintf("rsync -a --delete -e '%s' ./ 127.0.0.1:", strings.TrimSuffix(ssh, " 127.0.0.1"))
+	for _, files := range []int{100, 19_000} {
+		b.Run(fmt.Sprint(files, "-files"), func(b *testing.B) {
+			w, kept := cluster.inLargeTree(b, files), b.TempDir()
+			w.expect(rsync+kept, result{})
+			compareMedians(b, 11, 1,
+				func() { w.expect(editLine+"weir exec -- true", result{}) },
+				func() { w.expect(editLine+rsync+kept+" && "+ssh+" true", result{}) })
+			sent := w.countSent(func(w *world) { w.expect(editLine+"weir exec -- true", result{}) })
+			if b.ReportMetric(float64(sent)/1000, "kB-sent"); sent > 50_000 {
+				b.Errorf("one line has cost %d bytes; the limit is 50 kB", sent)
+			}
+		})
+	}
+	b.Run("units", func(b *testing.B) {
+		own := *cluster
+		own.TB = b
+		w := own.inNewTree(`for i in $(seq 30); do echo "int f$i;" >f$i.c; done; echo '*.o' >.gitignore; echo 'all: $(patsubst %.c,%.o,$(wildcard *.c))' >Makefile`)
+		w.runScript("make; weir exec -- make")
+		w.expect("echo >>f7.c; weir exec -- make", result{out: "cc    -c -o f7.o f7.c\n"})
+		w.expect("make", result{out: "cc    -c -o f7.o f7.c\n"})
+	})
+}
+
+// countSent returns how many bytes the user's commands send to the leader during use, with TLS.
+func (w *world) countSent(use func(*world)) int64 {
+	leader, err := w.cluster.Leader(w.Context(), w.admin)
+	w.must(err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	w.must(err)
+	var sent atomic.Int64
+	var copies sync.WaitGroup
+	copies.Go(func() {
+		for from, err := listener.Accept(); err == nil; from, err = listener.Accept() {
+			if to, err := net.Dial("tcp", leader.Address); err == nil {
+				copies.Go(func() { _, _ = io.Copy(from, to) })
+				copies.Go(func() { n, _ := io.Copy(to, from); sent.Add(n); _, _ = to.Close(), from.Close() })
+			}
+		}
+	})
+	own := *w
+	own.useAddresses(listener.Addr().String())
+	use(&own)
+	w.must(listener.Close())
+	copies.Wait()
+	if sent.Load() == 0 {
+		w.Fatal("the command has gone past the proxy")
+	}
+	return sent.Load()
+}
+
+func BenchmarkWorkspaceMemory(b *testing.B) {
+	const few, many = 10_000, 100_000
+	var client, worker [2]int64 // peaks, in kB
+	for i, files := range []int{few, many} {
+		w := startWorld(b, 1, 1).inLargeTree(b, files)
+		// The peak of the first command, which unpacks everything, is not that of a change.
+		w.must(w.workers["w1"].Stop())
+		w.startWorker("w1", 1)
+		w.expect(editLine+"true", result{})
+		c := w.command(*program, "exec", "--", "true")
+		if got := w.run(c); got != (result{}) {
+			b.Fatalf("%+v", got)
+		}
+		client[i] = int64(c.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.workers["w1"].Pid()))
+		w.must(err)
+		_, rest, _ := strings.Cut(string(status), "VmHWM:")
+		_, err = fmt.Sscan(rest, &worker[i])
+		w.must(err)
+	}
+	b.ReportMetric(0, "ns/op")
+	for name, peaks := range map[string][2]int64{"client": client, "worker": worker} {
+		perFile := float64(peaks[1]-peaks[0]) * 1024 / (many - few)
+		if b.ReportMetric(perFile, name+"-B/file"); perFile > 1000 {
+			b.Errorf("the %s needs %.0f bytes more for each file; the limit is 1,000", name, perFile)
+		}
+	}
+}
