@@ -111,8 +111,24 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	}
 	var resizing sync.WaitGroup
 	resizing.Go(func() { r.followSizes(master, s.Terminal.Resized) })
-	r.copyOutput(master, s.Stdout)
-	resizing.Wait() // until the end: closing the master side would hang up a process that has only closed its files
+	r.copyTerminalOutput(master, s.Stdout)
+	resizing.Wait()
+}
+
+// reopenPollInterval is how often a terminal that no process has open is read again.
+const reopenPollInterval = 20 * time.Millisecond
+
+// copyTerminalOutput copies until the process has ended. Reading fails while no process has the terminal
+// open, but one may open /dev/tty later.
+func (r *relay) copyTerminalOutput(master *os.File, out io.Writer) {
+	for !r.hasEnded() {
+		r.copyOutput(master, out)
+		select {
+		case <-r.ended:
+		case <-time.After(reopenPollInterval):
+		}
+	}
+	r.copyOutput(master, out)
 }
 
 func (r *relay) followSizes(master *os.File, sizes <-chan WindowSize) {
