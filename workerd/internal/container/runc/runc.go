@@ -220,6 +220,8 @@ type instance struct {
 	started chan struct{} // closed when its program is seen running; see watchStart
 	ended   chan struct{} // closed when its processes are gone
 
+	isStopping atomic.Bool // set before weir signals its processes, which include the guests
+
 	ids      *userns.Range  // nil: the machine's
 	restores []func() error // see Remapper
 }

@@ -20,6 +20,7 @@ import (
 
 // stopContainer ends the container, after a grace period if the cause allows one.
 func (k *instance) stopContainer(cause error, ended <-chan struct{}) {
+	k.isStopping.Store(true)
 	if k.Grace != nil {
 		if grace := k.Grace(cause); grace > 0 && k.gvisor {
 			k.terminateInGVisor(grace, ended)
