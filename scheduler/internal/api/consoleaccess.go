@@ -13,16 +13,12 @@ import (
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// checkConsoleRights refuses a job with streams that its submitter could not attach to, and one with a terminal
-// that its pool forbids.
-func (s *Server) checkConsoleRights(id auth.Identity, req *pb.SubmitRequest) error {
-	if req.Spec.Streams && id.Kind != auth.Submit {
+// checkMayAttach refuses a job with streams that its submitter could not attach to.
+func checkMayAttach(id auth.Identity, spec *pb.JobSpec) error {
+	if spec.GetStreams() && id.Kind != auth.Submit {
 		return &fsm.Refusal{Kind: reason.Denied, Message: "only a job's own client gets its input and output: use a submit capability (weir client add)"}
 	}
-	if req.Spec.Terminal == nil {
-		return nil
-	}
-	return s.checkTerminalsAllowed(req.Pool)
+	return nil
 }
 
 func (s *Server) checkTerminalsAllowed(pool string) (err error) {

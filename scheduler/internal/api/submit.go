@@ -41,6 +41,9 @@ func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 
 // prepareSubmission checks a request and turns it into a command.
 func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
+	if err := checkMayAttach(id, req.GetSpec()); err != nil { // first: naming a client would not help
+		return submission{}, err
+	}
 	client, err := id.SubmitsFor(req.Client)
 	if err != nil {
 		return submission{}, err
@@ -65,8 +68,10 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkPoolLimits(client, req); err != nil {
 		return submission{}, err
 	}
-	if err := s.checkConsoleRights(id, req); err != nil {
-		return submission{}, err
+	if req.Spec.Terminal != nil {
+		if err := s.checkTerminalsAllowed(req.Pool); err != nil {
+			return submission{}, err
+		}
 	}
 	if err := s.checkKeptRights(id, req); err != nil {
 		return submission{}, err
