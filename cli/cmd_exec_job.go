@@ -73,6 +73,7 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old
 		argv = shellcmd.Unix()
 	}
 	spec := describeReopening(old, argv, e.now())
+	unpinned := pinImages(spec, func() []byte { return readLogStart(c.Context(), cl, old) })
 	spec.AllowShell, spec.TimeLimitMs = o.allowShell, cmp.Or(o.timeout.Milliseconds(), spec.TimeLimitMs)
 	secrets, err := o.secrets.readSecrets(e)
 	if err == nil {
@@ -97,6 +98,9 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old
 	}
 	if isShell {
 		e.introduceShell(old, spec, secrets)
+	}
+	for _, image := range unpinned {
+		e.printStatus("the log of job %d has no digest for %s, so this may be another image", old.Id, ui.Clean(image))
 	}
 	if spec.KeptOn == "" {
 		e.printStatus("%s", explainFreshStart(old))

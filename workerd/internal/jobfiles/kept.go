@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/proto/bundle"
@@ -39,7 +40,8 @@ func (p KeptPlace) listDirs() []string {
 // job: what root has made in a container, such as a device, must not reach a job on the host.
 func (a *Attempt) keptKey(job uint64) cacheKey {
 	spec := a.grant.Spec
-	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser()))
+	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@") // the job that opens it adds the digest
+	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
 
 func (r *copyRecord) hasExpired() bool { return !r.Expires.IsZero() && time.Now().After(r.Expires) }
@@ -148,6 +150,8 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 		why := cmp.Or(store.takeNote(key), "; it has expired, was cleared, or was never kept")
 		if store.hasCache(key.id()) {
 			why = "; another command is using it"
+		} else if keptOn := a.grant.Spec.KeptOn; keptOn != a.grant.Proof.GetWorker() {
+			why = fmt.Sprintf("; it is on worker %s, which has stopped taking jobs", keptOn)
 		}
 		tellUser("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), job, why)
 		return false, nil

@@ -23,6 +23,10 @@ type ImageRequest struct {
 	Ref    string
 	Logins *logins.Set // in addition to the machine's own
 	container.Options
+
+	// mayUseTagged lets NAME@DIGEST be the image that was stored for NAME. Builds do without, because the ids of
+	// their steps would depend on what is stored.
+	mayUseTagged bool
 }
 
 // Base is a stored base image.
@@ -51,6 +55,10 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	}
 	tag := ComputeID(kind, r.Ref)
 	step, err := s.chooseBase(ctx, tag, r)
+	name, digest, isPinned := strings.Cut(r.Ref, "@")
+	if isPinned && r.mayUseTagged {
+		step.ID = cmp.Or(s.findDigest(ComputeID(kind, name), digest), step.ID)
+	}
 	if err == nil {
 		err = s.ApplyStep(ctx, step.Step)
 	}
@@ -65,7 +73,6 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	s.mu.Lock()
 	base := Base{Image: s.index.entries[step.ID].Image, ID: step.ID}
 	s.mu.Unlock()
-	name, _, _ := strings.Cut(r.Ref, "@")
 	base.Name = name + "@" + base.Digest
 	if other := base.describeMismatch(); other != "" {
 		err = s.Log.WriteNote("[%s]", other)

@@ -31,6 +31,7 @@ type Container struct {
 // *jobfault.Failure is the job's fault, such as an image that does not exist.
 func (e *Engine) Prepare(ctx context.Context, r ImageRequest, out io.Writer) (_ *Container, err error) {
 	c := &Container{session: e.Begin(out), logins: r.Logins}
+	r.mayUseTagged = true
 	if c.Base, err = c.session.UseImage(ctx, r); err == nil {
 		err = e.registerCommand()
 	}

@@ -3,10 +3,12 @@
 package sandbox_test
 
 import (
+	"io"
 	"testing"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	files "github.com/weirbuild/weir/workerd/internal/jobfiles/jobfilestest"
 )
 
@@ -22,5 +24,20 @@ func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
 	}
 	failed := w.Run(job("1000", "echo half >build/file; exit 1", 0)).Want(files.Failed, "", "is kept").Job
 	w.Run(job("", "test ! -e build/file", failed)).Want(files.Succeeded, "", "does not have the directory")
-	w.Run(job("1000", "test -O build/file -a -d /cache && cat build/file", failed)).Want(files.Succeeded, "", "as the failure left it", "half\n")
+	stored, err := b.engine.Prepare(t.Context(), engine.ImageRequest{Ref: "busybox"}, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stored.Close()
+	pinned := job("1000", "test -O build/file -a -d /cache && cat build/file", failed)
+	pinned.GetSandbox().Image = stored.Name // as weir shell does
+	same, err := b.engine.Prepare(t.Context(), engine.ImageRequest{Ref: stored.Name}, io.Discard)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer same.Close()
+	if same.ID != stored.ID {
+		t.Errorf("%s was fetched again", stored.Name)
+	}
+	w.Run(pinned).Want(files.Succeeded, "", "as the failure left it", "half\n")
 }

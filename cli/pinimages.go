@@ -1,0 +1,54 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"strings"
+	"sync"
+
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// pinImages adds to the images of a job and its services the digests that they had in an earlier run, since
+// tags move. Only that run's log has them. It returns the images for which it has found none.
+func pinImages(spec *pb.JobSpec, readLog func() []byte) (unpinned []string) {
+	sandbox := spec.GetSandbox()
+	if sandbox == nil {
+		return nil
+	}
+	images := []*string{&sandbox.Image}
+	for _, service := range spec.Services {
+		images = append(images, &service.Image)
+	}
+	readLog = sync.OnceValue(readLog)
+	for _, image := range images {
+		if strings.Contains(*image, "@") {
+			continue
+		}
+		// The first such line is the worker's: it comes before the command starts.
+		line := regexp.MustCompile(`(?m)^` + regexp.QuoteMeta(*image) + ` is (sha256:[0-9a-f]{64})\b`)
+		if found := line.FindSubmatch(readLog()); found != nil {
+			*image += "@" + string(found[1])
+		} else {
+			unpinned = append(unpinned, *image)
+		}
+	}
+	return unpinned
+}
+
+// readLogStart returns the beginning of the log of a job's last attempt, as far as it can be read.
+func readLogStart(ctx context.Context, cl *client.Client, j *pb.Job) (start []byte) {
+	const maxBytes = 256 << 10
+	if len(j.Attempts) == 0 {
+		return nil
+	}
+	_ = cl.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: lastAttempt(j).GetNumber()}, func(d *pb.LogData) error {
+		if start = append(start, d.Data...); len(start) >= maxBytes {
+			return errors.New("read enough")
+		}
+		return nil
+	})
+	return start
+}
