@@ -108,7 +108,7 @@ func testKeptDirectoryIsPrivate(w *world) {
 	job, dir := w.failJob("--keep-failed 10m", "touch private"), w.cluster.Dir
 	w.runAsAdmin("client", "add", "stranger", "--file", dir+"/stranger.cap")
 	for _, name := range []string{"admin", "stranger"} {
-		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.code != 255 || r.out != "" {
+		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.code != 255 || r.out != "" || strings.Contains(r.err, "--client") {
 			w.Errorf("%s: %+v", name, r)
 		}
 	}
@@ -144,7 +144,15 @@ func testKeptDirectoryOnItsWorker(w *world) {
 	for range 3 {
 		w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "built\nsub\n", err: "directory of job"})
 	}
+	w.runAsAdmin("worker", "pause", "p", "w2")
+	wide := w.startDetached("--slots 2")
+	w.runAsAdmin("worker", "unpause", "p", "w2")
+	waiting := w.startOnTerminal(*program, "exec", "--job", fmt.Sprint(job), "--", "ls")
+	w.waitUntil("the job to be queued", func() bool { return w.findLastJob().Id > wide.Id })
 	w.runAsAdmin("worker", "pause", "p", "w1")
+	waiting.typeAndAwait("", "on worker w1, which has stopped taking jobs")
+	waiting.expectExit(0)
+	w.cancelJob(wide)
 	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "sub\n", err: "on worker w1, which takes no jobs now"})
 	w.runAsAdmin("worker", "pause", "p", "w2")
 	w.runAsAdmin("worker", "unpause", "p", "w1")

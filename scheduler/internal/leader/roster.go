@@ -88,6 +88,15 @@ func (m *workerState) isAwaited(now time.Duration) bool {
 	return m.knownBefore && !m.heardThisTerm && now < m.graceUntil
 }
 
+// keptWorkerWait is how long a job waits for a disconnected worker that has its kept directory.
+const keptWorkerWait = 10 * time.Second
+
+// mayReconnect reports whether a worker is not connected, but is likely to be soon.
+func (r *roster) mayReconnect(name string, now time.Duration) bool {
+	m, ok := r.workers[name]
+	return ok && m.session == nil && (m.isAwaited(now) || now-m.lastHeard() < keptWorkerWait)
+}
+
 // recordReportedLeases records which leases a heartbeat listed. A lease is normally missing only while
 // its grant or its result is in flight.
 func (m *workerState) recordReportedLeases(named []uint64, now time.Duration) {

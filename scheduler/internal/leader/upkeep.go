@@ -54,6 +54,7 @@ func (t *term) runUpkeep() {
 	t.reconnects.updateWindow(t.pools, now)
 	for _, p := range t.pools {
 		p.plan.Advance(t.store.Now())
+		p.plan.UnbindJobs(func(worker string) bool { return p.roster.mayReconnect(worker, now) })
 		t.handleSilence(p, now)
 	}
 }
