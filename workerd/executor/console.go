@@ -80,7 +80,7 @@ func (c *Console) Streams() *supervise.Streams {
 	if c == nil {
 		return nil
 	}
-	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal}
+	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Notice: c.ShowNotice}
 }
 
 // Variables returns the variables that describe the console's terminal, if it has one. The console may be nil.

@@ -50,6 +50,7 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	case err != nil:
 		return Exit{}, ErrCommandEnded
 	}
+	g.Streams.ReportLeftovers(rep.Leftovers)
 	return rep.Exit, rep.err()
 }
 
@@ -70,7 +71,7 @@ func (j *job) startGuest(o order) {
 		defer conn.Close()
 		rep := reportStartError(err)
 		if err == nil {
-			rep.Exit, err = j.awaitGuest(pid, exits, conn)
+			rep, err = j.awaitGuest(c, pid, exits, conn)
 		}
 		if !errors.Is(err, ErrCommandEnded) {
 			_ = gob.NewEncoder(conn).Encode(rep) // it fails if the caller is gone
@@ -96,7 +97,7 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, exits chan syscal
 }
 
 // awaitGuest returns when no process of a guest's session is left.
-func (j *job) awaitGuest(pid int, exits <-chan syscall.WaitStatus, caller net.Conn) (Exit, error) {
+func (j *job) awaitGuest(c startOrder, pid int, exits <-chan syscall.WaitStatus, caller net.Conn) (report, error) {
 	defer killSession(pid)
 	hangup := make(chan struct{})
 	j.guests.Go(func() { // ends when the connection is closed
@@ -110,13 +111,17 @@ func (j *job) awaitGuest(pid int, exits <-chan syscall.WaitStatus, caller net.Co
 			select {
 			case <-j.firstExited: // which has killed the guest
 				if status.Signal() == unix.SIGKILL {
-					return Exit{}, ErrCommandEnded
+					return report{}, ErrCommandEnded
 				}
 			default:
 			}
-			return exitOf(status, hangup == nil), nil
+			rep := report{Exit: exitOf(status, hangup == nil)}
+			if c.AwaitsLeftovers && hangup != nil {
+				rep.Leftovers = awaitSession(pid)
+			}
+			return rep, nil
 		case <-j.firstExited:
-			return Exit{}, ErrCommandEnded
+			return report{}, ErrCommandEnded
 		case <-hangup:
 			_ = unix.Kill(-pid, unix.SIGHUP) // ESRCH: it has just exited
 			_ = unix.Kill(-pid, unix.SIGCONT)

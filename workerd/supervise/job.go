@@ -61,9 +61,13 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	}
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
+	rep := report{Exit: exitOf(status, stopped)}
+	if c.AwaitsLeftovers && !stopped {
+		rep.Leftovers = j.awaitLeftovers()
+	}
 	j.killAll()
 	j.guests.Wait()
-	return report{Exit: exitOf(status, stopped)}
+	return rep
 }
 
 func exitOf(status syscall.WaitStatus, stopped bool) Exit {

@@ -139,6 +139,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	if outErr := streams.finish(); outErr != nil {
 		return Exit{}, outErr
 	}
+	c.Streams.ReportLeftovers(rep.Leftovers)
 	return rep.Exit, err
 }
 

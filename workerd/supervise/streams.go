@@ -6,7 +6,11 @@ import (
 	"io"
 	"net"
 	"os"
+	"slices"
+	"strconv"
+	"strings"
 	"sync"
+	"time"
 )
 
 // Streams connects a command to a user, by three pipes or by a terminal. A Write that blocks slows the
@@ -17,6 +21,10 @@ type Streams struct {
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer // a terminal writes only to Stdout, and so do pipes if Stderr is nil
 	Terminal       *Terminal // nil: pipes
+
+	// Notice shows a line to the user. If it is set, processes that outlive the first get LeftoverGrace to
+	// finish, and it names those that had to be killed. On Windows they get no time.
+	Notice func(line string)
 
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
 	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.
@@ -36,6 +44,25 @@ type WindowSize struct{ Rows, Columns uint16 }
 // hasTerminal reports whether the supervisor makes a terminal for the command. s may be nil.
 func (s *Streams) hasTerminal() bool {
 	return s != nil && s.Terminal != nil && s.TerminalSocket == nil
+}
+
+// LeftoverGrace is how long a user waits for processes that outlive a command, such as that of "tee >(gzip)".
+const LeftoverGrace = 2 * time.Second
+
+// ReportLeftovers tells the user which programs were killed after LeftoverGrace, if any. s may be nil.
+func (s *Streams) ReportLeftovers(names []string) {
+	if s == nil || s.Notice == nil || len(names) == 0 {
+		return
+	}
+	const maxNames = 8
+	var quoted []string
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		quoted = append(quoted, strconv.Quote(name))
+	}
+	if len(quoted) > maxNames {
+		quoted = append(quoted[:maxNames], "and others")
+	}
+	s.Notice(fmt.Sprintf("killed what still ran %v after the command had ended: %s", LeftoverGrace, strings.Join(quoted, ", ")))
 }
 
 // relay copies the input and output of one process.

@@ -52,11 +52,14 @@ type startOrder struct {
 	HasTerminal bool
 	Size        WindowSize
 	TakesGuests bool
+
+	AwaitsLeftovers bool // see Streams.Notice
 }
 
 // addStreams notes which standard files a process has, and returns them. stdin is its input unless the
 // relay has one; it may be nil.
 func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File {
+	c.AwaitsLeftovers = s != nil && s.Notice != nil
 	if s.hasTerminal() {
 		c.HasTerminal, c.Size = true, s.Terminal.Size
 		return []*os.File{r.terminalSocket}
@@ -78,6 +81,8 @@ type report struct {
 	Start  *StartError // the command could not be started
 	Exit   Exit
 	Unfit  bool // the supervisor must not run another command
+
+	Leftovers []string // the programs that were killed after LeftoverGrace
 }
 
 // reportStartError returns the report of a process that could not be started; an empty one for nil.

@@ -2,7 +2,21 @@
 
 package proclist
 
-import "golang.org/x/sys/unix"
+import (
+	"slices"
+
+	"golang.org/x/sys/unix"
+)
+
+// ListNames returns the programs of those processes that still run. Unlike arguments, a process cannot delay them.
+func ListNames(pids []int) (names []string) {
+	for _, e := range listEntries() {
+		if e.State != "Z" && slices.Contains(pids, e.ID) {
+			names = append(names, e.Name)
+		}
+	}
+	return names
+}
 
 // ListBelow returns the descendants of a process, and the other members of the session that it leads.
 func ListBelow(leader int) []Process {

@@ -9,21 +9,27 @@
 // If its input is its controlling terminal, it hands that to the command, which then leads a session as it
 // would under ssh: Ctrl-C reaches it once, and Ctrl-Z does not suspend it with nobody to continue it.
 //
-// Its arguments are the command's. Its file descriptor 3 is for ReadFailure.
+// Its arguments are the command's. Its file descriptor 3 is for ReadFailure and HasLeftovers.
 package pidone
 
 import (
+	"math"
 	"syscall"
 
 	"github.com/weirbuild/weir/workerd/internal/tinyelf"
 )
 
-// Addresses in the program. The code comes first, then a list of pointers that ends with 0, and
-// then the paths that they point to.
+// Addresses in the program. The code comes first, then the file descriptor that process 1 closes, a
+// list of pointers that ends with 0, and the paths that they point to.
 const (
-	codeSize     = 1152 // at most
-	pathsAddress = tinyelf.CodeAddress + codeSize
+	codeSize      = 1152 // at most
+	closedAddress = tinyelf.CodeAddress + codeSize
+	pathsAddress  = closedAddress + 8
 )
+
+// HasLeftovers is the byte that a program which awaits leftovers writes to its file descriptor 3 if it still
+// has children when the command has ended. It then exits only when they have.
+const HasLeftovers = 0
 
 // Linger is the signal after which the program only reaps, and no longer exits with the command.
 // Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.
@@ -37,13 +43,17 @@ func Available() bool { return code != nil }
 
 // Program returns an executable that runs the first of these files that can be run, as execvp does
 // with the directories of PATH. It stops at a file that is not a program.
-func Program(paths []string) []byte {
+func Program(paths []string, awaitsLeftovers bool) []byte {
+	closed := uint64(3) // it cannot report leftovers then, and does not wait
+	if awaitsLeftovers {
+		closed = math.MaxInt32
+	}
 	pointers, names := make([]uint64, len(paths)+1), []byte(nil)
 	for i, path := range paths {
 		pointers[i] = uint64(pathsAddress + 8*len(pointers) + len(names))
 		names = append(append(names, path...), 0)
 	}
-	return tinyelf.Executable(code[:], pointers, names)
+	return tinyelf.Executable(code[:], append([]uint64{closed}, pointers...), names)
 }
 
 // ReadFailure interprets what the program wrote to its file descriptor 3: one byte with the error

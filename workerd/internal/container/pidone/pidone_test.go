@@ -39,7 +39,7 @@ func TestProgram(t *testing.T) {
 		program := filepath.Join(dir, name)
 		read, write, err := os.Pipe()
 		if err == nil {
-			err = os.WriteFile(program, Program(c.paths), 0o755)
+			err = os.WriteFile(program, Program(c.paths, false), 0o755)
 		}
 		if err != nil {
 			t.Fatal(err)

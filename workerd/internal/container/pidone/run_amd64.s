@@ -47,7 +47,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	CMPQ AX, $0
 	JEQ  child
 	JLT  failed
-	CALL4(SYS_close, $3, $0, $0, $0)
+	MOVQ $const_closedAddress, AX
+	CALL4(SYS_close, (AX), $0, $0, $0)
 
 await:
 	MOVQ $-1, (BX)
@@ -74,9 +75,22 @@ reap:
 	MOVBQZX 1(BX), R9      // the exit code
 	MOVBQZX (BX), AX
 	ANDQ    $127, AX       // the signal
-	JEQ     exit
+	JEQ     ended
 	LEAQ    128(AX), R9
-	JMP     exit
+
+ended:
+	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
+	CMPQ AX, $0
+	JGT  ended
+	JLT  exit
+	MOVQ $const_HasLeftovers, (BX)
+	CALL4(SYS_write, $3, BX, $1, $0)
+
+leftovers:
+	CMPQ AX, $0
+	JLT  exit
+	CALL4(SYS_wait4, $-1, $0, $0, $0)
+	JMP  leftovers
 
 child:
 	CMPQ R14, $0

@@ -48,7 +48,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	CMP  $0, R0
 	BEQ  child
 	BLT  failed
-	CALL4(SYS_close, $3, $0, $0, $0)
+	MOVD $const_closedAddress, R0
+	CALL4(SYS_close, (R0), $0, $0, $0)
 
 await:
 	MOVD R22, (R19)
@@ -75,9 +76,23 @@ reap:
 	MOVBU 1(R19), R24      // the exit code
 	MOVBU (R19), R0
 	ANDS  $127, R0         // the signal
-	BEQ   exit
+	BEQ   ended
 	ADD   $128, R0, R24
-	B     exit
+
+ended:
+	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
+	CMP  $0, R0
+	BGT  ended
+	BLT  exit
+	MOVD $const_HasLeftovers, R0
+	MOVB R0, (R19)
+	CALL4(SYS_write, $3, R19, $1, $0)
+
+leftovers:
+	CMP $0, R0
+	BLT exit
+	CALL4(SYS_wait4, $-1, $0, $0, $0)
+	B   leftovers
 
 child:
 	CBNZ R25, group

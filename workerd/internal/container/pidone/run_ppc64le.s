@@ -52,7 +52,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVD R3, R17           // the command's process
 	CMP  R3, $0
 	BEQ  child
-	CALL4(SYS_close, $3, $0, $0, $0)
+	MOVD $const_closedAddress, R3
+	CALL4(SYS_close, (R3), $0, $0, $0)
 
 await:
 	MOVD R16, (R1)
@@ -79,9 +80,22 @@ reap:
 	MOVBZ 1(R1), R18       // the exit code
 	MOVBZ (R1), R3
 	ANDCC $127, R3         // the signal
-	BEQ   exit
+	BEQ   ended
 	ADD   $128, R3, R18
-	BR    exit
+
+ended:
+	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
+	BVS  exit
+	CMP  R3, $0
+	BNE  ended
+	MOVD $const_HasLeftovers, R3
+	MOVB R3, (R1)
+	CALL4(SYS_write, $3, R1, $1, $0)
+
+leftovers:
+	BVS exit
+	CALL4(SYS_wait4, $-1, $0, $0, $0)
+	BR  leftovers
 
 child:
 	CMP  R19, $0

@@ -48,7 +48,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOV  A0, S6            // the command's process
 	BEQZ A0, child
 	BLTZ A0, failed
-	CALL4(SYS_close, $3, $0, $0, $0)
+	MOV  $const_closedAddress, A0
+	CALL4(SYS_close, (A0), $0, $0, $0)
 
 await:
 	MOV  S5, (S2)
@@ -72,9 +73,21 @@ reap:
 	MOVBU 1(S2), S7        // the exit code
 	MOVBU (S2), T0
 	AND   $127, T0         // the signal
-	BEQZ  T0, exit
+	BEQZ  T0, ended
 	ADD   $128, T0, S7
-	JMP   exit
+
+ended:
+	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
+	BGTZ A0, ended
+	BLTZ A0, exit
+	MOV  $const_HasLeftovers, T0
+	MOVB T0, (S2)
+	CALL4(SYS_write, $3, S2, $1, $0)
+
+leftovers:
+	BLTZ A0, exit
+	CALL4(SYS_wait4, $-1, $0, $0, $0)
+	JMP  leftovers
 
 child:
 	BNEZ S8, group

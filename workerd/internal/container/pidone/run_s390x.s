@@ -48,7 +48,8 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVD R2, R8            // the command's process
 	CMPBEQ R2, $0, child
 	CMPBLT R2, $0, failed
-	CALL4(SYS_close, $3, $0, $0, $0)
+	MOVD $const_closedAddress, R2
+	CALL4(SYS_close, (R2), $0, $0, $0)
 
 await:
 	MOVD   $-1, R9
@@ -71,9 +72,21 @@ reap:
 	MOVBZ  2(R15), R9      // the exit code
 	MOVBZ  3(R15), R2
 	AND    $127, R2        // the signal
-	CMPBEQ R2, $0, exit
+	CMPBEQ R2, $0, ended
 	ADD    $128, R2, R9
-	BR     exit
+
+ended:
+	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
+	CMPBGT R2, $0, ended
+	CMPBLT R2, $0, exit
+	MOVD   $const_HasLeftovers, R2
+	MOVB   R2, (R15)
+	CALL4(SYS_write, $3, R15, $1, $0)
+
+leftovers:
+	CMPBLT R2, $0, exit
+	CALL4(SYS_wait4, $-1, $0, $0, $0)
+	BR     leftovers
 
 child:
 	CMPBNE R12, $0, group

@@ -68,6 +68,7 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 	if streams.Stdout = watch(streams.Stdout); streams.Stderr != nil {
 		streams.Stderr = watch(streams.Stderr)
 	}
+	streams.Notice = nil // only process 1 can wait for leftovers: see awaitLeftovers
 	if streams.Stdin != nil {
 		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, ended: k.ended}
 	}

@@ -38,7 +38,7 @@ func (k *instance) writeFiles() error {
 		}
 	}
 	if pidone.Available() {
-		errs = append(errs, k.writeFile(initPath, pidone.Program(k.programPaths()), 0o755, "ro"))
+		errs = append(errs, k.writeFile(initPath, pidone.Program(k.programPaths(), k.awaitsLeftovers()), 0o755, "ro"))
 	}
 	return errors.Join(append(errs, k.writeFile("/etc/hosts", hosts, 0o644))...)
 }

@@ -3,6 +3,7 @@
 package runc
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -11,7 +12,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
+	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/container/pidone"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -69,11 +72,27 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 		return supervise.Exit{}, err
 	}
 	defer read.Close()
+	var report []byte
+	var leftovers []string
+	var reading sync.WaitGroup
+	ended := make(chan struct{})
+	reading.Go(func() {
+		// A byte for each path that did not work, and maybe one more.
+		from := bufio.NewReader(io.LimitReader(read, int64(len(k.programPaths()))+1))
+		var err error // io.EOF: there are no leftovers
+		if report, err = from.ReadBytes(pidone.HasLeftovers); err == nil {
+			report, leftovers = nil, k.awaitLeftovers(ended)
+		}
+	})
 	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
-	if err = errors.Join(err, write.Close()); err != nil || status.Code != 127 {
+	close(ended)
+	err = errors.Join(err, write.Close())
+	_ = read.SetReadDeadline(time.Now().Add(time.Second)) // the job may have passed the pipe to an outsider
+	reading.Wait()
+	k.Streams.ReportLeftovers(leftovers)
+	if err != nil || status.Code != 127 {
 		return status, err
 	}
-	report, err := io.ReadAll(read)
 	if file, errno := pidone.ReadFailure(k.programPaths(), report); errno != 0 {
 		return status, &execError{file, errno}
 	}

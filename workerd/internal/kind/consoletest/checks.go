@@ -17,6 +17,7 @@ import (
 func (k Kind) CheckAll(t *testing.T) {
 	k.CheckPipes(t)
 	t.Run("terminal", k.checkTerminal)
+	t.Run("reopened terminal", k.checkReopenedTerminal)
 	t.Run("job control", k.checkJobControl)
 	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
 	t.Run("guest with a terminal", k.checkGuestTerminal)
@@ -27,6 +28,8 @@ func (k Kind) CheckPipes(t *testing.T) {
 	t.Run("exact streams", k.checkExactStreams)
 	t.Run("slow reader", func(t *testing.T) { k.checkSlowReader(t, false) })
 	t.Run("guests", k.checkGuests)
+	t.Run("guest of a stopped job", k.checkGuestOfStoppedJob)
+	t.Run("leftover processes", k.checkLeftovers)
 	t.Run("processes at the time limit", k.checkTimeLimit)
 }
 
@@ -166,4 +169,43 @@ func (k Kind) checkTimeLimit(t *testing.T) {
 	if !want.Match(log.Bytes()) {
 		t.Errorf("log:\n%s", &log)
 	}
+}
+
+// runAsJobAndGuest runs a script as a job and as the guest of another, both at once, and checks each user.
+func (k Kind) runAsJobAndGuest(t *testing.T, hasTerminal bool, script string, check func(u *User, notices *screen)) {
+	t.Parallel()
+	job, guest := NewUser(t, hasTerminal), NewUser(t, hasTerminal)
+	notices := map[*User]*screen{job: {}, guest: {}}
+	for u, lines := range notices {
+		u.Console.Notice = func(line string) { _, _ = io.WriteString(lines, line) }
+	}
+	job.Start(k.Executor, k.NewTask("sh", "-c", script)) // found in PATH, after paths that fail
+	guest.Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script)
+	for u, lines := range notices {
+		check(u, lines)
+	}
+}
+
+func (k Kind) checkLeftovers(t *testing.T) {
+	k.runAsJobAndGuest(t, false, `(sleep 0.7; echo late) & /bin/sleep 1000 & exit 3`, func(u *User, notices *screen) {
+		if u.WantExit(3); u.Stdout.String() != "late\n" || !strings.Contains(notices.String(), `had ended: "sleep"`) {
+			t.Errorf("output %q, notices %q", &u.Stdout, notices)
+		}
+	})
+}
+
+func (k Kind) checkReopenedTerminal(t *testing.T) {
+	k.runAsJobAndGuest(t, true, `exec </dev/null >/dev/null 2>&1; sleep 0.3; echo prompt >/dev/tty; read code </dev/tty; exit $code`, func(u *User, _ *screen) {
+		u.Await("prompt")
+		u.Type("4\n")
+		u.WantExit(4)
+	})
+}
+
+func (k Kind) checkGuestOfStoppedJob(t *testing.T) {
+	job := k.startScript(NewUser(t, false), "read line")
+	guest := NewUser(t, false).Join(job, "/bin/sh", "-c", `trap 'exit 0' TERM; echo ready; sleep 1000 & wait`)
+	guest.Await("ready")
+	job.stop()
+	guest.wantCancelled()
 }

@@ -1,0 +1,41 @@
+//go:build linux
+
+package runc
+
+import (
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// awaitsLeftovers reports whether process 1 waits for processes that outlive the command. In gVisor it has
+// no way to report them.
+func (k *instance) awaitsLeftovers() bool {
+	return k.Streams != nil && k.Streams.Notice != nil && !k.gvisor
+}
+
+// awaitLeftovers is called when process 1 has begun to wait for leftovers. After their grace period, it kills
+// them and returns their names. Process 1 is spared, because it has the command's exit code.
+func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string) {
+	for wait := supervise.LeftoverGrace; ; wait = exitPollInterval {
+		select {
+		case <-ended:
+			return names
+		case <-time.After(wait):
+		}
+		first := k.firstProcess()
+		pids, _ := k.groups.Processes(k.group) // none: it has ended
+		pids = slices.DeleteFunc(pids, func(pid int) bool { return pid == first || first == 0 })
+		if names == nil {
+			names = proclist.ListNames(pids)
+		}
+		k.isStopping.Store(true)
+		for _, pid := range pids {
+			_ = unix.Kill(pid, unix.SIGKILL) // it may just have ended
+		}
+	}
+}
