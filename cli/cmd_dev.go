@@ -22,7 +22,7 @@ func newDev(e *env) *cobra.Command {
 		Long: "Run a cluster of three nodes and two workers on this machine, start a build, kill the leader in the middle of " +
 			"it, and report what happened. The build is weir itself if you are in a clone of its repository, otherwise a " +
 			"small sample.\n\n" +
-			"weir dev does not need root and leaves nothing running. Builds run as your user: do not build code that you do " +
+			"weir dev does not need root and leaves nothing running. Builds run as your user, or as nobody if you are root: do not build code that you do " +
 			"not trust.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
