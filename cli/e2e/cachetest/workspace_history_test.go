@@ -213,3 +213,20 @@ func (d *desk) readSources(tree *workingTree) files {
 	}
 	return all
 }
+
+func TestWorkspaceInAContainer(t *testing.T) {
+	testenv.NeedRoot(t)
+	d := newDesk(t, setting{program: findProgram(t), tool: makeTool, registry: serveImages(t)})
+	run := func(image, script string) string {
+		return d.mustRun(d.remoteCommand(script, "--image", d.registry+"/"+image, "--cache", "/opt/kept"))
+	}
+	run("red", "sh build.sh && echo 1 | tee ~/file >/opt/kept/file")
+	d.setRevision(revision{units: [...]int{1, 2, 1, 1}, common: 1, table: 1, notes: 1})
+	output := run("red", "sh build.sh && cat ~/file /opt/kept/file && echo 2 >made")
+	if units := d.tool.findCompiledUnits(output); !slices.Equal(units, []string{"b"}) || !strings.HasSuffix(output, "\n1\n1") {
+		t.Errorf("the second command has printed:\n%s", output)
+	}
+	if output := run("blue", "cat made; ls ~ /opt/kept build | grep -c -e file -e app; true"); output != "2\n0" {
+		t.Errorf("with another image, the command has printed:\n%s", output)
+	}
+}
