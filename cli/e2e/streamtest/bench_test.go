@@ -77,7 +77,7 @@ func BenchmarkBesideSSH(b *testing.B) {
 		w := cluster.useNode(node == "leader")
 		b.Run(node+"/echo", func(b *testing.B) {
 			const echo = ` 'stty raw -echo; printf !; exec cat'`
-			compareMedians(b, 2000, 3, w.startEcho(b, "exec weir exec -- sh -c"+echo), w.startEcho(b, "exec "+ssh+" -t"+echo))
+			compareMedians(b, 2000, 3, w.inNewTree("true").startEcho(b, "exec weir exec -- sh -c"+echo), w.startEcho(b, "exec "+ssh+" -t"+echo))
 		})
 		const zeros, count = "head -c 500000000 /dev/zero", "wc -c"
 		for name, script := range map[string]string{"output": "RUN " + zeros + " | " + count, "input": zeros + " | RUN " + count} {
