@@ -17,15 +17,15 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
-// inLargeTree returns the world with a repository that is shaped like a package index: each file has a directory.
-func (w *world) inLargeTree(b *testing.B, files int) *world {
+// inLargeTree returns the world with a repository of small files.
+func (w *world) inLargeTree(b *testing.B, files, perDir int) *world {
 	own := *w
 	own.TB = b
 	w = own.inNewTree("echo 1 >edited")
 	for i := range files {
-		dir := filepath.Join(w.tree, fmt.Sprintf("packages/p%d/p%[1]d.%d", i/5, i%5))
+		dir := filepath.Join(w.tree, fmt.Sprintf("packages/p%d/p%[1]d.%d", i/perDir/5, i/perDir%5))
 		w.must(os.MkdirAll(dir, 0o755))
-		w.must(os.WriteFile(dir+"/opam", []byte(strings.Repeat(fmt.Sprintln("version:", i), 40)), 0o644))
+		w.must(os.WriteFile(fmt.Sprint(dir, "/file", i%perDir), []byte(strings.Repeat(fmt.Sprintln("version:", i), 40)), 0o644))
 	}
 	w.expect("git config gc.auto 0"+commitAll+" && sleep 2 && weir exec -- true", result{})
 	return w
@@ -40,7 +40,7 @@ func BenchmarkBesideRsync(b *testing.B) {
 	rsync := fmt.Sprintf("rsync -a --delete -e '%s' ./ 127.0.0.1:", strings.TrimSuffix(ssh, " 127.0.0.1"))
 	for _, files := range []int{100, 19_000} {
 		b.Run(fmt.Sprint(files, "-files"), func(b *testing.B) {
-			w, kept := cluster.inLargeTree(b, files), b.TempDir()
+			w, kept := cluster.inLargeTree(b, files, 1), b.TempDir() // as in a package index
 			w.expect(rsync+kept, result{})
 			compareMedians(b, 11, 1,
 				func() { w.expect(editLine+"weir exec -- true", result{}) },
@@ -92,7 +92,7 @@ func BenchmarkWorkspaceMemory(b *testing.B) {
 	const few, many = 10_000, 100_000
 	var client, worker [2]int64 // peaks, in kB
 	for i, files := range []int{few, many} {
-		w := startWorld(b, 1, 1).inLargeTree(b, files)
+		w := startWorld(b, 1, 1).inLargeTree(b, files, 10) // a directory costs as much as a file
 		// The peak of the first command, which unpacks everything, is not that of a change.
 		w.must(w.workers["w1"].Stop())
 		w.startWorker("w1", 1)
