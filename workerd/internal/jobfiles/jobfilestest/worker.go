@@ -94,7 +94,7 @@ func (w *Worker) newGrant(spec *pb.JobSpec) jobfiles.Grant {
 	for _, job := range spec.Inputs {
 		files.Inputs = append(files.Inputs, c.findArtifacts(job).Id)
 	}
-	return jobfiles.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p"}}
+	return jobfiles.Grant{Spec: spec, Files: files, CacheScope: w.Scope, Proof: &pb.LeaseProof{Job: lease, Lease: lease, Pool: "p", Worker: "w"}}
 }
 
 // Want checks the kind of the outcome, the artifacts, and that the log has some texts.
