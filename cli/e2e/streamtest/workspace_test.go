@@ -120,6 +120,7 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`echo out >.gitignore`)
 			const run = `weir run --cache out -- sh -c 'mkdir -p out; echo "had: $(cat out/f)"; echo 1 >out/f' 2>&1 | grep ^had`
 			w.expect(run+`; weir exec --cache out -- sh -c 'cat out/f; echo 2 >out/f'; weir exec -- cat out/f; `+run, result{out: "had: \n1\n2\nhad: 1\n"})
+			w.inNewTree("true").expect(`weir exec --cache out -- test -d out`, result{}) // as with weir run
 		},
 		"recognises a repeated request in other layers": func(w *world) {
 			w = w.inNewTree(`echo 1 >a && echo 1 >b`)

@@ -165,8 +165,6 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		place := c.moveIntoPlace
 		if o.isMount {
 			place = c.mountIntoPlace
-		} else if c.attempt.HasWorkspace() && o.label == fromNowhere { // the user's own directory would not have it either
-			continue
 		}
 		err := place(o)
 		if unusable, ok := errors.AsType[unusableError](err); ok {
