@@ -43,6 +43,10 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 			return err
 		}
 		// A Dockerfile with --include-git has always run, and got no .git from an upload.
+		if _, err := os.Lstat(filepath.Join(o.upload, ".git")); err != nil && o.includeGit && req.Spec.GetDocker() != nil {
+			o.includeGit = false
+			e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
+		}
 		if needsLayers := o.forWorkspace || o.includeGit && req.Spec.GetDocker() == nil; needsLayers || pool.TakesLayers {
 			return o.uploadLayers(ctx, e, &layerStore{cl, req}, pool, options, isKeyed)
 		}
