@@ -27,6 +27,7 @@ type availability struct {
 
 	mu               sync.Mutex
 	engineErr        error                // why the engine does not answer; nil if it does
+	failedPings      int                  // how often the engine has not answered
 	registries       map[string]time.Time // registries that a job has used successfully, and when each last answered
 	engineOnly       map[string]bool      // registries that only the engine can reach, e.g. through a mirror
 	unreachable      string               // a registry that does not answer; "" if none is known
@@ -52,6 +53,12 @@ func (r *availability) isEngineDown() bool {
 	return r.engineErr != nil
 }
 
+func (r *availability) countFailedPings() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failedPings
+}
+
 // pingEngine returns an *outage.Error when the engine does not answer.
 func (r *availability) pingEngine(ctx context.Context) error {
 	err := r.engine.Ping(ctx)
@@ -60,7 +67,9 @@ func (r *availability) pingEngine(ctx context.Context) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.engineErr = err
+	if r.engineErr = err; err != nil {
+		r.failedPings++
+	}
 	return err
 }
 

@@ -72,6 +72,27 @@ func TestAvailabilityTracksUnreachableRegistries(t *testing.T) {
 	ready(true)
 }
 
+// An engine that stops kills its steps, and docker may report that only after the restart.
+func TestRetryOfABuildThatEndsAfterTheEngineIsBack(t *testing.T) {
+	engine := &stubEngine{}
+	e := &Executor{available: availability{engine: engine}}
+	synctest.Test(t, func(t *testing.T) {
+		tries := 0
+		err := e.retryTransient(t.Context(), io.Discard, func() error {
+			if tries++; tries > 1 {
+				return &jobfault.Failure{ExitCode: 3}
+			}
+			for _, engine.err = range []error{errors.New("away"), nil} {
+				_ = e.available.pingEngine(t.Context()) // as another job would
+			}
+			return &jobfault.Failure{ExitCode: 137}
+		})
+		if got := kindOf(err); got != "failure 3" || tries != 2 {
+			t.Errorf("%s after %d tries", got, tries)
+		}
+	})
+}
+
 // A brief network outage can look as if a registry's host did not exist. A host that really does not exist
 // is the job's mistake, and is reported soon.
 func TestRetryOfUnresolvableHost(t *testing.T) {

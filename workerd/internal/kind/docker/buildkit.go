@@ -220,7 +220,7 @@ const (
 // buildError returns why a build has failed. The error's type shows whether the build is to blame.
 func (n *outputParser) buildError() error {
 	reason, ok := strings.CutPrefix(n.errorLine, solveError)
-	if !ok || strings.HasPrefix(reason, "Unavailable: ") {
+	if !ok {
 		return &TransientError{Text: "buildctl ended early: " + n.errorLine}
 	}
 	return n.classifyBuildError(reason)

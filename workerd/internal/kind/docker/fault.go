@@ -108,9 +108,16 @@ const cacheImportPrefix = "importing cache manifest from "
 // isCacheImport reports whether a step only reads a cache.
 func isCacheImport(step string) bool { return strings.HasPrefix(step, cacheImportPrefix) }
 
+// lostEnginePattern matches gRPC's status for a broken connection, as buildctl, buildx and older docker
+// programs print it. The engine may be up again by then.
+var lostEnginePattern = lazyregexp.New(`^(Unavailable: |rpc error: code = Unavailable )`)
+
 // classifyBuildError finds the failed step that explains why a build has failed, and classifies its error.
 func (n *outputParser) classifyBuildError(reason string) error {
 	reason = oneLine(reason)
+	if lostEnginePattern.MatchString(reason) {
+		return &TransientError{Text: "the connection to the engine broke: " + reason}
+	}
 	of := ""
 	for _, s := range n.failed {
 		fault, wants := oneLine(s.errorText), n.remoteOfStep(s)

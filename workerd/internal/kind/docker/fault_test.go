@@ -117,3 +117,12 @@ func TestProgramDescribesMissingFeatures(t *testing.T) {
 		}
 	}
 }
+
+// docker and buildx may report a broken connection when the daemon is up again.
+func TestClassifyLostEngine(t *testing.T) {
+	for _, said := range []string{"Unavailable: error reading from server: EOF", "rpc error: code = Unavailable desc = transport is closing"} {
+		if got := kindOf((&outputParser{}).classifyBuildError(said)); got != "stumble " {
+			t.Errorf("%q is %s", said, got)
+		}
+	}
+}

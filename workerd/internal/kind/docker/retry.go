@@ -29,12 +29,16 @@ func (e *Executor) retryTransient(ctx context.Context, out io.Writer, do func() 
 				return err
 			}
 		}
+		failedPings := e.available.countFailedPings()
 		err := do()
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
 		if away := e.available.pingEngine(ctx); away != nil {
 			return away // whatever the build's error was: an engine that stops kills its steps
+		}
+		if e.available.countFailedPings() > failedPings { // it is back already, but another job has seen it down
+			err = &TransientError{Text: err.Error()}
 		}
 		transient, ok := errors.AsType[*TransientError](err)
 		if !ok {
