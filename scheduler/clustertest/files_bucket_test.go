@@ -22,8 +22,19 @@ import (
 	"github.com/weirbuild/weir/scheduler"
 )
 
-// sendSigned has a request signed, and sends it with a body. Without a body it downloads.
+// sendSigned has a request signed, and sends it with a body. Without a body it downloads. Like the client, it
+// tries again after a conflict: the server removes empty directories whenever the leader deletes its probe.
 func (c *fileCluster) sendSigned(with capability.Capability, ref *pb.PieceRef, body []byte) (status int, answer []byte) {
+	c.t.Helper()
+	for range 5 {
+		if status, answer = c.sendSignedOnce(with, ref, body); status != http.StatusConflict {
+			break
+		}
+	}
+	return status, answer
+}
+
+func (c *fileCluster) sendSignedOnce(with capability.Capability, ref *pb.PieceRef, body []byte) (status int, answer []byte) {
 	c.t.Helper()
 	signed, err := c.filesOf(with).SignPiece(c.Context(), &pb.SignPieceRequest{Ref: ref, Put: body != nil})
 	c.must(err)
