@@ -150,10 +150,13 @@ type Fetcher interface {
 	// Resolve returns the digest of the image that Fetch would fetch now. Fetch accepts
 	// REF@DIGEST.
 	Resolve(ctx context.Context, ref string, l *logins.Set, out io.Writer) (string, error)
-	// Private reports whether access to an image needs these logins, so that other jobs may not
+	// IsPrivate reports whether access to an image needs these logins, so that other jobs may not
 	// have it. It asks the registry, and writes messages for people to out. A *jobfault.Failure means
 	// that the logins give no access.
-	Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
+	IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error)
+	// CheckAccess returns a *jobfault.Failure unless the logins could fetch REF@DIGEST. It may remember that they
+	// could, so it does not notice a login that has been revoked; IsPrivate does.
+	CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error
 }
 
 // Image is a fetched base image.

@@ -46,13 +46,46 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 	if s.areLoginsLimited { // an image from before the limit may have needed the machine's login
 		kind = "public base"
 	}
-	private, err := s.fetcher.Private(ctx, r.Ref, r.Logins, s.Log)
+	isPrivate, err := s.fetcher.IsPrivate(ctx, r.Ref, r.Logins, s.Log)
 	if err != nil {
 		return Base{}, err
 	}
-	if private { // jobs without a login for it must not find it
-		kind = "private base"
+	var base Base
+	if isPrivate {
+		base, err = s.obtainPrivateBase(ctx, r)
+	} else {
+		base, err = s.obtainBase(ctx, kind, r)
 	}
+	if other := base.describeMismatch(); err == nil && other != "" {
+		err = s.Log.WriteNote("[%s]", other)
+	}
+	return base, err
+}
+
+// obtainPrivateBase returns an image that jobs without a login do not find. Another login may have fetched it,
+// perhaps before its tag was moved, so the registry must grant this very image to the job.
+func (s *Session) obtainPrivateBase(ctx context.Context, r ImageRequest) (Base, error) {
+	name, _, isPinned := strings.Cut(r.Ref, "@")
+	for {
+		base, err := s.obtainBase(ctx, "private base", r)
+		if err != nil {
+			return Base{}, err
+		}
+		if err = s.fetcher.CheckAccess(ctx, name, base.Digest, r.Logins, s.Log); err == nil {
+			return base, nil
+		}
+		if _, isDenied := errors.AsType[*jobfault.Failure](err); !isDenied || isPinned || r.Pull {
+			return Base{}, err
+		}
+		if err := s.Log.WriteNote("[the registry does not grant the stored image to this job: resolving %s again]", r.Ref); err != nil {
+			return Base{}, err
+		}
+		r.Pull = true
+	}
+}
+
+// obtainBase finds or fetches an image among those of a kind.
+func (s *Session) obtainBase(ctx context.Context, kind string, r ImageRequest) (Base, error) {
 	tag := ComputeID(kind, r.Ref)
 	step, err := s.chooseBase(ctx, tag, r)
 	name, digest, isPinned := strings.Cut(r.Ref, "@")
@@ -71,13 +104,9 @@ func (s *Session) UseImage(ctx context.Context, r ImageRequest) (Base, error) {
 		}
 	}
 	s.mu.Lock()
-	base := Base{Image: s.index.entries[step.ID].Image, ID: step.ID}
-	s.mu.Unlock()
-	base.Name = name + "@" + base.Digest
-	if other := base.describeMismatch(); other != "" {
-		err = s.Log.WriteNote("[%s]", other)
-	}
-	return base, err
+	defer s.mu.Unlock()
+	image := s.index.entries[step.ID].Image
+	return Base{Image: image, ID: step.ID, Name: name + "@" + image.Digest}, nil
 }
 
 // baseStep makes or finds a base image.

@@ -55,6 +55,7 @@ type Fetcher struct {
 	cfg     Config
 	network http.RoundTripper
 	known   sync.Map // hosts of the registries that have answered
+	granted grantSet
 }
 
 var _ container.Fetcher = (*Fetcher)(nil)
@@ -89,6 +90,7 @@ func (f *Fetcher) Fetch(ctx context.Context, ref string, l *logins.Set, dir stri
 	if err != nil {
 		return container.Image{}, f.explainFetchError(ctx, ref, l, err)
 	}
+	f.recordDownload(ctx, ref, described.Digest, l)
 	return described, nil
 }
 
@@ -168,33 +170,6 @@ func (f *Fetcher) openImage(ctx context.Context, ref string, l *logins.Set, out 
 		return nil, f.explainFetchError(ctx, ref, l, err)
 	}
 	return img, nil
-}
-
-// Private implements container.Fetcher. An image that a mirror or the machine's own credentials
-// give all jobs access to is not private.
-func (f *Fetcher) Private(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
-	if _, _, ok := localRef(ref); ok || l == nil {
-		return false, nil
-	}
-	parsed, err := name.ParseReference(ref)
-	if err != nil {
-		return false, jobfault.Failed("image reference %s: %s", ref, err)
-	}
-	if has, err := f.hasPrivateLogin(ctx, parsed.Context(), l); !has {
-		return false, err
-	}
-	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
-		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
-		if err == nil {
-			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
-			err = r.classifyError(err)
-		}
-		return err
-	})
-	if err != nil {
-		return false, f.explainFetchError(ctx, ref, l, err)
-	}
-	return true, nil
 }
 
 // registryName returns the usual name of a registry.

@@ -61,15 +61,6 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 	return keys, err
 }
 
-// hasPrivateLogin reports whether a job has a login for a repository that other jobs may lack.
-func (f *Fetcher) hasPrivateLogin(ctx context.Context, repo name.Repository, l *logins.Set) (bool, error) {
-	if !f.cfg.IsKeychainLimited || l.Knows(repo) {
-		return l.Knows(repo), nil
-	}
-	keys, err := f.findLogin(ctx, repo, l)
-	return err == nil && keys != authn.Anonymous, err
-}
-
 // outageWaiter returns the waiter for an image's registry.
 func (f *Fetcher) outageWaiter(ref name.Reference) outage.Waiter {
 	w := f.cfg.Outages

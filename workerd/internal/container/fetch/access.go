@@ -1,0 +1,149 @@
+//go:build linux
+
+package fetch
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"io"
+	"sync"
+
+	"github.com/google/go-containerregistry/pkg/authn"
+	"github.com/google/go-containerregistry/pkg/name"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/remote"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+)
+
+const (
+	maxGrants         = 10_000 // some CI systems make a login for each job
+	maxParallelChecks = 8
+)
+
+// grant is the hash of a login, a repository, and the digest of an image that the login could download from there.
+type grant [sha256.Size]byte
+
+// grantSet remembers grants, since Docker Hub counts each request for a manifest as a pull.
+type grantSet struct {
+	mu     sync.Mutex
+	grants map[grant]bool
+}
+
+func (s *grantSet) hasGrant(g grant) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.grants[g]
+}
+
+func (s *grantSet) addGrant(g grant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.grants == nil || len(s.grants) >= maxGrants {
+		s.grants = map[grant]bool{}
+	}
+	s.grants[g] = true
+}
+
+// IsPrivate implements container.Fetcher. An image that a mirror or the machine's own credentials
+// give all jobs access to is not private.
+func (f *Fetcher) IsPrivate(ctx context.Context, ref string, l *logins.Set, out io.Writer) (bool, error) {
+	if _, _, ok := localRef(ref); ok || l == nil {
+		return false, nil
+	}
+	parsed, err := name.ParseReference(ref)
+	if err != nil {
+		return false, jobfault.Failed("image reference %s: %s", ref, err)
+	}
+	if has, err := f.hasPrivateLogin(ctx, parsed.Context(), l); !has {
+		return false, err
+	}
+	err = f.outageWaiter(parsed).Do(ctx, out, func(ctx context.Context) error {
+		r, err := f.connectRegistry(ctx, parsed, l, rateLimitTransport{f.network, out}, out)
+		if err == nil {
+			_, err = remote.Head(parsed, remote.WithContext(ctx), remote.WithTransport(r.transport))
+			err = r.classifyError(err)
+		}
+		return err
+	})
+	if err != nil {
+		return false, f.explainFetchError(ctx, ref, l, err)
+	}
+	return true, nil
+}
+
+// hasPrivateLogin reports whether a job has a login for a repository that other jobs may lack.
+func (f *Fetcher) hasPrivateLogin(ctx context.Context, repo name.Repository, l *logins.Set) (bool, error) {
+	if !f.cfg.IsKeychainLimited || l.Knows(repo) {
+		return l.Knows(repo), nil
+	}
+	keys, err := f.findLogin(ctx, repo, l)
+	return err == nil && keys != authn.Anonymous, err
+}
+
+// CheckAccess implements container.Fetcher. It downloads the manifest and the configuration, which their
+// digests prove, and the first byte of each layer.
+func (f *Fetcher) CheckAccess(ctx context.Context, ref, digest string, l *logins.Set, out io.Writer) error {
+	g, err := f.computeGrant(ctx, ref, digest, l)
+	if err != nil || f.granted.hasGrant(g) {
+		return err
+	}
+	img, err := f.openImage(ctx, ref+"@"+digest, l, out)
+	if err != nil {
+		return err
+	}
+	if err := checkLayers(ctx, img); err != nil {
+		return f.explainFetchError(ctx, ref, l, err)
+	}
+	f.granted.addGrant(g)
+	return nil
+}
+
+func checkLayers(ctx context.Context, img v1.Image) error {
+	pulled, ok := img.(resumableImage)
+	manifest, err := img.Manifest()
+	if err != nil || !ok {
+		return err
+	}
+	checks, ctx := errgroup.WithContext(ctx)
+	checks.SetLimit(maxParallelChecks)
+	for _, layer := range manifest.Layers {
+		checks.Go(func() error {
+			d := &download{ctx: ctx, from: pulled.from, digest: layer.Digest, size: layer.Size, sum: sha256.New()}
+			defer d.Close()
+			_, err := io.CopyN(io.Discard, d, min(1, layer.Size))
+			return err
+		})
+	}
+	return checks.Wait()
+}
+
+// recordDownload spares a login that has just fetched a private image the requests of CheckAccess.
+func (f *Fetcher) recordDownload(ctx context.Context, ref, digest string, l *logins.Set) {
+	if l == nil {
+		return
+	}
+	if g, err := f.computeGrant(ctx, ref, digest, l); err == nil {
+		f.granted.addGrant(g)
+	}
+}
+
+func (f *Fetcher) computeGrant(ctx context.Context, ref, digest string, l *logins.Set) (grant, error) {
+	parsed, err := name.ParseReference(ref)
+	if err != nil {
+		return grant{}, jobfault.Failed("image reference %s: %s", ref, err)
+	}
+	keys, err := f.findLogin(ctx, parsed.Context(), l)
+	if err != nil {
+		return grant{}, err
+	}
+	login, err := authn.Authorization(ctx, keys)
+	if err != nil {
+		return grant{}, err
+	}
+	text, err := json.Marshal([]string{parsed.Context().Name(), digest, login.Username, login.Password, login.Auth, login.IdentityToken, login.RegistryToken})
+	return sha256.Sum256(text), err
+}
