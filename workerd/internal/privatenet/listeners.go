@@ -21,6 +21,12 @@ func (n *Network) HasListener(pids []int, port uint16) bool {
 	return slices.ContainsFunc(pids, func(pid int) bool { return mayHoldSocket(pid, sockets) })
 }
 
+// IsPortTaken reports whether any socket listens on a TCP port of the network. It makes no connection.
+func (n *Network) IsPortTaken(port uint16) bool {
+	sockets, _ := n.findListeners(port)
+	return len(sockets) > 0
+}
+
 // mayHoldSocket reports whether a process has one of the sockets, or the worker may not look. It asks every thread,
 // since /proc/PID/fd is empty once the first has exited.
 func mayHoldSocket(pid int, sockets []string) bool {

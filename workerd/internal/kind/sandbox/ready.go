@@ -19,6 +19,7 @@ const portPollInterval = 50 * time.Millisecond
 
 // setupServerWait is how long a server that listens only at 127.0.0.1 is taken for a temporary one. Images
 // such as MongoDB's run one on their usual port while they create users, since Docker hides it from clients.
+// A service also has that long to end if another has its port, or to open again a port that it has closed.
 var setupServerWait = 15 * time.Second
 
 // probeService closes v.ready when the service's program runs and its ports answer. It gives up when the
@@ -39,29 +40,41 @@ func (s *surroundings) probeService(v *service) {
 	close(v.ready)
 }
 
-// probePort waits until a port answers at the address of eth0, or has answered at 127.0.0.1 for setupServerWait
-// or until the timeout. It returns false if the service ends first.
+// doubtfulAnswer is an answer on a port that counts only if it is still there after setupServerWait.
+type doubtfulAnswer struct{ first time.Time }
+
+// hasHeld reports whether the answer counts now. At the timeout, it does at once.
+func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
+	if isLate || !a.first.IsZero() && time.Since(a.first) >= setupServerWait {
+		return isThere()
+	}
+	if a.first.IsZero() && isThere() {
+		a.first = time.Now()
+	}
+	return false
+}
+
+// probePort waits until the service answers on a port at the address of eth0. An answer only at 127.0.0.1, or from
+// another service, is doubtful. It returns false if the service ends first.
 func (s *surroundings) probePort(v *service, port uint32) bool {
 	tick := time.NewTicker(portPollInterval)
 	defer tick.Stop()
-	var firstAnswer time.Time
+	var loopback, foreign doubtfulAnswer
 	for ctx, p := s.life, uint16(port); ; {
-		isLate := isClosed(v.late)
+		isLate, isOwn := isClosed(v.late), s.mayOwnPort(v, p)
 		switch {
-		case !s.mayOwnPort(v, p):
-		case s.network.IsListeningOnAll(ctx, p):
+		case isOwn && s.network.IsListeningOnAll(ctx, p):
 			return true
-		case s.network.IsListeningAtInterface(ctx, p):
-			if !s.network.IsListening(ctx, p) {
-				v.isAtInterface.Store(true)
-			}
+		case isOwn && s.network.IsListeningAtInterface(ctx, p):
+			v.isAtInterface.Store(!s.network.IsListening(ctx, p))
 			return true
-		case firstAnswer.IsZero() && !isLate:
-			if s.network.IsListening(ctx, p) {
-				firstAnswer = time.Now()
+		case isOwn:
+			if loopback.hasHeld(isLate, func() bool { return s.network.IsListening(ctx, p) }) {
+				v.loopbackPorts = append(v.loopbackPorts, port)
+				return true
 			}
-		case (isLate || time.Since(firstAnswer) >= setupServerWait) && s.network.IsListening(ctx, p):
-			v.loopbackPorts = append(v.loopbackPorts, port)
+		case foreign.hasHeld(isLate, func() bool { return s.network.IsPortTaken(p) && !s.mayOwnPort(v, p) }):
+			v.foreignPorts = append(v.foreignPorts, port)
 			return true
 		}
 		if isLate {
@@ -84,52 +97,69 @@ func (s *surroundings) isListening(ctx context.Context, port uint32) bool {
 // awaitServices waits until all services are ready. For one that starts after others, the timeout begins anew.
 func (s *surroundings) awaitServices(ctx context.Context, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
-	for i, v := range s.services {
+	var answering []*service
+	for _, v := range s.services {
 		if len(v.after) > 0 {
 			deadline = time.Now().Add(timeout)
 		}
-		if err := s.awaitService(ctx, v, deadline); err != nil {
-			return s.explainUnready(ctx, v, err, timeout)
+		err := s.awaitService(ctx, v, deadline)
+		if err == nil {
+			answering, err = s.confirmServices(ctx, append(answering, v))
 		}
-		if silent, err := s.confirmServices(ctx, s.services[:i+1], deadline); err != nil {
-			return s.explainUnready(ctx, silent, err, timeout)
-		}
-		for _, port := range v.loopbackPorts {
-			s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: let it listen at all addresses]",
-				v.name, port, setupServerWait))
-		}
-		if len(v.ports) == 0 {
-			s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: name one with --service-port]", v.name))
-		} else {
-			s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
+		switch {
+		case ctx.Err() != nil:
+			s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to %s", v.name, v.describeAwaited())))
+			return context.Cause(ctx)
+		case errors.Is(err, errLate):
+			return s.explainLateness(v, timeout)
+		case err != nil:
+			return err
+		case slices.Contains(answering, v):
+			s.reportReady(v)
 		}
 	}
 	return s.findEnded()
 }
 
-var (
-	errLate   = errors.New("the service is not ready in time")
-	errSilent = errors.New("the service does not answer under its name")
-)
+var errLate = errors.New("the service is not ready in time")
+
+func (s *surroundings) reportReady(v *service) {
+	for _, port := range v.loopbackPorts {
+		s.log.Note(fmt.Sprintf("[service %s listens only at 127.0.0.1:%d, so the job has waited up to %v for its set-up: let it listen at all addresses]",
+			v.name, port, setupServerWait))
+	}
+	for _, port := range v.foreignPorts {
+		s.warnUser(fmt.Sprintf("service %s runs, but another service answers on its port %d: if it needs that port, move one of the two", v.name, port))
+	}
+	switch {
+	case len(v.ports) == 0:
+		s.log.Note(fmt.Sprintf("[service %s exposes no TCP port, so the job has only waited for its program to start: name one with --service-port]", v.name))
+	case len(v.foreignPorts) == 0:
+		s.log.Note(fmt.Sprintf("[service %s answers on port %s]", v.name, strings.Trim(fmt.Sprint(v.ports), "[]")))
+	}
+}
 
 // confirmServices waits until services answer at the same time: a server may have died, or may be restarting,
-// since it first answered. With an error, it returns the service that does not.
-func (s *surroundings) confirmServices(ctx context.Context, services []*service, deadline time.Time) (*service, error) {
+// since it first answered. It returns those that do. One that keeps running gets only a warning, since it may have
+// opened its port just to say that its work is done.
+func (s *surroundings) confirmServices(ctx context.Context, services []*service) (answering []*service, err error) {
 	tick := time.NewTicker(portPollInterval)
 	defer tick.Stop()
-	for {
-		i := slices.IndexFunc(services, func(v *service) bool { return !s.chooseAddress(ctx, v) })
-		if i < 0 {
-			return nil, nil
+	for began := time.Now(); ; <-tick.C {
+		answering = slices.DeleteFunc(slices.Clone(services), func(v *service) bool { return !s.chooseAddress(ctx, v) })
+		if err := cmp.Or(ctx.Err(), s.findEnded()); err != nil || len(answering) == len(services) {
+			return answering, err
 		}
-		if err := cmp.Or(ctx.Err(), s.findEnded()); err != nil {
-			return services[i], err
+		if time.Since(began) >= setupServerWait {
+			break
 		}
-		if time.Now().After(deadline) {
-			return services[i], errSilent
-		}
-		<-tick.C
 	}
+	for _, v := range services {
+		if !slices.Contains(answering, v) {
+			s.warnUser(s.describeSilence(ctx, v))
+		}
+	}
+	return answering, nil
 }
 
 // chooseAddress lets a service's name lead to an address at which all its ports answer, and reports whether there is one.
@@ -137,7 +167,7 @@ func (s *surroundings) chooseAddress(ctx context.Context, v *service) bool {
 	answersAt := func(isListening func(context.Context, uint16) bool) bool {
 		return !slices.ContainsFunc(v.ports, func(port uint32) bool {
 			v.awaited.Store(port)
-			return !s.mayOwnPort(v, uint16(port)) || !isListening(ctx, uint16(port))
+			return !slices.Contains(v.foreignPorts, port) && (!s.mayOwnPort(v, uint16(port)) || !isListening(ctx, uint16(port)))
 		})
 	}
 	isAtLoopback := answersAt(s.network.IsListening)
@@ -153,26 +183,15 @@ func (s *surroundings) mayOwnPort(v *service, port uint16) bool {
 	return len(s.names) == 1 || s.network.HasListener(v.listProcesses(), port)
 }
 
-// explainUnready logs the output of a service for which the job has waited in vain, and returns the job's error.
-func (s *surroundings) explainUnready(ctx context.Context, v *service, err error, timeout time.Duration) error {
-	switch {
-	case ctx.Err() != nil:
-		s.log.Note(v.describeWithOutput(fmt.Sprintf("the job was stopped while it waited for service %s to %s", v.name, v.describeAwaited())))
-		return context.Cause(ctx)
-	case errors.Is(err, errLate):
-		return s.explainLateness(ctx, v, timeout)
-	case !errors.Is(err, errSilent):
-		return err
-	}
-	what := fmt.Sprintf("service %s has ports only at 127.0.0.1 and others only at %s", v.name, privatenet.InterfaceAddress())
-	advice := "its name can lead to only one address, so let it listen at all"
+// describeSilence says why chooseAddress finds no address.
+func (s *surroundings) describeSilence(ctx context.Context, v *service) string {
 	for _, port := range v.ports {
 		if !s.mayOwnPort(v, uint16(port)) || !s.isListening(ctx, port) {
-			what, advice = fmt.Sprintf("service %s stopped answering on port %d before the job could start", v.name, port), "see its output in the log"
+			return fmt.Sprintf("service %s runs, but has stopped answering on port %d", v.name, port)
 		}
 	}
-	s.log.Note(v.describeWithOutput(what))
-	return jobfault.Failed("%s: %s", what, advice)
+	return fmt.Sprintf("service %s has ports only at 127.0.0.1 and others only at %s: its name can lead to only one address, so let it listen at all",
+		v.name, privatenet.InterfaceAddress())
 }
 
 // awaitService waits until a service is ready. It fails as soon as any service ends.
@@ -209,14 +228,11 @@ func (v *service) describeAwaited() string {
 }
 
 // explainLateness logs the output of a service that is not ready in time, and returns the job's failure.
-func (s *surroundings) explainLateness(ctx context.Context, v *service, timeout time.Duration) error {
+func (s *surroundings) explainLateness(v *service, timeout time.Duration) error {
 	late := fmt.Sprintf("service %s did not %s within %v", v.name, v.describeAwaited(), timeout)
 	s.log.Note(v.describeWithOutput(late))
-	switch {
-	case len(v.ports) == 0:
+	if len(v.ports) == 0 {
 		return jobfault.Failed("%s", late)
-	case s.isListening(ctx, v.awaited.Load()):
-		return jobfault.Failed("%s: another service has that port, and they share one network: move one to another port", late)
 	}
 	return jobfault.Failed("%s: if it uses other ports, name them with --service-port %s:PORT", late, v.name)
 }

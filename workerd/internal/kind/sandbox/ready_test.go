@@ -65,22 +65,22 @@ func TestServiceOutputFollowsAFailure(t *testing.T) {
 	})
 }
 
-func TestServiceMustAnswerUnderItsNameWhenTheJobStarts(t *testing.T) {
+func TestRunningServiceThatDoesNotAnswerGetsAWarning(t *testing.T) {
 	world.Run(t, func(t *testing.T, _ *world.World) {
 		b := newFixture(t, container.Limits{})
-		*sandbox.SetupServerWait, b.config.ServiceTimeout = 0, 5*time.Second
-		b.open()
-		late := scriptService("late", "while nc db 80 </dev/null; do sleep 0.05; done; exec httpd -f -p 81", 81)
-		late.After = []string{"db"}
+		*sandbox.SetupServerWait = 0
 		for want, services := range map[string][]*pb.Service{
-			"service db stopped answering on port 80": {scriptService("db", "timeout 2 httpd -f -p 80; exec sleep 600", 80), late},
-			"service db has ports only at 127.0.0.1": {
+			"runs, but has stopped answering on port 80": {scriptService("db", "nc -l -p 80 </dev/null; exec sleep 600", 80),
+				{Name: "late", Image: "busybox", Ports: []uint32{81}, After: []string{"db"},
+					Args: []string{"sh", "-c", "while nc db 80 </dev/null; do sleep 0.05; done; exec httpd -f -p 81"}}},
+			"runs, but another service answers on its port 81": {
+				scriptService("web", "httpd -p 81; exec httpd -f -p 80", 80), scriptService("db", "exec sleep 600", 81)},
+			"has ports only at 127.0.0.1": {
 				scriptService("db", "httpd -p "+privatenet.InterfaceAddress()+":80; exec httpd -f -p 127.0.0.1:81", 80, 81)},
 		} {
-			var out bytes.Buffer
-			o, err := b.executor.Run(t.Context(), b.taskWith("true", services...), &out)
-			if err != nil || !strings.HasPrefix(o.Message, want) || strings.Contains(out.String(), services[len(services)-1].Name+" answers") {
-				t.Errorf("%v, %v, want %q\n%s", o, err, want, &out)
+			log := b.mustSucceed(b.executor, b.taskWith("true", services...))
+			if _, after, ok := strings.Cut(log, "[warning: service db "+want); !ok || strings.Contains(after, "service db answers") {
+				t.Errorf("want %q in the log\n%s", want, log)
 			}
 		}
 	})

@@ -105,7 +105,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	around, err := e.openSurroundings(ctx, a, network, own, out)
 	defer func() {
 		around.jobHasFailed = outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED && !errors.Is(context.Cause(ctx), executor.ErrCancelled)
-		around.close()
+		around.stopServices()
 		if around.jobHasFailed && around.hasShownOutput() {
 			t.Console.ShowNotice("the services' last output is in the log: weir logs " + t.Job)
 		}
@@ -174,9 +174,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if exit.Code != 0 {
 		outcome.Message += around.describeLostService(ctx)
 	} else if ended := around.findEnded(); ended != nil {
-		warning := fmt.Sprintf("warning: %v while the job ran; only the job's own command decides its result", ended)
-		around.log.Note("[" + warning + "]")
-		t.Console.ShowNotice(warning)
+		around.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
 	return outcome, nil
 }

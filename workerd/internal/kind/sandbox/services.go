@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
@@ -38,11 +39,12 @@ const (
 // surroundings are an attempt's private network and the services in it. Other attempts have only a log.
 type surroundings struct {
 	log          *sidelog.Log
+	console      *executor.Console // may be nil
 	network      *privatenet.Network
 	names        []string   // of the services
 	services     []*service // each comes after those that it waits for
 	checkout     string     // on the host
-	jobHasFailed bool       // so close shows the services' output
+	jobHasFailed bool       // so stopServices shows the services' output
 
 	// life outlasts the attempt's context, since a job that is stopped may need its services to clean up.
 	life    context.Context
@@ -68,6 +70,7 @@ type service struct {
 	awaited       atomic.Uint32 // until then: the port that has not
 	isAtInterface atomic.Bool   // once ready: a port answers only at the address of eth0
 	loopbackPorts []uint32      // once ready: those that answer only at 127.0.0.1
+	foreignPorts  []uint32      // once ready: those on which another service answers
 	late          chan struct{} // closed at the timeout, for a last probe
 	silent        chan struct{} // closed if that fails
 
@@ -86,9 +89,9 @@ func isClosed(c <-chan struct{}) bool {
 }
 
 // openSurroundings makes the network that an attempt gets, and starts its services. The caller must
-// close them, even after an error.
+// call stopServices, even after an error.
 func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, network string, own *logins.Set, out io.Writer) (s *surroundings, err error) {
-	s = &surroundings{log: sidelog.New(out), checkout: a.Checkout()}
+	s = &surroundings{log: sidelog.New(out), console: a.Task.Console, checkout: a.Checkout()}
 	s.life, s.stop = context.WithCancel(context.WithoutCancel(ctx))
 	if !e.cfg.Networks.IsPrivate(network) {
 		return s, nil
@@ -129,8 +132,14 @@ func (s *surroundings) joinNetwork(ready []*service) *container.JoinedNetwork {
 	return join
 }
 
-// close kills the services, whose files nobody keeps, and removes the network.
-func (s *surroundings) close() {
+// warnUser writes to the log, and to the console, whose user does not see the log.
+func (s *surroundings) warnUser(text string) {
+	s.log.Note("[warning: " + text + "]")
+	s.console.ShowNotice("warning: " + text)
+}
+
+// stopServices kills the services, whose files nobody keeps, and removes the network.
+func (s *surroundings) stopServices() {
 	s.stop()
 	s.running.Wait()
 	for _, v := range s.services {
