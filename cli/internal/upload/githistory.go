@@ -229,6 +229,9 @@ func (x *export) addRefs(h *history) {
 	if r.objectFormat != "sha1" {
 		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
 	}
+	// Windows has no executable bit, so git there would call every script modified. A drive letter tells that system.
+	config = append(config, "[includeIf \"gitdir:[A-Za-z]:/\"]\n\tpath = weir-windows\n"...)
+	x.files["weir-windows"] = []byte("[core]\n\tfileMode = false\n")
 	quote := strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", `\n`).Replace
 	for _, name := range x.nested {
 		config = fmt.Appendf(config, "[submodule]\n\tactive = \":(literal)%s\"\n", quote(name))
