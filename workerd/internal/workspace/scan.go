@@ -229,7 +229,10 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 		f.Digest = sha256.Sum256([]byte(e.Link))
 	} else if e.Size, f.Size = stat.Size, stat.Size; !isInGit || old.Stamp != 0 {
 		f.Digest, err = digestFile(s.root, f.Name)
-		f.IsExecutable = stat.Mode&0o100 != 0 || runtime.GOOS == "windows" && old.IsExecutable
+		if runtime.GOOS == "windows" && old.IsExecutable { // the system has no such bit, and the user's script must keep it
+			e.Mode |= 0o111
+		}
+		f.IsExecutable = e.Mode&0o100 != 0
 	}
 	if old.Stamp == 0 || !f.HasSameContent(&old) {
 		f.Layer, f.Flags, f.GitID = noLayer, isOutput|isEcho, [20]byte{}
