@@ -26,7 +26,7 @@ func ListJobObject(job windows.Handle) []Process {
 }
 
 func isInJobObject(pid uint32, job windows.Handle) bool {
-	process, err := windows.OpenProcess(windows.PROCESS_QUERY_LIMITED_INFORMATION, false, pid)
+	process, err := windows.OpenProcess(windows.PROCESS_QUERY_INFORMATION, false, pid)
 	if err != nil {
 		return false
 	}
