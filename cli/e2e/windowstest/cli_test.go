@@ -52,14 +52,7 @@ func testCommandLine(w *world) {
 	w.checkContains(run(2, "submit", "--pool=win", "--artifact", ".", "--artifact", `!sub\*`, "--", "x"), bundle.SlashAdvice)
 	w.checkContains(run(2, "submit", "--pool=win", "--cache", "%USERPROFILE%/.m2", "--", "x"), "~/ stands for")
 
-	work, err := os.MkdirTemp("/tmp", "weir-work-") // where the job user can go
-	w.must(err)
-	defer os.RemoveAll(work)
-	w.must(os.Chmod(work, 0o755))
-	w.weir("pool", "create", "linux", "--worker-cap", w.path("linux.cap"))
-	worker, err := w.cluster.StartWorker("l1", w.path("linux.cap"), "--allow-command", "--job-user", "nobody", "--work-dir", work+"/jobs")
-	w.must(err)
-	defer worker.Kill()
+	w.startLinuxWorker("l1")
 	code, out := w.runWindows("submit", "--connect", "ci.cap", "--pool=linux", "--upload", "tree", "--dir", `s\t`, "--artifact", "*", "--download", "names", "--",
 		"sh", "-ec", "./b.sh; touch log-12:00.txt Makefile makefile")
 	w.checkContains(out, `"log-12:00.txt"`, `'!log-12:00.txt' '!makefile'`)

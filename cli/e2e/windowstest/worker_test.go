@@ -31,6 +31,9 @@ func TestWindowsWorker(t *testing.T) {
 	w.run("custom", testCustomJob)
 	w.run("names", testFileNames)
 	w.run("command line", testCommandLine)
+	w.run("exec on Windows", testExecOnWindows)
+	w.run("exec from Windows", testExecFromWindows)
+	w.run("second process", testSecondProcess)
 	w.run("missing features", testMissingFeatures)
 	w.run("refusals", testRefusals)
 	w.run("cancel and time limit", testStops)
@@ -204,7 +207,8 @@ func testStops(w *world) {
 	w.weir("job", "cancel", id)
 	w.await(id, pb.OutcomeKind_OUTCOME_CANCELLED)
 	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("cancelled") == 0 })
-	w.await(w.submit("--timeout", "3s", "--", w.step(), "spawn", onWindows(w.path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	_, log := w.await(w.submit("--timeout", "3s", "--", w.step(), "spawn", onWindows(w.path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	w.checkContains(log, "still running", "step.exe")
 	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("late") == 0 })
 }
 

@@ -26,7 +26,7 @@ import (
 // programsVariable names the directory with weir, weir.exe and step.exe.
 const programsVariable = "WEIR_WINDOWS_PROGRAMS"
 
-// world is a cluster with the pool "win".
+// world is a cluster with the pools "win" and "linux".
 type world struct {
 	*testing.T
 	programs, dir string
@@ -48,6 +48,7 @@ func newWorld(t *testing.T) *world {
 	w.must(err)
 	t.Cleanup(func() { w.admin.Close() })
 	w.weir("pool", "create", "win", "--worker-cap", w.path("worker.cap"))
+	w.weir("pool", "create", "linux", "--worker-cap", w.path("linux.cap"))
 	w.weir("client", "add", "ci", "--file", w.path("ci.cap"))
 	return w
 }
@@ -119,14 +120,25 @@ func (w *world) weir(args ...string) string {
 // startWindows starts weir.exe. Its output goes to NAME.out: Wine's own processes would keep a pipe open.
 func (w *world) startWindows(name string, args ...string) *exec.Cmd {
 	w.Helper()
-	script, err := filepath.Abs("../../../.ci/windows/wine")
-	w.must(err)
 	out, err := os.Create(w.path(name + ".out"))
 	w.must(err)
 	defer out.Close()
-	cmd := exec.Command(script, append([]string{filepath.Join(w.programs, "weir.exe")}, args...)...)
+	cmd := w.windowsCommand(args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = w.dir, out, out
 	w.must(cmd.Start())
+	return cmd
+}
+
+// windowsCommand returns a command that runs weir.exe.
+func (w *world) windowsCommand(args ...string) *exec.Cmd {
+	script, err := filepath.Abs("../../../.ci/windows/wine")
+	w.must(err)
+	return exec.Command(script, append([]string{filepath.Join(w.programs, "weir.exe")}, args...)...)
+}
+
+func (w *world) linuxCommand(args ...string) *exec.Cmd {
+	cmd := exec.Command(filepath.Join(w.programs, "weir"), args...)
+	cmd.Env = append(os.Environ(), "XDG_CACHE_HOME="+w.path("cache"))
 	return cmd
 }
 
@@ -139,6 +151,18 @@ func (w *world) runWindows(args ...string) (int, string) {
 	out, err := os.ReadFile(w.path("command.out"))
 	w.must(err)
 	return cmd.ProcessState.ExitCode(), string(out)
+}
+
+// startLinuxWorker gives the pool "linux" a worker until the test ends.
+func (w *world) startLinuxWorker(name string) {
+	w.Helper()
+	work, err := os.MkdirTemp("/tmp", "weir-work-") // where the job user can go
+	w.must(err)
+	w.Cleanup(func() { os.RemoveAll(work) })
+	w.must(os.Chmod(work, 0o755))
+	worker, err := w.cluster.StartWorker(name, w.path("linux.cap"), "--allow-command", "--job-user", "nobody", "--work-dir", work+"/jobs")
+	w.must(err)
+	w.Cleanup(func() { worker.Kill() })
 }
 
 // findWorker returns a worker if it is connected.

@@ -36,6 +36,11 @@ func main() {
 		orphan := exec.Command(os.Args[0], "wait", gate)
 		orphan.SysProcAttr = &syscall.SysProcAttr{CreationFlags: detachedProcess}
 		check(orphan.Start())
+	case "copy": // copies its input, and fails
+		_, err := io.Copy(os.Stdout, os.Stdin)
+		check(err)
+		fmt.Fprint(os.Stderr, gate)
+		os.Exit(3)
 	case "deep": // makes a read-only file with a long path
 		dir := filepath.Join(gate, strings.Repeat("d", 150), strings.Repeat("e", 150))
 		check(os.MkdirAll(dir, 0o700))
