@@ -61,6 +61,32 @@ func TestUpgrade(t *testing.T) {
 	}
 }
 
+// TestUploadsBesideReleasedWorker has a job that only a worker without layers can take.
+func TestUploadsBesideReleasedWorker(t *testing.T) {
+	testenv.Slow(t, "runs a cluster as processes")
+	t.Parallel()
+	released, w := releasedProgram(t, "0.3.0"), start(t, local.Config{Nodes: 1})
+	capFile, ci, tree := w.createPool("p", nil), w.createClient("ci"), w.makeTree("echo first >a; touch b")
+	w.worker("p", "new", capFile, 1)
+	submit := []string{"submit", "--pool", "p", "--upload", tree, "--label", "worker=old"}
+	w.ok(ci, "submit", "--pool", "p", "--upload", tree, "--", "true")
+	w.must(os.WriteFile(tree+"/a", []byte("second\n"), 0o644))
+	layered := w.startWeir(ci, append(submit, "--", "cat", "a")...).job()
+
+	w.cluster.Binary = released
+	old := w.worker("p", "old", capFile, 1, "--label", "worker=old")
+	w.waitForExplanation(layered, "in layers", "again")
+	w.checkAnswer(w.weir(ci, append(submit, "--", "cat", "a")...), 0, "second")
+
+	old.Kill()
+	w.waitUntil("the worker to be missed", func() bool { return w.workerState("p", "old") == "disconnected" })
+	whileAway := w.startWeir(ci, append(submit, "--", "cat", "a")...)
+	whileAway.job()
+	w.worker("p", "old", capFile, 1, "--label", "worker=old")
+	w.checkAnswer(whileAway.wait(), 0, "second")
+	w.waitForExplanation(layered, "in layers")
+}
+
 // releasedProgram returns a copy of the released program that every user may run.
 func releasedProgram(t *testing.T, version string) string {
 	t.Helper()

@@ -218,6 +218,9 @@ func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 	return shown
 }
 
+// releaseWithoutLayers is the only release whose workers run uploads, but not those in layers.
+const releaseWithoutLayers = "0.3.0"
+
 // addLive fills in what only the leader knows of a pool's workers.
 func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
@@ -226,6 +229,9 @@ func (s *Server) addLive(p *pb.Pool) {
 	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers)
 	ready := map[string]bool{}
 	for _, w := range s.Leader.Workers(p.Name) {
+		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job
+			p.TakesLayers = false
+		}
 		if w.Connected {
 			p.WorkersConnected++
 			p.Slots += int64(w.Slots)
