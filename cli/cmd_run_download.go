@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
@@ -23,10 +24,7 @@ func (t *workingTree) findUploaded(name string) (bundle.Entry, bool) {
 // protectWork returns the options for a download into a directory in which the user went on working
 // while the build ran.
 func (t *workingTree) protectWork(dir string) bundle.UnpackOptions {
-	dir, _ = filepath.Abs(dir) // on failure, nothing can be downloaded there either
-	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
-		dir = resolved
-	}
+	dir = resolveDestination(dir)
 	// The download itself changes a file's change time when it replaces another name of that file.
 	replaceable := map[string]fs.FileInfo{}
 	return bundle.UnpackOptions{KeepLocal: true, NewestTime: t.chooseArtifactTime(), Skip: func(name string) string {
@@ -41,6 +39,15 @@ func (t *workingTree) protectWork(dir string) bundle.UnpackOptions {
 		}
 		return reason
 	}}
+}
+
+// resolveDestination returns the absolute path of a download's directory, to compare it with the working tree's.
+func resolveDestination(dir string) string {
+	resolved, err := upload.ResolveDir(dir)
+	if parent := filepath.Dir(dir); err != nil && parent != dir { // the download makes it
+		return filepath.Join(resolveDestination(parent), filepath.Base(dir))
+	}
+	return resolved
 }
 
 func isSameVersion(a, b fs.FileInfo) bool {
@@ -86,10 +93,7 @@ func (t *workingTree) chooseArtifactTime() time.Time {
 
 // protectSources extends the option Skip of a download into dir, so that it replaces no uploaded file.
 func (t *workingTree) protectSources(dir string, skip func(name string) string) func(name string) string {
-	dir, _ = filepath.Abs(dir) // on failure, nothing can be downloaded there either
-	if resolved, err := filepath.EvalSymlinks(dir); err == nil {
-		dir = resolved
-	}
+	dir = resolveDestination(dir)
 	wasAsked := map[string]bool{} // the second question is only about a file that differs
 	return func(name string) string {
 		inTree, _ := filepath.Rel(t.top, filepath.Join(dir, filepath.FromSlash(name)))

@@ -43,7 +43,7 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 			return err
 		}
 		// A Dockerfile with --include-git has always run, and got no .git from an upload.
-		if _, err := os.Lstat(filepath.Join(o.upload, ".git")); err != nil && o.includeGit && req.Spec.GetDocker() != nil {
+		if o.includeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.upload) {
 			o.includeGit = false
 			e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
 		}

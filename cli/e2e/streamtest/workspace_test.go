@@ -115,6 +115,17 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- ls sub`, result{err: "are undone"})
 			w.expect(`weir exec --no-write-back --artifact a -- sh -c 'echo 2 >a'; cat a`, result{out: "1\n", err: "one of your sources"})
 		},
+		"protects an edit from a download through a link": func(w *world) {
+			w = w.inNewTree("mkdir -p real/sub && echo 1 | tee real/a >real/sub/b && ln -s real/sub link && mkfifo -m 666 $SHARED/edited")
+			w.expect(`cd link && weir run --dir .. --artifact a --download .. -- sh -c "echo up; cat $SHARED/edited; echo 2 >a" 2>&1 |
+				{ while read -r line && [ "$line" != up ]; do :; done; echo mine >../a; : >$SHARED/edited; grep -c 'you have changed it'; }; cat ../a`, result{out: "1\nmine\n"})
+		},
+		"accepts --include-git for a Dockerfile without a repository": func(w *world) {
+			w = w.inNewTree("mkdir -p sub false/.git && echo FROM scratch | tee sub/Dockerfile >false/Dockerfile")
+			for _, dir := range []string{"sub", "false"} {
+				w.expect(`weir job cancel $(weir submit --detach --dockerfile Dockerfile --include-git --upload `+dir+`) >/dev/null`, result{err: "is not the top of a git repository"})
+			}
+		},
 		"gives git the local answers": checkGitAnswers,
 		"starts from caches, and never changes them": func(w *world) {
 			w = w.inNewTree(`echo out >.gitignore`)

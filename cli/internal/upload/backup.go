@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,18 +18,14 @@ import (
 const backupTimeout = 24 * time.Hour
 
 // backUpFile copies a file or link into the job's backup directory.
-func (w *writeBack) backUpFile(f *layers.File) (err error) {
+func (w *writeBack) backUpFile(ctx context.Context, f *layers.File) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("keep a copy of it: %w", err)
 		}
 	}()
 	if w.BackupDir == "" {
-		all, err := makeCacheDir("replaced")
-		if err != nil {
-			all = os.TempDir()
-		}
-		if w.BackupDir, err = os.MkdirTemp(all, fmt.Sprintf("job-%d-", w.job)); err != nil {
+		if w.BackupDir, err = w.makeBackupDir(ctx); err != nil {
 			return err
 		}
 	}
@@ -58,6 +55,17 @@ func (w *writeBack) backUpFile(f *layers.File) (err error) {
 	}
 	_, err = io.Copy(file, from)
 	return errors.Join(err, file.Close())
+}
+
+// makeBackupDir prefers the user's cache to the temporary directory, which may not last for a day.
+func (w *writeBack) makeBackupDir(ctx context.Context) (string, error) {
+	prefix := fmt.Sprintf("job-%d-", w.job)
+	if all, err := makeCacheDir(ctx, "replaced", w.dir); err == nil {
+		if dir, err := os.MkdirTemp(all, prefix); err == nil {
+			return dir, nil
+		}
+	}
+	return os.MkdirTemp("", "weir-replaced-"+prefix)
 }
 
 // RemoveOldBackups removes the copies that write-backs have made over a day ago.

@@ -57,6 +57,12 @@ func DescribeSettings(ctx context.Context, dir string) string {
 	return strings.Join(names, " and ")
 }
 
+// IsRepositoryTop reports whether a directory is the top of a working tree that git can use.
+func IsRepositoryTop(ctx context.Context, dir string) bool {
+	out, _ := runGit(ctx, dir, nil, "rev-parse", "--is-inside-work-tree", "--show-prefix") // it fails outside of one
+	return out == "true\n\n"
+}
+
 // findRepository returns the innermost repository that has a name, or nil.
 func findRepository(all []repository, name string) *repository {
 	for i := len(all) - 1; i >= 0; i-- {

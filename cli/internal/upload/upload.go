@@ -7,12 +7,10 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"time"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -21,8 +19,6 @@ import (
 const (
 	// maxTries is how often a directory is read while somebody changes its files.
 	maxTries = 3
-	// stateTimeout is how long what is known of a directory outlasts its last upload.
-	stateTimeout = 14 * 24 * time.Hour
 
 	maxFileLayers = 10
 	maxGitLayers  = 4
@@ -67,14 +63,11 @@ type Result struct {
 
 // Send uploads what the store lacks of a directory.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
-	dir, err := filepath.Abs(o.Dir)
-	if err == nil {
-		o.Dir, err = filepath.EvalSymlinks(dir)
-	}
-	if err != nil {
+	var err error
+	if o.Dir, err = ResolveDir(o.Dir); err != nil {
 		return nil, err
 	}
-	stateDir, release, err := claimStateDir(ctx, o.Dir+"\x00"+o.Place)
+	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
 	if err != nil {
 		return nil, fmt.Errorf("make a scratch directory: %w", err)
 	}
@@ -129,46 +122,22 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 	return r, err
 }
 
-// claimStateDir locks and returns the directory with what is known of a tree. Without a cache directory it
-// makes a temporary one.
-func claimStateDir(ctx context.Context, key string) (dir string, release func(), err error) {
-	all, err := makeCacheDir("uploads")
-	if err == nil {
-		dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(key))))
-		if err = os.Mkdir(dir, 0o700); err == nil {
-			removeExpired(all, isStateDir, stateTimeout)
-		}
-		now := time.Now()
-		if err = os.Chtimes(dir, now, now); err == nil {
-			release, err = fsutil.Lock(ctx, filepath.Join(dir, "lock"), fsutil.Exclusive, func() error { return nil })
-		}
-	}
-	if err == nil || ctx.Err() != nil {
-		return dir, release, err
-	}
-	dir, err = os.MkdirTemp("", "weir-upload-")
-	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system removes what stays
-}
-
-var isStateDir = owndir.Named(`[0-9a-f]{32}`)
-
-// makeCacheDir makes a directory in weir's part of the user's cache.
-func makeCacheDir(name string) (string, error) {
-	cache, err := os.UserCacheDir()
+// ResolveDir returns the absolute path, without links, of a directory that exists. filepath.Abs would not do: it applies
+// ".." to the shell's name for the current directory, which may be a link.
+func ResolveDir(dir string) (string, error) {
+	dir, err := filepath.EvalSymlinks(dir)
 	if err != nil {
 		return "", err
 	}
-	dir := filepath.Join(cache, "weir", name)
-	return dir, os.MkdirAll(dir, 0o700)
-}
-
-// removeExpired removes weir's own entries of a directory that have not changed for some time.
-func removeExpired(dir string, isOwn func(path string) bool, timeout time.Duration) {
-	entries, _ := os.ReadDir(dir) // the next command tries again
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
-		if info, err := e.Info(); err == nil && isOwn(path) && time.Since(info.ModTime()) > timeout {
-			_ = owndir.RemoveAll(path)
+	if dir == ".." || strings.HasPrefix(dir, ".."+string(os.PathSeparator)) {
+		var current string
+		if current, err = ResolveDir("."); err != nil {
+			return "", err
 		}
+		return filepath.Join(current, dir), nil
 	}
+	if dir, err = filepath.Abs(dir); err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(dir)
 }

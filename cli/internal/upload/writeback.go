@@ -59,7 +59,7 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	}
 	for _, name := range slices.Backward(removed) { // first, since a file may take the place of a directory
 		if _, isReplaced := written[name]; !isReplaced || w.wasDir(name) {
-			if err := w.removeFile(name); err != nil {
+			if err := w.removeFile(ctx, name); err != nil {
 				return w.Applied, fmt.Errorf("delete %q: %w", name, err)
 			}
 		}
@@ -67,10 +67,10 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	slices.Reverse(w.Deleted)
 	w.chooseTimes(written)
 	isWanted := func(name string) bool { return written[strings.TrimPrefix(name, layers.ChangedFiles+"/")].Name == name }
-	err = artifacts.ReadFiles(ctx, isWanted, w.writeFile)
+	err = artifacts.ReadFiles(ctx, isWanted, func(e *bundle.Entry, content io.Reader) error { return w.writeFile(ctx, e, content) })
 	for _, name := range slices.Sorted(maps.Keys(written)) { // links come last, so that no file can be written through one
 		if e := written[name]; err == nil && e.Type == bundle.Symlink {
-			err = w.writeFile(&e, nil)
+			err = w.writeFile(ctx, &e, nil)
 		}
 	}
 	return w.Applied, err
@@ -243,7 +243,7 @@ func (w *writeBack) ignoresModes(name string) bool {
 	return r != nil && r.ignoresModes || runtime.GOOS == "windows"
 }
 
-func (w *writeBack) removeFile(name string) error {
+func (w *writeBack) removeFile(ctx context.Context, name string) error {
 	sent := w.findSent(name)
 	if sent == nil || w.findObstacle(name) != "" {
 		return nil // the job never had it from here
@@ -262,7 +262,7 @@ func (w *writeBack) removeFile(name string) error {
 		w.refuseName(name, "the command has deleted it, but git ignores it here")
 		return nil
 	}
-	if err := w.backUpFile(&local); err != nil {
+	if err := w.backUpFile(ctx, &local); err != nil {
 		return err
 	}
 	if err = w.root.Remove(name); err == nil {
@@ -272,7 +272,7 @@ func (w *writeBack) removeFile(name string) error {
 }
 
 // writeFile replaces a file or link in one step, unless the user has changed it. content is nil for a link.
-func (w *writeBack) writeFile(e *bundle.Entry, content io.Reader) error {
+func (w *writeBack) writeFile(ctx context.Context, e *bundle.Entry, content io.Reader) error {
 	name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
 	reason := w.findObstacle(name)
 	if w.isIgnored[name] {
@@ -289,7 +289,7 @@ func (w *writeBack) writeFile(e *bundle.Entry, content io.Reader) error {
 	defer func() { _ = w.root.Remove(temp) }() // it is gone after a success
 	next, err := w.createFile(temp, name, e, content)
 	if err == nil {
-		err = w.replaceFile(temp, &next)
+		err = w.replaceFile(ctx, temp, &next)
 	}
 	if err != nil {
 		return fmt.Errorf("write %q: %w", name, err)
@@ -340,7 +340,7 @@ func (w *writeBack) restoreLineEnds(name string) error {
 	return w.root.WriteFile(name, toCRLF(text), 0o600)
 }
 
-func (w *writeBack) replaceFile(temp string, next *layers.File) error {
+func (w *writeBack) replaceFile(ctx context.Context, temp string, next *layers.File) error {
 	name, sent := next.Name, w.findSent(next.Name)
 	local, mode, err := w.readLocal(name)
 	if local.Type == bundle.File && w.ignoresModes(name) {
@@ -364,7 +364,7 @@ func (w *writeBack) replaceFile(temp string, next *layers.File) error {
 		}
 		err = w.root.Chmod(temp, mode)
 	}
-	if err = cmp.Or(err, w.backUpFile(&local)); err != nil {
+	if err = cmp.Or(err, w.backUpFile(ctx, &local)); err != nil {
 		return err
 	}
 	if err = w.root.Rename(temp, name); err == nil {
