@@ -36,10 +36,12 @@ func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
 func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSpec, tree *workingTree) {
 	upload.RemoveOldBackups()
 	o.state = upload.FindWorkspace(tree.top)
-	request, err := o.state.BeginCommand(ctx)
+	request, isAnother, err := o.state.BeginCommand(ctx, spec.GetSandbox())
 	if err != nil {
 		e.printStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
 		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
+	} else if isAnother && !o.fresh {
+		e.printStatus("this starts an empty workspace, since the host and each --image and --user have their own")
 	}
 	request.Fresh, request.WriteBack, spec.Workspace = o.fresh, !o.noWriteBack, request
 }

@@ -14,17 +14,34 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// Workspace is what a working tree knows of its workspace. It is a file in the tree's own git directory, so that a
-// new clone in the same place gets a new workspace.
-type Workspace struct{ file, top string }
+// Workspace is what a working tree knows of its workspaces. It is a file in the tree's own git directory, so that a
+// new clone in the same place gets new workspaces.
+type Workspace struct {
+	file, top string
+	place     string // of the command that has begun: its image and user
+}
 
 type workspaceState struct {
-	ID            string `json:"id"`
-	Top           string `json:"top"` // a digest of the tree's path: a copy of the tree has the same file
+	ID     string                 `json:"id"`
+	Top    string                 `json:"top"`    // a digest of the tree's path: a copy of the tree has the same file
+	Places map[string]*placeState `json:"places"` // the host, and each image and user, has a workspace of its own
+}
+
+type placeState struct {
 	Commands      uint64 `json:"commands"`
 	Worker        string `json:"worker"`
 	WrittenBack   uint64 `json:"written_back"`
 	WrittenBackNs int64  `json:"written_back_ns"`
+}
+
+func (s *workspaceState) findPlace(name string) *placeState {
+	if s.Places == nil {
+		s.Places = map[string]*placeState{}
+	}
+	if s.Places[name] == nil {
+		s.Places[name] = &placeState{}
+	}
+	return s.Places[name]
 }
 
 // FindWorkspace returns the workspace of the working tree at top.
@@ -45,23 +62,31 @@ func NewWorkspaceID() string {
 	return fmt.Sprintf("%x", id)
 }
 
-// BeginCommand counts a command, and returns the part of its spec that names the workspace.
-func (w *Workspace) BeginCommand(ctx context.Context) (request *pb.Workspace, err error) {
+// BeginCommand counts a command, and returns the part of its spec that names the workspace. container is nil for the
+// host. isAnother means that the tree's earlier commands all had other workspaces.
+func (w *Workspace) BeginCommand(ctx context.Context, container *pb.SandboxJob) (request *pb.Workspace, isAnother bool, err error) {
+	w.place = strings.TrimSpace(container.GetImage() + " " + container.GetUser())
 	err = w.changeState(ctx, func(s *workspaceState) {
 		if top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top))); s.Top != top {
-			*s = workspaceState{ID: NewWorkspaceID(), Top: top}
+			s.ID, s.Top, s.Places = NewWorkspaceID(), top, nil
 		}
-		s.Commands++
-		request = &pb.Workspace{Id: s.ID, Command: s.Commands, LastWorker: s.Worker, WrittenBack: s.WrittenBack, WrittenBackNs: s.WrittenBackNs}
+		p := s.findPlace(w.place)
+		p.Commands++
+		isAnother = p.Commands == 1 && len(s.Places) > 1
+		request = &pb.Workspace{Id: s.ID, Command: p.Commands, LastWorker: p.Worker, WrittenBack: p.WrittenBack, WrittenBackNs: p.WrittenBackNs}
 	})
-	return request, err
+	return request, isAnother, err
 }
 
 // UndoCommand forgets a command that has certainly not started, unless another has followed it.
 func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) error {
 	return w.changeState(ctx, func(s *workspaceState) {
-		if s.Commands == request.Command {
-			s.Commands--
+		p := s.findPlace(w.place)
+		if p.Commands == request.Command {
+			p.Commands--
+		}
+		if p.Commands == 0 {
+			delete(s.Places, w.place)
 		}
 	})
 }
@@ -69,9 +94,10 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 // EndCommand notes where a command has run. applied is nil unless its changes were written back.
 func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
-		if s.Worker = worker; applied != nil {
-			if s.WrittenBackNs = applied.newest.UnixNano(); !applied.isPartial {
-				s.WrittenBack = request.Command
+		p := s.findPlace(w.place)
+		if p.Worker = worker; applied != nil {
+			if p.WrittenBackNs = applied.newest.UnixNano(); !applied.isPartial {
+				p.WrittenBack = request.Command
 			}
 		}
 	})

@@ -120,11 +120,11 @@ func (a *Attempt) explainMissingWorkspace(w *openWorkspace, note string) string 
 	case a.manager.store.hasCache(w.key.id()):
 		return "another command is using this working tree's"
 	case last != "" && last != a.grant.Proof.GetWorker():
-		return fmt.Sprintf("it has none for this tree and image; the last command ran on %s", last)
+		return fmt.Sprintf("it has none for this working tree; the last command ran on %s", last)
 	case note != "":
 		return note
 	}
-	return "it has none for this tree and image; an earlier one may have expired or been cleared"
+	return "it has none for this working tree; an earlier one may have expired or been cleared"
 }
 
 // emptyWorkspace gives the attempt a new workspace in place of any that it has.
