@@ -28,9 +28,10 @@ import (
 
 // Flags of an entry in the index.
 const (
-	extendedFlags = 0x4000 // 16 more bits of flags follow, which are the next two
-	skipWorktree  = 0x4000
-	intentToAdd   = 0x2000
+	assumeUnchanged = 0x8000
+	extendedFlags   = 0x4000 // 16 more bits of flags follow, which are the next two
+	skipWorktree    = 0x4000
+	intentToAdd     = 0x2000
 )
 
 type indexEntry struct {
@@ -38,6 +39,7 @@ type indexEntry struct {
 	id       []byte
 	mode     uint32
 	stage    uint16
+	flags    uint16 // apart from the stage and the length of the name
 	extended uint16
 }
 
@@ -115,8 +117,11 @@ func parseIndexEntry(line string) (e indexEntry, ok bool) {
 	mode, modeErr := strconv.ParseUint(head[2:8], 8, 32)
 	id, idErr := hex.DecodeString(head[9 : len(head)-2])
 	e = indexEntry{name: name, id: id, mode: uint32(mode), stage: uint16(head[len(head)-1]-'0') & 3}
+	if head[0] >= 'a' {
+		e.flags = assumeUnchanged
+	}
 	switch head[0] {
-	case 'S':
+	case 'S', 's':
 		e.extended = skipWorktree
 	case 'N':
 		e.extended = intentToAdd
@@ -220,7 +225,7 @@ func appendIndexEntry(index []byte, e indexEntry, s filetimes.Stat) []byte {
 		index = order.AppendUint32(index, n)
 	}
 	index = append(index, e.id...)
-	if flags := e.stage<<12 | uint16(min(len(e.name), 0xfff)); e.extended == 0 {
+	if flags := e.flags | e.stage<<12 | uint16(min(len(e.name), 0xfff)); e.extended == 0 {
 		index = order.AppendUint16(index, flags)
 	} else {
 		index = order.AppendUint16(order.AppendUint16(index, flags|extendedFlags), e.extended)

@@ -1,6 +1,7 @@
 package workspace
 
 import (
+	"bytes"
 	"os"
 	"path"
 	"slices"
@@ -14,9 +15,10 @@ import (
 // ignoreRules are the patterns of one .gitignore, see gitignore(5). The worker cannot ask git: the job may have
 // configured it to run any program. The client has the last word about what comes back.
 type ignoreRules struct {
-	prefix   string // of the names in its directory
-	patterns []ignorePattern
-	outer    *ignoreRules
+	prefix      string // of the names in its directory
+	patterns    []ignorePattern
+	outer       *ignoreRules
+	ignoresCase bool
 }
 
 type ignorePattern struct {
@@ -28,7 +30,14 @@ type ignorePattern struct {
 
 // toDoublestar rewrites what that package reads differently.
 var toDoublestar = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", `\{`, "}", `\}`,
-	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F")
+	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F",
+	"[:blank:]", " \t", "[:space:]", " \t\r\n")
+
+// readRepositoryRules returns the rules with which the repository at a prefix begins.
+func readRepositoryRules(root *os.Root, prefix string) *ignoreRules {
+	config, _ := readSmallFile(root, prefix+".git/config") // the job may have removed it
+	return readIgnoreRules(root, prefix+".git/info/exclude", prefix, &ignoreRules{ignoresCase: bytes.Contains(config, []byte("ignorecase = true"))})
+}
 
 // readIgnoreRules returns outer if the file cannot be read.
 func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ignoreRules {
@@ -36,7 +45,10 @@ func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ig
 	if err != nil {
 		return outer
 	}
-	rules := &ignoreRules{prefix: prefix, outer: outer}
+	rules := &ignoreRules{prefix: prefix, outer: outer, ignoresCase: outer != nil && outer.ignoresCase}
+	if rules.ignoresCase {
+		text = bytes.ToLower(text)
+	}
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
 		line = strings.TrimRight(line, "\r\n")
 		glob := strings.TrimRight(line, " ")
@@ -76,6 +88,9 @@ func (r *ignoreRules) matches(name string, isDir bool) bool {
 		if !isBelow {
 			continue
 		}
+		if r.ignoresCase {
+			below = strings.ToLower(below)
+		}
 		for _, p := range slices.Backward(r.patterns) {
 			subject := below
 			if !p.isAnchored {
@@ -106,7 +121,7 @@ func (f ruleFinder) findRules(dir string) *ignoreRules {
 		prefix, rules = dir+"/", f.findRules(path.Dir(dir))
 	}
 	if layers.Find(f.files, prefix+".git") != nil {
-		rules = readIgnoreRules(f.root, prefix+".git/info/exclude", prefix, nil)
+		rules = readRepositoryRules(f.root, prefix)
 	}
 	f.byDir[dir] = readIgnoreRules(f.root, prefix+".gitignore", prefix, rules)
 	return f.byDir[dir]

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
@@ -33,9 +34,10 @@ type State struct {
 
 // The flags of a record's files.
 const (
-	isOutput   = 1 << iota // a job has written its content
-	isEcho                 // the last job has, so the client's copy has the time of its write-back
-	isComplete             // a directory has only recorded entries, so it need not be listed while its stamp stays
+	isOutput    = 1 << iota // a job has written its content
+	isEcho                  // the last job has, so the client's copy has the time of its write-back
+	isComplete              // a directory has only recorded entries, so it need not be listed while its stamp stays
+	isDisturbed             // it was changed or removed between two jobs
 )
 
 // noLayer is the layer of a file that a job has written.
@@ -63,6 +65,23 @@ func (r *Record) Write(file string) error {
 
 // Has reports whether a name is one of the sources, or a file that the job has added to them.
 func (r *Record) Has(name string) bool { return layers.Find(r.files, name) != nil }
+
+// FindDisturbed notes which files of the directory at root something has changed since the last job, such as a program
+// that cleans disks. Otherwise the next job would run with them, and the change would go to the user's tree as its own.
+func (r *Record) FindDisturbed(root *os.Root) error {
+	top, err := filetimes.OpenDir(root, ".")
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	for i := range r.files {
+		f := &r.files[i]
+		if stat, err := top.Stat(f.Name); err != nil || typeOf(stat.Mode) != f.Type || f.Type != bundle.Dir && stampOf(stat) != f.Stamp {
+			f.Flags |= isDisturbed
+		}
+	}
+	return nil
+}
 
 func stampOf(s filetimes.Stat) uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 

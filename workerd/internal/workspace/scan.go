@@ -78,11 +78,9 @@ type place struct {
 // scanDir scans the entries of a directory, and reports whether all of them are in the record now.
 func (s *scanner) scanDir(dir filetimes.Dir, prefix string, bases []string, p place) (hasAll bool, err error) {
 	slices.Sort(bases)
-	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit {
-		if layers.Find(s.all, prefix+".git") != nil {
-			p.rules = readIgnoreRules(s.root, prefix+".git/info/exclude", prefix, nil)
-			s.repositories++
-		}
+	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit && layers.Find(s.all, prefix+".git") != nil {
+		p.rules = readRepositoryRules(s.root, prefix)
+		s.repositories++
 	}
 	if _, hasRules := slices.BinarySearch(bases, ".gitignore"); hasRules && !p.isInGit {
 		p.rules = readIgnoreRules(s.root, prefix+".gitignore", prefix, p.rules)

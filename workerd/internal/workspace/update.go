@@ -64,9 +64,46 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	}
 	// An output that the user has told git to ignore was not deleted.
 	rules := ruleFinder{root: root, files: u.files, byDir: map[string]*ignoreRules{}}
-	return u, u.removeFiles(root, slices.DeleteFunc(undecided, func(f *layers.File) bool {
+	undecided = slices.DeleteFunc(undecided, func(f *layers.File) bool {
 		return f.Type != bundle.Dir && rules.findRules(path.Dir(f.Name)).ignores(f.Name, false)
-	}))
+	})
+	if err := u.removeFiles(root, undecided); err != nil {
+		return nil, err
+	}
+	return u, u.removeLeftovers(root, slices.Concat(gone, undecided), rules)
+}
+
+// removeLeftovers clears the directories that the user has removed or renamed of all that is no longer ignored, as when
+// they had their own .gitignore. It would otherwise pass for the job's work, and appear in the user's tree.
+func (u *Update) removeLeftovers(root *os.Root, gone []*layers.File, rules ruleFinder) error {
+	for _, f := range gone {
+		parent := path.Dir(f.Name)
+		if f.Type != bundle.Dir || u.isReplaced(f.Name) || parent != "." && layers.Find(u.files, parent) == nil || layers.IsInGit(f.Name) {
+			continue
+		}
+		var dirs []string
+		err := fs.WalkDir(root.FS(), f.Name, func(name string, d fs.DirEntry, err error) error {
+			if err != nil { // most such directories are gone
+				return nil
+			}
+			switch isIgnored := rules.findRules(path.Dir(name)).ignores(name, d.IsDir()); {
+			case d.IsDir() && isIgnored:
+				return fs.SkipDir
+			case d.IsDir():
+				dirs = append(dirs, name)
+			case !isIgnored:
+				return root.Remove(name)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		for _, dir := range slices.Backward(dirs) {
+			_ = root.Remove(dir) // it stays while it has ignored files
+		}
+	}
+	return nil
 }
 
 // IsCold reports whether the directory was empty.
@@ -109,7 +146,8 @@ func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
 func (u *Update) compareFiles() (gone, undecided []*layers.File) {
 	hasNewRules := false
 	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
-		if f != nil && old != nil && f.HasSameContent(old) {
+		if f != nil && old != nil && f.HasSameContent(old) && old.Flags&isDisturbed == 0 {
+			hasNewRules = hasNewRules || old.Flags&isEcho != 0 && path.Base(f.Name) == ".gitignore"
 			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&^isEcho
 			isWriteBack := old.Flags&isEcho != 0 && f.Time <= u.request.GetWrittenBackNs()
 			if f.Type == bundle.File && f.Time != old.Time && !isWriteBack {
