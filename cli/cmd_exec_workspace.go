@@ -119,7 +119,7 @@ func (e *env) printApplied(a *upload.Applied) {
 // listNames names the first files of a list, quoted where a shell would need that.
 func listNames(names []string) string {
 	const most = 10
-	text := ui.CommandLine(names[:min(most, len(names))])
+	text := ui.Clean(ui.CommandLine(names[:min(most, len(names))]))
 	if len(names) > most {
 		text += fmt.Sprintf(" and %d more", len(names)-most)
 	}

@@ -24,7 +24,7 @@ type Selection struct {
 	// Ignored is what was left out by rule: for Match, each .git that no pattern names; for WorkingTree,
 	// what git ignores. A directory stands for all that is in it.
 	Ignored []string
-	// Repositories are the directories of a working tree that have a .git, each before those in it; "" is the top.
+	// Repositories are the directories of a working tree that are the top of a repository, each before those in it; "" is the top.
 	Repositories []string
 
 	added map[string][]byte // see AddFile

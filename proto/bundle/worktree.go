@@ -95,12 +95,17 @@ func (s *selector) addIncluded(root *os.Root, patterns []string) error {
 
 // addRepository adds what git lists in the directory prefix of top.
 func (s *selector) addRepository(ctx context.Context, top, prefix string) error {
-	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix), s.tree)
-	if err != nil {
+	place, err := runGit(ctx, filepath.Join(top, prefix), "rev-parse", "--is-inside-work-tree", "--show-prefix")
+	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
+	if err != nil && !isOutsideRepository(err) {
 		return err
 	}
-	if hasFile(filepath.Join(top, prefix), ".git") {
+	if place == "true\n\n" { // git passes over a directory .git that is no repository
 		s.selection.Repositories = append(s.selection.Repositories, prefix)
+	}
+	names, ignored, err := listGitFiles(ctx, filepath.Join(top, prefix), place, s.tree)
+	if err != nil {
+		return err
 	}
 	for _, name := range ignored {
 		s.selection.Ignored = append(s.selection.Ignored, joinName(prefix, name))
@@ -187,13 +192,8 @@ func hasFile(dir, base string) bool {
 }
 
 // listGitFiles returns the sorted names of the files, submodules and nested repositories in dir, and of
-// what git ignores there.
-func listGitFiles(ctx context.Context, dir string, o TreeOptions) (names, ignored []string, err error) {
-	place, err := runGit(ctx, dir, "rev-parse", "--is-inside-work-tree", "--show-prefix")
-	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
-	if err != nil && !isOutsideRepository(err) {
-		return nil, nil, err
-	}
+// what git ignores there. place is what git rev-parse has said of dir.
+func listGitFiles(ctx context.Context, dir, place string, o TreeOptions) (names, ignored []string, err error) {
 	if prefix, inRepository := strings.CutPrefix(place, "true\n"); inRepository {
 		if o.EmptyDirs {
 			names, err = listWithEmptyDirs(ctx, dir)

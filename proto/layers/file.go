@@ -18,7 +18,7 @@ import (
 const (
 	// ListingName is the file of a layer that has its pb.LayerListing. No upload has such a file of its own.
 	ListingName = ".git/weir-layer"
-	// IndexDir is the directory in a .git whose files list the entries of git's index, as git ls-files -z --stage -t
+	// IndexDir is the directory in a .git whose files list the entries of git's index, as git ls-files -z --stage -v
 	// does. The tag N stands for git add -N. It comes in parts, so that git add changes only a small file.
 	IndexDir = "weir-index"
 

@@ -93,6 +93,31 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c './s; git status -s; echo "# new" >>s' 2>/dev/null; cat s`, result{out: "1\n#!/bin/sh\r\necho 1\r\n# new\r\n"})
 			w.expect(`weir run -- ./s 2>&1 | grep -c 'core.autocrlf.*core.fileMode'`, result{out: "1\n"})
 		},
+		"keeps a mode that git ignores": func(w *world) {
+			w = w.inNewTree(`printf '#!/bin/sh\necho ran\n' >s` + commitAll + " && git config core.fileMode false")
+			w.expect(`weir exec -- chmod +x s && weir exec -- sh -c './s; git status -s' && chmod -x s && echo >>s && weir exec -- ./s`, result{out: "ran\nran\n", err: "changed s"})
+			w.expect(`git add --chmod=+x s && weir exec -- ./s && git add --chmod=-x s && weir exec -- test ! -x s`, result{out: "ran\n"})
+		},
+		"mends what was changed on the worker between commands": func(w *world) {
+			w = w.inNewTree("mkdir d && echo 1 | tee d/cleaned >truncated && weir exec -- true")
+			w.expect(`find $SHARED/.. -path '*/checkout/*' \( -name truncated -exec truncate -s 0 {} + -print -o -name cleaned -delete -print \) 2>/dev/null | wc -l;
+				weir exec -- cat d/cleaned truncated`, result{out: "2\n1\n1\n"})
+		},
+		"returns no outputs of a directory that was renamed": func(w *world) {
+			w = w.inNewTree("mkdir old && echo out >old/.gitignore && echo '*.o' >.gitignore && weir exec -- sh -c 'mkdir old/out; touch old/out/a old/b.o'")
+			w.expect(`mv old new && weir exec -- ls old && ls`, result{out: "b.o\nnew\n"})
+		},
+		"follows ignore rules that a command adds, in any case": func(w *world) {
+			w = w.inNewTree("git config core.ignoreCase true && weir exec -- touch a 2>/dev/null")
+			w.expect(`weir exec -- sh -c 'printf "a\nb\n" >.gitignore; touch B' 2>&1 && weir exec --env LC_ALL=C -- ls a B`, result{out: "weir: made .gitignore\nB\na\n"})
+		},
+		"writes back odd things": func(w *world) {
+			w = w.inNewTree("echo '*.o' >.gitignore && mkdir d && touch a d/f d/mine.o && { chown 1:1 a 2>/dev/null; stat -c %u:%g a >.git/owner; }")
+			w.expect(`weir exec -- sh -c 'echo 1 >a; ln -s . self; touch "$(printf "\033c")"' && stat -c %u:%g a | cmp - .git/owner`, result{err: "changed a; made ' c' self;"})
+			w.expect(`weir exec -- sh -c 'rm -r d; touch d'`, result{err: "it is a directory here"})
+			w.expect(`weir exec -- test -d d`, result{err: "are undone"})
+		},
+		"gives git the local answers in odd states": checkGitAnswersInOddStates,
 		"keeps an output that becomes ignored, and returns one that stops being so": func(w *world) {
 			w = w.inNewTree("echo b >.gitignore && weir exec -- sh -c 'mkdir d; echo 1 | tee d/a >b' 2>/dev/null")
 			w.expect(`echo d >.gitignore && weir exec -- cat d/a && cat b`, result{out: "1\n1\n", err: "made b"})
@@ -157,4 +182,21 @@ func checkGitAnswers(w *world) {
 		}
 	}
 	w.expect(`weir exec -- sh -c 'git cat-file --batch-all-objects --batch | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
+}
+
+func checkGitAnswersInOddStates(w *world) {
+	w = w.inNewTree(`mkdir d && echo 1 | tee a b c >d/f` + commitAll + ` && git checkout -qb topic && echo 2 | tee a >d/f` + commitAll +
+		` && git checkout -q main && echo 3 >a` + commitAll + ` && git checkout -q topic && git config uploadpack.allowFilter true`)
+	const ask = `sh -c 'git status --porcelain; git diff HEAD; git ls-files -sv; git describe --always --dirty; git -C e rev-parse --show-prefix 2>&-; true'`
+	for _, change := range []string{
+		"git merge main", "git merge --abort; git cherry-pick main", "git cherry-pick --abort; git rebase main",
+		"git rebase --abort; git update-index --assume-unchanged b; git update-index --skip-worktree c; echo 2 >b; rm c; mkdir -p e/.git; touch e/f",
+		"git clone --filter=tree:0 file://$PWD $SHARED/partial; git -C $SHARED/partial remote set-url origin $SHARED/none; git -C $SHARED/partial branch main origin/main",
+	} {
+		w.runScript(change) // which may end with a conflict
+		if strings.Contains(change, "partial") {
+			w.tree = w.shared + "/partial"
+		}
+		w.expect("weir exec -- "+ask, w.runScript(ask))
+	}
 }

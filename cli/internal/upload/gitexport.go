@@ -28,24 +28,28 @@ import (
 
 // sendGit exports the repositories of a tree, and sends what has changed. It returns a text that is the same
 // for equal states of the repositories.
-func sendGit(ctx context.Context, s *stack, top string, repositories []string) (state string, err error) {
-	if len(repositories) == 0 || repositories[0] != "" {
+func sendGit(ctx context.Context, s *stack, top string, repositories []repository) (state string, err error) {
+	if len(repositories) == 0 || repositories[0].prefix != "" {
 		return "", fmt.Errorf("%s is not the top of a git repository: upload that, or leave out --include-git", top)
 	}
+	var prefixes []byte
+	for _, r := range repositories {
+		prefixes = fmt.Appendf(prefixes, "%q\n", r.prefix)
+	}
 	list := filepath.Join(filepath.Dir(s.dir), "repositories")
-	if last, _ := os.ReadFile(list); string(last) != fmt.Sprintf("%q", repositories) {
-		if err := errors.Join(os.RemoveAll(s.dir), os.WriteFile(list, fmt.Appendf(nil, "%q", repositories), 0o600)); err != nil {
+	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
+		if err := errors.Join(os.RemoveAll(s.dir), os.WriteFile(list, prefixes, 0o600)); err != nil {
 			return "", err
 		}
 	}
-	for _, name := range repositories {
+	for _, r := range repositories {
 		x := &export{
-			from: filepath.Join(top, filepath.FromSlash(name)), to: filepath.Join(s.dir, filepath.FromSlash(name), ".git"),
-			noteFile: filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(name)))),
+			from: r.dir, to: filepath.Join(s.dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
+			noteFile: filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
-			if below, isBelow := strings.CutPrefix("/"+other, strings.TrimSuffix("/"+name, "/")+"/"); isBelow && below != "" {
-				x.nested = append(x.nested, below)
+			if below, isBelow := strings.CutPrefix(other.prefix, r.prefix); isBelow && below != "" {
+				x.nested = append(x.nested, strings.TrimSuffix(below, "/"))
 			}
 		}
 		one, err := x.updateExport(ctx)
@@ -71,6 +75,7 @@ type export struct {
 	from, to string   // the working tree, and the copy's .git
 	noteFile string   // says what the copy was made from
 	nested   []string // the repositories in it
+	settings string   // see repository.formatSettings
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
 }
@@ -91,26 +96,41 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 		indexVersion = fmt.Sprint(info.Size(), info.ModTime().UnixNano(), readTail(x.refs.indexFile, info.Size()))
 	}
 	shallow, _ := os.ReadFile(x.refs.shallowFile) // most repositories have none
-	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, excludes, indexVersion, shallow)))
+	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, indexVersion, shallow)))
+	var lastVersion, lastState string
+	var lastFiles int
 	note, _ := os.ReadFile(x.noteFile)
-	lastVersion, lastState, _ := strings.Cut(string(note), " ")
-	_, missing := os.Stat(filepath.Join(x.to, "HEAD"))
-	if lastVersion == version && missing == nil {
+	if _, err := fmt.Sscan(string(note), &lastVersion, &lastState, &lastFiles); err != nil || lastFiles != x.countFiles() {
+		// An interrupted weir, or a program that cleans caches, has left only a part of the copy.
+		if err := os.RemoveAll(x.to); err != nil {
+			return "", err
+		}
+		lastState = ""
+	} else if lastVersion == version {
 		return lastState, nil
 	}
 	index, err := x.listIndex(ctx)
 	if err != nil {
 		return "", err
 	}
-	state = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, excludes, index, shallow)))
-	if state != lastState || missing != nil {
+	state = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, index, shallow)))
+	if state != lastState {
 		x.files = map[string][]byte{"info/exclude": []byte(excludes)}
 		x.addIndex(index)
 		if err := cmp.Or(removeIfThere(x.noteFile), x.writeExport(ctx, index, strings.Fields(string(shallow)))); err != nil {
 			return "", err
 		}
 	}
-	return state, os.WriteFile(x.noteFile, []byte(version+" "+state), 0o600)
+	return state, os.WriteFile(x.noteFile, fmt.Appendln(nil, version, state, x.countFiles()), 0o600)
+}
+
+// countFiles counts the files and directories of the copy.
+func (x *export) countFiles() (count int) {
+	_ = filepath.WalkDir(x.to, func(_ string, _ fs.DirEntry, err error) error { // an error makes the count differ
+		count++
+		return err
+	})
+	return count
 }
 
 func removeIfThere(file string) error {
@@ -156,7 +176,7 @@ func (x *export) makeAbsolute(file string) string {
 
 // listIndex returns the entries of the index, as layers.IndexDir describes them.
 func (x *export) listIndex(ctx context.Context) ([]string, error) {
-	out, err := x.runGit(ctx, nil, "ls-files", "-z", "--stage", "-t")
+	out, err := x.runGit(ctx, nil, "ls-files", "-z", "--stage", "-v")
 	if err != nil || out == "" {
 		return nil, err
 	}
@@ -248,18 +268,15 @@ const (
 func (x *export) addObjects(ctx context.Context, h *history, index []string) error {
 	needed := slices.Concat(h.commits, h.tagObjects)
 	if len(h.snapshots) > 0 {
-		var trees []string
-		for _, commit := range h.snapshots {
-			trees = append(trees, commit+"^{tree}")
-		}
-		out, err := x.runGit(ctx, trees, "rev-list", "--objects", "--no-object-names", "--missing=allow-promisor", "--stdin")
+		// In a partial clone, this fetches nothing.
+		out, err := x.runGit(ctx, h.snapshots, "rev-list", "--objects", "--no-walk", "--no-object-names", "--missing=allow-promisor", "--stdin")
 		if err != nil {
 			return err
 		}
 		needed = append(needed, strings.Fields(out)...)
 	}
 	for _, entry := range index {
-		if fields := strings.SplitN(entry, " ", 4); fields[0] != "S" && fields[1] != "160000" { // not sparse, and no submodule
+		if fields := strings.SplitN(entry, " ", 4); !strings.EqualFold(fields[0], "S") && fields[1] != "160000" { // not sparse, and no submodule
 			needed = append(needed, fields[2])
 		}
 	}
@@ -304,11 +321,14 @@ func (x *export) copyObjects(ctx context.Context, ids []string) error {
 	return nil
 }
 
-// removeOldPacks removes what an interrupted git has left. If there are too many packs it removes all but the
-// largest, and that too if the others have outgrown it.
+// removeOldPacks does nothing unless there are too many packs. Then it removes all but the largest, and that too if
+// the others have outgrown it.
 func (x *export) removeOldPacks() error {
 	dir := filepath.Join(x.to, packDir)
 	entries, err := os.ReadDir(dir)
+	if len(entries) < 2*maxPacks { // each has an index
+		return err
+	}
 	var keep string
 	var largest, total int64
 	for _, e := range entries {
@@ -319,8 +339,7 @@ func (x *export) removeOldPacks() error {
 		}
 	}
 	for _, e := range entries {
-		isSurplus := len(entries) >= 2*maxPacks && (!strings.HasPrefix(e.Name(), keep) || total > 3*largest)
-		if isSurplus || !strings.HasPrefix(e.Name(), "pack-") {
+		if !strings.HasPrefix(e.Name(), keep) || total > 3*largest {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}

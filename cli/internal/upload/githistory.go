@@ -225,7 +225,7 @@ func (x *export) addRefs(h *history) {
 	if x.files["packed-refs"] = tags; len(h.shallow) > 0 {
 		x.files["shallow"] = []byte(strings.Join(h.shallow, "\n") + "\n")
 	}
-	config := fmt.Appendf(nil, "[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n", cmp.Or(len(r.shortHead), 7))
+	config := fmt.Appendf(nil, "[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n", cmp.Or(len(r.shortHead), 7), x.settings)
 	if r.objectFormat != "sha1" {
 		config = fmt.Appendf(config, "[core]\n\trepositoryformatversion = 1\n[extensions]\n\tobjectformat = %s\n", r.objectFormat)
 	}

@@ -1,9 +1,12 @@
 package upload
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -74,5 +77,24 @@ func TestExportGivesGitsOwnAnswers(t *testing.T) {
 	}
 	if shortened == 0 {
 		t.Error("every export has the whole history")
+	}
+}
+
+func TestExportIsMadeAgainAfterDamage(t *testing.T) {
+	store, dir := newStore(t), t.TempDir()
+	askGit(dir, "", "init", "--quiet")
+	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 3), "fast-import", "--quiet")
+	askGit(dir, "", "checkout", "--quiet", "b3")
+	cache, err := os.UserCacheDir()
+	testenv.Must(t, err)
+	for range 2 {
+		r, err := Send(t.Context(), store, Options{Dir: dir, WithGit: true})
+		testenv.Must(t, err)
+		if got, want := askGit(store.unpackTree(t, r.Layers), "", "log", "-1"), askGit(dir, "", "log", "-1"); got != want {
+			t.Fatalf("git log says %q, want %q", got, want)
+		}
+		packs, err := filepath.Glob(cache + "/weir/uploads/*/export/.git/objects/pack/*.pack")
+		testenv.Must(t, err)
+		testenv.Must(t, errors.Join(os.Chmod(packs[0], 0o600), os.Remove(packs[0])))
 	}
 }

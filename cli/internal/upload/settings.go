@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -24,20 +25,25 @@ type repository struct {
 	dir              string
 	prefix           string // of its names in the tree
 	convertsLineEnds bool   // core.autocrlf
-	ignoresModes     bool   // core.fileMode=false
+	ignoresModes     bool   // core.fileMode=false, or Windows
+	ignoresCase      bool   // core.ignoreCase
 }
 
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
 		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
-		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode)$`) // it fails if neither is set
+		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode|ignorecase)$`) // it fails if none is set
 		for line := range strings.Lines(out) {
-			if key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key == "core.autocrlf" {
+			switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key {
+			case "core.autocrlf":
 				r.convertsLineEnds = value != "false"
-			} else {
+			case "core.filemode":
 				r.ignoresModes = value == "false"
+			case "core.ignorecase":
+				r.ignoresCase = value == "true"
 			}
 		}
+		r.ignoresModes = r.ignoresModes || runtime.GOOS == "windows"
 		all = append(all, r)
 	}
 	return all, ctx.Err()
@@ -55,6 +61,20 @@ func DescribeSettings(ctx context.Context, dir string) string {
 		}
 	}
 	return strings.Join(names, " and ")
+}
+
+// formatSettings returns the lines for the section [core] with which a job's git sees the files as the user's does.
+func (r *repository) formatSettings() (lines string) {
+	if r.convertsLineEnds {
+		lines += "\tautocrlf = input\n"
+	}
+	if r.ignoresModes {
+		lines += "\tfilemode = false\n"
+	}
+	if r.ignoresCase {
+		lines += "\tignorecase = true\n"
+	}
+	return lines
 }
 
 // IsRepositoryTop reports whether a directory is the top of a working tree that git can use.
@@ -102,8 +122,18 @@ func (s *stack) saltStamps(files []layers.File) {
 	}
 }
 
-// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk.
+// ignoresModes reports whether git does not look at a file's mode on disk.
+func ignoresModes(all []repository, name string) bool {
+	r := findRepository(all, name)
+	return r != nil && r.ignoresModes
+}
+
+// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk. What a
+// command has changed counts first.
 func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error {
+	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.ignoresModes }) {
+		return nil
+	}
 	for _, r := range s.repositories {
 		if !r.ignoresModes {
 			continue
@@ -119,6 +149,7 @@ func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error 
 			}
 		}
 	}
+	FindWorkspace(s.dir).applyModes(ctx, files, s.repositories)
 	return nil
 }
 

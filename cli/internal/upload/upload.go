@@ -90,10 +90,12 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 	}
 	r := &Result{dir: o.Dir, Layers: &pb.UploadLayers{}}
 	files := &stack{store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, packing: o.Packing, sending: o.Sending}
-	if o.AsCommitted {
+	if o.AsCommitted || o.WithGit {
 		if r.repositories, err = readRepositories(ctx, o.Dir, selection.Repositories); err != nil {
 			return nil, err
 		}
+	}
+	if o.AsCommitted {
 		files.undoSettings(r.repositories)
 	}
 	git := &stack{store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers, isGit: true}
@@ -102,7 +104,7 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 	sends.Go(func() error { return files.sendChanges(sendCtx, selection.Entries) })
 	if o.WithGit {
 		sends.Go(func() (err error) {
-			gitState, err = sendGit(sendCtx, git, o.Dir, selection.Repositories)
+			gitState, err = sendGit(sendCtx, git, o.Dir, r.repositories)
 			return err
 		})
 	}

@@ -6,11 +6,14 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -25,6 +28,8 @@ type workspaceState struct {
 	ID     string                 `json:"id"`
 	Top    string                 `json:"top"`    // a digest of the tree's path: a copy of the tree has the same file
 	Places map[string]*placeState `json:"places"` // the host, and each image and user, has a workspace of its own
+	// IsExecutable has the modes that commands have given to files, where neither git nor perhaps the disk would keep them.
+	IsExecutable map[string]bool `json:"executable,omitempty"`
 }
 
 type placeState struct {
@@ -98,6 +103,33 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 		if p.Worker = worker; applied != nil {
 			if p.WrittenBackNs = applied.newest.UnixNano(); !applied.isPartial {
 				p.WrittenBack = request.Command
+			}
+		}
+	})
+}
+
+// rememberModes notes which files a command has made executable, and which not.
+func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]bool) error {
+	if len(isExecutable) == 0 {
+		return nil
+	}
+	return w.changeState(ctx, func(s *workspaceState) {
+		if s.IsExecutable == nil {
+			s.IsExecutable = map[string]bool{}
+		}
+		maps.Copy(s.IsExecutable, isExecutable)
+	})
+}
+
+// applyModes gives files the modes of rememberModes. It forgets a mode once the file has it anyway, or is gone.
+func (w *Workspace) applyModes(ctx context.Context, files []layers.File, repositories []repository) {
+	// Where the state cannot be written, no mode was remembered.
+	_ = w.changeState(ctx, func(s *workspaceState) {
+		for name, isExecutable := range s.IsExecutable {
+			if f := layers.Find(files, name); f != nil && f.Type == bundle.File && f.IsExecutable != isExecutable && ignoresModes(repositories, name) {
+				f.IsExecutable = isExecutable
+			} else {
+				delete(s.IsExecutable, name)
 			}
 		}
 	})

@@ -1,10 +1,8 @@
 package upload
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
@@ -14,8 +12,6 @@ import (
 	"os"
 	"os/exec"
 	"path"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -42,7 +38,7 @@ type Applied struct {
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
-	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[[sha256.Size]byte]removedFile{}}
+	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[[sha256.Size]byte]removedFile{}, isExecutable: map[string]bool{}}
 	written, removed, err := readChanges(ctx, artifacts)
 	if err != nil || len(written)+len(removed) == 0 {
 		return w.Applied, err
@@ -73,7 +69,7 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 			err = w.writeFile(ctx, &e, nil)
 		}
 	}
-	return w.Applied, err
+	return w.Applied, cmp.Or(err, FindWorkspace(r.dir).rememberModes(ctx, w.isExecutable))
 }
 
 // readChanges returns the entries of the written files by their names in the tree, and the removed names.
@@ -108,6 +104,7 @@ type writeBack struct {
 	isBareSubmodule map[string]bool
 	removed         map[[sha256.Size]byte]removedFile
 	isIgnored       map[string]bool
+	isExecutable    map[string]bool // of the files with a new mode that git ignores
 }
 
 // removedFile is what a file keeps if the job has renamed it.
@@ -209,166 +206,4 @@ func (w *writeBack) chooseTimes(written map[string]bundle.Entry) {
 		}
 		w.times[name] = t
 	}
-}
-
-// readLocal describes what has a name in the tree now, as it would be sent. Its type is 0 if there is nothing.
-func (w *writeBack) readLocal(name string) (f layers.File, mode fs.FileMode, err error) {
-	f.Name = name
-	info, err := w.root.Lstat(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return f, 0, nil
-	case err != nil:
-		return f, 0, err
-	case info.Mode().IsRegular():
-		f.Type, f.Size, f.IsExecutable = bundle.File, info.Size(), info.Mode()&0o100 != 0
-		if sent := w.findSent(name); sent != nil {
-			if f.Flags = sent.Flags; w.ignoresModes(name) {
-				f.IsExecutable = sent.IsExecutable
-			}
-		}
-		f.Digest, err = digestFile(w.root, &f)
-	case info.Mode().Type() == fs.ModeSymlink:
-		var target string
-		target, err = w.root.Readlink(name)
-		f.Type, f.Digest = bundle.Symlink, sha256.Sum256([]byte(filepath.ToSlash(target)))
-	default:
-		f.Type = bundle.Dir
-	}
-	return f, info.Mode().Perm(), err
-}
-
-func (w *writeBack) ignoresModes(name string) bool {
-	r := findRepository(w.repositories, name)
-	return r != nil && r.ignoresModes || runtime.GOOS == "windows"
-}
-
-func (w *writeBack) removeFile(ctx context.Context, name string) error {
-	sent := w.findSent(name)
-	if sent == nil || w.findObstacle(name) != "" {
-		return nil // the job never had it from here
-	}
-	local, mode, err := w.readLocal(name)
-	switch {
-	case err != nil || local.Type == 0:
-		return err
-	case !local.HasSameContent(sent):
-		w.skipName(name, "the command has deleted it, but you have changed it meanwhile")
-		return nil
-	case local.Type == bundle.Dir:
-		_ = w.root.Remove(name) // it stays while it has other files
-		return nil
-	case w.isIgnored[name]:
-		w.refuseName(name, "the command has deleted it, but git ignores it here")
-		return nil
-	}
-	if err := w.backUpFile(ctx, &local); err != nil {
-		return err
-	}
-	if err = w.root.Remove(name); err == nil {
-		w.Deleted, w.removed[local.Digest] = append(w.Deleted, name), removedFile{mode, local.Flags}
-	}
-	return err
-}
-
-// writeFile replaces a file or link in one step, unless the user has changed it. content is nil for a link.
-func (w *writeBack) writeFile(ctx context.Context, e *bundle.Entry, content io.Reader) error {
-	name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
-	reason := w.findObstacle(name)
-	if w.isIgnored[name] {
-		reason = "git ignores it here" + w.adviseDownload()
-	}
-	if e.Type == bundle.Symlink && (path.IsAbs(e.Link) || !bundle.IsSafeName(path.Join(path.Dir(name), e.Link))) {
-		reason = fmt.Sprintf("it is a link to %q, which is not in your working tree", e.Link)
-	}
-	if reason != "" {
-		w.refuseName(name, reason)
-		return nil
-	}
-	temp := path.Join(path.Dir(name), ".weir-"+rand.Text()[:12]+".tmp")
-	defer func() { _ = w.root.Remove(temp) }() // it is gone after a success
-	next, err := w.createFile(temp, name, e, content)
-	if err == nil {
-		err = w.replaceFile(ctx, temp, &next)
-	}
-	if err != nil {
-		return fmt.Errorf("write %q: %w", name, err)
-	}
-	return nil
-}
-
-// createFile writes the job's version of a file under a temporary name, with the line ends that the user has.
-func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Reader) (layers.File, error) {
-	next := layers.FileOf(e)
-	next.Name = name
-	if err := w.root.MkdirAll(path.Dir(name), 0o777); err != nil {
-		return next, err
-	}
-	if e.Type == bundle.Symlink {
-		return next, w.root.Symlink(e.Link, temp)
-	}
-	sum, mode := sha256.New(), fs.FileMode(0o666)
-	if content = io.TeeReader(content, sum); next.IsExecutable {
-		mode = 0o777
-	}
-	file, err := w.root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
-	if err != nil {
-		return next, err
-	}
-	_, err = io.Copy(file, content)
-	if err = errors.Join(err, file.Close()); err != nil {
-		return next, err
-	}
-	next.Digest = [sha256.Size]byte(sum.Sum(nil))
-	earlier, isRenamed := w.removed[next.Digest]
-	if sent := w.findSent(name); sent != nil {
-		earlier.flags = sent.Flags
-	} else if isRenamed && (earlier.mode&0o100 != 0) == next.IsExecutable {
-		err = w.root.Chmod(temp, earlier.mode|0o200)
-	}
-	if err == nil && earlier.flags&isConverted != 0 {
-		err = w.restoreLineEnds(temp)
-	}
-	return next, cmp.Or(err, w.root.Chtimes(temp, time.Time{}, w.times[name]))
-}
-
-func (w *writeBack) restoreLineEnds(name string) error {
-	text, err := w.root.ReadFile(name)
-	if err != nil || bytes.Contains(text, []byte{0}) { // it has become binary
-		return err
-	}
-	return w.root.WriteFile(name, toCRLF(text), 0o600)
-}
-
-func (w *writeBack) replaceFile(ctx context.Context, temp string, next *layers.File) error {
-	name, sent := next.Name, w.findSent(next.Name)
-	local, mode, err := w.readLocal(name)
-	if local.Type == bundle.File && w.ignoresModes(name) {
-		next.IsExecutable = local.IsExecutable
-	}
-	switch {
-	case err != nil || local.HasSameContent(next):
-		return err
-	case local.Type == 0 && (sent == nil || sent.Type == bundle.Dir):
-		w.Made = append(w.Made, name)
-		return w.root.Rename(temp, name)
-	case sent == nil || !local.HasSameContent(sent) || local.Type == bundle.Dir:
-		w.skipName(name, "you have changed it meanwhile"+w.adviseDownload())
-		return nil
-	}
-	if local.Type == bundle.File && next.Type == bundle.File {
-		if next.IsExecutable && !local.IsExecutable {
-			mode |= mode & 0o444 >> 2
-		} else if local.IsExecutable && !next.IsExecutable {
-			mode &^= 0o111
-		}
-		err = w.root.Chmod(temp, mode)
-	}
-	if err = cmp.Or(err, w.backUpFile(ctx, &local)); err != nil {
-		return err
-	}
-	if err = w.root.Rename(temp, name); err == nil {
-		w.Changed = append(w.Changed, name)
-	}
-	return err
 }

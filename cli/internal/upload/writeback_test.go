@@ -38,7 +38,8 @@ func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	writeFiles(t, files, "theirs", ".git/hooks/pre-commit", ".GIT/config", "real/.git/config", "git/config", "out/file", "out/new", "in/file", ".env", "ignored/file")
 	list, err := proto.Marshal(&pb.WorkspaceChanges{Removed: [][]byte{[]byte("../outside/file"), []byte(".git/HEAD"), []byte("out/file"), []byte("in/file"), []byte(".env"), []byte("/"), nil}})
 	writeFiles(t, sent, string(list), layers.ChangeList)
-	testenv.Must(t, errors.Join(err, os.Symlink("../outside", files+"/escape"), os.Symlink(".git/hooks", files+"/hooks"), os.Symlink("/etc", files+"/absolute")))
+	testenv.Must(t, errors.Join(err, os.Symlink("../outside", files+"/escape"), os.Symlink(".git/hooks", files+"/hooks"), os.Symlink("/etc", files+"/absolute"),
+		os.Symlink("out/../outside", files+"/climbs")))
 	root, err := os.OpenRoot(sent)
 	testenv.Must(t, err)
 	defer root.Close()
@@ -55,7 +56,7 @@ func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	before := readTree(t, around)
 	applied, err := r.WriteBack(t.Context(), 1, artifacts, time.Now())
 	testenv.Must(t, err)
-	if after := readTree(t, around); !maps.Equal(before, after) || len(applied.Skipped) != 12 {
+	if after := readTree(t, around); !maps.Equal(before, after) || len(applied.Skipped) != 13 {
 		t.Errorf("got %+v\nbefore: %q\nafter: %q", applied, before, after)
 	}
 }
