@@ -50,7 +50,7 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	}
 	if hasTerminal {
 		sizes := make(chan *pb.WindowSize)
-		local.Resized = sizes
+		local.Resized, local.Suspended = sizes, a.suspendWithCommand
 		a.helpers.Go(func() { a.terminal.WatchSize(a.ctx, sizes) })
 	}
 	local.Starting = func(checkout string) {
@@ -78,6 +78,26 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	return local
 }
 
+// suspendWithCommand gives the user's shell its prompt back, and returns after fg or bg.
+func (a *attachment) suspendWithCommand() {
+	a.flushRewriters()
+	a.terminal.Suspend()
+}
+
+// flushRewriters writes the output that may be the beginning of a path.
+func (a *attachment) flushRewriters() {
+	a.mu.Lock()
+	rewriters := a.rewriters
+	a.mu.Unlock()
+	for _, w := range rewriters {
+		if a.ctx.Err() == nil { // otherwise a write may still be blocked
+			if err := w.Flush(); err != nil {
+				a.requestStop(stopForOutput(err))
+			}
+		}
+	}
+}
+
 func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	switch keys := tty.File(a.env.stdin); {
 	case a.env.stdin == nil:
@@ -85,7 +105,7 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	case keys == nil:
 		return optionalInput{a.env.stdin}
 	case hasTerminal:
-		return tty.WithEscape(keyWatcher{keys, &a.endsWithCtrlC}, func() {
+		return tty.WithEscape(keyWatcher{a.terminal.Keys(), &a.endsWithCtrlC}, func() {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true})
 		})
 	default:
@@ -195,16 +215,10 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 // the error that weir exits with.
 func (a *attachment) finish(outcome *pb.Outcome, err error) error {
 	a.showWaiting(nil)
+	a.flushRewriters()
 	a.mu.Lock()
-	rewriters, screen := a.rewriters, a.screen
+	screen := a.screen
 	a.mu.Unlock()
-	for _, w := range rewriters {
-		if a.ctx.Err() == nil { // otherwise a write may still be blocked
-			if err := w.Flush(); err != nil {
-				a.requestStop(stopForOutput(err))
-			}
-		}
-	}
 	hasExited := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || outcome.GetExitCode() > 0 && outcome.GetExitCode() < 128
 	if screen != nil && !hasExited {
 		screen.ResetModes()

@@ -25,6 +25,9 @@ type Console struct {
 	Starting func(checkout string)
 	// Notice gets lines of weir's own for the user, in order with the output. They come from the worker.
 	Notice func(line string)
+	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been
+	// written. The process goes on when Suspended returns.
+	Suspended func()
 	// Detached is called when the process has been out of reach for some seconds.
 	Detached func()
 	// Event gets the job's state, and then each change of it. Only Attach calls it.

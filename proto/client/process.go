@@ -164,6 +164,11 @@ func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 			if !p.hasStarted && connected.Err() == nil {
 				p.startProcess(f.Ready)
 			}
+		case *pb.ConsoleFrame_Suspended:
+			if p.local.Suspended != nil && !p.endpoint.HasEnd() {
+				p.local.Suspended()
+			}
+			p.endpoint.SetControl(func(c *console.Control) { c.Resumed++ })
 		case *pb.ConsoleFrame_End:
 			p.end = f.End
 		}

@@ -19,6 +19,9 @@ import (
 // and the time to reconnect.
 const AwayLimit = 2*time.Minute + 5*time.Second
 
+// SuspendedLimit replaces AwayLimit for a suspended process, whose client is suspended too and so cannot answer.
+const SuspendedLimit = time.Hour
+
 const (
 	// Window is how many bytes may be sent and not yet consumed.
 	Window = 2 << 20
@@ -45,6 +48,7 @@ type Stream interface {
 type Control struct {
 	Start, HangUp bool
 	Size          *pb.WindowSize
+	Resumed       uint64 // how many suspensions are over
 }
 
 // Endpoint is one end of a console. It is safe for concurrent use.

@@ -63,7 +63,7 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	}
 	m := &pb.ConsoleMessage{Offset: max(x.nextFrame, e.firstKept), Consumed: e.consumed, HasEnd: e.hasEnd}
 	if x.control != e.control {
-		m.Start, m.HangUp, m.Size = e.control.Start, e.control.HangUp, e.control.Size
+		m.Start, m.HangUp, m.Size, m.Resumed = e.control.Start, e.control.HangUp, e.control.Size, e.control.Resumed
 	}
 	room := messageBytes
 	for _, f := range e.kept[m.Offset-e.firstKept:] {

@@ -36,6 +36,7 @@ type ConsoleMessage struct {
 	Start         bool        `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"` // the command may start; a client says so to one attempt only
 	Size          *WindowSize `protobuf:"bytes,8,opt,name=size,proto3" json:"size,omitempty"`
 	HangUp        bool        `protobuf:"varint,9,opt,name=hang_up,json=hangUp,proto3" json:"hang_up,omitempty"` // end the process
+	Resumed       uint64      `protobuf:"varint,11,opt,name=resumed,proto3" json:"resumed,omitempty"`            // how many suspended frames the client has answered; the process then goes on
 	Refusal       string      `protobuf:"bytes,10,opt,name=refusal,proto3" json:"refusal,omitempty"`             // from the worker: why the client cannot attach
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -132,6 +133,13 @@ func (x *ConsoleMessage) GetHangUp() bool {
 		return x.HangUp
 	}
 	return false
+}
+
+func (x *ConsoleMessage) GetResumed() uint64 {
+	if x != nil {
+		return x.Resumed
+	}
+	return 0
 }
 
 func (x *ConsoleMessage) GetRefusal() string {
@@ -347,6 +355,7 @@ type ConsoleFrame struct {
 	//	*ConsoleFrame_Notice
 	//	*ConsoleFrame_Ready
 	//	*ConsoleFrame_End
+	//	*ConsoleFrame_Suspended
 	Content       isConsoleFrame_Content `protobuf_oneof:"content"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -434,6 +443,15 @@ func (x *ConsoleFrame) GetEnd() *ConsoleEnd {
 	return nil
 }
 
+func (x *ConsoleFrame) GetSuspended() bool {
+	if x != nil {
+		if x, ok := x.Content.(*ConsoleFrame_Suspended); ok {
+			return x.Suspended
+		}
+	}
+	return false
+}
+
 type isConsoleFrame_Content interface {
 	isConsoleFrame_Content()
 }
@@ -458,6 +476,10 @@ type ConsoleFrame_End struct {
 	End *ConsoleEnd `protobuf:"bytes,5,opt,name=end,proto3,oneof"` // the last frame
 }
 
+type ConsoleFrame_Suspended struct {
+	Suspended bool `protobuf:"varint,6,opt,name=suspended,proto3,oneof"` // the process on a terminal has stopped, as after Ctrl-Z
+}
+
 func (*ConsoleFrame_Data) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_ErrorData) isConsoleFrame_Content() {}
@@ -467,6 +489,8 @@ func (*ConsoleFrame_Notice) isConsoleFrame_Content() {}
 func (*ConsoleFrame_Ready) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_End) isConsoleFrame_Content() {}
+
+func (*ConsoleFrame_Suspended) isConsoleFrame_Content() {}
 
 type ConsoleEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -524,7 +548,7 @@ var File_weir_v1_console_proto protoreflect.FileDescriptor
 
 const file_weir_v1_console_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xdb\x02\n" +
+	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xf5\x02\n" +
 	"\x0eConsoleMessage\x12.\n" +
 	"\x06attach\x18\x01 \x01(\v2\x16.weir.v1.AttachRequestR\x06attach\x12+\n" +
 	"\x05hello\x18\x02 \x01(\v2\x15.weir.v1.ConsoleHelloR\x05hello\x12\x16\n" +
@@ -535,6 +559,7 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x05start\x18\a \x01(\bR\x05start\x12'\n" +
 	"\x04size\x18\b \x01(\v2\x13.weir.v1.WindowSizeR\x04size\x12\x17\n" +
 	"\ahang_up\x18\t \x01(\bR\x06hangUp\x12\x18\n" +
+	"\aresumed\x18\v \x01(\x04R\aresumed\x12\x18\n" +
 	"\arefusal\x18\n" +
 	" \x01(\tR\arefusal\"\x8c\x01\n" +
 	"\rAttachRequest\x12\x10\n" +
@@ -550,14 +575,15 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06ticket\x18\x03 \x01(\tR\x06ticket\x12\x14\n" +
-	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xab\x01\n" +
+	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xcb\x01\n" +
 	"\fConsoleFrame\x12\x14\n" +
 	"\x04data\x18\x01 \x01(\fH\x00R\x04data\x12\x1f\n" +
 	"\n" +
 	"error_data\x18\x02 \x01(\fH\x00R\terrorData\x12\x18\n" +
 	"\x06notice\x18\x03 \x01(\tH\x00R\x06notice\x12\x16\n" +
 	"\x05ready\x18\x04 \x01(\tH\x00R\x05ready\x12'\n" +
-	"\x03end\x18\x05 \x01(\v2\x13.weir.v1.ConsoleEndH\x00R\x03endB\t\n" +
+	"\x03end\x18\x05 \x01(\v2\x13.weir.v1.ConsoleEndH\x00R\x03end\x12\x1e\n" +
+	"\tsuspended\x18\x06 \x01(\bH\x00R\tsuspendedB\t\n" +
 	"\acontent\"J\n" +
 	"\n" +
 	"ConsoleEnd\x12*\n" +
@@ -623,6 +649,7 @@ func file_weir_v1_console_proto_init() {
 		(*ConsoleFrame_Notice)(nil),
 		(*ConsoleFrame_Ready)(nil),
 		(*ConsoleFrame_End)(nil),
+		(*ConsoleFrame_Suspended)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

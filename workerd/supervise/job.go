@@ -18,9 +18,9 @@ type job struct {
 	*supervisor
 	command   startOrder
 	pid       int                     // of its first process
-	session   int                     // in the mode ProcessGroup, its processes are the others of this session
 	pidFile   string                  // see Command
 	exits     chan syscall.WaitStatus // gets the first process's status
+	stops     chan struct{}           // buffer 1; gets a value when the first process has stopped
 	allExited chan struct{}           // closed when no process is left
 	guests    sync.WaitGroup
 
@@ -48,17 +48,19 @@ func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 
 // superviseCommand runs a command in the mounts of the calling thread.
 func (s *supervisor) superviseCommand(c startOrder, files []int) report {
-	hasOwnSession := s.mode != ProcessGroup || c.HasTerminal
-	pid, err := launchCommand(c, files, hasOwnSession)
-	closeAll(files) // the output ends with the command
+	// A command that led the session of its terminal would hang up on its own background processes when it exits.
+	pid, err := launchCommand(c, files, s.mode != ProcessGroup && !c.HasTerminal)
 	if err != nil {
+		closeAll(files)
 		return reportStartError(err)
 	}
-	j := &job{supervisor: s, command: c, pid: pid, session: os.Getpid(), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
+	j := &job{supervisor: s, command: c, pid: pid, stops: make(chan struct{}, 1), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
 		allExited: make(chan struct{}), firstExited: make(chan struct{}), guestExits: map[int]chan syscall.WaitStatus{}}
-	if hasOwnSession {
-		j.session = pid
+	if c.HasTerminal {
+		defer j.serveSuspensions(files[0])()
+		files[0] = -1
 	}
+	closeAll(files)     // the output ends with the command
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
@@ -168,18 +170,23 @@ func readPIDFile(file string) int {
 func (j *job) reapChildren() {
 	defer close(j.allExited)
 	if j.mode == ProcessGroup { // orphans go to init
-		defer awaitEmptySession(j.session)
+		defer awaitEmptySession(os.Getpid())
 	}
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, 0, nil)
+		pid, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, nil)
 		switch {
 		case err == syscall.EINTR:
 			continue
 		case err != nil: // ECHILD
 			j.reportExit(unknownStatus)
 			return
+		case !status.Exited() && !status.Signaled():
+			if pid == first && len(j.stops) == 0 {
+				j.stops <- struct{}{}
+			}
+			continue
 		}
 		if j.pidFile != "" {
 			ended[pid] = status // the real process may end before the one that started it

@@ -55,7 +55,7 @@ func (j *job) signalAll() {
 // listOrphans returns the processes of the command that need not have a parent in it.
 func (j *job) listOrphans() []int {
 	if j.mode == ProcessGroup {
-		return listSession(j.session)
+		return listSession(os.Getpid())
 	}
 	return listChildren(os.Getpid())
 }

@@ -10,14 +10,18 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// launchCommand starts the command in its own process group, with the files of its order.
+// launchCommand starts the command in its own process group, with the files of its order. Unless it has its
+// own session, its terminal becomes this process's for good, with the command in the foreground as under a shell.
 func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
 		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
 	}
 	all := c.arrangeFiles(files)
+	attr := syscall.SysProcAttr{Setsid: hasOwnSession, Setpgid: !hasOwnSession, Credential: c.User}
 	if c.HasTerminal {
 		terminal, err := openTerminal(c, files[0])
 		if err != nil {
@@ -25,13 +29,19 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, err 
 		}
 		defer terminal.Close()
 		all[0], all[1], all[2] = terminal.Fd(), terminal.Fd(), terminal.Fd()
+		if attr.Setctty = hasOwnSession; !hasOwnSession {
+			attr.Foreground, attr.Ctty = true, int(terminal.Fd())
+			if err := unix.IoctlSetInt(attr.Ctty, unix.TIOCSCTTY, 0); err != nil {
+				return 0, fmt.Errorf("take the terminal: %w", err)
+			}
+		}
 	}
 	return c.startFirstRunnable(func(path string) (int, error) {
 		return c.forkInCgroup(path, &syscall.ProcAttr{
 			Dir:   c.Dir,
 			Env:   c.Env,
 			Files: all,
-			Sys:   killWithParent(&syscall.SysProcAttr{Setsid: hasOwnSession, Setpgid: !hasOwnSession, Setctty: c.HasTerminal, Credential: c.User}),
+			Sys:   killWithParent(new(attr)),
 		})
 	})
 }

@@ -120,6 +120,9 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 		}
 		defer network.Close()
 	}
+	if c.Streams.hasTerminal() {
+		p.tainted.Store(true) // not every system lets it give the terminal up
+	}
 	streams, err := startRelay(c.Streams, out, func() { p.stopCommand(0) })
 	if err != nil {
 		return Exit{}, err

@@ -29,6 +29,8 @@ type Streams struct {
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
 	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.
 	TerminalSocket *net.UnixListener
+	// Suspensions gets a value whenever such a command has stopped: the function that continues it. It may be nil.
+	Suspensions <-chan func()
 }
 
 // Terminal describes the user's terminal.
@@ -36,6 +38,10 @@ type Terminal struct {
 	Term    string            // the value of TERM, which the caller adds to the environment
 	Size    WindowSize        // at the start
 	Resized <-chan WindowSize // later sizes; may be nil. It is read only while the command runs.
+	// Suspended is called when the command has stopped, as after Ctrl-Z, and its output has been written. Neither it
+	// nor resume, which continues the command, may wait. If it is nil, the command goes on at once. A guest
+	// leads its session, as under ssh, so Ctrl-Z does not stop it.
+	Suspended func(resume func())
 }
 
 // WindowSize is the size of a terminal, in characters.

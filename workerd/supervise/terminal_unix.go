@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -96,8 +97,10 @@ func (r *relay) acceptTerminal(socket *net.UnixListener) (*net.UnixConn, error) 
 
 // serveTerminal receives a terminal's master side, and copies its input, output and sizes.
 func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
+	defer from.Close()
 	master, err := receiveFile(from)
-	from.Close()
 	if err != nil {
 		if !errors.Is(err, io.EOF) {
 			r.fail(fmt.Errorf("receive the terminal: %w", err))
@@ -109,26 +112,70 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	if s.Stdin != nil {
 		go copyInput(master, s.Stdin) // see Streams.Stdin
 	}
-	var resizing sync.WaitGroup
-	resizing.Go(func() { r.followSizes(master, s.Terminal.Resized) })
-	r.copyTerminalOutput(master, s.Stdout)
-	resizing.Wait()
+	suspensions := s.Suspensions
+	if s.TerminalSocket == nil {
+		fromSupervisor := make(chan func())
+		helpers.Go(func() { r.receiveSuspensions(from, fromSupervisor) })
+		suspensions = fromSupervisor
+	}
+	output := &terminalOutput{relay: r, master: master, to: s.Stdout, buffer: make([]byte, readSize)}
+	helpers.Go(func() { r.followSizes(master, s.Terminal.Resized) })
+	helpers.Go(func() { output.reportSuspensions(suspensions, s.Terminal) })
+	output.copyUntilEnded()
 }
 
 // reopenPollInterval is how often a terminal that no process has open is read again.
 const reopenPollInterval = 20 * time.Millisecond
 
-// copyTerminalOutput copies until the process has ended. Reading fails while no process has the terminal
+// terminalOutput copies the output of a terminal.
+type terminalOutput struct {
+	*relay
+	master *os.File
+	to     io.Writer
+
+	copying sync.Mutex // held from a read until its write has returned
+	buffer  []byte
+}
+
+// copyUntilEnded copies until the process has ended. Reading fails while no process has the terminal
 // open, but one may open /dev/tty later.
-func (r *relay) copyTerminalOutput(master *os.File, out io.Writer) {
-	for !r.hasEnded() {
-		r.copyOutput(master, out)
-		select {
-		case <-r.ended:
-		case <-time.After(reopenPollInterval):
+func (o *terminalOutput) copyUntilEnded() {
+	stop := o.afterEnd(func(<-chan struct{}) { _ = o.master.SetReadDeadline(time.Now()) })
+	for raw, _ := o.master.SyscallConn(); !o.hasEnded(); { // which fails only for a nil file
+		var err error
+		_ = raw.Read(func(fd uintptr) bool { // it fails when the process has ended
+			err = o.copyWaiting(int(fd))
+			return err != unix.EAGAIN
+		})
+		if err != nil {
+			select {
+			case <-o.ended:
+			case <-time.After(reopenPollInterval):
+			}
 		}
 	}
-	r.copyOutput(master, out)
+	stop()
+	o.copying.Lock()
+	defer o.copying.Unlock()
+	o.copyOutput(o.master, o.to)
+}
+
+// copyWaiting copies what the terminal holds, without waiting for more. It returns nil if more keeps coming.
+func (o *terminalOutput) copyWaiting(master int) error {
+	o.copying.Lock()
+	defer o.copying.Unlock()
+	for left := maxPipeSize; left > 0; {
+		n, err := unix.Read(master, o.buffer)
+		if n <= 0 {
+			return cmp.Or(err, io.EOF)
+		}
+		if _, err := o.to.Write(o.buffer[:n]); err != nil {
+			o.fail(err)
+			o.to = io.Discard // so that nothing blocks
+		}
+		left -= n
+	}
+	return nil
 }
 
 func (r *relay) followSizes(master *os.File, sizes <-chan WindowSize) {

@@ -108,7 +108,7 @@ func TestTerminal(t *testing.T) {
 	testenv.Need(t, "vim", "vim")
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"bash": testBash, "less": testLess, "vim": testVim, "flags": testTerminalFlags, "signal": testSignalRestoresTerminal,
-		"closed": testClosedTerminal, "escape": testEscape, "shared": testSharedTerminal,
+		"closed": testClosedTerminal, "escape": testEscape, "shared": testSharedTerminal, "suspend": testSuspend, "suspend-alone": testSuspendWithoutShell,
 	})
 }
 
@@ -149,6 +149,40 @@ func testVim(w *world) {
 	if text, err := os.ReadFile(file); string(text) != "one\n~two\n" {
 		w.Errorf("vim has written %q (%v)", text, err)
 	}
+}
+
+func testSuspend(w *world) {
+	t := w.startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
+	t.typeAndAwait("weir exec -- vim -u NONE -N -n $SHARED/suspended\r", "[New]")
+	t.typeAndAwait("iunsaved\x1b\x1a", normalScreen)
+	t.typeAndAwait("", "Stopped")
+	t.typeAndAwait("fg\r", alternateScreen)
+	t.typeAndAwait("", "unsaved")
+	t.typeAndAwait(":q!\r", prompt)
+
+	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
+	t.typeAndAwait("\x1a", "Stopped")
+	t.typeAndAwait("bg; touch $SHARED/on\r", "down-1")
+	t.typeAndAwait("jobs\r", "Running")
+	t.typeAndAwait("fg; echo code-$?\r", "SHARED/on\r\n")
+	w.waitUntil("a raw terminal", func() bool { return t.readSettings().Lflag&unix.ISIG == 0 })
+	t.typeAndAwait("x", "got-x")
+	t.typeAndAwait("", "code-0")
+
+	t.typeAndAwait("weir exec -- sh -c 'echo up-$0; exec sleep 600' 2\r", "up-2")
+	t.typeAndAwait("\x1a", "Stopped")
+	t.typeAndAwait("kill %%\r", prompt)
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+	w.must(t.keys.Close())
+}
+
+// testSuspendWithoutShell: nobody could continue weir, so the command goes on.
+func testSuspendWithoutShell(w *world) {
+	const script = `kill -TSTP $$; echo on`
+	w.expect(`weir exec -t -- sh -c '`+script+`'`, result{out: "on\r\n"})
+	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", script)
+	t.typeAndAwait("", "on\r\n")
+	t.expectExit(0)
 }
 
 func testTerminalFlags(w *world) {

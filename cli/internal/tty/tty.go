@@ -27,6 +27,7 @@ type Terminal struct {
 
 	mu         sync.Mutex
 	restore    func() // nil: the terminal is not raw
+	wantsRaw   bool   // whenever this process is in the foreground
 	isReleased bool
 }
 
@@ -50,11 +51,17 @@ func (t *Terminal) readSize() *pb.WindowSize {
 	return &pb.WindowSize{Rows: 24, Columns: 80}
 }
 
-// MakeRaw passes every key on as it is, until Release.
+// MakeRaw passes every key on as it is, until Release. In the background, that begins when Keys finds this process
+// in the foreground.
 func (t *Terminal) MakeRaw() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.in == nil || t.restore != nil || t.isReleased {
+	t.wantsRaw = !t.isReleased
+	return t.applyRawMode()
+}
+
+func (t *Terminal) applyRawMode() error {
+	if t.in == nil || t.restore != nil || !t.wantsRaw || IsBackground(t.in) {
 		return nil
 	}
 	before, err := term.MakeRaw(t.in.Fd())
@@ -80,10 +87,43 @@ func (t *Terminal) IsRaw() bool {
 func (t *Terminal) Release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.restore != nil {
+	t.restoreSettings()
+	t.wantsRaw, t.isReleased = false, true
+}
+
+func (t *Terminal) restoreSettings() {
+	if t.restore != nil && !IsBackground(t.in) { // otherwise a shell has taken the terminal, with its own settings
 		t.restore()
 	}
-	t.restore, t.isReleased = nil, true
+	t.restore = nil
+}
+
+// Suspend gives the terminal back, and stops this process's group as Ctrl-Z would. It returns when that goes on,
+// or if there is no shell that could continue it.
+func (t *Terminal) Suspend() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.in != nil && t.wantsRaw {
+		t.restoreSettings()
+		stopOwnGroup()
+		_ = t.applyRawMode() // it has worked before
+	}
+}
+
+// Keys reads the terminal's keys, but only while this process is in the foreground.
+func (t *Terminal) Keys() io.Reader {
+	return &gatedReader{file: t.in, isOpen: func() bool {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		_ = t.applyRawMode() // MakeRaw has reported why it cannot
+		return !IsBackground(t.in)
+	}}
+}
+
+// gatedReader reads from a terminal only while its keys are meant for this process.
+type gatedReader struct {
+	file   *os.File
+	isOpen func() bool
 }
 
 // WatchSize sends the terminal's size, and then each change of it, until ctx ends.
@@ -111,7 +151,7 @@ func (t *Terminal) WatchSize(ctx context.Context, sizes chan<- *pb.WindowSize) {
 func (t *Terminal) renewRawMode() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.restore != nil {
+	if t.restore != nil && !IsBackground(t.in) {
 		_, _ = term.MakeRaw(t.in.Fd()) // it has worked before
 	}
 }

@@ -41,24 +41,42 @@ func IsBackground(f *os.File) bool {
 	return err == nil && int32(foreground) != int32(own) && int32(int64(foreground)>>32) != int32(own)
 }
 
-// sharedPollInterval is how often a terminal that another program uses is looked at again.
-const sharedPollInterval = 100 * time.Millisecond
+// stopTimeout is how long a stop may take to begin. The system ignores it in a group that no shell could continue.
+const stopTimeout = 500 * time.Millisecond
+
+// stopOwnGroup returns when the group has been continued.
+func stopOwnGroup() {
+	continued := make(chan os.Signal, 1)
+	signal.Notify(continued, syscall.SIGCONT)
+	defer signal.Stop(continued)
+	_ = syscall.Kill(0, syscall.SIGTSTP) // it reaches at least this process, but maybe on another thread
+	select {
+	case <-continued:
+	case <-time.After(stopTimeout):
+	}
+}
 
 // Shared reads lines from a terminal that other programs may want: it leaves the keys alone while this
 // process is in the background, or a program such as a pager has switched off line editing.
-func Shared(f *os.File) io.Reader { return sharedReader{f} }
+func Shared(f *os.File) io.Reader {
+	return &gatedReader{file: f, isOpen: func() bool {
+		state, err := term.GetState(f.Fd())
+		return err != nil || state.Lflag&unix.ICANON != 0 && !IsBackground(f)
+	}}
+}
 
-type sharedReader struct{ file *os.File }
+// gatePollInterval is how often a gatedReader looks again. No signal tells a running process that it has come into the foreground.
+const gatePollInterval = 100 * time.Millisecond
 
-func (r sharedReader) Read(p []byte) (int, error) {
+func (r *gatedReader) Read(p []byte) (int, error) {
 	for {
-		_, err := unix.Poll([]unix.PollFd{{Fd: int32(r.file.Fd()), Events: unix.POLLIN}}, -1)
-		if err == unix.EINTR {
+		if !r.isOpen() {
+			time.Sleep(gatePollInterval)
 			continue
 		}
-		if state, err := term.GetState(r.file.Fd()); err != nil || state.Lflag&unix.ICANON != 0 && !IsBackground(r.file) {
+		ready, err := unix.Poll([]unix.PollFd{{Fd: int32(r.file.Fd()), Events: unix.POLLIN}}, int(gatePollInterval.Milliseconds()))
+		if err != unix.EINTR && ready != 0 && r.isOpen() {
 			return r.file.Read(p)
 		}
-		time.Sleep(sharedPollInterval)
 	}
 }

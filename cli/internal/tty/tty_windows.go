@@ -42,3 +42,8 @@ func IsBackground(*os.File) bool { return false }
 
 // Shared reads lines from a terminal that other programs may want.
 func Shared(f *os.File) io.Reader { return f }
+
+func (r *gatedReader) Read(p []byte) (int, error) { return r.file.Read(p) }
+
+// stopOwnGroup does nothing: the shells of Windows cannot continue a program.
+func stopOwnGroup() {}

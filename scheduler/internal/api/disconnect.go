@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
@@ -135,6 +136,9 @@ func (s *Server) cancelAbandonedJob(leadership context.Context, id fsm.JobID) {
 		return
 	}
 	if job, refusal := s.localJob(uint64(id)); refusal == nil && job.State != pb.JobState_JOB_STATE_SETTLED {
+		if spec := new(pb.JobSpec); job.Lease != 0 && proto.Unmarshal(job.Spec, spec) == nil && spec.Streams {
+			return // its worker ends it, and knows whether it is suspended
+		}
 		_, err := s.Store.Propose(leadership, &pb.Command{Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{
 			Job: uint64(id), Reason: "its client disconnected and did not come back",
 		}}})

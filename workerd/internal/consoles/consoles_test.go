@@ -140,3 +140,29 @@ func TestGuestNeverRunsTwice(t *testing.T) {
 		}
 	})
 }
+
+func TestSuspendedProcessWaitsLonger(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, client := openJob(t, &pb.JobSpec{Streams: true, Terminal: &pb.Terminal{}}), console.New()
+		resumes := make(chan struct{}, 9)
+		suspend := func() { f.task.Console.Terminal.Suspended(func() { resumes <- struct{}{} }) }
+		drop, _ := f.attach(client, &pb.AttachRequest{Id: "a"})
+		suspend()
+		suspend() // the client has yet to answer the first
+		drop()
+		time.Sleep(console.SuspendedLimit - time.Second)
+		client.SetControl(func(c *console.Control) { c.Resumed++ })
+		drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true})
+		suspend()
+		drop()
+		drop, _ = f.attach(client, &pb.AttachRequest{Id: "a", Resume: true}) // which repeats the old answer
+		if len(resumes) != 1 || len(f.cancelled) > 0 {
+			t.Fatalf("continued %d times and cancelled %d times, want 1 and 0", len(resumes), len(f.cancelled))
+		}
+		drop()
+		left := time.Now()
+		if <-f.cancelled; time.Since(left) != console.SuspendedLimit {
+			t.Errorf("cancelled after %v", time.Since(left))
+		}
+	})
+}

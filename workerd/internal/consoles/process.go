@@ -33,6 +33,9 @@ type process struct {
 	away      *time.Timer
 	grace     *time.Timer
 	isOver    bool
+
+	suspensions uint64 // how many the client was told of
+	resume      func() // nil: the process is not suspended
 }
 
 // newProcess begins to wait for the client. cancel is called if that hangs up or stays away.
@@ -55,7 +58,7 @@ func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 		},
 	}
 	if terminal != nil {
-		c.Terminal = &executor.Terminal{Term: terminal.Term, Size: windowSizeOf(terminal.Size), Resized: p.resized}
+		c.Terminal = &executor.Terminal{Term: terminal.Term, Size: windowSizeOf(terminal.Size), Resized: p.resized, Suspended: p.reportSuspension}
 	}
 	return c
 }
@@ -72,6 +75,17 @@ func (p *process) awaitStart(checkout string) {
 	case <-p.mayStart:
 	case <-p.stopping:
 	}
+}
+
+// reportSuspension tells the client that the process has stopped, unless it has yet to answer that.
+func (p *process) reportSuspension(resume func()) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.resume == nil {
+		p.suspensions++
+		p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Suspended{Suspended: true}})
+	}
+	p.resume = resume
 }
 
 // serveClient exchanges frames over a stream, which replaces any earlier one.
@@ -91,7 +105,11 @@ func (p *process) serveClient(stream console.Stream, endStream func()) error {
 
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.streams == number && !p.isOver {
+	switch {
+	case p.streams != number || p.isOver:
+	case p.resume != nil:
+		p.away.Reset(console.SuspendedLimit)
+	default:
 		p.away.Reset(p.awayLimit)
 	}
 	return err
@@ -112,6 +130,10 @@ func (p *process) applyControl(m *pb.ConsoleMessage) error {
 	}
 	if m.Start {
 		closeOnce(p.mayStart)
+	}
+	if p.resume != nil && m.Resumed == p.suspensions {
+		p.resume()
+		p.resume = nil
 	}
 	return nil
 }

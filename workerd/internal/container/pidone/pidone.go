@@ -6,10 +6,9 @@
 // copies them into an executable. It thus needs nothing from the image or the machine, and takes
 // no threads and hardly any memory from the job's limits, as a Go program would.
 //
-// If its input is its controlling terminal, it hands that to the command, which then leads a session as it
-// would under ssh: Ctrl-C reaches it once, and Ctrl-Z does not suspend it with nobody to continue it.
+// If its input is its controlling terminal, it puts the command's process group into the foreground, as a shell does.
 //
-// Its arguments are the command's. Its file descriptor 3 is for ReadFailure and HasLeftovers.
+// Its arguments are the command's. Its file descriptor 3 is for ReadFailure, HasStopped and HasLeftovers.
 package pidone
 
 import (
@@ -30,6 +29,9 @@ const (
 // HasLeftovers is the byte that a program which awaits leftovers writes to its file descriptor 3 if it still
 // has children when the command has ended. It then exits only when they have.
 const HasLeftovers = 0
+
+// HasStopped is the byte that such a program writes whenever the command has stopped. It is no error number.
+const HasStopped = 255
 
 // Linger is the signal after which the program only reaps, and no longer exits with the command.
 // Nothing else uses SIGSTKFLT, and it is delivered before a SIGCHLD that is pending too.

@@ -13,15 +13,16 @@
 #define SYS_rt_sigtimedwait 128
 #define SYS_exit_group 231
 #define SYS_ioctl 16
-#define SYS_setsid 112
+#define SYS_getpid 39
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
-#define TIOCSCTTY 0x540e
-#define TIOCNOTTY 0x5422
+#define TIOCSPGRP 0x5410
 #define WNOHANG 1
+#define WNOHANG_WUNTRACED 3
+#define STOPPED 127
 #define ENOEXEC 8
 
 #define CALL4(number, a, b, c, d) MOVQ a, DI; MOVQ b, SI; MOVQ c, DX; MOVQ d, R10; MOVQ $number, AX; SYSCALL
@@ -38,8 +39,6 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVQ (BX), AX
 	LEAQ 16(BX), R12       // the command's arguments
 	LEAQ (R12)(AX*8), R13  // the environment
-	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
-	MOVQ AX, R14           // 0: there is a terminal, for the command to take
 	MOVQ $-1, (BX)         // process 1 only receives signals that it blocks or handles
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, BX, $0, $8)
 	CALL4(SYS_fork, $0, $0, $0, $0)
@@ -67,7 +66,7 @@ linger:
 	JMP  await
 
 reap:
-	CALL4(SYS_wait4, $-1, BX, $WNOHANG, $0)
+	CALL4(SYS_wait4, $-1, BX, $WNOHANG_WUNTRACED, $0)
 	CMPQ    AX, $0
 	JLE     await
 	CMPQ    AX, R8
@@ -77,6 +76,11 @@ reap:
 	ANDQ    $127, AX       // the signal
 	JEQ     ended
 	LEAQ    128(AX), R9
+	CMPQ    AX, $STOPPED
+	JNE     ended
+	MOVB    $const_HasStopped, (BX)
+	CALL4(SYS_write, $3, BX, $1, $0)
+	JMP     reap
 
 ended:
 	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
@@ -93,13 +97,10 @@ leftovers:
 	JMP  leftovers
 
 child:
-	CMPQ R14, $0
-	JNE  group
-	CALL4(SYS_setsid, $0, $0, $0, $0)
-	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
-
-group:
-	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
+	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CALL4(SYS_getpid, $0, $0, $0, $0)
+	MOVL AX, (BX)
+	CALL4(SYS_ioctl, $0, $TIOCSPGRP, BX, $0) // while SIGTTOU is blocked; it fails without a terminal
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVQ $0, (BX)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, BX, $0, $8)

@@ -13,15 +13,16 @@
 #define SYS_execve 221
 #define SYS_wait4 260
 #define SYS_ioctl 29
-#define SYS_setsid 157
+#define SYS_getpid 172
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
-#define TIOCSCTTY 0x540e
-#define TIOCNOTTY 0x5422
+#define TIOCSPGRP 0x5410
 #define WNOHANG 1
+#define WNOHANG_WUNTRACED 3
+#define STOPPED 127
 #define ENOEXEC 8
 
 #define CALL4(number, a, b, c, d) MOVD d, R3; MOVD c, R2; MOVD b, R1; MOVD a, R0; MOVD $number, R8; SVC
@@ -38,8 +39,6 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	MOVD (R19), R0
 	ADD  $16, R19, R20     // the command's arguments
 	ADD  R0<<3, R20, R21   // the environment
-	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
-	MOVD R0, R25           // 0: there is a terminal, for the command to take
 	MOVD $-1, R22          // process 1 only receives signals that it blocks or handles
 	MOVD R22, (R19)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R19, $0, $8)
@@ -68,7 +67,7 @@ linger:
 	B    await
 
 reap:
-	CALL4(SYS_wait4, $-1, R19, $WNOHANG, $0)
+	CALL4(SYS_wait4, $-1, R19, $WNOHANG_WUNTRACED, $0)
 	CMP   $0, R0
 	BLE   await
 	CMP   R23, R0
@@ -78,6 +77,12 @@ reap:
 	ANDS  $127, R0         // the signal
 	BEQ   ended
 	ADD   $128, R0, R24
+	CMP   $STOPPED, R0
+	BNE   ended
+	MOVD  $const_HasStopped, R0
+	MOVB  R0, (R19)
+	CALL4(SYS_write, $3, R19, $1, $0)
+	B     reap
 
 ended:
 	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
@@ -95,12 +100,10 @@ leftovers:
 	B   leftovers
 
 child:
-	CBNZ R25, group
-	CALL4(SYS_setsid, $0, $0, $0, $0)
-	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
-
-group:
-	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
+	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CALL4(SYS_getpid, $0, $0, $0, $0)
+	MOVW R0, (R19)
+	CALL4(SYS_ioctl, $0, $TIOCSPGRP, R19, $0) // while SIGTTOU is blocked; it fails without a terminal
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVD ZR, (R19)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R19, $0, $8)

@@ -13,15 +13,16 @@
 #define SYS_rt_sigtimedwait 176
 #define SYS_exit_group 234
 #define SYS_ioctl 54
-#define SYS_setsid 66
+#define SYS_getpid 20
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
-#define TIOCSCTTY 0x540e
-#define TIOCNOTTY 0x5422
+#define TIOCSPGRP -0x7ffb8b8a // 0x80047476 in 32 bits
 #define WNOHANG 1
+#define WNOHANG_WUNTRACED 3
+#define STOPPED 127
 #define ENOEXEC 8
 
 // A call that fails sets the overflow bit and returns a positive number. Afterwards R0 is 0 again,
@@ -42,8 +43,6 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	ADD  $16, R1, R14      // the command's arguments
 	SLD  $3, R15
 	ADD  R14, R15          // the environment
-	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
-	MOVD R3, R19           // 0: there is a terminal, for the command to take
 	MOVD $-1, R16          // process 1 only receives signals that it blocks or handles
 	MOVD R16, (R1)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R1, $0, $8)
@@ -71,7 +70,7 @@ linger:
 	BR   await
 
 reap:
-	CALL4(SYS_wait4, $-1, R1, $WNOHANG, $0)
+	CALL4(SYS_wait4, $-1, R1, $WNOHANG_WUNTRACED, $0)
 	BVS   await
 	CMP   R3, $0
 	BEQ   await
@@ -82,6 +81,12 @@ reap:
 	ANDCC $127, R3         // the signal
 	BEQ   ended
 	ADD   $128, R3, R18
+	CMP   R3, $STOPPED
+	BNE   ended
+	MOVD  $const_HasStopped, R3
+	MOVB  R3, (R1)
+	CALL4(SYS_write, $3, R1, $1, $0)
+	BR    reap
 
 ended:
 	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
@@ -98,13 +103,10 @@ leftovers:
 	BR  leftovers
 
 child:
-	CMP  R19, $0
-	BNE  group
-	CALL4(SYS_setsid, $0, $0, $0, $0)
-	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
-
-group:
-	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
+	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CALL4(SYS_getpid, $0, $0, $0, $0)
+	MOVW R3, (R1)
+	CALL4(SYS_ioctl, $0, $TIOCSPGRP, R1, $0) // while SIGTTOU is blocked; it fails without a terminal
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVD R0, (R1)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R1, $0, $8)

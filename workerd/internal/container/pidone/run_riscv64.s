@@ -13,15 +13,16 @@
 #define SYS_execve 221
 #define SYS_wait4 260
 #define SYS_ioctl 29
-#define SYS_setsid 157
+#define SYS_getpid 172
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
-#define TIOCSCTTY 0x540e
-#define TIOCNOTTY 0x5422
+#define TIOCSPGRP 0x5410
 #define WNOHANG 1
+#define WNOHANG_WUNTRACED 3
+#define STOPPED 127
 #define ENOEXEC 8
 
 #define CALL4(number, a, b, c, d) MOV d, A3; MOV c, A2; MOV b, A1; MOV a, A0; MOV $number, A7; ECALL
@@ -39,8 +40,6 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	ADD  $16, S2, S3       // the command's arguments
 	SLL  $3, T0
 	ADD  T0, S3, S4        // the environment
-	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
-	MOV  A0, S8            // 0: there is a terminal, for the command to take
 	MOV  $-1, S5           // process 1 only receives signals that it blocks or handles
 	MOV  S5, (S2)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, S2, $0, $8)
@@ -67,7 +66,7 @@ linger:
 	JMP await
 
 reap:
-	CALL4(SYS_wait4, $-1, S2, $WNOHANG, $0)
+	CALL4(SYS_wait4, $-1, S2, $WNOHANG_WUNTRACED, $0)
 	BLEZ  A0, await
 	BNE   A0, S6, reap
 	MOVBU 1(S2), S7        // the exit code
@@ -75,6 +74,12 @@ reap:
 	AND   $127, T0         // the signal
 	BEQZ  T0, ended
 	ADD   $128, T0, S7
+	MOV   $STOPPED, T1
+	BNE   T0, T1, ended
+	MOV   $const_HasStopped, T0
+	MOVB  T0, (S2)
+	CALL4(SYS_write, $3, S2, $1, $0)
+	JMP   reap
 
 ended:
 	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
@@ -90,12 +95,10 @@ leftovers:
 	JMP  leftovers
 
 child:
-	BNEZ S8, group
-	CALL4(SYS_setsid, $0, $0, $0, $0)
-	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
-
-group:
-	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
+	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CALL4(SYS_getpid, $0, $0, $0, $0)
+	MOVW A0, (S2)
+	CALL4(SYS_ioctl, $0, $TIOCSPGRP, S2, $0) // while SIGTTOU is blocked; it fails without a terminal
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOV ZERO, (S2)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, S2, $0, $8)

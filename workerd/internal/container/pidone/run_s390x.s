@@ -13,15 +13,16 @@
 #define SYS_rt_sigtimedwait 177
 #define SYS_exit_group 248
 #define SYS_ioctl 54
-#define SYS_setsid 66
+#define SYS_getpid 20
 
 #define SIG_SETMASK 2
 #define SIGCHLD 17
 #define F_SETFD 2
 #define FD_CLOEXEC 1
-#define TIOCSCTTY 0x540e
-#define TIOCNOTTY 0x5422
+#define TIOCSPGRP 0x5410
 #define WNOHANG 1
+#define WNOHANG_WUNTRACED 3
+#define STOPPED 127
 #define ENOEXEC 8
 
 #define CALL4(number, a, b, c, d) MOVD d, R5; MOVD c, R4; MOVD b, R3; MOVD a, R2; MOVD $number, R1; SYSCALL
@@ -39,8 +40,6 @@ TEXT run<>(SB), NOSPLIT|NOFRAME, $0
 	ADD  $16, R15, R6      // the command's arguments
 	SLD  $3, R7
 	ADD  R6, R7            // the environment
-	CALL4(SYS_ioctl, $0, $TIOCNOTTY, $0, $0) // first, while the SIGHUP that this sends is ignored
-	MOVD R2, R12           // 0: there is a terminal, for the command to take
 	MOVD $-1, R9           // process 1 only receives signals that it blocks or handles
 	MOVD R9, (R15)
 	CALL4(SYS_rt_sigprocmask, $SIG_SETMASK, R15, $0, $8)
@@ -66,7 +65,7 @@ linger:
 	BR   await
 
 reap:
-	CALL4(SYS_wait4, $-1, R15, $WNOHANG, $0)
+	CALL4(SYS_wait4, $-1, R15, $WNOHANG_WUNTRACED, $0)
 	CMPBLE R2, $0, await
 	CMPBNE R2, R8, reap
 	MOVBZ  2(R15), R9      // the exit code
@@ -74,6 +73,11 @@ reap:
 	AND    $127, R2        // the signal
 	CMPBEQ R2, $0, ended
 	ADD    $128, R2, R9
+	CMPBNE R2, $STOPPED, ended
+	MOVD   $const_HasStopped, R2
+	MOVB   R2, (R15)
+	CALL4(SYS_write, $3, R15, $1, $0)
+	BR     reap
 
 ended:
 	CALL4(SYS_wait4, $-1, $0, $WNOHANG, $0)
@@ -89,12 +93,10 @@ leftovers:
 	BR     leftovers
 
 child:
-	CMPBNE R12, $0, group
-	CALL4(SYS_setsid, $0, $0, $0, $0)
-	CALL4(SYS_ioctl, $0, $TIOCSCTTY, $0, $0)
-
-group:
-	CALL4(SYS_setpgid, $0, $0, $0, $0) // the leader of a session has its group already
+	CALL4(SYS_setpgid, $0, $0, $0, $0)
+	CALL4(SYS_getpid, $0, $0, $0, $0)
+	MOVW R2, (R15)
+	CALL4(SYS_ioctl, $0, $TIOCSPGRP, R15, $0) // while SIGTTOU is blocked; it fails without a terminal
 	CALL4(SYS_fcntl, $3, $F_SETFD, $FD_CLOEXEC, $0)
 	MOVD $0, R9
 	MOVD R9, (R15)

@@ -8,6 +8,8 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
+	"syscall"
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
@@ -69,8 +71,28 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 		streams.Stderr = watch(streams.Stderr)
 	}
 	streams.Notice = nil // only process 1 can wait for leftovers: see awaitLeftovers
+	streams.Suspensions = k.suspensions
 	if streams.Stdin != nil {
 		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, ended: k.ended}
 	}
 	return k.connectStreams(c, streams, "terminal")
+}
+
+// resumeCommand continues the process group of a command that has stopped.
+func (k *instance) resumeCommand() {
+	pids, _ := k.groups.Processes(k.group) // none: it has ended
+	for _, pid := range pids {
+		if k.leadsTerminalGroup(pid) {
+			_ = syscall.Kill(-pid, syscall.SIGCONT) // it may just have ended
+		}
+	}
+}
+
+// leadsTerminalGroup reports whether a process has a terminal, and is what weir has started on it: the leader of its
+// session, or a child of process 1 that leads a process group.
+func (k *instance) leadsTerminalGroup(pid int) bool {
+	const parent, group, session, terminal = 1, 2, 3, 4
+	fields, own := readStatFields(pid), strconv.Itoa(pid)
+	return len(fields) > terminal && fields[terminal] != "0" &&
+		(fields[session] == own || fields[group] == own && fields[parent] == strconv.Itoa(k.firstProcess()))
 }

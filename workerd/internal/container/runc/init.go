@@ -77,11 +77,9 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	var reading sync.WaitGroup
 	ended := make(chan struct{})
 	reading.Go(func() {
-		// A byte for each path that did not work, and maybe one more.
-		from := bufio.NewReader(io.LimitReader(read, int64(len(k.programPaths()))+1))
-		var err error // io.EOF: there are no leftovers
-		if report, err = from.ReadBytes(pidone.HasLeftovers); err == nil {
-			report, leftovers = nil, k.awaitLeftovers(ended)
+		var hasLeftovers bool
+		if report, hasLeftovers = k.readReport(read); hasLeftovers {
+			leftovers = k.awaitLeftovers(ended)
 		}
 	})
 	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
@@ -97,6 +95,24 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 		return status, &execError{file, errno}
 	}
 	return status, err
+}
+
+// readReport reads what process 1 reports, until it has ended or waits for leftovers. failures has a byte for each path
+// that it could not run.
+func (k *instance) readReport(pipe io.Reader) (failures []byte, hasLeftovers bool) {
+	for from, paths := bufio.NewReader(pipe), len(k.programPaths()); len(failures) <= paths; {
+		switch b, err := from.ReadByte(); {
+		case err != nil:
+			return failures, false
+		case b == pidone.HasLeftovers:
+			return nil, true
+		case b != pidone.HasStopped:
+			failures = append(failures, b)
+		case len(k.suspensions) == 0:
+			k.suspensions <- k.resumeCommand
+		}
+	}
+	return failures, false
 }
 
 func (k *instance) logFile() string { return filepath.Join(k.bundle, "runc.log") }

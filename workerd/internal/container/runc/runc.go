@@ -220,6 +220,8 @@ type instance struct {
 	started chan struct{} // closed when its program is seen running; see watchStart
 	ended   chan struct{} // closed when its processes are gone
 
+	suspensions chan func() // buffer 1; see supervise.Streams
+
 	isStopping atomic.Bool // set before weir signals its processes, which include the guests
 
 	ids      *userns.Range  // nil: the machine's
@@ -230,7 +232,7 @@ func (s *Sandbox) newContainer(root string, c container.Command) *instance {
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
 	return &instance{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
-		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{})}
+		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{}), suspensions: make(chan func(), 1)}
 }
 
 func (k *instance) writeBundle() error {

@@ -71,8 +71,11 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 			left = left || signal == unix.SIGTERM
 			if !told { // later processes may belong to the clean-up
 				_ = unix.Kill(pid, signal) // it may just have ended
-				if signal == unix.SIGTERM && (k.Streams != nil || k.ServeGuests != nil) && leadsTerminal(pid) {
-					_ = unix.Kill(pid, unix.SIGHUP) // interactive shells catch SIGTERM, and go on
+				if signal == unix.SIGTERM && (k.Streams != nil || k.ServeGuests != nil) {
+					if k.leadsTerminalGroup(pid) {
+						_ = unix.Kill(pid, unix.SIGHUP) // interactive shells catch SIGTERM, and go on
+					}
+					_ = unix.Kill(pid, unix.SIGCONT) // it may be suspended
 				}
 			}
 		}
@@ -89,13 +92,6 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 		case <-time.After(exitPollInterval):
 		}
 	}
-}
-
-// leadsTerminal reports whether a process leads a session that has a terminal.
-func leadsTerminal(pid int) bool {
-	const sessionField, terminalField = 3, 4
-	fields := readStatFields(pid)
-	return len(fields) > terminalField && fields[sessionField] == strconv.Itoa(pid) && fields[terminalField] != "0"
 }
 
 // firstProcess returns the pid of the container's process 1; 0: it has not started yet.

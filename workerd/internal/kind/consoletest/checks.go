@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
 )
@@ -18,6 +19,8 @@ func (k Kind) CheckAll(t *testing.T) {
 	k.CheckPipes(t)
 	t.Run("terminal", k.checkTerminal)
 	t.Run("reopened terminal", k.checkReopenedTerminal)
+	t.Run("background output on a terminal", k.checkBackgroundOutput)
+	t.Run("suspension", k.checkSuspension)
 	t.Run("job control", k.checkJobControl)
 	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
 	t.Run("guest with a terminal", k.checkGuestTerminal)
@@ -79,11 +82,42 @@ func (k Kind) checkTerminal(t *testing.T) {
 	u.Await("mine vt100 24 80\r\n")
 	u.Type("aé\x7fb\r")
 	u.Await("got ab\r\nready")
-	u.Type("\x1a") // as with ssh, Ctrl-Z stops nothing that no shell could continue
 	u.sizes <- executor.WindowSize{Rows: 50, Columns: 132}
 	u.Await("50 132")
 	u.Type("\x03")
 	u.WantExit(7)
+}
+
+func (k Kind) checkBackgroundOutput(t *testing.T) {
+	u := k.startScript(NewUser(t, true), `(while kill -0 $$; do :; done 2>/dev/null; echo late) & exit 3`)
+	u.Await("late")
+	u.WantExit(3)
+}
+
+func (k Kind) checkSuspension(t *testing.T) {
+	u, resumes := NewUser(t, true), make(chan func(), 1)
+	var shown string
+	u.Console.Terminal.Suspended = func(resume func()) { shown = u.Stdout.String(); resumes <- resume }
+	awaitSuspension := func() (resume func()) {
+		testenv.WaitUntil(t, "the command has stopped", func() bool { return len(resumes) > 0 })
+		return <-resumes
+	}
+	k.startScript(u, `head -c 20000 /dev/zero; printf 'last words'; kill -TSTP 0; trap 'echo clean; exit' TERM HUP; sh -c 'echo up; exec cat -n'; :`)
+	resume := awaitSuspension()
+	if !strings.HasSuffix(shown, "last words") {
+		t.Errorf("the command was reported as stopped after %d bytes of its output", len(shown))
+	}
+	resume()
+	u.Await("up")
+	u.Type("\x1a")
+	awaitSuspension()()
+	u.Type("again\n")
+	u.Await("1\tagain")
+	u.Type("\x1a")
+	awaitSuspension()
+	u.stop()
+	u.Await("clean")
+	u.wantCancelled()
 }
 
 func (k Kind) checkJobControl(t *testing.T) {
