@@ -20,6 +20,7 @@ import (
 // classic builder, the output of steps can mislead it.
 type baseImageScanner struct {
 	line   []byte // an unfinished line
+	step   string // the classic builder's latest
 	from   string // the base image in a step of the classic builder, until its digest is printed
 	pinned []string
 	local  []localImage
@@ -71,7 +72,7 @@ func (b *baseImageScanner) parseLine(line string) {
 		b.parseStepName(m[1])
 	}
 	if strings.HasPrefix(line, "Step ") {
-		b.from = ""
+		b.step, b.from = line, ""
 	}
 	if m := classicBase.FindStringSubmatch(line); m != nil {
 		b.from = m[1]

@@ -171,6 +171,7 @@ func (b *BuildKit) runBuild(ctx context.Context, r Request, args []string, n *ou
 		Dir: r.Scratch, Grace: r.Grace, Kill: r.Kill}, n)
 	n.endPulls()
 	n.recordLoggedSteps()
+	logRunningSteps(ctx, n.out, n.listUnfinishedSteps()...)
 	switch {
 	case err != nil:
 		return err

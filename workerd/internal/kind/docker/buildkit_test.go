@@ -53,7 +53,7 @@ func TestBuildKit(t *testing.T) {
 	b, daemon := buildkitFixture(t)
 	for name, test := range map[string]func(*fixture){
 		"context": testBuildContext, "choices": testBuildOptions, "push": testPush, "caches": testRegistryCache, "failures": testFailures, "retries": testRetries, "pulls": testPulls,
-		"cancel": testCancel, "killed": testKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
+		"cancel": testCancel, "time limit": (*fixture).checkTimeLimit, "killed": testKilledClient, "secrets": testSecrets, "background": testBackgroundProcesses, "big line": testLongLine, "passed": testPassedEnv, "size": testCacheSizeLimit,
 		"cut off": testRegistryDisconnects, "moved": testMovedBaseTag, "sent as text": testInlineDockerfile, "squashed": testSquash, "scopes": testCacheScopes,
 		"subdirectory": testContextSubdirectory, "arguments": testBuildArguments, "fresh": testNoCacheAndPull, "pushes": testSeveralPushes, "shm": testSharedMemory, "platforms": testSeveralPlatforms,
 		"same size and time": testSameSizeAndTime, "phases": testPhases, "files": testFiles, "files of platforms": testFilesOfSeveralPlatforms,

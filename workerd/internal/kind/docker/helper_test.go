@@ -426,6 +426,18 @@ func (w *watchedLog) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
+// checkTimeLimit lets a build reach its time limit during its second step.
+func (b *fixture) checkTimeLimit() {
+	b.Helper()
+	ctx, cancel := context.WithCancelCause(b.Context())
+	out := &watchedLog{want: "late-1\n", then: func() { cancel(&executor.TimeLimitError{Limit: time.Hour}) }}
+	o, err := b.executor.Run(ctx, b.task(nil, inlineJob("FROM busybox\nRUN echo early\nRUN echo late-$((1)); sleep 1000\n")), out)
+	_, steps, _ := strings.Cut(out.text.String(), "Steps that were still running:\n")
+	if o.GetKind() != pb.OutcomeKind_OUTCOME_TIMED_OUT || !strings.Contains(steps, "sleep 1000") || strings.Contains(steps, "early") {
+		b.Errorf("%v, %v\n%s", o, err, out.text.String())
+	}
+}
+
 // runAndCancel runs a job and cancels it once its log contains a text.
 func (b *fixture) runAndCancel(job *pb.DockerJob, at string) {
 	b.Helper()

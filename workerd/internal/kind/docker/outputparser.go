@@ -70,11 +70,12 @@ type stepState struct {
 	nameLogged  bool   // the log has its name
 	push        bool
 
-	completed bool
-	cached    bool
-	errorText string
-	replayed  bool
-	endPull   func() // set while the step resolves or pulls a base image
+	hasStarted bool
+	completed  bool
+	cached     bool
+	errorText  string
+	replayed   bool
+	endPull    func() // set while the step resolves or pulls a base image
 
 	masker *mask.Writer // masks its output before it is interleaved with that of other steps
 	log    bytes.Buffer // the beginning of its masked output
@@ -176,8 +177,8 @@ func (n *outputParser) updateSteps(r progress) {
 			}
 		}
 		s := n.steps[v.Digest] // a step's last entry has its current state
-		s.completed, s.cached, s.errorText = v.Completed != nil, v.Cached, v.Error
-		n.trackPull(s, v.Started != nil && !s.completed)
+		s.hasStarted, s.completed, s.cached, s.errorText = v.Started != nil, v.Completed != nil, v.Cached, v.Error
+		n.trackPull(s, s.hasStarted && !s.completed)
 	}
 }
 

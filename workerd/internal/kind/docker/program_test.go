@@ -189,6 +189,7 @@ func testDockerFailures(b *fixture) {
 
 func testDockerCancel(b *fixture) {
 	marker := fmt.Sprintf("sleep 2%09d", os.Getpid())
+	b.checkTimeLimit()
 	b.runAndCancel(inlineJob("FROM busybox\nRUN trap '' TERM INT; echo begun; "+marker+"\n"), "begun\n")
 	b.waitUntil("the step's process to end", func() bool { return !isProcessRunning(marker) })
 }

@@ -130,6 +130,7 @@ func (p *Program) buildWithBuildKit(ctx context.Context, r Request, found *baseI
 	ok, err := p.runWithBuildConfig(ctx, r, true, progress, p.buildArguments(r)...)
 	n.endPulls()
 	n.recordLoggedSteps()
+	logRunningSteps(ctx, out, n.listUnfinishedSteps()...)
 	if err != nil || ok {
 		return err
 	}
@@ -158,6 +159,7 @@ func (p *Program) buildClassic(ctx context.Context, r Request, found *baseImageS
 		}
 	}
 	said, err := p.runOrFail(ctx, r, false, io.MultiWriter(out, found), args...)
+	logRunningSteps(ctx, out, found.step)
 	if err == nil {
 		return cmp.Or(p.checkClassicBases(ctx, found), p.checkPlatform(ctx, r))
 	}

@@ -1,0 +1,34 @@
+//go:build linux
+
+package docker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/workerd/executor"
+)
+
+// logRunningSteps names the steps that a job's time limit has cut off, if it has. Their processes belong to the
+// engine, which does not list them.
+func logRunningSteps(ctx context.Context, out io.Writer, steps ...string) {
+	steps = slices.DeleteFunc(steps, func(step string) bool { return step == "" })
+	if _, isLate := errors.AsType[*executor.TimeLimitError](context.Cause(ctx)); isLate && len(steps) > 0 {
+		_, _ = fmt.Fprintf(out, "\nSteps that were still running:\n  %s\n", strings.Join(steps, "\n  ")) // the last line reports a broken log
+	}
+}
+
+// listUnfinishedSteps returns the steps that have started, and have not succeeded.
+func (n *outputParser) listUnfinishedSteps() (names []string) {
+	for _, s := range n.steps {
+		if s.hasStarted && (!s.completed || s.errorText != "" && !isCacheImport(s.name)) {
+			names = append(names, s.name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
