@@ -115,6 +115,8 @@ func (e *env) newAttachingClient(retryFor time.Duration) (*client.Client, error)
 // runAttached seals the secrets, submits the job, and connects its command to this process. Call
 // chooseStreams first. It returns the job if that has finished, and the error that weir exits with.
 func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob) (*pb.Job, error) {
+	marks := findJobMarks(j.request.Spec.Workspace)
+	marks.endAbandonedJobs(ctx, e, cl)
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
 	ctx, a := e.beginAttachment(ctx, func(ctx context.Context, why string) error {
@@ -133,6 +135,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		return nil, a.finish(nil, err)
 	}
 	close(submitted)
+	release := marks.markJob(ctx, reply.Job)
 	spec := j.request.Spec
 	local := a.newConsole(spec.Terminal != nil, j.localTop, j.console.localPaths)
 	if spec.Sealed != nil && !spec.AllowShell {
@@ -144,6 +147,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		starting(checkout)
 	}
 	job, err := cl.Attach(ctx, reply, local)
+	release(job != nil)
 	return job, a.finish(job.GetOutcome(), err)
 }
 

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -18,6 +19,7 @@ func TestPipes(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"like-a-local-command": testLikeLocalCommand, "own-failures": testOwnFailures, "paths": testPaths, "log": testLog,
 		"slow-reader": testSlowReader, "signals": testSignals, "closed-pipe": testClosedPipe, "unread-time-limit": testUnreadTimeLimit,
+		"killed-client": testKilledClient,
 	})
 }
 
@@ -71,6 +73,11 @@ func testLog(w *world) {
 	if said := w.runAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
 		w.Errorf("a rerun without the input: %s", said)
 	}
+	old := w.findLastJob() // release 0.3.0 submits it again as it is
+	_, err := w.dial(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
+	if !strings.Contains(client.Message(err), "run it again with weir exec") {
+		w.Errorf("a rerun by an older program: %v", err)
+	}
 }
 
 func testSlowReader(w *world) {
@@ -102,6 +109,23 @@ func testSignals(w *world) {
 		}
 		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 	}
+}
+
+func testKilledClient(w *world) {
+	killed, _ := w.startSleeper("")
+	job := w.findLastJob().Id
+	if r := w.runScript(`weir exec -- true`); r.code != 0 || strings.Contains(r.err, "ending") {
+		w.Errorf("beside a client that lives: %+v", r)
+	}
+	w.must(killed.Process.Kill())
+	awaitExitCode(killed)
+	w.expect(`weir exec -- true`, result{err: fmt.Sprintf("ending job %d,", job)})
+
+	killed, _ = w.startSleeper(`echo warm >~/note`)
+	w.must(killed.Process.Kill())
+	awaitExitCode(killed)
+	w.expect(`weir exec -- sh -c 'cat ~/note'`, result{out: "warm\n", err: "ending job"})
+	w.expect(`ls ~/.cache/weir/attached`, result{})
 }
 
 func testClosedPipe(w *world) {

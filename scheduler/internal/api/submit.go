@@ -41,7 +41,7 @@ func (s *Server) Submit(ctx context.Context, req *pb.SubmitRequest) (*pb.SubmitR
 
 // prepareSubmission checks a request and turns it into a command.
 func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (submission, error) {
-	if err := checkMayAttach(id, req.GetSpec()); err != nil { // first: naming a client would not help
+	if err := checkMayAttach(id, req); err != nil { // first: naming a client would not help
 		return submission{}, err
 	}
 	client, err := id.SubmitsFor(req.Client)

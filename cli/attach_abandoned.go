@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+)
+
+// The cluster cannot tell a killed client from a lost network, since proxies and dying nodes close connections
+// too. The client's own machine can: weir exec holds a lock on a file that names its job, and removes the file
+// when the job has finished. The next command of that workspace cancels the jobs whose files nobody holds.
+
+// abandonedJobTimeout is how long a command waits for such jobs to end. It is longer than the usual grace period.
+const abandonedJobTimeout = 20 * time.Second
+
+// jobMarks are those files, for one workspace on this machine. Without them, a job only ends later, so their
+// errors are ignored.
+type jobMarks struct {
+	dir, prefix string // dir is empty if there are none
+	workspace   *pb.Workspace
+}
+
+// findJobMarks takes a workspace that may be nil.
+func findJobMarks(workspace *pb.Workspace) jobMarks {
+	cache, err := os.UserCacheDir()
+	host, _ := os.Hostname() // machines may share a home, but not its locks
+	if err != nil || workspace == nil {
+		return jobMarks{}
+	}
+	prefix := fmt.Sprintf("%.8x-", sha256.Sum256([]byte(host+" "+workspace.Id)))
+	return jobMarks{dir: filepath.Join(cache, "weir", "attached"), prefix: prefix, workspace: workspace}
+}
+
+// markJob says that this process is the client of a job, until release is called.
+func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(hasFinished bool)) {
+	if m.dir == "" || os.MkdirAll(m.dir, 0o700) != nil {
+		return func(bool) {}
+	}
+	file := filepath.Join(m.dir, fmt.Sprintf("%s%d-%d", m.prefix, m.workspace.Command, id))
+	unlock, err := fsutil.Try(ctx, file+".new")
+	if err != nil {
+		return func(bool) {}
+	}
+	_ = os.Rename(file+".new", file) // under this name it is never without its lock
+	return func(hasFinished bool) {
+		if hasFinished {
+			_ = os.Remove(file)
+		}
+		unlock()
+	}
+}
+
+// endAbandonedJobs cancels the jobs whose clients have gone, and waits until they have given back the workspace.
+func (m jobMarks) endAbandonedJobs(ctx context.Context, e *env, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, abandonedJobTimeout)
+	defer cancel()
+	entries, _ := os.ReadDir(m.dir)
+	for _, entry := range entries {
+		numbers, isOurs := strings.CutPrefix(entry.Name(), m.prefix)
+		command, job, _ := strings.Cut(numbers, "-")
+		id, err := strconv.ParseUint(job, 10, 64)
+		if !isOurs || err != nil {
+			continue
+		}
+		file := filepath.Join(m.dir, entry.Name())
+		if unlock, err := fsutil.Try(ctx, file); err == nil {
+			err := m.endJob(ctx, e, cl, id, command)
+			if why := client.Reason(err); err == nil || why == reason.NotFound || why == reason.Denied {
+				_ = os.Remove(file)
+			}
+			unlock()
+		}
+	}
+}
+
+// endJob leaves the job alone unless it is that command of this workspace: the mark may be for another cluster.
+func (m jobMarks) endJob(ctx context.Context, e *env, cl *client.Client, id uint64, command string) error {
+	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
+	if its := job.GetSpec().GetWorkspace(); err != nil || job.Outcome != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
+		return err
+	}
+	e.printStatus("ending job %d, whose weir exec has gone", id)
+	if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: "its client has gone"}); err != nil {
+		return err
+	}
+	return cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(*pb.JobEvent) error { return nil })
+}
