@@ -15,8 +15,9 @@ import (
 
 const (
 	// stopTimeout is how long the cluster has to accept the request to stop a process.
-	stopTimeout = 3 * time.Second
-	// urgentStopTimeout is how long weir waits in all, once nobody sees the process's output any more.
+	stopTimeout = 5 * time.Second
+	// urgentStopTimeout is how long weir waits for the process once nobody sees its output any more. After ~. it is
+	// all the time that the cluster gets.
 	urgentStopTimeout = time.Second
 	// stopNoticeDelay is how long a process may take to stop before weir says that it waits.
 	stopNoticeDelay = time.Second
@@ -27,6 +28,7 @@ type stopRequest struct {
 	why      string // for the job's history
 	exit     error  // what weir exits with
 	isUrgent bool   // nobody waits for the last output
+	isEscape bool   // the user does not expect the cluster to answer
 	problem  error  // why the process may go on
 }
 
@@ -96,15 +98,18 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 			a.leave(errInterrupted)
 		}
 	})
-	timeout := stopTimeout
-	if a.stopped.isUrgent {
+	timeout, urgentOver := stopTimeout, time.After(urgentStopTimeout)
+	if a.stopped.isEscape {
 		timeout = urgentStopTimeout
 	}
 	asking, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
 	if a.stopped.problem = stop(asking, a.stopped.why); a.stopped.problem != nil || a.stopped.isUrgent {
 		if a.stopped.problem == nil {
-			<-asking.Done()
+			select {
+			case <-urgentOver:
+			case <-a.ctx.Done():
+			}
 		}
 		a.leave(errInterrupted)
 		return

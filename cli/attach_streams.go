@@ -106,7 +106,7 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 		return optionalInput{a.env.stdin}
 	case hasTerminal:
 		return tty.WithEscape(keyWatcher{a.terminal.Keys(), &a.endsWithCtrlC}, func() {
-			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true})
+			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true, isEscape: true})
 		})
 	default:
 		return tty.Shared(keys)
