@@ -19,6 +19,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -138,7 +139,6 @@ func (o *checkedOutput) countBytes() int64 {
 // A command copies its input to both outputs, and a shell is typed into, while connections drop and leaders die.
 func TestRandomFaults(t *testing.T) {
 	w, r := startWorld(t, 3, 2), rand.New(rand.NewPCG(*seed, 0))
-	w.runAsAdmin("pool", "set", "p", "--lease-ttl", "1m") // a busy machine must not lose the worker
 	network := w.routeThroughProxies()
 	sending, endInput := context.WithCancel(t.Context())
 	defer endInput()
@@ -196,7 +196,7 @@ func TestLostWorker(t *testing.T) {
 	w.must(waiting.Start())
 	w.waitUntil("a grant to the frozen worker", func() bool { j := w.findLastJob(); return j.Id != lost && len(j.Attempts) > 0 })
 	w.workers["w1"].Kill()
-	w.startWorker("w2", 2)
+	w.startWorker("w1", 2) // which knows that it has lost both, so no lease has to run out
 
 	if code := awaitExitCode(started); code != 255 || !strings.Contains(output.String(), "does not repeat") {
 		t.Errorf("the command that had started: exit code %d after %q", code, output)
@@ -215,16 +215,26 @@ func TestTwoMinutesAway(t *testing.T) {
 	w := startWorld(t, 1, 2)
 	node := w.cluster.Nodes[0].Process
 	shell := w.startBash()
+	outage := time.After(110 * time.Second)
 	node.Kill()
 	shell.typeAndAwait("echo back-$?\r", "lost contact")
-	time.Sleep(105 * time.Second)
+	<-outage
 	w.must(w.cluster.StartNode(0))
 	shell.typeAndAwait("", "back-0")
 
+	killed := time.Now()
 	w.must(shell.cmd.Process.Kill())
-	time.Sleep(115 * time.Second)
-	if job := w.findLastJob(); job.Outcome != nil {
-		t.Errorf("the job has ended early: %v", job.Outcome)
+	w.runScript(fmt.Sprint("weir job wait ", w.findLastJob().Id))
+	if job := w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED); time.Since(killed) < 2*time.Minute {
+		t.Errorf("the job has ended after %v: %v", time.Since(killed), job.Outcome)
 	}
-	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+}
+
+func TestLongSuspension(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	shell := startWorld(t, 1, 2).startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
+	shell.typeAndAwait("weir exec -- sh -c 'kill -TSTP $$; echo back-$?'\r", "Stopped")
+	time.Sleep(console.AwayLimit + time.Minute) // with the time that a node takes to miss its client
+	shell.typeAndAwait("fg; exit\r", "back-0")
+	shell.expectExit(0)
 }

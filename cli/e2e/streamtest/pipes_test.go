@@ -89,7 +89,7 @@ func testSlowReader(w *world) {
 	w.must(c.Start())
 	countBlocks := func() int { text, _ := os.ReadFile(progress); return len(text) }
 	w.waitUntil("the window to fill", func() bool { return countBlocks() >= console.Window>>20 })
-	time.Sleep(3 * time.Second) // longer than a supervisor waits for the output of a program that has ended
+	time.Sleep(time.Second) // the reader's pause, in which an unlimited buffer would take the rest
 	if n := countBlocks(); n > 2*console.Window>>20+1 {
 		w.Errorf("the command has written %d MiB that nobody has read", n)
 	}

@@ -3,7 +3,6 @@
 package streamtest
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"os"
@@ -36,9 +35,7 @@ func (w *world) startDetached(flags string) *pb.Job {
 		w.Fatalf("%+v", r)
 	}
 	w.waitUntil("the job to run", func() bool { return len(w.findLastJob().Attempts) > 0 })
-	job := w.findLastJob()
-	w.Cleanup(func() { w.cancelJob(job) })
-	return job
+	return w.findLastJob()
 }
 
 func testOnlyTheClient(w *world) {
@@ -80,7 +77,6 @@ func testSecrets(w *world) {
 	}
 	w.startSleeper("", "--secret", "s:"+w.shared+"/secret")
 	job := w.findLastJob()
-	defer w.cancelJob(job)
 	if _, err := w.runGuest(w.user, job, "true"); !strings.Contains(client.Message(err), "has secrets") {
 		w.Errorf("a second process: %v", err)
 	}
@@ -89,7 +85,6 @@ func testSecrets(w *world) {
 func testAudit(w *world) {
 	w.startSleeper("", "--tty")
 	job := w.findLastJob()
-	defer w.cancelJob(job)
 	_, err := w.runGuest(w.user, job, "true")
 	w.must(err)
 	audit, err := w.admin.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 2})
@@ -131,9 +126,4 @@ func testPoolForbidsTerminals(w *world) {
 	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "test -t 1 || echo has-pipes")
 	t.typeAndAwait("", "has-pipes")
 	t.expectExit(0)
-}
-
-func (w *world) cancelJob(job *pb.Job) {
-	_, err := w.admin.Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: job.Id}) // also when the test is over
-	w.must(err)
 }

@@ -71,7 +71,8 @@ func startWorld(t testing.TB, nodes, slots int) *world {
 	w.admin = w.dial(dir + "/admin.cap")
 	w.must(errors.Join(os.MkdirAll(w.tree+"/sub", 0o755), os.WriteFile(w.tree+"/sub/file", []byte("text\n"), 0o644), os.Mkdir(w.shared, 0o777), os.Chmod(w.shared, 0o777)))
 	w.must(exec.Command("git", "init", "-q", w.tree).Run())
-	w.runAsAdmin("pool", "create", "p", "--backoff", "10ms", "--worker-cap", dir+"/worker.cap")
+	// With a short lease, a busy machine would lose its worker.
+	w.runAsAdmin("pool", "create", "p", "--backoff", "10ms", "--lease-ttl", "1m", "--worker-cap", dir+"/worker.cap")
 	w.runAsAdmin("client", "add", "me", "--file", w.user)
 	w.startWorker("w1", slots)
 	return w
@@ -85,7 +86,27 @@ func (w *world) runSubtests(tests map[string]func(*world)) {
 			own.TB = t
 			test(&own)
 		})
+		w.cancelAllJobs()
 	}
+}
+
+// cancelAllJobs waits until no job holds a slot or a workspace.
+func (w *world) cancelAllJobs() {
+	list, err := w.admin.Jobs().ListJobs(w.Context(), &pb.ListJobsRequest{})
+	w.must(err)
+	for _, job := range list.Jobs {
+		if job.Outcome == nil {
+			w.cancelJob(job)
+		}
+	}
+}
+
+// cancelJob waits until the job has finished. It also works when the test is over.
+func (w *world) cancelJob(job *pb.Job) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	defer cancel()
+	_, err := w.admin.Jobs().Cancel(ctx, &pb.CancelRequest{Id: job.Id})
+	w.must(errors.Join(err, w.admin.Watch(ctx, &pb.WatchRequest{Id: job.Id}, func(*pb.JobEvent) error { return nil })))
 }
 
 func (w *world) must(err error) {

@@ -88,8 +88,11 @@ func (k Kind) checkTerminal(t *testing.T) {
 	u.WantExit(7)
 }
 
+// afterExit begins a subshell that goes on when its script has exited.
+const afterExit = `(while kill -0 $$; do sleep 0.05; done 2>/dev/null; `
+
 func (k Kind) checkBackgroundOutput(t *testing.T) {
-	u := k.startScript(NewUser(t, true), `(while kill -0 $$; do :; done 2>/dev/null; echo late) & exit 3`)
+	u := k.startScript(NewUser(t, true), afterExit+`echo late) & exit 3`)
 	u.Await("late")
 	u.WantExit(3)
 }
@@ -221,7 +224,7 @@ func (k Kind) runAsJobAndGuest(t *testing.T, hasTerminal bool, script string, ch
 }
 
 func (k Kind) checkLeftovers(t *testing.T) {
-	k.runAsJobAndGuest(t, false, `(sleep 0.7; echo late) & /bin/sleep 1000 & exit 3`, func(u *User, notices *screen) {
+	k.runAsJobAndGuest(t, false, afterExit+`echo late) & /bin/sleep 1000 & exit 3`, func(u *User, notices *screen) {
 		if u.WantExit(3); u.Stdout.String() != "late\n" || !strings.Contains(notices.String(), `had ended: "sleep"`) {
 			t.Errorf("output %q, notices %q", &u.Stdout, notices)
 		}
