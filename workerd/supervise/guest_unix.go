@@ -66,12 +66,13 @@ func (j *job) startGuest(o order) {
 	}
 	c := *o.Guest
 	c.Dir, c.User, c.Group = j.command.Dir, j.command.User, j.command.Group
-	pid, exits, err := j.launchGuest(c, o.files[1:])
+	pid, outputs, exits, err := j.launchGuest(c, o.files[1:])
 	j.guests.Go(func() {
 		defer conn.Close()
 		rep := reportStartError(err)
 		if err == nil {
-			rep, err = j.awaitGuest(c, pid, exits, conn)
+			rep, err = j.awaitGuest(c, pid, outputs, exits, conn)
+			closeAll(outputs)
 		}
 		if !errors.Is(err, ErrCommandEnded) {
 			_ = gob.NewEncoder(conn).Encode(rep) // it fails if the caller is gone
@@ -80,24 +81,24 @@ func (j *job) startGuest(o order) {
 }
 
 // launchGuest starts a guest, unless reapChildren may already have found that no process is left.
-func (j *job) launchGuest(c startOrder, files []int) (pid int, exits chan syscall.WaitStatus, err error) {
+func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFiles, exits chan syscall.WaitStatus, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	select {
 	case <-j.firstExited:
-		return 0, nil, ErrCommandEnded
+		return 0, nil, nil, ErrCommandEnded
 	default:
 	}
-	if pid, err = launchCommand(c, files, true); err != nil {
-		return 0, nil, err
+	if pid, outputs, err = launchCommand(c, files, true); err != nil {
+		return 0, nil, nil, err
 	}
 	exits = make(chan syscall.WaitStatus, 1)
 	j.guestExits[pid] = exits
-	return pid, exits, nil
+	return pid, outputs, exits, nil
 }
 
 // awaitGuest returns when no process of a guest's session is left.
-func (j *job) awaitGuest(c startOrder, pid int, exits <-chan syscall.WaitStatus, caller net.Conn) (report, error) {
+func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn) (report, error) {
 	defer killSession(pid)
 	hangup := make(chan struct{})
 	j.guests.Go(func() { // ends when the connection is closed
@@ -117,7 +118,7 @@ func (j *job) awaitGuest(c startOrder, pid int, exits <-chan syscall.WaitStatus,
 			}
 			rep := report{Exit: exitOf(status, hangup == nil)}
 			if c.AwaitsLeftovers && hangup != nil {
-				rep.Leftovers = awaitSession(pid)
+				rep.Leftovers = awaitSession(pid, outputs, hangup)
 			}
 			return rep, nil
 		case <-j.firstExited:

@@ -49,11 +49,12 @@ func (s *supervisor) runCommand(c startOrder, files []int) (rep report) {
 // superviseCommand runs a command in the mounts of the calling thread.
 func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	// A command that led the session of its terminal would hang up on its own background processes when it exits.
-	pid, err := launchCommand(c, files, s.mode != ProcessGroup && !c.HasTerminal)
+	pid, outputs, err := launchCommand(c, files, s.mode != ProcessGroup && !c.HasTerminal)
 	if err != nil {
 		closeAll(files)
 		return reportStartError(err)
 	}
+	defer closeAll(outputs)
 	j := &job{supervisor: s, command: c, pid: pid, stops: make(chan struct{}, 1), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
 		allExited: make(chan struct{}), firstExited: make(chan struct{}), guestExits: map[int]chan syscall.WaitStatus{}}
 	if c.HasTerminal {
@@ -65,7 +66,7 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
 	if c.AwaitsLeftovers && !stopped {
-		rep.Leftovers = j.awaitLeftovers()
+		rep.Leftovers = j.awaitLeftovers(outputs)
 	}
 	j.killAll()
 	j.guests.Wait()

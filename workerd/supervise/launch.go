@@ -16,27 +16,27 @@ import (
 
 // launchCommand starts the command in its own process group, with the files of its order. Unless it has its
 // own session, its terminal becomes this process's for good, with the command in the foreground as under a shell.
-func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, err error) {
+func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outputs outputFiles, err error) {
 	if info, err := os.Stat(c.Dir); err != nil || !info.IsDir() {
-		return 0, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
+		return 0, nil, fmt.Errorf("working directory %s: %w", c.Dir, cmp.Or(err, error(syscall.ENOTDIR)))
 	}
 	all := c.arrangeFiles(files)
 	attr := syscall.SysProcAttr{Setsid: hasOwnSession, Setpgid: !hasOwnSession, Credential: c.User}
 	if c.HasTerminal {
 		terminal, err := openTerminal(c, files[0])
 		if err != nil {
-			return 0, fmt.Errorf("make a terminal: %w", err)
+			return 0, nil, fmt.Errorf("make a terminal: %w", err)
 		}
 		defer terminal.Close()
 		all[0], all[1], all[2] = terminal.Fd(), terminal.Fd(), terminal.Fd()
 		if attr.Setctty = hasOwnSession; !hasOwnSession {
 			attr.Foreground, attr.Ctty = true, int(terminal.Fd())
 			if err := unix.IoctlSetInt(attr.Ctty, unix.TIOCSCTTY, 0); err != nil {
-				return 0, fmt.Errorf("take the terminal: %w", err)
+				return 0, nil, fmt.Errorf("take the terminal: %w", err)
 			}
 		}
 	}
-	return c.startFirstRunnable(func(path string) (int, error) {
+	pid, err = c.startFirstRunnable(func(path string) (int, error) {
 		return c.forkInCgroup(path, &syscall.ProcAttr{
 			Dir:   c.Dir,
 			Env:   c.Env,
@@ -44,6 +44,10 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, err 
 			Sys:   killWithParent(new(attr)),
 		})
 	})
+	if err == nil && c.AwaitsLeftovers {
+		outputs = holdOutputs(all[1], all[2])
+	}
+	return pid, outputs, err
 }
 
 // arrangeFiles returns the command's file descriptors, from 0.

@@ -3,7 +3,10 @@
 package supervise
 
 import (
+	"slices"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
@@ -11,16 +14,18 @@ import (
 
 // awaitLeftovers gives the processes that have outlived the first one LeftoverGrace to end, unless the
 // command is stopped. It returns the names of those that are left then.
-func (j *job) awaitLeftovers() []string {
+func (j *job) awaitLeftovers(outputs outputFiles) []string {
 	if j.command.PIDFile != "" { // a process in a container, whose process 1 adopts the orphans
 		session := readPIDFile(j.command.PIDFile)
 		if session <= 1 {
 			return nil
 		}
 		defer killSession(session)
-		return awaitSession(session)
+		return awaitSession(session, outputs, j.orders)
 	}
-	for graceOver := time.After(LeftoverGrace); ; {
+	graceOver, stop := StartLeftoverGrace(outputs.isFull)
+	defer stop()
+	for {
 		select {
 		case <-j.allExited:
 			return nil
@@ -41,15 +46,41 @@ func (j *job) awaitLeftovers() []string {
 	}
 }
 
-// awaitSession waits at most LeftoverGrace until a session is empty, and returns the names of those left.
-func awaitSession(session int) []string {
+// awaitSession gives a session LeftoverGrace to become empty, and returns the names of those left. It returns none if
+// it is interrupted.
+func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T) []string {
+	graceOver, stop := StartLeftoverGrace(outputs.isFull)
+	defer stop()
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
-	for deadline := time.Now().Add(LeftoverGrace); ; time.Sleep(backoff.Next()) {
-		switch pids := listSession(session); {
-		case len(pids) == 0:
+	for len(listSession(session)) > 0 {
+		select {
+		case <-graceOver:
+			return proclist.ListNames(listSession(session))
+		case <-interrupt:
 			return nil
-		case time.Now().After(deadline):
-			return proclist.ListNames(pids)
+		case <-time.After(backoff.Next()):
 		}
 	}
+	return nil
+}
+
+// outputFiles are the supervisor's copies of a process's standard output and error.
+type outputFiles []int
+
+// holdOutputs leaves out the files that it cannot copy.
+func holdOutputs(files ...uintptr) (held outputFiles) {
+	for _, fd := range files {
+		if own, err := unix.FcntlInt(fd, unix.F_DUPFD_CLOEXEC, 0); err == nil {
+			held = append(held, own)
+		}
+	}
+	return held
+}
+
+// isFull reports whether a write to one of the files would wait.
+func (files outputFiles) isFull() bool {
+	return slices.ContainsFunc(files, func(fd int) bool {
+		ready, err := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLOUT}}, 0)
+		return ready == 0 && err == nil
+	})
 }

@@ -55,6 +55,28 @@ func (s *Streams) hasTerminal() bool {
 // LeftoverGrace is how long a user waits for processes that outlive a command, such as that of "tee >(gzip)".
 const LeftoverGrace = 2 * time.Second
 
+// StartLeftoverGrace returns a channel that is closed after LeftoverGrace. Time does not count while isReaderBehind
+// holds: a process that waits for a pager has not had its chance. The caller must call stop.
+func StartLeftoverGrace(isReaderBehind func() bool) (over <-chan struct{}, stop func()) {
+	const step = 50 * time.Millisecond
+	ended, stopped := make(chan struct{}), make(chan struct{})
+	var counting sync.WaitGroup
+	counting.Go(func() {
+		for left := LeftoverGrace; left > 0; {
+			select {
+			case <-stopped:
+				return
+			case <-time.After(step):
+			}
+			if !isReaderBehind() {
+				left -= step
+			}
+		}
+		close(ended)
+	})
+	return ended, func() { close(stopped); counting.Wait() }
+}
+
 // ReportLeftovers tells the user which programs were killed after LeftoverGrace, if any. s may be nil.
 func (s *Streams) ReportLeftovers(names []string) {
 	if s == nil || s.Notice == nil || len(names) == 0 {

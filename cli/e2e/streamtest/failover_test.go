@@ -186,6 +186,7 @@ func TestRandomFaults(t *testing.T) {
 
 func TestLostWorker(t *testing.T) {
 	w := startWorld(t, 1, 2)
+	w.runAsAdmin("pool", "set", "p", "--lease-ttl", "5s")
 	runs := w.shared + "/runs"
 	started, output := w.startSleeper("echo >>" + runs)
 	lost := w.findLastJob().Id
@@ -196,7 +197,7 @@ func TestLostWorker(t *testing.T) {
 	w.must(waiting.Start())
 	w.waitUntil("a grant to the frozen worker", func() bool { j := w.findLastJob(); return j.Id != lost && len(j.Attempts) > 0 })
 	w.workers["w1"].Kill()
-	w.startWorker("w1", 2) // which knows that it has lost both, so no lease has to run out
+	w.startWorker("w2", 2)
 
 	if code := awaitExitCode(started); code != 255 || !strings.Contains(output.String(), "does not repeat") {
 		t.Errorf("the command that had started: exit code %d after %q", code, output)

@@ -73,8 +73,9 @@ func testLog(w *world) {
 	if said := w.runAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
 		w.Errorf("a rerun without the input: %s", said)
 	}
-	old := w.findLastJob() // release 0.3.0 submits it again as it is
-	_, err := w.dial(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
+	old, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
+	w.must(err) // release 0.3.0 submits it again as it is
+	_, err = w.dial(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
 	if !strings.Contains(client.Message(err), "run it again with weir exec") {
 		w.Errorf("a rerun by an older program: %v", err)
 	}

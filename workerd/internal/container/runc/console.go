@@ -67,8 +67,9 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 		return nil, nil
 	}
 	streams := *k.Streams
-	if streams.Stdout = watch(streams.Stdout); streams.Stderr != nil {
-		streams.Stderr = watch(streams.Stderr)
+	streams.Stdout = countedWriter{watch(streams.Stdout), &k.writing}
+	if streams.Stderr != nil {
+		streams.Stderr = countedWriter{watch(streams.Stderr), &k.writing}
 	}
 	streams.Notice = nil // only process 1 can wait for leftovers: see awaitLeftovers
 	streams.Suspensions = k.suspensions

@@ -3,7 +3,9 @@
 package runc
 
 import (
+	"io"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -21,12 +23,14 @@ func (k *instance) awaitsLeftovers() bool {
 // awaitLeftovers is called when process 1 has begun to wait for leftovers. After their grace period, it kills
 // them and returns their names. Process 1 is spared, because it has the command's exit code.
 func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string) {
-	for wait := supervise.LeftoverGrace; ; wait = exitPollInterval {
-		select {
-		case <-ended:
-			return names
-		case <-time.After(wait):
-		}
+	graceOver, stop := supervise.StartLeftoverGrace(func() bool { return k.writing.Load() > 0 })
+	defer stop()
+	select {
+	case <-ended:
+		return nil
+	case <-graceOver:
+	}
+	for {
 		first := k.firstProcess()
 		pids, _ := k.groups.Processes(k.group) // none: it has ended
 		pids = slices.DeleteFunc(pids, func(pid int) bool { return pid == first || first == 0 })
@@ -37,5 +41,22 @@ func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string) {
 		for _, pid := range pids {
 			_ = unix.Kill(pid, unix.SIGKILL) // it may just have ended
 		}
+		select {
+		case <-ended:
+			return names
+		case <-time.After(exitPollInterval):
+		}
 	}
+}
+
+// countedWriter counts the writes that have not returned.
+type countedWriter struct {
+	io.Writer
+	writing *atomic.Int32
+}
+
+func (w countedWriter) Write(p []byte) (int, error) {
+	w.writing.Add(1)
+	defer w.writing.Add(-1)
+	return w.Writer.Write(p)
 }

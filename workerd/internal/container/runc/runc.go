@@ -220,7 +220,8 @@ type instance struct {
 	started chan struct{} // closed when its program is seen running; see watchStart
 	ended   chan struct{} // closed when its processes are gone
 
-	suspensions chan func() // buffer 1; see supervise.Streams
+	writing     atomic.Int32 // how many writes to Streams are under way
+	suspensions chan func()  // buffer 1; see supervise.Streams
 
 	isStopping atomic.Bool // set before weir signals its processes, which include the guests
 

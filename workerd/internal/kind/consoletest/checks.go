@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // CheckAll runs all checks as subtests.
@@ -23,6 +24,7 @@ func (k Kind) CheckAll(t *testing.T) {
 	t.Run("suspension", k.checkSuspension)
 	t.Run("job control", k.checkJobControl)
 	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
+	t.Run("leftover with a slow terminal", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, true) })
 	t.Run("guest with a terminal", k.checkGuestTerminal)
 }
 
@@ -33,6 +35,7 @@ func (k Kind) CheckPipes(t *testing.T) {
 	t.Run("guests", k.checkGuests)
 	t.Run("guest of a stopped job", k.checkGuestOfStoppedJob)
 	t.Run("leftover processes", k.checkLeftovers)
+	t.Run("leftover with a slow reader", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, false) })
 	t.Run("processes at the time limit", k.checkTimeLimit)
 }
 
@@ -51,24 +54,22 @@ func (k Kind) checkExactStreams(t *testing.T) {
 	}
 }
 
-// pausingWriter takes longer for its first write than weir waits for a dead command's pipe.
+// pausingWriter is slow with its first write.
 type pausingWriter struct {
 	io.Writer
-	hasPaused bool
+	pause time.Duration
 }
 
 func (w *pausingWriter) Write(p []byte) (int, error) {
-	if !w.hasPaused {
-		w.hasPaused = true
-		time.Sleep(700 * time.Millisecond)
-	}
+	time.Sleep(w.pause)
+	w.pause = 0
 	return w.Writer.Write(p)
 }
 
 func (k Kind) checkSlowReader(t *testing.T, hasTerminal bool) {
 	t.Parallel()
 	u := NewUser(t, hasTerminal)
-	u.Console.Stdout = &pausingWriter{Writer: &u.Stdout}
+	u.Console.Stdout = &pausingWriter{&u.Stdout, 700 * time.Millisecond} // longer than weir waits for a dead command's pipe
 	k.startScript(u, `printf a; head -c 6000 /dev/zero; printf z`).WantExit(0)
 	if got := u.Stdout.String(); got != "a"+strings.Repeat("\x00", 6000)+"z" {
 		t.Errorf("%d bytes of output, want 6002", len(got))
@@ -229,6 +230,26 @@ func (k Kind) checkLeftovers(t *testing.T) {
 			t.Errorf("output %q, notices %q", &u.Stdout, notices)
 		}
 	})
+}
+
+// checkLeftoverWithSlowReader: the grace period of a leftover must not run out while it waits for a pager.
+func (k Kind) checkLeftoverWithSlowReader(t *testing.T, hasTerminal bool) {
+	t.Parallel()
+	const script, size = `head -c 300000 /dev/zero &`, 300000
+	newUser := func() *User {
+		u := NewUser(t, hasTerminal)
+		u.Console.Stdout = &pausingWriter{&u.Stdout, supervise.LeftoverGrace * 5 / 4}
+		return u
+	}
+	users := []*User{k.startScript(newUser(), script)}
+	if !hasTerminal { // there the leftovers of a guest get SIGHUP
+		users = append(users, newUser().Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script))
+	}
+	for i, u := range users {
+		if u.WantExit(0); len(u.Stdout.String()) != size {
+			t.Errorf("process %d: %d bytes of output, want %d", i+1, len(u.Stdout.String()), size)
+		}
+	}
 }
 
 func (k Kind) checkReopenedTerminal(t *testing.T) {
