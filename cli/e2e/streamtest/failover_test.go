@@ -185,8 +185,7 @@ func TestRandomFaults(t *testing.T) {
 }
 
 func TestLostWorker(t *testing.T) {
-	w := startWorld(t, 1, 2)
-	w.runAsAdmin("pool", "set", "p", "--lease-ttl", "5s")
+	w := startWorldWithLease(t, 1, 2, 5*time.Second)
 	runs := w.shared + "/runs"
 	started, output := w.startSleeper("echo >>" + runs)
 	lost := w.findLastJob().Id

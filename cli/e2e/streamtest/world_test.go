@@ -60,6 +60,10 @@ type world struct {
 }
 
 func startWorld(t testing.TB, nodes, slots int) *world {
+	return startWorldWithLease(t, nodes, slots, time.Minute) // with a short one, a busy machine would lose its worker
+}
+
+func startWorldWithLease(t testing.TB, nodes, slots int, lease time.Duration) *world {
 	testenv.Slow(t, "runs a cluster as processes")
 	dir, remove, err := local.MakeDir("weir-streamtest-")
 	testenv.Must(t, err)
@@ -71,8 +75,7 @@ func startWorld(t testing.TB, nodes, slots int) *world {
 	w.admin = w.dial(dir + "/admin.cap")
 	w.must(errors.Join(os.MkdirAll(w.tree+"/sub", 0o755), os.WriteFile(w.tree+"/sub/file", []byte("text\n"), 0o644), os.Mkdir(w.shared, 0o777), os.Chmod(w.shared, 0o777)))
 	w.must(exec.Command("git", "init", "-q", w.tree).Run())
-	// With a short lease, a busy machine would lose its worker.
-	w.runAsAdmin("pool", "create", "p", "--backoff", "10ms", "--lease-ttl", "1m", "--worker-cap", dir+"/worker.cap")
+	w.runAsAdmin("pool", "create", "p", "--backoff", "10ms", "--lease-ttl", lease.String(), "--worker-cap", dir+"/worker.cap")
 	w.runAsAdmin("client", "add", "me", "--file", w.user)
 	w.startWorker("w1", slots)
 	return w
