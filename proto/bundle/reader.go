@@ -62,6 +62,9 @@ func (r *Reader) Entries(ctx context.Context) ([]Entry, error) {
 	return entries, nil
 }
 
+// ForgetEntries frees the memory of the index. The next call that needs it fetches it again.
+func (r *Reader) ForgetEntries() { r.entries.Store(nil) }
+
 // OpenFile returns the content and the entry of one file, and fetches only the pieces that hold it.
 // Its error wraps fs.ErrNotExist if the bundle has no such name. The caller must close the content.
 func (r *Reader) OpenFile(ctx context.Context, name string) (io.ReadCloser, Entry, error) {

@@ -1,14 +1,10 @@
 package layers
 
 import (
-	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
-	"encoding/json"
-	"errors"
 	"fmt"
-	"hash/crc32"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/bundle"
@@ -31,6 +27,7 @@ const (
 )
 
 // File is a file, link or directory of an uploaded directory. Lists of them are in the order of bundle.CompareNames.
+// They decide how much memory a large tree needs, so the fields leave no gaps.
 type File struct {
 	Name         string
 	Type         bundle.Type // 0: it was removed
@@ -38,12 +35,15 @@ type File struct {
 	Layer        uint8 // the position of the layer that has it
 	Flags        uint8 // for the owner of the list
 	TimeLayer    uint8 // on the client: the position of the layer that has its time
+	GitID        GitID // on the worker; zero: unknown
 	Size         int64
 	Time         int64             // of modification on the client, in nanoseconds
 	Stamp        uint64            // of the file on disk, see fsutil.Stamp; 0: unknown
 	Digest       [sha256.Size]byte // of a file's content or a link's target
-	GitID        [20]byte          // on the worker: the beginning of its id in git; zero: unknown
 }
+
+// GitID is the beginning of a file's id in git.
+type GitID [11]byte
 
 // FileOf describes an entry of a bundle. Only a link has its digest.
 func FileOf(e *bundle.Entry) File {
@@ -61,10 +61,14 @@ func (f *File) HasSameContent(other *File) bool {
 
 // Find returns the file with a name in a list, or nil.
 func Find(files []File, name string) *File {
-	if i, found := slices.BinarySearchFunc(files, name, func(f File, name string) int { return bundle.CompareNames(f.Name, name) }); found {
+	if i, found := searchList(files, name); found {
 		return &files[i]
 	}
 	return nil
+}
+
+func searchList(files []File, name string) (position int, found bool) {
+	return sort.Find(len(files), func(i int) int { return bundle.CompareNames(name, files[i].Name) })
 }
 
 // Sort puts a list into its order.
@@ -126,65 +130,4 @@ func toByte(b bool) byte {
 		return 1
 	}
 	return 0
-}
-
-// A stored list is listMagic, a line of JSON, the files, and a checksum. It is only a cache: a list of
-// another version counts as damaged.
-const (
-	listMagic = "weir-files 1\n"
-	// fixedBytes is the size of a file's fields, including the length of its name, which follows them.
-	fixedBytes = 5 + 3*8 + sha256.Size + 20 + 2
-)
-
-var errDamagedList = errors.New("the list of files is damaged, or from another version of weir")
-
-// Encode returns a list of files for storing, together with a header.
-func Encode(header any, files []File) ([]byte, error) {
-	text, err := json.Marshal(header)
-	if err != nil {
-		return nil, err
-	}
-	size := len(listMagic) + len(text) + 1 + crc32.Size
-	for i := range files {
-		size += fixedBytes + len(files[i].Name)
-	}
-	order := binary.LittleEndian
-	data := append(append(append(make([]byte, 0, size), listMagic...), text...), '\n')
-	for i := range files {
-		f := &files[i]
-		data = append(data, byte(f.Type), toByte(f.IsExecutable), f.Layer, f.Flags, f.TimeLayer)
-		data = order.AppendUint64(order.AppendUint64(order.AppendUint64(data, uint64(f.Size)), uint64(f.Time)), f.Stamp)
-		data = append(order.AppendUint16(append(append(data, f.Digest[:]...), f.GitID[:]...), uint16(len(f.Name))), f.Name...)
-	}
-	return order.AppendUint32(data, crc32.ChecksumIEEE(data)), nil
-}
-
-// Decode is the reverse of Encode.
-func Decode(data []byte, header any) ([]File, error) {
-	order, end := binary.LittleEndian, len(data)-crc32.Size
-	if end < len(listMagic) || string(data[:len(listMagic)]) != listMagic || crc32.ChecksumIEEE(data[:end]) != order.Uint32(data[end:]) {
-		return nil, errDamagedList
-	}
-	text, data, _ := bytes.Cut(data[len(listMagic):end], []byte("\n"))
-	if json.Unmarshal(text, header) != nil {
-		return nil, errDamagedList
-	}
-	sizeAt := func(at int) int { return fixedBytes + int(order.Uint16(data[at+fixedBytes-2:])) }
-	count, at := 0, 0
-	for ; at+fixedBytes <= len(data); at += sizeAt(at) {
-		count++
-	}
-	if at != len(data) {
-		return nil, errDamagedList
-	}
-	files := make([]File, 0, count)
-	for at = 0; at < len(data); at += sizeAt(at) {
-		b := data[at : at+sizeAt(at)]
-		files = append(files, File{
-			Type: bundle.Type(b[0]), IsExecutable: b[1] != 0, Layer: b[2], Flags: b[3], TimeLayer: b[4],
-			Size: int64(order.Uint64(b[5:])), Time: int64(order.Uint64(b[13:])), Stamp: order.Uint64(b[21:]),
-			Digest: [sha256.Size]byte(b[29:]), GitID: [20]byte(b[29+sha256.Size:]), Name: string(b[fixedBytes:]),
-		})
-	}
-	return files, nil
 }

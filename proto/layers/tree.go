@@ -17,6 +17,10 @@ import (
 // maxListingBytes is enough for the names and times of more files than a pool allows by default.
 const maxListingBytes = 256 << 20
 
+// maxKeptEntries is the size from which a layer's index is fetched again if it is needed, in place of staying in memory.
+// A kept workspace rarely needs a file from such a layer.
+const maxKeptEntries = 10_000
+
 // Tree is the directory that a job's layers make together.
 type Tree struct {
 	Files   []File // regular files have no digest yet
@@ -31,7 +35,7 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 	if len(readers) != len(t.Layers) || len(readers) > 0xff {
 		return nil, fmt.Errorf("the job names %d layers, and the cluster %d", len(t.Layers), len(readers))
 	}
-	entries, listings := make([][]bundle.Entry, len(readers)), make([]*pb.LayerListing, len(readers))
+	entries, listings := make([][]bundle.Entry, len(readers)), make([][]byte, len(readers))
 	reads, readCtx := errgroup.WithContext(ctx)
 	reads.SetLimit(4)
 	for i, reader := range readers {
@@ -39,51 +43,79 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 			if entries[i], err = reader.Entries(readCtx); err == nil {
 				listings[i], err = readListing(readCtx, reader)
 			}
+			if len(entries[i]) > maxKeptEntries {
+				reader.ForgetEntries()
+			}
 			return err
 		})
 	}
 	if err := reads.Wait(); err != nil {
 		return nil, err
 	}
-	most := len(slices.MaxFunc(entries, func(a, b []bundle.Entry) int { return len(a) - len(b) }))
-	m := merger{files: make([]File, 0, most+most/8), at: make(map[string]int32, most)}
+	count := 0
+	for _, list := range entries {
+		count += len(list)
+	}
+	m := merger{files: make([]File, 0, count), added: map[string]int{}}
 	for i := range readers {
-		m.applyLayer(uint8(i), i >= len(spec.Files), entries[i], listings[i])
+		if err := m.applyLayer(uint8(i), i >= len(spec.Files), entries[i], listings[i]); err != nil {
+			return nil, fmt.Errorf("the listing of a layer is damaged: %w", err)
+		}
+		entries[i], listings[i] = nil, nil
 	}
 	t.Files = slices.DeleteFunc(m.files, func(f File) bool { return f.Type == 0 })
 	Sort(t.Files)
 	return t, checkFiles(t.Files, limits)
 }
 
-func readListing(ctx context.Context, reader *bundle.Reader) (*pb.LayerListing, error) {
-	listing := &pb.LayerListing{}
-	err := reader.ReadFiles(ctx, func(name string) bool { return name == ListingName }, func(e *bundle.Entry, content io.Reader) error {
+// readListing returns a layer's pb.LayerListing in its encoded form, or nil.
+func readListing(ctx context.Context, reader *bundle.Reader) (data []byte, err error) {
+	err = reader.ReadFiles(ctx, func(name string) bool { return name == ListingName }, func(e *bundle.Entry, content io.Reader) error {
 		if e.Size > maxListingBytes {
 			return fmt.Errorf("the listing of a layer has %d bytes, at most %d are allowed", e.Size, maxListingBytes)
 		}
-		data := make([]byte, e.Size)
-		if _, err := io.ReadFull(content, data); err != nil {
-			return err
-		}
-		return proto.Unmarshal(data, listing)
+		data = make([]byte, e.Size)
+		_, err := io.ReadFull(content, data)
+		return err
 	})
-	if err == nil && len(listing.Dated) != len(listing.TimeSteps) {
-		err = fmt.Errorf("a layer has %d times for %d files", len(listing.TimeSteps), len(listing.Dated))
-	}
-	return listing, err
+	return data, err
 }
 
+// merger lays layers over each other.
 type merger struct {
-	files []File
-	at    map[string]int32
+	files  []File
+	sorted int            // how many of them are from the first layer, which has most
+	next   int            // the likely position of the next name among those
+	added  map[string]int // the positions of the others
+}
+
+func (m *merger) findFile(name string) *File {
+	if i, isAdded := m.added[name]; isAdded {
+		return &m.files[i]
+	}
+	i, found := m.next, m.next < m.sorted && m.files[m.next].Name == name
+	if !found {
+		if i, found = searchList(m.files[:m.sorted], name); !found {
+			return nil
+		}
+	}
+	m.next = i + 1
+	return &m.files[i]
 }
 
 // applyLayer lays a layer over the earlier ones. Those of git speak only for the names in a .git, and the others
 // only for the rest.
-func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, listing *pb.LayerListing) {
+func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, encodedListing []byte) error {
+	listing := &pb.LayerListing{}
+	if err := proto.Unmarshal(encodedListing, listing); err != nil {
+		return err
+	}
+	if len(listing.Dated) != len(listing.TimeSteps) {
+		return fmt.Errorf("it has %d times for %d files", len(listing.TimeSteps), len(listing.Dated))
+	}
 	for _, name := range listing.Removed {
-		if i, ok := m.at[string(name)]; ok && IsInGit(m.files[i].Name) == isGit {
-			m.files[i].Type = 0
+		if f := m.findFile(string(name)); f != nil && IsInGit(f.Name) == isGit {
+			f.Type = 0
 		}
 	}
 	for i := range entries {
@@ -91,20 +123,23 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, lis
 		if f.Layer = layer; IsInGit(f.Name) != isGit || f.Name == ListingName {
 			continue
 		}
-		if at, ok := m.at[f.Name]; ok {
-			f.Time = m.files[at].Time // a directory may be in the layer only because of what is in it
-			m.files[at] = f
+		if layer == 0 {
+			m.files, m.sorted = append(m.files, f), m.sorted+1
+		} else if old := m.findFile(f.Name); old != nil {
+			f.Time = old.Time // a directory may be in the layer only because of what is in it
+			*old = f
 		} else {
-			m.at[f.Name], m.files = int32(len(m.files)), append(m.files, f)
+			m.added[f.Name], m.files = len(m.files), append(m.files, f)
 		}
 	}
 	var t int64
-	for n, name := range listing.Dated {
-		t += listing.TimeSteps[n]
-		if i, ok := m.at[string(name)]; ok {
-			m.files[i].Time = t
+	for i, name := range listing.Dated {
+		t += listing.TimeSteps[i]
+		if f := m.findFile(string(name)); f != nil {
+			f.Time = t
 		}
 	}
+	return nil
 }
 
 // checkFiles refuses a list in which something lies behind a link or a file.

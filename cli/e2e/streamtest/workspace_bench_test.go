@@ -89,10 +89,16 @@ func (w *world) countSent(use func(*world)) int64 {
 }
 
 func BenchmarkWorkspaceMemory(b *testing.B) {
+	for _, perDir := range []int{10, 1} { // a directory costs as much as a file
+		b.Run(fmt.Sprint(perDir, "-in-each-directory"), func(b *testing.B) { measureMemory(b, perDir) })
+	}
+}
+
+func measureMemory(b *testing.B, perDir int) {
 	const few, many = 10_000, 100_000
 	var client, worker [2]int64 // peaks, in kB
 	for i, files := range []int{few, many} {
-		w := startWorld(b, 1, 1).inLargeTree(b, files, 10) // a directory costs as much as a file
+		w := startWorld(b, 1, 1).inLargeTree(b, files, perDir)
 		// The peak of the first command, which unpacks everything, is not that of a change.
 		w.must(w.workers["w1"].Stop())
 		w.startWorker("w1", 1)

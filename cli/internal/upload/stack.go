@@ -16,7 +16,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -53,11 +52,12 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 		return err
 	}
 	defer s.root.Close()
-	var last []layers.File
-	if data, err := os.ReadFile(s.file); err == nil {
-		if last, err = layers.Decode(data, &s.layers); err != nil {
-			s.layers = nil
-		}
+	if err := s.listFiles(ctx, entries); err != nil {
+		return err
+	}
+	doubtful, err := s.recallFiles()
+	if err != nil {
+		return err
 	}
 	isLost := make([]bool, len(s.layers))
 	info, err := os.Stat(s.file)
@@ -73,7 +73,7 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 			return err
 		})
 	}
-	hasNews, err := s.compareFiles(ctx, last, entries)
+	hasNews, err := s.readUnknown(ctx, doubtful)
 	if err = cmp.Or(renewals.Wait(), err); err != nil {
 		return err
 	}
@@ -92,18 +92,17 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	// If this fails, the next upload is larger.
 	if !hasNews && !slices.Contains(isLost, true) {
 		_ = os.Chtimes(s.file, time.Time{}, time.Now())
-	} else if data, err := layers.Encode(s.layers, s.files); err == nil {
-		_ = fsutil.ReplaceFile(s.file, data)
+	} else {
+		_ = layers.WriteList(s.file, s.layers, s.files)
 	}
 	return nil
 }
 
 func isPending(f layers.File) bool { return f.Layer == pending || f.TimeLayer == pending }
 
-// compareFiles lists the files, and marks what has changed as pending. It reads only those whose stamp
-// cannot tell, and reports whether it has learnt new stamps.
-func (s *stack) compareFiles(ctx context.Context, last []layers.File, entries []bundle.Entry) (hasNews bool, err error) {
-	now := make([]layers.File, 0, len(entries))
+// listFiles describes the entries as they would be sent. All are pending, and regular files have no digest yet.
+func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
+	s.files = make([]layers.File, 0, len(entries)+len(entries)/32) // with room for removed ones
 	for i := range entries {
 		e := &entries[i]
 		f := layers.FileOf(e)
@@ -112,48 +111,72 @@ func (s *stack) compareFiles(ctx context.Context, last []layers.File, entries []
 		} else if !layers.IsInGit(f.Name) {
 			continue
 		}
-		now = append(now, f)
+		s.files = append(s.files, f)
 	}
-	s.saltStamps(now)
-	if err := s.applyIndexModes(ctx, now); err != nil {
-		return false, err
-	}
-	var unknown []*layers.File
-	layers.Pair(last, now, func(old, f *layers.File) {
-		switch {
-		case f == nil || f.Type != bundle.File:
-		case old != nil && f.Stamp != 0 && f.Stamp == old.Stamp:
-			f.Size, f.Digest, f.Flags = old.Size, old.Digest, old.Flags
-		default:
-			unknown, hasNews = append(unknown, f), hasNews || f.Stamp != 0
+	s.saltStamps(s.files)
+	return s.applyIndexModes(ctx, s.files)
+}
+
+// recallFiles adds what is remembered of the last upload. It returns the earlier versions of the files whose stamps
+// cannot tell.
+func (s *stack) recallFiles() (doubtful []layers.File, err error) {
+	var removed []layers.File
+	rest, hasBegun := s.files, false
+	err = layers.WalkList(s.file, &s.layers, func(old *layers.File, _ int) {
+		for hasBegun = true; len(rest) > 0 && rest[0].Name != old.Name && bundle.CompareNames(rest[0].Name, old.Name) < 0; {
+			rest = rest[1:]
+		}
+		switch isThere := len(rest) > 0 && rest[0].Name == old.Name; {
+		case !isThere && old.Type == 0:
+			removed = append(removed, *old)
+		case !isThere:
+			removed = append(removed, layers.File{Name: old.Name, Layer: pending, TimeLayer: pending})
+		case rest[0].Type != bundle.File:
+			keepLayers(&rest[0], old)
+		case rest[0].Stamp != 0 && rest[0].Stamp == old.Stamp:
+			rest[0].Size, rest[0].Digest, rest[0].Flags = old.Size, old.Digest, old.Flags
+			keepLayers(&rest[0], old)
+		case old.Type == bundle.File:
+			doubtful = append(doubtful, *old)
 		}
 	})
+	if err != nil && !hasBegun { // then everything is sent
+		s.layers = nil
+		return nil, nil
+	}
+	if s.files = append(s.files, removed...); len(removed) > 0 {
+		layers.Sort(s.files)
+	}
+	return doubtful, err
+}
+
+// keepLayers leaves a file where the cluster has it, if it has not changed.
+func keepLayers(f, old *layers.File) {
+	if f.HasSameContent(old) {
+		if f.Layer = old.Layer; f.Time == old.Time {
+			f.TimeLayer = old.TimeLayer
+		}
+	}
+}
+
+// readUnknown reads the files that may be as they were, and reports whether it has learnt new stamps.
+func (s *stack) readUnknown(ctx context.Context, doubtful []layers.File) (hasNews bool, err error) {
+	var unknown []*layers.File
+	for i := range s.files {
+		if f := &s.files[i]; f.Type == bundle.File && f.Digest == ([sha256.Size]byte{}) {
+			unknown, hasNews = append(unknown, f), hasNews || f.Stamp != 0
+		}
+	}
 	if err := s.convertLineEnds(ctx, unknown); err != nil {
 		return false, err
 	}
-	for _, f := range unknown {
-		if old := layers.Find(last, f.Name); old != nil && old.Type == bundle.File && old.Size == f.Size {
+	for i := range doubtful {
+		if f := layers.Find(s.files, doubtful[i].Name); f.Size == doubtful[i].Size {
 			if f.Digest, err = digestFile(s.root, f); err != nil || ctx.Err() != nil {
 				return false, cmp.Or(ctx.Err(), err)
 			}
+			keepLayers(f, &doubtful[i])
 		}
-	}
-	var removed []layers.File
-	layers.Pair(last, now, func(old, f *layers.File) {
-		switch {
-		case old == nil:
-		case f == nil && old.Type == 0:
-			removed = append(removed, *old)
-		case f == nil:
-			removed = append(removed, layers.File{Name: old.Name, Layer: pending, TimeLayer: pending})
-		case f.HasSameContent(old):
-			if f.Layer = old.Layer; f.Time == old.Time {
-				f.TimeLayer = old.TimeLayer
-			}
-		}
-	})
-	if s.files = append(now, removed...); len(removed) > 0 {
-		layers.Sort(s.files)
 	}
 	return hasNews, nil
 }

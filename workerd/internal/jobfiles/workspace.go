@@ -58,7 +58,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 	err := a.readLayers(ctx, log, func(ctx context.Context, tree *layers.Tree) (err error) {
 		var last *workspace.Record
 		if w.copy == nil {
-			last, why = a.takeWorkspace(w)
+			last, why = a.takeWorkspace(w, tree)
 		}
 		if last != nil {
 			if err = a.updateWorkspace(ctx, w, last, tree); err == nil {
@@ -88,7 +88,7 @@ func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *
 }
 
 // takeWorkspace moves the kept workspace into the attempt's directory. Otherwise it says why there is none.
-func (a *Attempt) takeWorkspace(w *openWorkspace) (_ *workspace.Record, why string) {
+func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspace.Record, why string) {
 	store := a.manager.store
 	a.discardCleared()
 	// There are several after two commands ran at once. The oldest since --fresh has seen the most.
@@ -101,7 +101,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace) (_ *workspace.Record, why stri
 	if note := store.takeNote(w.key); w.copy == nil {
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
-	last, err := workspace.ReadRecord(w.copy.sourcesFile())
+	last, err := workspace.ReadRecord(w.copy.sourcesFile(), next.Files)
 	if err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home"))); err != nil || findDisturbed(last, w.copy) != nil {
 		return nil, "its own is damaged"
 	}

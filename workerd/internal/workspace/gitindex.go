@@ -152,37 +152,37 @@ func (x *gitIndex) isClean(f *layers.File, e indexEntry) bool {
 	if f == nil || f.Type == bundle.Dir || e.stage != 0 || e.extended != 0 {
 		return false
 	}
-	if f.GitID == [20]byte{} {
+	if f.GitID == (layers.GitID{}) {
 		f.GitID = x.identifyFile(f)
 	}
-	if f.GitID == [20]byte(e.id) {
+	if f.GitID == layers.GitID(e.id) {
 		return true
 	}
 	pointer := fmt.Sprintf("version https://git-lfs.github.com/spec/v1\noid sha256:%x\nsize %d\n", f.Digest, f.Size)
-	return x.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == [20]byte(e.id)
+	return x.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == layers.GitID(e.id)
 }
 
 // identifyFile returns zeros for a file that it cannot read. git then looks for itself.
-func (x *gitIndex) identifyFile(f *layers.File) [20]byte {
+func (x *gitIndex) identifyFile(f *layers.File) layers.GitID {
 	if f.Type == bundle.Symlink {
 		target, _ := x.root.Readlink(f.Name)
 		return x.identifyBlob(strings.NewReader(target), int64(len(target)))
 	}
 	file, info, err := openRegular(x.root, f.Name)
 	if err != nil {
-		return [20]byte{}
+		return layers.GitID{}
 	}
 	defer file.Close()
 	return x.identifyBlob(file, info.Size())
 }
 
-func (x *gitIndex) identifyBlob(content io.Reader, size int64) [20]byte {
+func (x *gitIndex) identifyBlob(content io.Reader, size int64) layers.GitID {
 	sum := x.newHash()
 	_, _ = fmt.Fprintf(sum, "blob %d\x00", size) // a hash takes everything
 	if _, err := io.CopyN(sum, content, size); err != nil {
-		return [20]byte{}
+		return layers.GitID{}
 	}
-	return [20]byte(sum.Sum(nil))
+	return layers.GitID(sum.Sum(nil))
 }
 
 func (x *gitIndex) writeFile(owner *bundle.Owner) error {

@@ -3,6 +3,7 @@ package workspace
 import (
 	"os"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -43,25 +44,22 @@ const (
 // noLayer is the layer of a file that a job has written.
 const noLayer = 0xff
 
-// ReadRecord reads a record that Write has stored.
-func ReadRecord(file string) (*Record, error) {
-	data, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
+// ReadRecord reads a record that Write has stored. To save memory, it shares the names of the next job's files.
+func ReadRecord(file string, next []layers.File) (*Record, error) {
 	r := &Record{}
-	r.files, err = layers.Decode(data, &r.State)
-	return r, err
+	return r, layers.WalkList(file, &r.State, func(f *layers.File, left int) {
+		for len(next) > 0 && next[0].Name != f.Name && bundle.CompareNames(next[0].Name, f.Name) < 0 {
+			next = next[1:]
+		}
+		if len(next) > 0 && next[0].Name == f.Name {
+			f.Name, next = next[0].Name, next[1:]
+		}
+		r.files = append(slices.Grow(r.files, left), *f)
+	})
 }
 
 // Write stores the record.
-func (r *Record) Write(file string) error {
-	data, err := layers.Encode(r.State, r.files)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(file, data, 0o600)
-}
+func (r *Record) Write(file string) error { return layers.WriteList(file, r.State, r.files) }
 
 // Has reports whether a name is one of the sources, or a file that the job has added to them.
 func (r *Record) Has(name string) bool { return layers.Find(r.files, name) != nil }

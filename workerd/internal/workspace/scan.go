@@ -233,7 +233,7 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 		f.IsExecutable = e.Mode&0o100 != 0
 	}
 	if old.Stamp == 0 || !f.HasSameContent(&old) {
-		f.Layer, f.Flags, f.GitID = noLayer, isOutput|isEcho, [20]byte{}
+		f.Layer, f.Flags, f.GitID = noLayer, isOutput|isEcho, layers.GitID{}
 		if isInGit {
 			s.noteGitChange(f.Name)
 		} else {

@@ -70,6 +70,7 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	if err := u.removeFiles(root, undecided); err != nil {
 		return nil, err
 	}
+	u.last = &Record{State: last.State} // its list may be large
 	return u, u.removeLeftovers(root, slices.Concat(gone, undecided), rules)
 }
 
@@ -285,6 +286,6 @@ func (u *Update) Begin(ctx context.Context, root *os.Root, clockDir string, owne
 	if err == nil {
 		u.startedAt, err = filetimes.AwaitTime(ctx, clockDir, now+1) // the clock's next tick, so that every write shows
 	}
-	u.last, u.written, u.touched, u.redated = &Record{State: u.last.State}, nil, nil, nil // they may be large
+	u.written, u.touched, u.redated = nil, nil, nil // they may be large
 	return err
 }

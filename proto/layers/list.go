@@ -1,0 +1,109 @@
+package layers
+
+import (
+	"bufio"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+	"os"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// A stored list is listStart, a line of JSON, the files, and a checksum. It is only a cache: a list of
+// another version counts as damaged.
+const (
+	listStart = "weir-files 2 %d\n" // with the number of files
+	// fixedBytes is the size of a file's fields, including the length of its name, which follows them.
+	fixedBytes = 5 + 3*8 + len(File{}.Digest) + len(GitID{}) + 2
+)
+
+var errDamagedList = errors.New("the list of files is damaged, or from another version of weir")
+
+// WriteList stores a list of files together with a header. Only one process may write to a path at a time.
+func WriteList(path string, header any, files []File) error {
+	text, err := json.Marshal(header)
+	if err != nil {
+		return err
+	}
+	return fsutil.WriteWith(path, 0o600, fsutil.SoleWriter, func(file *os.File) error {
+		order, sum := binary.LittleEndian, crc32.NewIEEE()
+		w := bufio.NewWriterSize(io.MultiWriter(file, sum), 64<<10)
+		_, _ = fmt.Fprintf(w, listStart+"%s\n", len(files), text) // Flush reports errors
+		var b []byte
+		for i := range files {
+			f := &files[i]
+			b = append(b[:0], byte(f.Type), toByte(f.IsExecutable), f.Layer, f.Flags, f.TimeLayer)
+			b = order.AppendUint64(order.AppendUint64(order.AppendUint64(b, uint64(f.Size)), uint64(f.Time)), f.Stamp)
+			b = append(order.AppendUint16(append(append(b, f.Digest[:]...), f.GitID[:]...), uint16(len(f.Name))), f.Name...)
+			_, _ = w.Write(b)
+		}
+		if err := w.Flush(); err != nil {
+			return err
+		}
+		_, err := file.Write(sum.Sum(nil))
+		return err
+	})
+}
+
+// WalkList calls visit for each file of a stored list. left counts it and those that follow. A damaged list is noticed
+// before header is changed or visit is called.
+func WalkList(path string, header any, visit func(f *File, left int)) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	if !hasChecksum(file) {
+		return errDamagedList
+	}
+	r := bufio.NewReaderSize(io.NewSectionReader(file, 0, math.MaxInt64), 64<<10)
+	var left int
+	if _, err := fmt.Fscanf(r, listStart, &left); err != nil {
+		return errDamagedList
+	}
+	text, err := r.ReadBytes('\n')
+	if err != nil || json.Unmarshal(text, header) != nil {
+		return errDamagedList
+	}
+	for f := (&File{}); left > 0; left-- {
+		if err := readListedFile(r, f); err != nil {
+			return err
+		}
+		visit(f, left)
+	}
+	return nil
+}
+
+func hasChecksum(file *os.File) bool {
+	sum, stored := crc32.NewIEEE(), uint32(0)
+	info, err := file.Stat()
+	if err == nil {
+		_, err = io.CopyN(sum, file, info.Size()-crc32.Size)
+	}
+	return err == nil && binary.Read(file, binary.BigEndian, &stored) == nil && stored == sum.Sum32()
+}
+
+func readListedFile(r *bufio.Reader, f *File) error {
+	order := binary.LittleEndian
+	b, err := r.Peek(fixedBytes)
+	if err == nil {
+		b, err = r.Peek(fixedBytes + int(order.Uint16(b[fixedBytes-2:])))
+	}
+	if err != nil {
+		return err
+	}
+	*f = File{
+		Type: bundle.Type(b[0]), IsExecutable: b[1] != 0, Layer: b[2], Flags: b[3], TimeLayer: b[4],
+		Size: int64(order.Uint64(b[5:])), Time: int64(order.Uint64(b[13:])), Stamp: order.Uint64(b[21:]),
+		GitID: GitID(b[29+len(f.Digest):]), Name: string(b[fixedBytes:]),
+	}
+	copy(f.Digest[:], b[29:])
+	_, err = r.Discard(len(b))
+	return err
+}
