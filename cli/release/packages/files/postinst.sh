@@ -36,7 +36,7 @@ fi
 # The units of releases up to 0.3.0 gave the worker no home directory. With one, it would lend root's
 # registry logins to all clients, so a worker that has run before stays without.
 if [ ! -e /etc/weir/.worker-home-checked ]; then
-	if $is_upgrade && [ -d /var/lib/weir-worker ] && [ ! -e /etc/systemd/system/weir-worker.service ]; then
+	if $is_upgrade && [ -d /var/lib/weir-worker ] && [ ! -f /etc/systemd/system/weir-worker.service ]; then # a masked unit is no file
 		mkdir -p /etc/systemd/system/weir-worker.service.d
 		cat >/etc/systemd/system/weir-worker.service.d/00-no-home.conf <<-END
 			# From an upgrade of weir. To let the worker use root's docker login and git configuration,
@@ -59,10 +59,24 @@ outdated() {
 	pid=$(systemctl show --property MainPID --value "$1")
 	[ "$(readlink "/proc/$pid/exe")" = "/usr/bin/weir (deleted)" ]
 }
+worker_property() { systemctl show --property "$1" --value weir-worker; }
+action=$(worker_property SuccessAction)
+if [ "${action:-none}" != none ]; then
+	echo "Warning: stopping or restarting weir-worker ends this machine (SuccessAction=$action)."
+	echo "Replace its drop-in with the one in /usr/share/doc/weir/docs/operate/autoscaling.md."
+fi
 if outdated weir-worker; then
-	# The worker exits when its builds have ended, and systemd starts it again.
-	systemctl kill --kill-who=main --signal=USR2 weir-worker
-	echo "weir-worker takes no new builds and restarts as $VERSION when its running builds have ended."
+	case "$(worker_property Restart) ${action:-none}" in
+	"always none" | "on-success none")
+		# The worker exits when its builds have ended, and systemd starts it again.
+		systemctl kill --kill-who=main --signal=USR2 weir-worker
+		echo "weir-worker takes no new builds and restarts as $VERSION when its running builds have ended."
+		;;
+	*) # It would stay down, and an autoscaled machine would power off in the middle of this upgrade.
+		echo "weir-worker runs the previous version until it is restarted, because systemd"
+		echo "would not start it again if it exited."
+		;;
+	esac
 fi
 if outdated weir-web; then
 	systemctl try-restart --no-block weir-web # visitors stay signed in

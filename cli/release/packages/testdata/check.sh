@@ -91,6 +91,19 @@ systemctl restart weir-server
 until_ weir status
 cut -d ' ' -f 2- /var/log/weir/upgrades.log | tr '\n' ';' | grep 'from none to 1.2.3;from 1.2.3 to 1.3.0;'
 
+# An upgrade leaves an autoscaled worker running, and points out a drop-in with which a restart ends the machine.
+worker=$(pid weir-worker)
+printf '[Unit]\nSuccessAction=exit-force\nSuccessActionExitStatus=1\n[Service]\nRestart=on-failure\n' >/etc/systemd/system/weir-worker.service.d/autoscale.conf
+systemctl daemon-reload
+dpkg -i new.deb >said
+grep 'ends this machine (SuccessAction=exit-force)' said
+grep 'runs the previous version until it is restarted' said
+weir setup apply /etc/weir/worker.cap 2>&1 | grep 'ends this machine'
+submit 'echo autoscaled' | grep autoscaled
+[ "$(pid weir-worker)" = "$worker" ]
+rm /etc/systemd/system/weir-worker.service.d/autoscale.conf
+systemctl daemon-reload
+
 # Removing keeps configuration and data, purging does not.
 dpkg --remove weir
 not pgrep -x weir
