@@ -192,8 +192,9 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	whyNoContainers := explainNoContainers(report)
 	w.Containers = whyNoContainers == ""
 	needsRestart, err := m.CheckWorker(w)
-	needsRestart = needsRestart || w.Teams && setup.WorkerService.PredatesConfig(ctx, setup.WorkerConfig) // the operator may have added teams
-	if err == nil && needsRestart {                                                                       // stopping comes first, so that an interrupted run leaves no worker with old settings
+	// The operator may have added teams.
+	needsRestart = needsRestart || w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath)
+	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
 		e.printStatus("the worker restarts with its new settings when its running builds have ended")
 		err = setup.WorkerService.Stop(ctx)
 	}
@@ -208,6 +209,11 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	}
 	if why := report.Missing[jobkind.PrivateNetwork]; why != "" {
 		e.printStatus("warning: the worker takes no jobs with --network private or --service: %s, and restart weir-worker", why)
+	} else if program, err := exec.LookPath("slirp4netns"); err == nil && setup.WorkerService.PredatesFile(ctx, program) {
+		e.printStatus("slirp4netns is newer than the running worker: if it takes no jobs with --network private or --service, restart weir-worker")
+	}
+	if err := setup.WorkerService.CheckStopIsHarmless(ctx); err != nil {
+		e.printStatus("warning: weir-worker: %v", err)
 	}
 	return nil
 }

@@ -36,7 +36,7 @@ func newSetupSSH(e *env) *cobra.Command {
 		Use: "ssh [NODE...]", Short: "Set up a cluster over ssh, or add nodes and workers",
 		Long: "Set up a cluster on Linux machines with systemd, using your ssh and its configuration, and sudo unless you log " +
 			"in as root. The command checks all machines, installs weir, starts the nodes and workers, and runs test builds. " +
-			"New workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
+			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
 			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
 			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
 			"After a failure, run the command again. Later, in the same directory, it adds the machines that you name. It " +
@@ -73,11 +73,12 @@ type sshSetup struct {
 	sshOptions
 	dir clusterDir
 
-	plan      setup.Plan
-	isNewPlan bool         // the directory does not have it yet
-	added     []setup.Node // that the directory does not have yet
-	machines  []*sshMachine
-	password  string // the last one that the user has typed for sudo
+	plan            setup.Plan
+	isNewPlan       bool         // the directory does not have it yet
+	added           []setup.Node // that the directory does not have yet
+	isClusterSilent bool         // it was finished, and no node answers
+	machines        []*sshMachine
+	password        string // the last one that the user has typed for sudo
 }
 
 // sshMachine is a machine that the command line names: as a node, as a worker, or as both.
@@ -112,7 +113,7 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 		return err
 	}
 	s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
-	return errors.Join(append(errs, s.checkAddresses(ctx), s.onEach(open, func(m *sshMachine) (string, error) {
+	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
 		if err := m.remote.Prepare(s.packages); err != nil {
 			return "", err
 		}
@@ -170,7 +171,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 		return err
 	}
 	s.printStatus("installing weir")
-	if err := s.onEach(s.machines, func(m *sshMachine) (string, error) {
+	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Install(m.workerName != "")
 		if err == nil {
 			err = s.sendCheck(m, setup.StepCheckInstalled, files)
@@ -207,7 +208,7 @@ func withRepeatAdvice(err error) error {
 // startNodes starts the named nodes and waits for them. Then the capabilities learn of those that were added.
 func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupFiles) error {
 	nodes := slices.DeleteFunc(slices.Clone(s.machines), func(m *sshMachine) bool { return m.node == nil })
-	if err := s.onEach(nodes, func(m *sshMachine) (string, error) {
+	if err := s.runOnMachines(nodes, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Send(s.nodeRequest(m, setup.StepApply, files))
 		return keepNotices(said), err
 	}); err != nil {
@@ -246,7 +247,7 @@ func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
 		return err
 	}
 	s.printStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
-	return withRepeatAdvice(s.onEach(workers, func(m *sshMachine) (string, error) {
+	return withRepeatAdvice(s.runOnMachines(workers, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
 		return keepNotices(said), err
 	}))
@@ -308,8 +309,8 @@ func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
 // maxParallelMachines limits the uploads that share the operator's line.
 const maxParallelMachines = 8
 
-// onEach does something on all machines at once. It prints what they say, and returns all their errors.
-func (s *sshSetup) onEach(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
+// runOnMachines does something on all machines at once. It prints what they say, and returns all their errors.
+func (s *sshSetup) runOnMachines(machines []*sshMachine, do func(*sshMachine) (said string, err error)) error {
 	said, errs := make([]string, len(machines)), make([]error, len(machines))
 	turns := make(chan struct{}, maxParallelMachines)
 	var running sync.WaitGroup

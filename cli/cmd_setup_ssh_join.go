@@ -38,10 +38,10 @@ func (s *sshSetup) updateOtherNodes(ctx context.Context) error {
 		}
 		m := &sshMachine{Destination: sshshell.Destination{Text: cmp.Or(s.plan.Logins[n.Name], n.Host)}, node: &n}
 		s.printStatus("telling node %s of the new nodes", n.Name)
-		err := s.onEach([]*sshMachine{m}, func(m *sshMachine) (string, error) { return s.updateJoin(ctx, m) })
+		err := s.runOnMachines([]*sshMachine{m}, func(m *sshMachine) (string, error) { return s.updateJoin(ctx, m) })
 		switch {
 		case err == nil:
-		case len(nodes)-len(s.added) == 1:
+		case len(s.plan.Addresses())-len(s.added) == 1:
 			return fmt.Errorf("%w\nNo node has been added. Fix this and run the command again; if ssh knows %s by another name, give that as a node too", err, n.Name)
 		default:
 			s.printStatus("warning: %v\n  Unless node %s is gone for good, name it in `weir setup ssh` before you replace any node", err, n.Name)

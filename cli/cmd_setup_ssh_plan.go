@@ -50,7 +50,7 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 	case s.plan.Teams && isGiven("teams") && !s.teams:
 		err = fmt.Errorf("the workers of %s have --teams: to add one without it, use `weir setup apply`", s.dir)
 	default:
-		err = s.extendPlan()
+		err = s.extendPlan(ctx)
 	}
 	if err != nil {
 		return err
@@ -91,7 +91,10 @@ func (s *sshSetup) planNewCluster() (err error) {
 	return nil
 }
 
-func (s *sshSetup) extendPlan() error {
+func (s *sshSetup) extendPlan(ctx context.Context) error {
+	if err := s.learnMembers(ctx); err != nil {
+		return err
+	}
 	before := strings.Join(s.plan.Addresses(), ", ")
 	for i, text := range s.describeNodes() {
 		n, isNew, err := s.plan.FindOrAddNode(text)
@@ -209,7 +212,7 @@ func (s *sshSetup) saveFiles() (setupFiles, error) {
 	if err := s.dir.savePlan(s.plan); err != nil {
 		return setupFiles{}, err
 	}
-	if len(s.added) > 0 { // the old files of the first nodes would let them begin a cluster
+	if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
 		if err := s.dir.writePlan(s.plan); err != nil {
 			s.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}

@@ -113,9 +113,12 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 
 // Setting returns the value of a key in node.yaml or worker.yaml, and whether the file sets it.
 func (m Machine) Setting(name, key string) (value string, isSet bool) {
-	text, _ := m.readIfExists(configDir + "/" + name)
-	var settings map[string]yaml.Node
-	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings) // the service explains what is wrong with a file
-	node, isSet := settings[key]
+	node, isSet := m.readSettings(name)[key]
 	return node.Value, isSet
+}
+
+func (m Machine) readSettings(name string) (settings map[string]yaml.Node) {
+	text, _ := m.readIfExists(configDir + "/" + name)
+	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings) // the service explains what is wrong with a file
+	return settings
 }

@@ -1,9 +1,11 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"path/filepath"
+	"strings"
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
@@ -12,17 +14,24 @@ import (
 // CheckNoOtherCluster refuses a machine that serves, in any role, a cluster that has none of these CAs.
 func (m Machine) CheckNoOtherCluster(ctx context.Context, ours []mtls.Pin) error {
 	found := map[string][]mtls.Pin{}
-	ca, err := m.readIfExists(tlsDir + "/" + caFile)
-	if err != nil {
-		return err
-	}
-	if ca != nil {
-		found[tlsDir] = pinsOf(ca)
+	ownTLSDir, _ := m.Setting(NodeConfig, "tls-dir")
+	for _, dir := range []string{tlsDir, cmp.Or(ownTLSDir, tlsDir)} {
+		ca, err := m.readIfExists(dir + "/" + caFile)
+		if err != nil {
+			return err
+		}
+		if ca != nil {
+			found[dir] = pinsOf(ca)
+		}
 	}
 	files, _ := filepath.Glob(m.path(configDir + "/*.cap")) // the pattern is valid
-	for _, file := range files {
-		if c, err := capability.Load(file); err == nil {
-			found[configDir+"/"+filepath.Base(file)] = c.Pins()
+	for i, file := range files {
+		files[i] = configDir + "/" + filepath.Base(file)
+	}
+	connect, _ := m.Setting(WorkerConfig, "connect")
+	for _, file := range append(files, strings.TrimPrefix(connect, "@")) {
+		if c, err := capability.Load(m.path(file)); err == nil {
+			found[file] = c.Pins()
 		}
 	}
 	for path, pins := range found {

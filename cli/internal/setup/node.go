@@ -19,19 +19,21 @@ import (
 // NodeConfig is the name of a node's configuration file.
 const NodeConfig = "node.yaml"
 
-func nodeConfig(f NodeFile) config {
+func nodeConfig(f NodeFile) config { return formatNodeConfig(f, f.joinAddresses(), !f.hasGrown()) }
+
+func formatNodeConfig(f NodeFile, join []string, mayBegin bool) config {
 	self := f.Node()
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
 	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
-	if !f.hasGrown() {
+	if mayBegin {
 		fmt.Fprintf(&b, "bootstrap-expect: %d\n", len(f.Nodes))
 	}
-	if len(f.peers()) > 0 {
+	if len(join) > 0 {
 		b.WriteString("join:\n")
 	}
-	for _, n := range f.peers() {
-		fmt.Fprintf(&b, "  - %q\n", n.Address())
+	for _, address := range join {
+		fmt.Fprintf(&b, "  - %q\n", address)
 	}
 	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
 	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
@@ -42,33 +44,39 @@ func nodeConfig(f NodeFile) config {
 func (m Machine) CheckNode(f NodeFile) error {
 	_, err := m.checkNodeKeys(f)
 	if err == nil {
-		_, err = m.checkNodeConfig(f)
+		_, _, err = m.planNodeConfig(f)
 	}
 	return err
 }
 
-// checkNodeConfig is like checkConfig. A configuration from before the cluster grew is not an edited one.
-func (m Machine) checkNodeConfig(f NodeFile) (isEdited bool, err error) {
+// planNodeConfig returns the configuration to install, and what checkConfig says of it. One from before the cluster
+// grew is not an edited one. It keeps the addresses in its join, which may be newer than the file's.
+func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error) {
 	have, _ := m.readIfExists(configDir + "/" + NodeConfig) // checkConfig reports the error
-	for count := slices.Index(f.Added, f.Node()) + 1; count < len(f.Added); count++ {
-		earlier := f
-		if earlier.Added = f.Added[:count]; string(have) == nodeConfig(earlier).text {
-			return false, nil
-		}
+	settings := m.readSettings(NodeConfig)
+	_, mayBegin := settings["bootstrap-expect"]
+	joinSetting, joins := settings["join"]
+	var join []string
+	for _, item := range joinSetting.Content {
+		join = append(join, item.Value)
 	}
-	isEdited, err = m.checkConfig(nodeConfig(f))
-	if _, joins := m.Setting(NodeConfig, "join"); err == nil && isEdited && f.hasGrown() && !joins {
+	if f.hasGrown() && string(have) == formatNodeConfig(f, join, mayBegin).text {
+		missing := slices.DeleteFunc(f.joinAddresses(), func(address string) bool { return slices.Contains(join, address) })
+		return formatNodeConfig(f, append(join, missing...), false), false, nil
+	}
+	c = nodeConfig(f)
+	if isEdited, err = m.checkConfig(c); err == nil && isEdited && f.hasGrown() && !joins {
 		err = fmt.Errorf("%s/%s has settings of its own, with which this node would not rejoin after losing its data: %s", configDir, NodeConfig, f.adviseOnJoin())
 	}
-	return isEdited, err
+	return c, isEdited, err
 }
 
 func (f NodeFile) adviseOnJoin() string {
-	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(Plan{Nodes: f.peers()}.Addresses(), `", "`))
+	return fmt.Sprintf("remove bootstrap-expect there, and set `join: [\"%s\"]`", strings.Join(f.joinAddresses(), `", "`))
 }
 
 func (m Machine) installNodeConfig(f NodeFile) error {
-	isEdited, err := m.checkNodeConfig(f)
+	c, isEdited, err := m.planNodeConfig(f)
 	if err != nil {
 		return err
 	}
@@ -76,7 +84,7 @@ func (m Machine) installNodeConfig(f NodeFile) error {
 		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s", configDir, NodeConfig, f.adviseOnJoin())
 		return nil
 	}
-	return m.installConfig(nodeConfig(f), isEdited)
+	return m.installConfig(c, isEdited)
 }
 
 // UpdateJoin tells a node's configuration of the nodes that were added. That matters only when the node
@@ -191,7 +199,7 @@ func (n Node) LookUp(ctx context.Context) ([]string, error) {
 func (f NodeFile) CheckHosts(ctx context.Context, isBehindNAT bool) error {
 	var own []string
 	var here *Node
-	for _, n := range append(f.peers(), f.Node()) {
+	for _, n := range append(f.listPeers(), f.Node()) {
 		ips, err := n.LookUp(ctx)
 		if err != nil && (!f.hasGrown() || n.Name == f.Name) { // an added node may take the place of one that is gone
 			return err

@@ -18,6 +18,7 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // format is the version of a plan's file and of the nodes' files.
@@ -32,8 +33,9 @@ type Plan struct {
 	Pool    string `json:"pool"`
 	Profile string `json:"profile"`
 
-	Added []Node `json:"added,omitempty"` // nodes that join the running cluster
-	Teams bool   `json:"teams,omitempty"` // weir setup ssh gives all workers --teams
+	Added  []Node `json:"added,omitempty"`  // nodes that join the running cluster
+	Others []Node `json:"others,omitempty"` // members at other addresses, such as those that were added by hand
+	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
 
 	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
 }
@@ -67,7 +69,7 @@ func NewPlan(nodes []string, pool, profile string) (Plan, error) {
 			n.Name = label
 		}
 	}
-	return p, p.validate()
+	return p, p.checkSettings()
 }
 
 func parseNode(text string) (n Node) {
@@ -95,7 +97,7 @@ func isIP(host string) bool {
 // hostName matches a DNS name. Its last part is not a number, as that of a mistyped IP address is.
 var hostName = lazyregexp.New(`^([a-z0-9]([a-z0-9-]*[a-z0-9])?\.)*([0-9-]*[a-z][a-z0-9-]*)$`)
 
-func (p Plan) validate() error {
+func (p Plan) checkSettings() error {
 	if !slices.Contains([]int{1, 3, 5}, len(p.Nodes)) {
 		return fmt.Errorf("a cluster begins with 1, 3 or 5 nodes, not %d: name the nodes only, without workers", len(p.Nodes))
 	}
@@ -128,14 +130,34 @@ func (p Plan) validate() error {
 // AllNodes returns the nodes that begin the cluster, and those that were added later.
 func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
 
-// FindOrAddNode returns the node that is written as for NewPlan. It adds it if no node has its address.
-func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
-	n, nodes := parseNode(text), p.AllNodes()
-	if i := slices.IndexFunc(nodes, func(old Node) bool { return old.Address() == n.Address() }); i >= 0 {
-		return nodes[i], false, nil
+// knownNodes also returns the members that set-up has no keys for.
+func (p Plan) knownNodes() []Node { return slices.Concat(p.AllNodes(), p.Others) }
+
+// SetMembers notes the members of the running cluster that the plan lacks.
+func (p *Plan) SetMembers(members []*pb.Member) {
+	p.Others = nil
+	for _, m := range members {
+		if n := parseNode(m.Name + "=" + m.Address); !slices.Contains(p.Addresses(), n.Address()) {
+			p.Others = append(p.Others, n)
+		}
 	}
+}
+
+// FindOrAddNode returns the node that is written as for NewPlan. It adds it if no node has its address. One of
+// Others becomes an added node, and keeps its name.
+func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
+	n, nodes := parseNode(text), p.knownNodes()
+	hasAddress := func(old Node) bool { return old.Address() == n.Address() }
 	isTaken := func(name string) bool {
 		return slices.ContainsFunc(nodes, func(old Node) bool { return strings.EqualFold(old.Name, name) })
+	}
+	if i := slices.IndexFunc(nodes, hasAddress); i >= 0 {
+		if n = nodes[i]; !slices.Contains(p.Others, n) {
+			return n, false, nil
+		}
+		p.Others = slices.DeleteFunc(p.Others, hasAddress)
+	} else if isTaken(n.Name) {
+		return n, false, fmt.Errorf("two nodes are called %s: give the new one another name", n.Name)
 	}
 	if n.Name == "" && !isIP(n.Host) && !isTaken(firstLabel(n.Host)) {
 		n.Name = firstLabel(n.Host)
@@ -146,12 +168,12 @@ func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
 		}
 	}
 	p.Added = append(p.Added, n)
-	return n, true, p.validate()
+	return n, true, p.checkSettings()
 }
 
-// Addresses returns those of all nodes.
+// Addresses returns those of all known nodes.
 func (p Plan) Addresses() (addresses []string) {
-	for _, n := range p.AllNodes() {
+	for _, n := range p.knownNodes() {
 		addresses = append(addresses, n.Address())
 	}
 	return addresses
@@ -183,14 +205,17 @@ func (f NodeFile) Node() Node {
 	return nodes[slices.IndexFunc(nodes, func(n Node) bool { return n.Name == f.Name })]
 }
 
-// peers returns the nodes that the file's node joins: all others.
-func (f NodeFile) peers() []Node {
-	return slices.DeleteFunc(f.AllNodes(), func(n Node) bool { return n.Name == f.Name })
+// listPeers returns the nodes that the file's node joins: all others.
+func (f NodeFile) listPeers() []Node {
+	return slices.DeleteFunc(f.knownNodes(), func(n Node) bool { return n.Name == f.Name })
 }
 
 // hasGrown reports whether nodes were added to the running cluster. From then on no node may begin a
 // cluster: the first nodes, with empty disks, would make a second one beside the added nodes.
-func (p Plan) hasGrown() bool { return len(p.Added) > 0 }
+func (p Plan) hasGrown() bool { return len(p.Added)+len(p.Others) > 0 }
+
+// joinAddresses returns those of the node's peers.
+func (f NodeFile) joinAddresses() []string { return Plan{Nodes: f.listPeers()}.Addresses() }
 
 // Encode returns the text of a Plan or NodeFile.
 func Encode[T Plan | NodeFile](v T) []byte {
@@ -209,7 +234,7 @@ func ParsePlan(text []byte) (p Plan, err error) {
 	case err != nil || p.Format != format:
 		return p, ErrNotSetupFile
 	}
-	return p, p.validate()
+	return p, p.checkSettings()
 }
 
 // ParseNodeFile reads the text of a NodeFile. Its errors quote no key.

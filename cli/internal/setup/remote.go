@@ -45,12 +45,13 @@ const RemoteProtocol = "weir setup protocol 1"
 
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {
+	HasNodeData bool // its node's data directory is not empty
+
 	shell *sshshell.Shell
 
 	arch      string // as uname names it
 	installed string // path of its weir; empty: it has none
 	isMember  bool   // it has the keys of a node or a worker
-	isWorker  bool
 	manager   string // apt-get, dnf, or empty
 
 	program     string // the weir that takes requests
@@ -60,8 +61,9 @@ type Remote struct {
 const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"
 [ ! -d /run/systemd/system ] || echo systemd=yes
 for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || echo installed=$path; done
-[ ! -e ` + tlsDir + "/" + certFile + ` ] || echo node=yes
-[ ! -e ` + workerCap + ` ] || echo worker=yes
+[ ! -e ` + tlsDir + "/" + certFile + ` ] && [ ! -e ` + workerCap + ` ] || echo member=yes
+data=$(sed -n 's/ *#.*//; s/^data-dir: *//p' ` + configDir + "/" + NodeConfig + ` 2>/dev/null | tr -d "\"'")
+! ls -A "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx lost+found || echo data=yes
 for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done`
 
 // OpenRemote logs in to a machine as root. The caller must call Close.
@@ -83,8 +85,8 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 		shell.Close()
 		return nil, err
 	}
-	return &Remote{shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
-		isMember: facts["node"]+facts["worker"] != "", isWorker: facts["worker"] != ""}, nil
+	return &Remote{HasNodeData: facts["data"] != "", shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
+		isMember: facts["member"] != ""}, nil
 }
 
 // Close removes what was copied to the machine, and logs out.
@@ -235,32 +237,35 @@ func (r *Remote) Send(req Request) (string, error) {
 // aptGet waits for other runs of apt, as on a cloud's machine that has just booted.
 const aptGet = "DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l apt-get -qq -y -o DPkg::Lock::Timeout=600"
 
-// Install installs what Prepare has copied. A new worker also gets the programs that the package
-// recommends; the text says which of them could not be installed.
+// aptUpdate waits by itself, since apt's timeout does not cover the lock on its lists.
+const aptUpdate = `for _ in $(seq 300); do ` + aptGet + ` update >log 2>&1 && break; grep -q 'Could not get lock' log || break; sleep 2; done`
+
+// finishDpkg finishes an interrupted installation. Until then, apt refuses to work.
+const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a >log 2>&1 || :`
+
+// Install installs what Prepare has copied. A worker also gets those of the programs that the package
+// recommends which it lacks; the text says which could not be installed.
 func (r *Remote) Install(isWorker bool) (said string, err error) {
-	install, refresh := "dnf -q -y install", ":"
-	onlyWeir := install + " --setopt=install_weak_deps=False"
+	install, onlyNeeded, repair, refresh := "dnf -q -y install", "--setopt=install_weak_deps=False", ":", ":"
 	if r.manager == "apt-get" {
-		install, refresh = aptGet+" install --no-remove", aptGet+" update"
-		// After an interrupted installation, apt refuses to work until dpkg has finished it.
-		onlyWeir = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noninteractive dpkg --configure -a || :; ` + install + " --no-install-recommends"
+		install, onlyNeeded, repair, refresh = aptGet+" install --no-remove", "--no-install-recommends", finishDpkg, aptUpdate
 	}
 	switch {
 	case r.packageFile != "":
-		_, err = r.shell.Run(onlyWeir + " ./" + r.packageFile)
+		_, err = r.shell.Run(fmt.Sprintf("%s\n%s %s ./%s", repair, install, onlyNeeded, r.packageFile))
 	case r.program != r.installed:
 		_, err = r.Send(Request{Step: StepInstallProgram})
 	}
 	if err != nil {
 		return "", fmt.Errorf("install weir: %w", err)
 	}
-	if !isWorker || r.isWorker || r.manager == "" {
+	if !isWorker || r.manager == "" {
 		return "", nil
 	}
 	return r.shell.Run(`refreshed=
 for name in git runc slirp4netns; do
 	! command -v $name >/dev/null || continue
-	[ -n "$refreshed" ] || ` + refresh + ` >log 2>&1 || :
+	[ -n "$refreshed" ] || { ` + repair + "; " + refresh + `; }
 	refreshed=yes
 	` + install + ` $name >log 2>&1 || echo "warning: could not install $name: $(tail -n 1 log)"
 done`)

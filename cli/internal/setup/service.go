@@ -68,8 +68,19 @@ func (s Service) Start(ctx context.Context) error {
 
 // Stop stops the service. A worker first finishes its builds.
 func (s Service) Stop(ctx context.Context) error {
+	if err := s.CheckStopIsHarmless(ctx); err != nil {
+		return fmt.Errorf("%s must restart, but %w", s.Unit, err)
+	}
 	_, err := runTool(ctx, "systemctl", "stop", s.Unit)
 	return err
+}
+
+// CheckStopIsHarmless looks for the drop-in for autoscaled machines that releases up to 0.3.0 described.
+func (s Service) CheckStopIsHarmless(ctx context.Context) error {
+	if action, _ := s.readProperty(ctx, "SuccessAction"); action != "" && action != "none" {
+		return fmt.Errorf("stopping or restarting it ends this machine (SuccessAction=%s): replace its drop-in with the one in docs/operate/autoscaling.md", action)
+	}
+	return nil
 }
 
 // Await waits until check succeeds, or the service has done its work and exited. If it fails or the

@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 func must[T any](v T, err error) T {
@@ -215,6 +216,41 @@ func TestFirstNodesOnlyJoinOnceTheClusterHasGrown(t *testing.T) {
 		if wantError(t, errors.Join(err, warning), "remove bootstrap-expect"); (err != nil) != (first == 1) {
 			t.Errorf("with %d first nodes, an edited configuration gives %v", first, err)
 		}
+	}
+}
+
+func TestNodesThatWereAddedByHandCount(t *testing.T) {
+	f := newNodeFile(newAuthority(), "n1")
+	f.Nodes = f.Nodes[:1]
+	running, empty := newMachine(t), newMachine(t)
+	wantError(t, running.InstallNode(f), "")
+	f.SetMembers([]*pb.Member{{Name: "n1", Address: "203.0.113.201:7000"}, {Name: "n3", Address: "a.example.org:7000"}, {Name: "n4", Address: "b.example.org:8000"}})
+	for _, m := range []Machine{running, empty} {
+		wantError(t, m.InstallNode(must(ParseNodeFile(Encode(f)))), "")
+		if text := string(must(m.readIfExists(configDir + "/" + NodeConfig))); strings.Contains(text, "bootstrap") || !strings.Contains(text, "b.example.org:8000") {
+			t.Errorf("the configuration of the first node is\n%s", text)
+		}
+	}
+	_, _, err := f.FindOrAddNode("n3=203.0.113.8")
+	wantError(t, err, "two nodes are called n3")
+	for _, c := range [][2]string{{"203.0.113.8", "n5"}, {"a.example.org", "n3"}} {
+		if n, isNew, err := f.FindOrAddNode(c[0]); n.Name != c[1] || !isNew || err != nil {
+			t.Errorf("%s is node %q: %v, %v", c[0], n.Name, isNew, err)
+		}
+	}
+	if got := f.Addresses(); len(got) != 4 {
+		t.Errorf("the addresses are %v", got)
+	}
+}
+
+func TestOtherClusterIsFoundWhereTheConfigurationSays(t *testing.T) {
+	other, ours := newAuthority(), []mtls.Pin{{1}}
+	worker := must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{mtls.Fingerprint(other.Cert)}))
+	for _, m := range []Machine{
+		newMachine(t, configDir+"/"+NodeConfig, "tls-dir: /srv/tls", "/srv/tls/"+caFile, string(other.CertPEM())),
+		newMachine(t, WorkerConfigPath, "connect: /srv/pool.cap", "/srv/pool.cap", worker.Reveal()),
+	} {
+		wantError(t, m.CheckNoOtherCluster(t.Context(), ours), "another cluster, as /srv/")
 	}
 }
 

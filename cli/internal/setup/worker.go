@@ -15,6 +15,9 @@ import (
 // WorkerConfig is the name of a worker's configuration file.
 const WorkerConfig = "worker.yaml"
 
+// WorkerConfigPath is where that file is.
+const WorkerConfigPath = configDir + "/" + WorkerConfig
+
 // Worker describes a new worker. Zero values leave the choice to the worker.
 type Worker struct {
 	Capability capability.Capability
@@ -118,7 +121,7 @@ func (m Machine) readUneditedWorker() (w Worker, ok bool) {
 	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
 	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true"}
 	w.Slots, _ = strconv.Atoi(setting("slots")) // if it is no number, the texts differ
-	have, _ := m.readIfExists(configDir + "/" + WorkerConfig)
+	have, _ := m.readIfExists(WorkerConfigPath)
 	return w, string(have) == workerConfig(w).text
 }
 

@@ -48,6 +48,14 @@ var quirks = map[string]string{
 	"w3": `groupadd -f docker; useradd --system --groups docker weir-build`,
 }
 
+// offerRunc gives apt a source for the runc that a quirk has moved away, and makes dpkg look interrupted.
+const offerRunc = `mkdir -p /srv/apt/runc/DEBIAN /srv/apt/runc/usr/sbin; cd /srv/apt; cp /root/runc runc/usr/sbin/
+printf 'Package: runc\nVersion: 99\nArchitecture: all\nMaintainer: test\nDescription: runc\n' | tee runc/DEBIAN/control >Packages
+dpkg-deb -Znone --build runc; echo "Filename: runc.deb
+Size: $(stat -c %s runc.deb)
+SHA256: $(sha256sum runc.deb | cut -d ' ' -f 1)" >>Packages
+echo 'deb [trusted=yes] file:/srv/apt ./' >/etc/apt/sources.list; touch /var/lib/dpkg/updates/0001`
+
 const sshConfig = `Host n1
   User root
 Host n2
@@ -107,10 +115,10 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 		}
 	}
 
-	// A repeat restarts only the worker that can now run containers.
+	// A repeat installs runc, and restarts only the worker that can now run containers.
 	const describe = "systemctl show --property MainPID weir-server weir-worker; cat /etc/weir/*.yaml"
 	before := named["n1"].run(describe) + named["w1"].run(describe)
-	named["w2"].run("cp /root/runc /usr/sbin/")
+	named["w2"].run(offerRunc)
 	own.expect(create, 0, "worker w2 takes command, container, obuilder jobs")
 	for _, other := range []string{"n1", "w1", "w3 --worker n1", "w3 --worker w1"} {
 		own.expect(sshCommand+"--dir other "+other, 2, "belongs to another cluster")
@@ -133,6 +141,12 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	checkChangesByHand(own, named["w1"])
 	checkAutoscaledWorker(own, named["w3"])
 	own.await("weir raft list" + asAdmin + " | grep 'n4 .* voter'")
+
+	for _, name := range []string{"n1", "n2", "n3", "n4"} {
+		named[name].run("systemctl kill --signal KILL weir-server; systemctl stop weir-server")
+	}
+	named["n1"].run("find /var/lib/weir -mindepth 1 -delete")
+	own.expect(sshCommand+"n1", 2, "could begin a second cluster")
 }
 
 // checkRefusalsOverSSH runs while all machines are bare, and leaves them so.
