@@ -205,6 +205,9 @@ func (f *Fetcher) explainFetchError(ctx context.Context, ref string, l *logins.S
 		if why := explainLogins(ref, l); why != "" {
 			return jobfault.Failed("image %s: the registry denied access%s", ref, why)
 		}
+		if parsed, err := name.ParseReference(ref); err == nil && l.Knows(parsed.Context()) {
+			return jobfault.Failed("image %s: the registry denied access to the job's login: check the name, and the secret %s", ref, logins.Secret)
+		}
 		if f.cfg.IsKeychainLimited && !l.HasWorkerLogins() {
 			return jobfault.Failed("image %s: the registry denied access: check the name, give the job a login (--secret %s:FILE), or add its client to the worker's registry-logins-for", ref, logins.Secret)
 		}

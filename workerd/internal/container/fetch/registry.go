@@ -5,6 +5,7 @@ package fetch
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -54,7 +55,11 @@ func (f *Fetcher) findLogin(ctx context.Context, repo name.Repository, l *logins
 	}
 	err = outage.CallWithin(ctx, "the credential helper in the worker's Docker configuration", outage.AnswerTimeout, func(ctx context.Context) (err error) {
 		keys, err = deadline.Await(ctx, func() (authn.Authenticator, error) {
-			return authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
+			keys, err := authn.Resolve(ctx, authn.NewMultiKeychain(l, f.cfg.Keychain), repo)
+			if err != nil {
+				err = fmt.Errorf("look for a login in the worker's ~/.docker/config.json: %w", err)
+			}
+			return keys, err
 		})
 		return err
 	})

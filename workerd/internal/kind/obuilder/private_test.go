@@ -102,7 +102,7 @@ func TestStoredImageNeedsTheJobsOwnAccess(t *testing.T) {
 
 	manifest := push("old secret\n")
 	_, first := b.build(as("ann"))
-	b.mustFail(as("only-head"), "denied access")
+	b.mustFail(as("only-head"), "denied access to the job's login")
 	b.mustFail(as("all-but-"+manifest.Layers[len(manifest.Layers)-1].Digest.Hex), "denied access")
 	manifestReads.Store(0)
 	for _, user := range []string{"ann", "bob", "bob"} {
