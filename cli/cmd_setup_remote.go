@@ -59,7 +59,8 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 			m.Notify = e.printStatus
 			return m.UpdateJoin(f)
 		}
-		return errors.Join(m.CheckNode(f), e.checkNodeMachine(ctx, f, req.BehindNAT))
+		_, err = setup.NodeService.CheckUnit(ctx)
+		return errors.Join(err, m.CheckNode(f), e.checkNodeMachine(ctx, f, req.BehindNAT))
 	}
 	if o.worker.Capability, err = capability.Parse(req.Capability); err != nil {
 		return err
@@ -79,6 +80,9 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 // checkWorkerMachine refuses a machine on which applyWorker would fail.
 func checkWorkerMachine(ctx context.Context, m setup.Machine, w setup.Worker, isInstalled bool) error {
 	if _, err := m.CheckWorker(w); err != nil {
+		return err
+	}
+	if _, err := setup.WorkerService.CheckUnit(ctx); err != nil {
 		return err
 	}
 	if isInstalled {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -56,7 +57,7 @@ func (m Machine) checkNoData(dir, of string) error {
 		return err
 	}
 	for _, e := range entries {
-		if e.Name() != "lost+found" {
+		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".weir-check-") { // from an interrupted check of the machine
 			return fmt.Errorf("%s has the data of an earlier %s, which may belong to another cluster: move its content away if you no longer need it", dir, of)
 		}
 	}

@@ -37,13 +37,11 @@ func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
 	if _, err := os.Stat("/run/systemd/system"); err != nil {
 		return m, fmt.Errorf("systemd does not run on this machine, so weir cannot start %s: see docs/operate/by-hand.md, or examples/compose for containers", s.Unit)
 	}
-	switch state, err := s.readProperty(ctx, "LoadState"); {
+	switch isInstalled, err := s.CheckUnit(ctx); {
 	case err != nil:
 		return m, err
-	case state == "not-found":
+	case !isInstalled:
 		return m, fmt.Errorf("this machine has no service %s: %s", s.Unit, install)
-	case state != "loaded":
-		return m, fmt.Errorf("service %s is %s: see `systemctl status %[1]s`", s.Unit, state)
 	}
 	account, err := user.Lookup(s.account)
 	if err != nil {
@@ -52,6 +50,15 @@ func (s Service) OpenMachine(ctx context.Context) (m Machine, err error) {
 	uid, err1 := strconv.Atoi(account.Uid)
 	gid, err2 := strconv.Atoi(account.Gid)
 	return Machine{Root: "/", UID: uid, GID: gid}, errors.Join(err1, err2)
+}
+
+// CheckUnit refuses a unit that is masked or broken.
+func (s Service) CheckUnit(ctx context.Context) (isInstalled bool, err error) {
+	state, err := s.readProperty(ctx, "LoadState")
+	if err == nil && state != "loaded" && state != "not-found" {
+		err = fmt.Errorf("service %s is %s: see `systemctl status %[1]s`", s.Unit, state)
+	}
+	return state == "loaded", err
 }
 
 // IsRunning reports whether the service has a process.

@@ -136,7 +136,7 @@ func TestInstallWorkerReplacesNothing(t *testing.T) {
 	w := newWorker(1)
 	wantError(t, newMachine(t, WorkerState+"/instance-key", "x").InstallWorker(w), "data of an earlier worker")
 
-	m := newMachine(t)
+	m := newMachine(t, WorkerState+"/.weir-check-123/git/x", "") // interrupted
 	wantError(t, m.InstallWorker(w), "")
 	wantError(t, m.InstallWorker(w), "")
 	wantError(t, m.InstallWorker(newWorker(1)), "already a worker")

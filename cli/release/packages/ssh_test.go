@@ -164,6 +164,9 @@ func checkRefusalsOverSSH(own *machine, named map[string]*machine) {
 	} {
 		own.expect(sshCommand+arguments, 2, says)
 	}
+	named["n1"].run("systemctl mask weir-server")
+	own.expect(sshCommand+"n1", 2, "service weir-server is masked")
+	named["n1"].run("systemctl unmask weir-server")
 	own.run("[ ! -e weir-cluster ]")
 	for _, name := range []string{"n1", "w1"} {
 		named[name].run("[ ! -e /etc/weir ]; [ ! -e /usr/local/bin/weir ]; [ ! -e /usr/bin/weir ]")
