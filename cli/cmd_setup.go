@@ -27,14 +27,14 @@ const defaultClusterDir = "weir-cluster"
 
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
 
-func (d clusterDir) path(names ...string) string {
+func (d clusterDir) joinPath(names ...string) string {
 	return filepath.Join(append([]string{string(d)}, names...)...)
 }
-func (d clusterDir) planFile() string             { return d.path("plan.json") }
-func (d clusterDir) adminFile() string            { return d.path("admin.cap") }
-func (d clusterDir) workerFile() string           { return d.path("worker.cap") }
-func (d clusterDir) nodeFile(n setup.Node) string { return d.path(n.Name + ".setup") }
-func (d clusterDir) tlsDir(n setup.Node) string   { return d.path("tls", n.Name) }
+func (d clusterDir) planFile() string             { return d.joinPath("plan.json") }
+func (d clusterDir) adminFile() string            { return d.joinPath("admin.cap") }
+func (d clusterDir) workerFile() string           { return d.joinPath("worker.cap") }
+func (d clusterDir) nodeFile(n setup.Node) string { return d.joinPath(n.Name + ".setup") }
+func (d clusterDir) tlsDir(n setup.Node) string   { return d.joinPath("tls", n.Name) }
 
 func (d clusterDir) readPlan() (setup.Plan, error) {
 	text, err := smallfile.Read(d.planFile())
@@ -146,7 +146,7 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 	for _, name := range setup.TLSFiles {
 		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
 		if err != nil {
-			return f, usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.path("tls"), n.Name, n.Host)
+			return f, usageError("%w; `weir tls cert create --dir %s --name %s --host %s` writes it", err, d.joinPath("tls"), n.Name, n.Host)
 		}
 		f.TLS[name] = string(text)
 	}
@@ -188,7 +188,7 @@ func (e *env) restoreWorkerFile(d clusterDir, plan setup.Plan) error {
 // createKeys makes the CA, the nodes' certificates and the workers' capability. The plan comes last:
 // a directory that has one is complete.
 func (d clusterDir) createKeys(plan setup.Plan) error {
-	if err := createCA(d.path("tls"), "weir", 10*365*day); err != nil {
+	if err := createCA(d.joinPath("tls"), "weir", 10*365*day); err != nil {
 		return err
 	}
 	for _, n := range plan.Nodes {
@@ -211,11 +211,11 @@ func nodeRequest(n setup.Node) mtls.Request {
 }
 
 func (d clusterDir) createNodeKeys(n setup.Node) error {
-	return createCert(d.path("tls"), d.tlsDir(n), nodeRequest(n))
+	return createCert(d.joinPath("tls"), d.tlsDir(n), nodeRequest(n))
 }
 
 func (d clusterDir) createWorkerFile(plan setup.Plan) error {
-	ca, err := loadCA(d.path("tls"))
+	ca, err := loadCA(d.joinPath("tls"))
 	if err != nil {
 		return err
 	}

@@ -64,7 +64,7 @@ func newSetupApply(e *env) *cobra.Command {
 // adviseOnAppliedFile says to delete a copy, but not the original in the plan's directory.
 func (e *env) adviseOnAppliedFile(name string) {
 	dir := clusterDir(filepath.Dir(name))
-	if _, err := os.Stat(dir.path("tls", caKeyFile)); err == nil {
+	if _, err := os.Stat(dir.joinPath("tls", caKeyFile)); err == nil {
 		e.printStatus("warning: %s has the key of the cluster's CA: when the cluster is set up, move that directory to a machine that is neither a node nor a worker", dir)
 	} else if file, err := os.Stat(name); err == nil && file.Mode().IsRegular() && !isSameFile(file, "/etc/weir/worker.cap") {
 		fmt.Fprintf(e.stdout, "%s contains secrets and is no longer needed here: delete it.\n", name)

@@ -100,7 +100,7 @@ func (f setupFinisher) printFirstCommands() {
 }
 
 func (f setupFinisher) adminFile() string  { return f.dir.adminFile() }
-func (f setupFinisher) clientFile() string { return f.dir.path(f.client + ".cap") }
+func (f setupFinisher) clientFile() string { return f.dir.joinPath(f.client + ".cap") }
 
 func (f setupFinisher) connectWith(file string) (*client.Client, error) {
 	c, err := capability.Load(file)

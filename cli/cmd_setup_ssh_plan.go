@@ -164,7 +164,7 @@ func (s *sshSetup) draftFiles() (files setupFiles, err error) {
 			files.worker, err = newPendingCapability(s.plan, mtls.Fingerprint(ca.Cert))
 		}
 	case len(s.added) > 0:
-		ca, err = loadCA(s.dir.path("tls"))
+		ca, err = loadCA(s.dir.joinPath("tls"))
 	}
 	if err == nil && !s.isNewPlan {
 		files.worker, err = capability.Load(s.dir.workerFile())

@@ -39,11 +39,11 @@ type Machine struct {
 	Notify   func(format string, args ...any)
 }
 
-func (m Machine) path(name string) string { return filepath.Join(m.Root, name) }
+func (m Machine) underRoot(name string) string { return filepath.Join(m.Root, name) }
 
 // readIfExists returns nil for a file that does not exist.
 func (m Machine) readIfExists(name string) ([]byte, error) {
-	text, err := smallfile.Read(m.path(name))
+	text, err := smallfile.Read(m.underRoot(name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -52,7 +52,7 @@ func (m Machine) readIfExists(name string) ([]byte, error) {
 
 // checkNoData refuses a directory that an earlier node or worker has used.
 func (m Machine) checkNoData(dir, of string) error {
-	entries, err := os.ReadDir(m.path(dir))
+	entries, err := os.ReadDir(m.underRoot(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -101,15 +101,15 @@ func (m Machine) installConfig(c config, isEdited bool) error {
 	if have, _ := m.readIfExists(file); string(have) == c.text { // its time tells whether the service has read it
 		return nil
 	}
-	if _, err := os.Stat(m.path(configDir)); errors.Is(err, fs.ErrNotExist) {
-		if err := errors.Join(os.MkdirAll(m.path(configDir), 0o755), os.Chmod(m.path(configDir), 0o755)); err != nil { // whatever the umask
+	if _, err := os.Stat(m.underRoot(configDir)); errors.Is(err, fs.ErrNotExist) {
+		if err := errors.Join(os.MkdirAll(m.underRoot(configDir), 0o755), os.Chmod(m.underRoot(configDir), 0o755)); err != nil { // whatever the umask
 			return err
 		}
 	}
-	if err := mtls.WriteSecret(m.path(file), []byte(c.text)); err != nil {
+	if err := mtls.WriteSecret(m.underRoot(file), []byte(c.text)); err != nil {
 		return err
 	}
-	return os.Chmod(m.path(file), 0o644)
+	return os.Chmod(m.underRoot(file), 0o644)
 }
 
 // Setting returns the value of a key in node.yaml or worker.yaml, and whether the file sets it.

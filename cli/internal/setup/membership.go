@@ -24,13 +24,13 @@ func (m Machine) CheckNoOtherCluster(ctx context.Context, ours []mtls.Pin) error
 			found[dir] = pinsOf(ca)
 		}
 	}
-	files, _ := filepath.Glob(m.path(configDir + "/*.cap")) // the pattern is valid
+	files, _ := filepath.Glob(m.underRoot(configDir + "/*.cap")) // the pattern is valid
 	for i, file := range files {
 		files[i] = configDir + "/" + filepath.Base(file)
 	}
 	connect, _ := m.Setting(WorkerConfig, "connect")
 	for _, file := range append(files, strings.TrimPrefix(connect, "@")) {
-		if c, err := capability.Load(m.path(file)); err == nil {
+		if c, err := capability.Load(m.underRoot(file)); err == nil {
 			found[file] = c.Pins()
 		}
 	}

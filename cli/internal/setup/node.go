@@ -93,7 +93,7 @@ func (m Machine) UpdateJoin(f NodeFile) error {
 	if _, err := m.checkNodeKeys(f); err != nil {
 		return err
 	}
-	if _, err := os.Stat(m.path(tlsDir + "/" + certFile)); err != nil {
+	if _, err := os.Stat(m.underRoot(tlsDir + "/" + certFile)); err != nil {
 		return fmt.Errorf("it is not node %s: %w", f.Name, err)
 	}
 	return m.installNodeConfig(f)
@@ -115,9 +115,9 @@ func (m Machine) InstallNode(f NodeFile) error {
 		m.Notify("kept the files in %s, which differ from those in the node's file", tlsDir)
 		return nil
 	}
-	err = errors.Join(os.MkdirAll(m.path(tlsDir), 0o700), os.Chown(m.path(tlsDir), m.UID, m.GID))
+	err = errors.Join(os.MkdirAll(m.underRoot(tlsDir), 0o700), os.Chown(m.underRoot(tlsDir), m.UID, m.GID))
 	for _, name := range TLSFiles {
-		if file := m.path(tlsDir + "/" + name); err == nil {
+		if file := m.underRoot(tlsDir + "/" + name); err == nil {
 			err = errors.Join(mtls.WriteSecret(file, []byte(f.TLS[name])), os.Lchown(file, m.UID, m.GID))
 		}
 	}

@@ -75,8 +75,8 @@ func newMachine(t *testing.T, files ...string) Machine {
 		files = append([]string{configDir + "/" + name, "# example", examplesDir + "/" + name, "# example"}, files...)
 	}
 	for i := 0; i < len(files); i += 2 {
-		wantError(t, os.MkdirAll(filepath.Dir(m.path(files[i])), 0o755), "")
-		wantError(t, os.WriteFile(m.path(files[i]), []byte(files[i+1]), 0o600), "")
+		wantError(t, os.MkdirAll(filepath.Dir(m.underRoot(files[i])), 0o755), "")
+		wantError(t, os.WriteFile(m.underRoot(files[i]), []byte(files[i+1]), 0o600), "")
 	}
 	return m
 }
@@ -123,7 +123,7 @@ func TestInstallNodeReplacesNothing(t *testing.T) {
 	wantError(t, m.InstallNode(newNodeFile(ca, "n2")), "already node n1")
 	wantError(t, m.InstallNode(newNodeFile(newAuthority(), "n1")), "another cluster")
 	for name, want := range f.TLS {
-		if got := must(mtls.ReadSecret(m.path(tlsDir + "/" + name))); string(got) != want {
+		if got := must(mtls.ReadSecret(m.underRoot(tlsDir + "/" + name))); string(got) != want {
 			t.Errorf("%s has changed", name)
 		}
 	}
@@ -141,7 +141,7 @@ func TestInstallWorkerReplacesNothing(t *testing.T) {
 	wantError(t, m.InstallWorker(w), "")
 	wantError(t, m.InstallWorker(newWorker(1)), "already a worker")
 	wantError(t, m.InstallWorker(newWorker(2)), "another cluster")
-	if isolate, _ := m.Setting(WorkerConfig, "isolate"); isolate != "true" || must(capability.Load(m.path(workerCap))).Reveal() != w.Capability.Reveal() {
+	if isolate, _ := m.Setting(WorkerConfig, "isolate"); isolate != "true" || must(capability.Load(m.underRoot(workerCap))).Reveal() != w.Capability.Reveal() {
 		t.Errorf("isolate is %q, or the capability has changed", isolate)
 	}
 

@@ -72,7 +72,7 @@ func workerConfig(w Worker) config {
 
 // IsWorker reports whether the machine has a worker's capability.
 func (m Machine) IsWorker() bool {
-	_, err := os.Stat(m.path(workerCap))
+	_, err := os.Stat(m.underRoot(workerCap))
 	return err == nil
 }
 
@@ -91,7 +91,7 @@ type workerChange struct {
 }
 
 func (m Machine) planWorker(w Worker) (c workerChange, err error) {
-	c.have, err = capability.Load(m.path(workerCap))
+	c.have, err = capability.Load(m.underRoot(workerCap))
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		err = m.checkNoData(WorkerState, "worker")
@@ -142,7 +142,7 @@ func (m Machine) InstallWorker(w Worker) error {
 		return err
 	}
 	if c.have.IsZero() {
-		return w.Capability.Save(m.path(workerCap))
+		return w.Capability.Save(m.underRoot(workerCap))
 	}
 	if c.have.Reveal() != w.Capability.Reveal() {
 		m.Notify("kept %s, which is another version of this capability", workerCap)

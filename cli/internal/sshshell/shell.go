@@ -37,7 +37,7 @@ type Shell struct {
 	ssh       *exec.Cmd
 	in        io.WriteCloser
 	out       *bufio.Reader
-	complaint tail   // of ssh; read it only after end
+	complaint tail   // of ssh; read it only after endSSH
 	marker    string // begins the lines that are ours, among what login scripts and programs print
 	kill      context.CancelCauseFunc
 	ctx       context.Context
@@ -46,14 +46,14 @@ type Shell struct {
 
 // Open logs in, and becomes root with sudo if necessary. The caller must call Close.
 func Open(ctx context.Context, d Destination, ask AskPassword) (*Shell, error) {
-	s, err := open(ctx, d, ask, false)
+	s, err := openShell(ctx, d, ask, false)
 	if err != nil && strings.Contains(err.Error(), "must have a tty") { // sudo's requiretty
-		return open(ctx, d, ask, true)
+		return openShell(ctx, d, ask, true)
 	}
 	return s, err
 }
 
-func open(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool) (_ *Shell, err error) {
+func openShell(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool) (_ *Shell, err error) {
 	s := &Shell{marker: "weir-" + rand.Text()}
 	s.ctx, s.kill = context.WithCancelCause(ctx)
 	// Every login shell, also fish and csh, reads these commands alike.
@@ -87,7 +87,7 @@ func open(ctx context.Context, d Destination, ask AskPassword, hasTerminal bool)
 		err = s.makeDir()
 	}
 	if err != nil {
-		s.end()
+		s.endSSH()
 		return nil, err
 	}
 	return s, nil
@@ -105,12 +105,12 @@ func (s *Shell) awaitLogin() error {
 }
 
 func (s *Shell) becomeRoot(ask AskPassword) error {
-	reply, _, err := s.exchange(fmt.Sprintf(`{ exec 2>&1; export LC_ALL=C; [ "$(id -u)" != 0 ] || exec %[1]s; exec sudo -S -p '%[2]s password
+	reply, _, err := s.sendLine(fmt.Sprintf(`{ exec 2>&1; export LC_ALL=C; [ "$(id -u)" != 0 ] || exec %[1]s; exec sudo -S -p '%[2]s password
 ' %[1]s; }`, "sh -c 'echo "+s.marker+" root; exec sh'", s.marker))
 	for isRetry := false; err == nil && reply == "password"; isRetry = true {
 		var password string
 		if password, err = ask(isRetry); err == nil {
-			reply, _, err = s.exchange(password)
+			reply, _, err = s.sendLine(password)
 		}
 	}
 	if err != nil {
@@ -122,7 +122,7 @@ func (s *Shell) becomeRoot(ask AskPassword) error {
 // makeDir prepares the shell. Many machines mount /tmp, or /var/tmp too, with noexec. It also removes
 // the directories of shells that were killed, as by a power cut, or by sudo when its terminal has gone.
 func (s *Shell) makeDir() error {
-	reply, said, err := s.exchange(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
+	reply, said, err := s.sendLine(`{ export LC_ALL=C PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin; umask 022; dir=
 trap '' HUP PIPE; trap 'rm -rf "$dir"' EXIT
 for parent in /var/tmp /tmp /usr/local /var/lib; do
 	for old in "$parent"/weir-setup.??????????; do
@@ -139,7 +139,7 @@ done; echo "` + s.marker + ` $dir"; }`)
 
 // Run runs a script with sh -e, and returns all that it prints. If it fails, that is the error's text.
 func (s *Shell) Run(script string) (string, error) {
-	code, said, err := s.exchange(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; echo \"%s $code\"; }", script, s.marker))
+	code, said, err := s.sendLine(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; echo \"%s $code\"; }", script, s.marker))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("lost the connection: %w", err)
@@ -155,11 +155,11 @@ func (s *Shell) Run(script string) (string, error) {
 func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 	// sh reads ahead, so the bytes must wait until it has begun the command. If the disk is full, the
 	// second cat takes the rest of them, which sh would otherwise run.
-	_, _, err := s.exchange(fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
+	_, _, err := s.sendLine(fmt.Sprintf(`{ echo %[1]s ready; head -c %[2]d | { cat >%[3]s; code=$?; cat >/dev/null; exit $code; } && chmod 755 %[3]s; echo "%[1]s $?"; }`,
 		s.marker, size, Quote(name)))
 	if err == nil {
 		if _, err = io.CopyN(s.in, data, size); err != nil {
-			s.end()
+			s.endSSH()
 			err = errors.Join(err, s.explainEnd(""))
 		}
 	}
@@ -179,13 +179,13 @@ func (s *Shell) Upload(name string, data io.Reader, size int64) error {
 // Close removes Dir, and ends the connection.
 func (s *Shell) Close() {
 	if !s.hasEnded {
-		_, _, _ = s.exchange(`{ cd /; rm -rf "$dir"; echo ` + s.marker + " closed; exit; }") // otherwise the trap removes it
+		_, _, _ = s.sendLine(`{ cd /; rm -rf "$dir"; echo ` + s.marker + " closed; exit; }") // otherwise the trap removes it
 	}
-	s.end()
+	s.endSSH()
 }
 
-// end waits for ssh to exit, and kills it if it does not.
-func (s *Shell) end() {
+// endSSH waits for ssh to exit, and kills it if it does not.
+func (s *Shell) endSSH() {
 	if s.hasEnded {
 		return
 	}
@@ -197,8 +197,8 @@ func (s *Shell) end() {
 	s.kill(nil)
 }
 
-// exchange sends a line. Commands are in braces, so that sh runs none that has arrived only in part.
-func (s *Shell) exchange(line string) (reply, said string, err error) {
+// sendLine sends a line, and reads the reply. Commands are in braces, so that sh runs none that has arrived only in part.
+func (s *Shell) sendLine(line string) (reply, said string, err error) {
 	_, _ = io.WriteString(s.in, line+"\n") // if ssh has gone, readReply says why
 	return s.readReply()
 }
@@ -208,12 +208,12 @@ func (s *Shell) readReply() (reply, said string, err error) {
 	var read tail
 	for {
 		piece, err := s.out.ReadSlice('\n')
-		read.add(string(piece))
+		read.appendText(string(piece))
 		if errors.Is(err, bufio.ErrBufferFull) {
 			continue
 		}
 		if err != nil {
-			s.end()
+			s.endSSH()
 			return "", "", s.explainEnd(read.String())
 		}
 		if before, reply, isOurs := strings.Cut(read.text, s.marker+" "); isOurs {
@@ -240,13 +240,13 @@ func Quote(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\'
 // tail keeps the last maxOutput bytes of a text.
 type tail struct{ text string }
 
-func (t *tail) add(text string) {
+func (t *tail) appendText(text string) {
 	t.text += text
 	t.text = t.text[max(0, len(t.text)-maxOutput):]
 }
 
 func (t *tail) Write(p []byte) (int, error) {
-	t.add(string(p))
+	t.appendText(string(p))
 	return len(p), nil
 }
 

@@ -137,7 +137,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	}
 	env := c.Environment(append(t.Console.Variables(), a.Variables(job.GetCommand().GetEnv(), Mount, secretDir)...), defaults)
 	env = bypassProxy(env, around.names)
-	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.owner()}, out)
+	mounts, err := a.Start(ctx, jobdir.View{Checkout: Mount, Root: c.Root(), ImageDigest: c.Digest, Home: findHome(env), User: user.fileOwner()}, out)
 	if err != nil {
 		return nil, err
 	}

@@ -55,8 +55,8 @@ func (a account) dirAttributes() inroot.Attributes {
 	return inroot.Attributes{Mode: 0o755, UID: int(a.UID), GID: int(a.GID)}
 }
 
-// owner returns the owner of the job's files; nil: root.
-func (a account) owner() *bundle.Owner {
+// fileOwner returns the owner of the job's files; nil: root.
+func (a account) fileOwner() *bundle.Owner {
 	if a.UID == 0 {
 		return nil
 	}
