@@ -45,7 +45,7 @@ var quirks = map[string]string{
 	"n4": `hostname n1; echo 'admin ALL=(ALL) ALL' >/etc/sudoers.d/admin; echo admin:open-sesame | chpasswd`,
 	"w1": `usermod --shell /usr/bin/tcsh admin; echo 'echo Welcome' >/home/admin/.cshrc; hostname clone`,
 	"w2": `mv "$(command -v runc)" /root/runc; hostname clone`,
-	"w3": `groupadd -f docker; useradd --system --groups docker weir-build`,
+	"w3": `groupadd -f docker; useradd --system --groups docker weir-build; mkdir /var/lib/weir-worker/.weir-check-1`,
 }
 
 // offerRunc gives apt a source for the runc that a quirk has moved away, and makes dpkg look interrupted.
