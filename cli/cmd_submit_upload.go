@@ -51,7 +51,7 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 			return o.uploadLayers(ctx, e, &layerStore{cl, req}, pool, options, isKeyed)
 		}
 		if o.includeGit {
-			e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or one of an older release", req.Pool)
+			e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or has one of an older release", req.Pool)
 		}
 		return cl.UploadDir(ctx, req, o.upload, options)
 	})
@@ -151,6 +151,15 @@ func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 	if o.tree != nil {
 		o.tree.rememberUpload(s)
 	}
+	if !o.quiet {
+		o.printUploadSize(e, s)
+	}
+	e.printSkipped(s.Skipped)
+	o.reportLeftOut(e, s)
+	return nil
+}
+
+func (o *fileOptions) printUploadSize(e *env, s *bundle.Selection) {
 	files, largest := 0, bundle.Entry{}
 	for _, entry := range s.Entries {
 		if entry.Type != bundle.Dir {
@@ -160,18 +169,10 @@ func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 			largest = entry
 		}
 	}
-	if o.quiet {
-		e.printSkipped(s.Skipped)
-		o.reportLeftOut(e, s)
-		return nil
-	}
 	e.printStatus("uploading %s: %s, %s", displayName(o.upload), ui.Count(files, "file", "files"), ui.Size(s.Bytes))
 	if largest.Size >= largeFileBytes && files > 1 {
 		e.printStatus("%s alone is %s; if the build does not need it, list it in .gitignore", displayName(largest.Name), ui.Size(largest.Size))
 	}
-	e.printSkipped(s.Skipped)
-	o.reportLeftOut(e, s)
-	return nil
 }
 
 // reportLeftOut names what is in the directory, but will be missing in the job.

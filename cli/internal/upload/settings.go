@@ -77,6 +77,18 @@ func (r *repository) formatSettings() (lines string) {
 	return lines
 }
 
+// walkIndex calls visit for each entry of git's index, with its name in the tree.
+func (r *repository) walkIndex(ctx context.Context, visit func(mode, name string)) error {
+	out, err := runGit(ctx, r.dir, nil, "ls-files", "-z", "--stage")
+	for line := range strings.SplitSeq(out, "\x00") {
+		if about, name, ok := strings.Cut(line, "\t"); ok {
+			mode, _, _ := strings.Cut(about, " ")
+			visit(mode, r.prefix+name)
+		}
+	}
+	return err
+}
+
 // IsRepositoryTop reports whether a directory is the top of a working tree that git can use.
 func IsRepositoryTop(ctx context.Context, dir string) bool {
 	out, _ := runGit(ctx, dir, nil, "rev-parse", "--is-inside-work-tree", "--show-prefix") // it fails outside of one
@@ -128,8 +140,8 @@ func ignoresModes(all []repository, name string) bool {
 	return r != nil && r.ignoresModes
 }
 
-// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk. What a
-// command has changed counts first.
+// applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk. A mode
+// that a command has set wins over both.
 func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error {
 	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.ignoresModes }) {
 		return nil
@@ -138,15 +150,13 @@ func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error 
 		if !r.ignoresModes {
 			continue
 		}
-		out, err := runGit(ctx, r.dir, nil, "ls-files", "-z", "--stage")
+		err := r.walkIndex(ctx, func(mode, name string) {
+			if f := layers.Find(files, name); f != nil && f.Type == bundle.File {
+				f.IsExecutable = mode == "100755"
+			}
+		})
 		if err != nil {
 			return err
-		}
-		for line := range strings.SplitSeq(out, "\x00") {
-			_, name, _ := strings.Cut(line, "\t")
-			if f := layers.Find(files, r.prefix+name); f != nil && f.Type == bundle.File {
-				f.IsExecutable = strings.HasPrefix(line, "100755 ")
-			}
 		}
 	}
 	FindWorkspace(s.dir).applyModes(ctx, files, s.repositories)

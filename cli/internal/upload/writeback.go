@@ -160,14 +160,13 @@ func (w *writeBack) findObstacle(name string) string {
 func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 	w.isBareSubmodule = map[string]bool{}
 	for _, r := range w.repositories {
-		out, err := runGit(ctx, r.dir, nil, "ls-files", "-z", "--stage")
+		err := r.walkIndex(ctx, func(mode, name string) {
+			if mode == "160000" {
+				w.isBareSubmodule[name] = findRepository(w.repositories, name+"/").prefix == r.prefix
+			}
+		})
 		if err != nil {
 			return err
-		}
-		for line := range strings.SplitSeq(out, "\x00") {
-			if _, name, _ := strings.Cut(line, "\t"); strings.HasPrefix(line, "160000 ") {
-				w.isBareSubmodule[r.prefix+name] = findRepository(w.repositories, r.prefix+name+"/").prefix == r.prefix
-			}
 		}
 	}
 	return nil

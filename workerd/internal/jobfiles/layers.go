@@ -56,7 +56,7 @@ func (a *Attempt) FinishSource(ctx context.Context, t Tree, owner *bundle.Owner)
 		return err
 	}
 	defer root.Close()
-	err = a.update.Begin(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
+	err = a.update.BeginJob(ctx, root, t.Root, owner, a.workspace != nil && a.workspace.isReowned)
 	if a.workspace == nil {
 		a.update = nil
 	}

@@ -247,7 +247,7 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 		return nil, err
 	}
 	defer root.Close()
-	return a.update.End(root, w.copy.dir)
+	return a.update.EndJob(root, w.copy.dir)
 }
 
 func describeChanges(c *workspace.Changes) string {

@@ -71,18 +71,18 @@ func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ig
 	return rules
 }
 
-// ignores reports whether git ignores an untracked name, by itself or with a directory above it. r may be nil.
-func (r *ignoreRules) ignores(name string, isDir bool) bool {
+// isIgnored reports whether git ignores an untracked name, by itself or with a directory above it. r may be nil.
+func (r *ignoreRules) isIgnored(name string, isDir bool) bool {
 	for ; name != "."; name, isDir = path.Dir(name), true {
-		if r.matches(name, isDir) {
+		if r.isExcluded(name, isDir) {
 			return true
 		}
 	}
 	return false
 }
 
-// matches lets the last pattern of the innermost file decide.
-func (r *ignoreRules) matches(name string, isDir bool) bool {
+// isExcluded reports whether a name itself is ignored. The last pattern of the innermost file decides.
+func (r *ignoreRules) isExcluded(name string, isDir bool) bool {
 	for ; r != nil; r = r.outer {
 		below, isBelow := strings.CutPrefix(name, r.prefix)
 		if !isBelow {

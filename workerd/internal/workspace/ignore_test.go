@@ -47,7 +47,7 @@ func TestIgnoreRulesAgreeWithGit(t *testing.T) {
 		}
 		listed := strings.Split(runGit("ls-files", "-z", "--others", "--exclude-standard"), "\x00")
 		for _, name := range names {
-			if got := rules[1].ignores(name, false); got == slices.Contains(listed, name) {
+			if got := rules[1].isIgnored(name, false); got == slices.Contains(listed, name) {
 				t.Fatalf("with %q, %q is ignored: %v; git says otherwise", texts, name, got)
 			}
 		}

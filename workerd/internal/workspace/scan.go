@@ -31,8 +31,8 @@ type Changes struct {
 // IsEmpty reports whether no file has changed.
 func (c *Changes) IsEmpty() bool { return len(c.Written)+len(c.Removed) == 0 }
 
-// End looks at the directory after the job. It brings the record up to date, and returns the job's changes.
-func (u *Update) End(root *os.Root, clockDir string) (*Changes, error) {
+// EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
+func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	top, err := filetimes.OpenDir(root, ".")
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 	case base == ".git" && name != base: // of a repository that the job has made
 		return nil
 	case p.isInGit: // the next update removes it
-	case p.rules.ignores(name, f.Type == bundle.Dir) && !s.isTracked(name):
+	case p.rules.isIgnored(name, f.Type == bundle.Dir) && !s.isTracked(name):
 		return nil
 	}
 	switch {

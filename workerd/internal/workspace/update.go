@@ -65,7 +65,7 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	// An output that the user has told git to ignore was not deleted.
 	rules := ruleFinder{root: root, files: u.files, byDir: map[string]*ignoreRules{}}
 	undecided = slices.DeleteFunc(undecided, func(f *layers.File) bool {
-		return f.Type != bundle.Dir && rules.findRules(path.Dir(f.Name)).ignores(f.Name, false)
+		return f.Type != bundle.Dir && rules.findRules(path.Dir(f.Name)).isIgnored(f.Name, false)
 	})
 	if err := u.removeFiles(root, undecided); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (u *Update) removeLeftovers(root *os.Root, gone []*layers.File, rules ruleF
 			if err != nil { // most such directories are gone
 				return nil
 			}
-			switch isIgnored := rules.findRules(path.Dir(name)).ignores(name, d.IsDir()); {
+			switch isIgnored := rules.findRules(path.Dir(name)).isIgnored(name, d.IsDir()); {
 			case d.IsDir() && isIgnored:
 				return fs.SkipDir
 			case d.IsDir():
@@ -265,9 +265,9 @@ func (u *Update) writeLayer(ctx context.Context, root *os.Root, layer uint8, rea
 	return err
 }
 
-// Begin is the last step before the job runs, after the sources have their times. It writes git's index, and
+// BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
 // notes how the files are now. isReowned means that all of them have changed their owner.
-func (u *Update) Begin(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
+func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
 	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
 		return err
 	}
