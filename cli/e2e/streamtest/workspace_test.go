@@ -102,6 +102,8 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree("mkdir d && echo 1 | tee d/cleaned >truncated && weir exec -- true")
 			w.expect(`find $SHARED/.. -path '*/checkout/*' \( -name truncated -exec truncate -s 0 {} + -print -o -name cleaned -delete -print \) 2>/dev/null | wc -l;
 				weir exec -- cat d/cleaned truncated`, result{out: "2\n1\n1\n"})
+			const showTime = "weir exec -- stat -c %y truncated"
+			w.expect(`before=$(`+showTime+`); find $SHARED/.. -path '*/checkout/truncated' -exec chmod g+w {} + 2>/dev/null; test "$before" = "$(`+showTime+`)"`, result{})
 		},
 		"returns no outputs of a directory that was renamed": func(w *world) {
 			w = w.inNewTree("mkdir old && echo out >old/.gitignore && echo '*.o' >.gitignore && weir exec -- sh -c 'mkdir old/out; touch old/out/a old/b.o'")

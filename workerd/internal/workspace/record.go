@@ -74,11 +74,26 @@ func (r *Record) FindDisturbed(root *os.Root) error {
 	defer top.Close()
 	for i := range r.files {
 		f := &r.files[i]
-		if stat, err := top.Stat(f.Name); err != nil || typeOf(stat.Mode) != f.Type || f.Type != bundle.Dir && stampOf(stat) != f.Stamp {
+		switch stat, err := top.Stat(f.Name); {
+		case err != nil || typeOf(stat.Mode) != f.Type:
+			f.Flags |= isDisturbed
+		case f.Type == bundle.Dir || stampOf(stat) == f.Stamp:
+		case hasContent(root, f, stat): // as after the removal of a hard link in the job's temporary directory
+			f.Stamp, r.IsIndexStale = stampOf(stat), true
+		default:
 			f.Flags |= isDisturbed
 		}
 	}
 	return nil
+}
+
+// hasContent reports whether a regular file on disk is as its record says.
+func hasContent(root *os.Root, f *layers.File, stat filetimes.Stat) bool {
+	if f.Type != bundle.File || stat.Size != f.Size || f.IsExecutable != (stat.Mode&0o100 != 0) {
+		return false
+	}
+	digest, err := digestFile(root, f.Name)
+	return err == nil && digest == f.Digest
 }
 
 func stampOf(s filetimes.Stat) uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
