@@ -52,7 +52,9 @@ func New(to io.Writer, values ...[]byte) *Writer {
 
 func (w *Writer) addWithLines(v []byte) {
 	// A file's final newline is seldom part of what is printed.
-	w.addValue(bytes.TrimRight(v, "\r\n"))
+	whole := bytes.TrimRight(v, "\r\n")
+	w.addValue(whole)
+	w.addValue(bytes.ReplaceAll(whole, []byte("\n"), []byte("\r\n"))) // as a terminal shows it
 	for line := range bytes.Lines(v) {
 		if line = bytes.TrimSpace(line); len(line) >= MinLine {
 			w.addValue(line)
