@@ -117,10 +117,16 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 			default:
 			}
 			rep := report{Exit: exitOf(status, hangup == nil)}
-			if c.AwaitsLeftovers && hangup != nil {
-				rep.Leftovers = awaitSession(pid, outputs, hangup)
+			if !c.AwaitsLeftovers || hangup == nil || len(listSession(pid)) == 0 {
+				return rep, nil
 			}
-			return rep, nil
+			rep.Leftovers = awaitSession(pid, outputs, hangup)
+			select {
+			case <-j.firstExited: // which may have cut their output off
+				return report{}, ErrCommandEnded
+			default:
+				return rep, nil
+			}
 		case <-j.firstExited:
 			return report{}, ErrCommandEnded
 		case <-hangup:

@@ -66,7 +66,7 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
 	if c.AwaitsLeftovers && !stopped {
-		rep.Leftovers = j.awaitLeftovers(outputs)
+		rep.Leftovers = j.awaitLeftovers(outputs, &rep.Exit)
 	}
 	j.killAll()
 	j.guests.Wait()

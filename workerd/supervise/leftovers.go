@@ -14,13 +14,14 @@ import (
 
 // awaitLeftovers gives the processes that have outlived the first one LeftoverGrace to end, unless the
 // command is stopped. It returns the names of those that are left then.
-func (j *job) awaitLeftovers(outputs outputFiles) []string {
+func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 	if j.command.PIDFile != "" { // a process in a container, whose process 1 adopts the orphans
 		session := readPIDFile(j.command.PIDFile)
 		if session <= 1 {
 			return nil
 		}
 		defer killSession(session)
+		exit.HadLeftovers = len(listSession(session)) > 0
 		return awaitSession(session, outputs, j.orders)
 	}
 	graceOver, stop := StartLeftoverGrace(outputs.isFull)

@@ -74,6 +74,8 @@ type Exit struct {
 	Code    int            // exit code; -1 if a signal ended it
 	Signal  syscall.Signal // 0 when it exited
 	Stopped bool           // the caller stopped it
+	// HadLeftovers says that weir has waited for others of the session that Command.PIDFile names. See Streams.Notice.
+	HadLeftovers bool
 }
 
 func (e Exit) String() string {

@@ -34,6 +34,7 @@ func (k Kind) CheckPipes(t *testing.T) {
 	t.Run("slow reader", func(t *testing.T) { k.checkSlowReader(t, false) })
 	t.Run("guests", k.checkGuests)
 	t.Run("guest of a stopped job", k.checkGuestOfStoppedJob)
+	t.Run("leftover of a guest when the job ends", k.checkGuestLeftoverAtJobEnd)
 	t.Run("leftover processes", k.checkLeftovers)
 	t.Run("leftover with a slow reader", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, false) })
 	t.Run("processes at the time limit", k.checkTimeLimit)
@@ -266,4 +267,16 @@ func (k Kind) checkGuestOfStoppedJob(t *testing.T) {
 	guest.Await("ready")
 	job.stop()
 	guest.wantCancelled()
+}
+
+// checkGuestLeftoverAtJobEnd: the job's end must not silently kill what a guest still waits for.
+func (k Kind) checkGuestLeftoverAtJobEnd(t *testing.T) {
+	job, guest, notices := k.startScript(NewUser(t, false), "read line"), NewUser(t, false), &screen{}
+	guest.Console.Notice = func(line string) { _, _ = io.WriteString(notices, line) }
+	guest.Join(job, "/bin/sh", "-c", afterExit+`sleep 0.3; echo alone; sleep 1000) &`)
+	testenv.WaitUntil(t, "the guest has exited", func() bool { return guest.hasEnded() || guest.Stdout.String() != "" })
+	job.Type("\n")
+	if o := guest.Wait(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED && notices.String() == "" { // on a busy machine its grace may end first
+		t.Errorf("outcome %v, and no notice", o)
+	}
 }
