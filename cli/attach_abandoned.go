@@ -89,9 +89,13 @@ func (m jobMarks) endJob(ctx context.Context, e *env, cl *client.Client, id uint
 	if its := job.GetSpec().GetWorkspace(); err != nil || job.Outcome != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
 		return err
 	}
-	e.printStatus("ending job %d, whose weir exec has gone", id)
-	if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: "its client has gone"}); err != nil {
-		return err
+	if !job.CancelRequested {
+		e.printStatus("ending job %d, whose weir exec has gone", id)
+		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: "its client has gone"}); err != nil {
+			return err
+		}
 	}
+	e.showProgress("job %d is being cancelled", id)
+	defer e.endProgress()
 	return cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(*pb.JobEvent) error { return nil })
 }
