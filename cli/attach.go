@@ -49,6 +49,18 @@ func (o *consoleOptions) chooseTerminal(e *env) *pb.Terminal {
 	return nil
 }
 
+// findLocalTop returns the directory that --local-paths shows in place of another job's checkout; empty: there is none.
+func (o *consoleOptions) findLocalTop() string {
+	if !o.localPaths {
+		return ""
+	}
+	tree, err := findWorkingTree()
+	if err != nil {
+		return ""
+	}
+	return tree.top
+}
+
 // attachedJob is a job whose command uses the streams of this process.
 type attachedJob struct {
 	request  *pb.SubmitRequest
@@ -132,7 +144,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	})
 	reply, err := j.submitJob(ctx, e, cl)
 	if err != nil {
-		return nil, a.finish(nil, err)
+		return nil, a.endAttachment(nil, err)
 	}
 	close(submitted)
 	release := marks.markJob(ctx, reply.Job)
@@ -148,7 +160,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	}
 	job, err := cl.Attach(ctx, reply, local)
 	release(job != nil)
-	return job, a.finish(job.GetOutcome(), err)
+	return job, a.endAttachment(job.GetOutcome(), err)
 }
 
 // submitJob does without a terminal that the user has not asked for, if the pool forbids it, and
@@ -185,11 +197,7 @@ func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, a
 	}
 	hangup := make(chan struct{})
 	ctx, a := e.beginAttachment(ctx, func(context.Context, string) error { close(hangup); return nil })
-	localTop := ""
-	if tree, err := findWorkingTree(); err == nil && o.localPaths {
-		localTop = tree.top
-	}
-	local := a.newConsole(guest.Terminal != nil, localTop, o.localPaths)
+	local := a.newConsole(guest.Terminal != nil, o.findLocalTop(), o.localPaths)
 	local.Hangup = hangup
-	return a.finish(cl.AttachGuest(ctx, job, guest, local))
+	return a.endAttachment(cl.AttachGuest(ctx, job, guest, local))
 }

@@ -56,7 +56,7 @@ func stopForOutput(err error) *stopRequest {
 // stopProcess asks the cluster to end the remote process.
 type stopProcess func(ctx context.Context, why string) error
 
-// beginAttachment handles signals until the caller calls finish. The context ends when weir no longer waits
+// beginAttachment handles signals until the caller calls endAttachment. The context ends when weir no longer waits
 // for the process. stop is called once at most.
 func (e *env) beginAttachment(ctx context.Context, stop stopProcess) (context.Context, *attachment) {
 	a := &attachment{env: e, terminal: tty.New(e.stdin, e.stdout), stops: make(chan *stopRequest, 1)}

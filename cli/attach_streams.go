@@ -105,11 +105,11 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	case keys == nil:
 		return optionalInput{a.env.stdin}
 	case hasTerminal:
-		return tty.WithEscape(keyWatcher{a.terminal.Keys(), &a.endsWithCtrlC}, func() {
+		return tty.WithEscape(keyWatcher{a.terminal.KeyReader(), &a.endsWithCtrlC}, func() {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true, isEscape: true})
 		})
 	default:
-		return tty.Shared(keys)
+		return tty.NewSharedReader(keys)
 	}
 }
 
@@ -211,9 +211,9 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 	}
 }
 
-// finish takes everything back from a process that has ended with an outcome, or an error, or both. It returns
+// endAttachment takes everything back from a process that has ended with an outcome, or an error, or both. It returns
 // the error that weir exits with.
-func (a *attachment) finish(outcome *pb.Outcome, err error) error {
+func (a *attachment) endAttachment(outcome *pb.Outcome, err error) error {
 	a.showWaiting(nil)
 	a.flushRewriters()
 	a.mu.Lock()

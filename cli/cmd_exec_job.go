@@ -87,12 +87,7 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old
 	}
 	req := &pb.SubmitRequest{Pool: old.Pool, Spec: spec, Key: client.NewRequestKey(e.now()), UploadDetails: old.UploadDetails,
 		About: &pb.JobAbout{Name: fmt.Sprintf("a look into job %d", old.Id), Ref: old.About.GetRef()}}
-	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console}
-	if o.console.localPaths {
-		if tree, err := findWorkingTree(); err == nil {
-			run.localTop = tree.top
-		}
-	}
+	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.console.findLocalTop()}
 	if err := cmp.Or(run.chooseStreams(e), checkText(req)); err != nil {
 		return err
 	}

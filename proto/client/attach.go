@@ -80,7 +80,7 @@ func (c *Client) attachToCommand(ctx context.Context, submitted *pb.SubmitReply,
 		}
 		job := awaitState(func(j *pb.Job) bool { return runningLease(j) != lease || isSettled(j) })
 		if p != nil {
-			p.finish(ctx)
+			p.disconnect(ctx)
 		}
 		switch {
 		case ctx.Err() != nil:
@@ -151,7 +151,7 @@ func (c *Client) AttachGuest(ctx context.Context, job *pb.Job, guest *pb.GuestPr
 	case <-p.disconnected:
 	case <-ctx.Done():
 	}
-	p.finish(ctx)
+	p.disconnect(ctx)
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)

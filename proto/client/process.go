@@ -43,7 +43,7 @@ type remoteProcess struct {
 	end        *pb.ConsoleEnd
 }
 
-// connectProcess begins to exchange frames. The caller must call finish.
+// connectProcess begins to exchange frames. The caller must call disconnect.
 func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, local Console, fail func(error)) *remoteProcess {
 	request.Id = rand.Text()
 	p := &remoteProcess{
@@ -59,7 +59,7 @@ func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, 
 		}
 	})
 	p.helpers.Go(func() { p.passControl(connected) })
-	go func() { // finish waits for it, unless a Write blocks
+	go func() { // disconnect waits for it, unless a Write blocks
 		defer close(p.shown)
 		if err := p.showFrames(ctx, connected); err != nil {
 			fail(err)
@@ -68,8 +68,8 @@ func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, 
 	return p
 }
 
-// finish disconnects, and waits until the output that has arrived is written, or ctx ends.
-func (p *remoteProcess) finish(ctx context.Context) {
+// disconnect closes the streams, and waits until the output that has arrived is written, or ctx ends.
+func (p *remoteProcess) disconnect(ctx context.Context) {
 	p.stop()
 	p.helpers.Wait()
 	p.endpoint.Close()
@@ -147,7 +147,7 @@ func (p *remoteProcess) passControl(ctx context.Context) {
 // process only while connected lasts.
 func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 	for ctx.Err() == nil {
-		frame, err := p.endpoint.Next()
+		frame, err := p.endpoint.NextFrame()
 		if err != nil {
 			return nil
 		}
@@ -185,7 +185,7 @@ func (p *remoteProcess) startProcess(checkout string) {
 		p.local.Starting(checkout)
 	}
 	p.endpoint.SetControl(func(c *console.Control) { c.Start = true })
-	go p.sendInput() // ends with the Read that follows finish
+	go p.sendInput() // ends with the Read that follows disconnect
 }
 
 func (p *remoteProcess) sendInput() {

@@ -62,7 +62,7 @@ func connect(ctx context.Context, t *testing.T, a, b *Endpoint, messages int64) 
 
 func readToEnd(e *Endpoint) (data []byte, end *pb.ConsoleEnd) {
 	for {
-		f, err := e.Next()
+		f, err := e.NextFrame()
 		if err != nil || f.GetEnd() != nil {
 			return data, f.GetEnd()
 		}

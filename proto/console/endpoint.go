@@ -83,8 +83,8 @@ func New() *Endpoint {
 	return e
 }
 
-// update changes the endpoint, and wakes all who wait for a change.
-func (e *Endpoint) update(change func()) {
+// changeAndWake changes the endpoint, and wakes all who wait for a change.
+func (e *Endpoint) changeAndWake(change func()) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	change()
@@ -97,12 +97,12 @@ func frameCost(f *pb.ConsoleFrame) int {
 	return frameOverhead + len(f.GetData()) + len(f.GetErrorData()) + len(f.GetNotice()) + len(f.GetReady())
 }
 
-// Send queues a frame of weir's own. It never waits: there are only a few of them.
-func (e *Endpoint) Send(f *pb.ConsoleFrame) { e.update(func() { e.keepFrame(f) }) }
+// SendFrame queues a frame of weir's own. It never waits: there are only a few of them.
+func (e *Endpoint) SendFrame(f *pb.ConsoleFrame) { e.changeAndWake(func() { e.keepFrame(f) }) }
 
 // SendEnd queues the last frame.
 func (e *Endpoint) SendEnd(outcome *pb.Outcome) {
-	e.update(func() {
+	e.changeAndWake(func() {
 		e.keepFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_End{End: &pb.ConsoleEnd{Outcome: outcome, Cut: e.isCut}}})
 	})
 }
@@ -159,14 +159,14 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 
 // StopWaiting makes writers drop the rest of their data once the window is full. The last frame says
 // whether they have.
-func (e *Endpoint) StopWaiting() { e.update(func() { e.mayDrop = true }) }
+func (e *Endpoint) StopWaiting() { e.changeAndWake(func() { e.mayDrop = true }) }
 
 // SetControl changes what the other side is told on this and every later stream.
-func (e *Endpoint) SetControl(change func(*Control)) { e.update(func() { change(&e.control) }) }
+func (e *Endpoint) SetControl(change func(*Control)) { e.changeAndWake(func() { change(&e.control) }) }
 
-// Next waits for the next frame from the other side. After Close it returns the frames that have
+// NextFrame waits for the next frame from the other side. After Close it returns the frames that have
 // arrived, and then ErrClosed.
-func (e *Endpoint) Next() (*pb.ConsoleFrame, error) {
+func (e *Endpoint) NextFrame() (*pb.ConsoleFrame, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for len(e.inbox) == 0 && !e.closed {
@@ -197,7 +197,7 @@ func (e *Endpoint) HasEnd() bool {
 }
 
 // Close ends every call of the endpoint.
-func (e *Endpoint) Close() { e.update(func() { e.closed, e.kept, e.keptBytes = true, nil, 0 }) }
+func (e *Endpoint) Close() { e.changeAndWake(func() { e.closed, e.kept, e.keptBytes = true, nil, 0 }) }
 
 // acceptMessage takes in a message from the other side, which may repeat frames.
 func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {

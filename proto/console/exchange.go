@@ -36,7 +36,7 @@ func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.Console
 	})
 	defer sender.Wait()
 	defer endStream()
-	defer e.update(func() { x.over = true })
+	defer e.changeAndWake(func() { x.over = true })
 	for {
 		m, err := s.Recv()
 		if err == nil {

@@ -53,8 +53,8 @@ func (l *processLog) writeList(list func() []proclist.Process) {
 	}
 }
 
-// close waits for lists that were late. Call it when the processes are dead.
-func (l *processLog) close() {
+// awaitLateLists waits for lists that were late. Call it when the processes are dead.
+func (l *processLog) awaitLateLists() {
 	l.mu.Lock()
 	l.isClosed = true
 	l.mu.Unlock()

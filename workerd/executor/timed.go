@@ -37,7 +37,7 @@ func (e timed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, err
 		}
 	})
 	processes := &processLog{to: log, secrets: t.listMaskedValues(), announce: announce}
-	defer processes.close()
+	defer processes.awaitLateLists()
 	observed := proclist.WithObserver(ctx, func(list func() []proclist.Process) {
 		if context.Cause(ctx) == limit {
 			processes.writeList(list)

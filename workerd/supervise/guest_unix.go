@@ -36,7 +36,7 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 		return Exit{}, err
 	}
 	start := &startOrder{Argv: g.Argv, Env: g.Env}
-	err = p.orders.send(order{Guest: start}, append([]*os.File{theirs}, start.addStreams(g.Streams, streams, nil)...)...)
+	err = p.orders.sendOrder(order{Guest: start}, append([]*os.File{theirs}, start.addStreams(g.Streams, streams, nil)...)...)
 	theirs.Close()
 	streams.closeFarEnds()
 	defer context.AfterFunc(ctx, hangUp)()
@@ -44,7 +44,7 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	if err == nil {
 		err = gob.NewDecoder(conn).Decode(&rep)
 	}
-	switch outErr := streams.finish(); {
+	switch outErr := streams.finishCopying(); {
 	case outErr != nil:
 		return Exit{}, outErr
 	case err != nil:

@@ -43,7 +43,7 @@ func (r *relay) copyOutput(from *os.File, out io.Writer) {
 		n, err := from.Read(buf)
 		if n > 0 && failed == nil {
 			if _, failed = out.Write(buf[:n]); failed != nil {
-				r.fail(failed)
+				r.failAndKill(failed)
 			}
 		}
 		switch {

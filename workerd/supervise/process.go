@@ -129,17 +129,17 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	}
 	start := &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(), Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep,
 		Alias: c.Alias, View: c.View, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
-	err = p.orders.send(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), c.Result, network)...)
+	err = p.orders.sendOrder(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), c.Result, network)...)
 	streams.closeFarEnds()
 	if err != nil {
-		return Exit{}, errors.Join(p.reapAfterFailure(err), streams.finish())
+		return Exit{}, errors.Join(p.reapAfterFailure(err), streams.finishCopying())
 	}
 	defer c.serveGuests(p.runGuest)()
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() { p.stopOnCancel(ctx, c, streams.ended) })
 	rep, err := p.awaitReport()
-	if outErr := streams.finish(); outErr != nil {
+	if outErr := streams.finishCopying(); outErr != nil {
 		return Exit{}, outErr
 	}
 	c.Streams.ReportLeftovers(rep.Leftovers)
@@ -194,7 +194,7 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 // already gone, and its command, too.
 func (p *process) stopCommand(grace time.Duration) {
 	p.tainted.Store(true)
-	_ = p.orders.send(order{Stop: &stopOrder{Grace: grace}})
+	_ = p.orders.sendOrder(order{Stop: &stopOrder{Grace: grace}})
 }
 
 // reapAfterFailure ends a supervisor that failed, and returns the reason.

@@ -81,7 +81,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	}
 	cmd, err := p.startCommand(c, streams)
 	if err != nil {
-		return Exit{}, errors.Join(err, streams.finish())
+		return Exit{}, errors.Join(err, streams.finishCopying())
 	}
 	defer c.serveGuests(func(ctx context.Context, g Guest) (Exit, error) { return p.runGuest(ctx, g, c.Dir) })()
 	exit, err := awaitProcess(ctx, cmd, func() {
@@ -93,7 +93,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	p.starting.Lock()
 	p.hasEnded.Store(true)
 	p.starting.Unlock()
-	return exit, errors.Join(err, p.killAll(), streams.finish())
+	return exit, errors.Join(err, p.killAll(), streams.finishCopying())
 }
 
 // runGuest runs a second process in the job object. What that process starts ends only with the command.
@@ -106,13 +106,13 @@ func (p *process) runGuest(ctx context.Context, g Guest, dir string) (Exit, erro
 	}
 	cmd, err := p.startCommand(Command{Argv: g.Argv, Env: g.Env, Dir: dir}, streams)
 	if err != nil {
-		return Exit{}, errors.Join(err, streams.finish())
+		return Exit{}, errors.Join(err, streams.finishCopying())
 	}
 	exit, err := awaitProcess(ctx, cmd, func() { _ = cmd.Process.Kill() }) // it may just have ended
 	if exit.Code == killedCode && p.hasEnded.Load() {
 		err = ErrCommandEnded
 	}
-	return exit, errors.Join(err, streams.finish())
+	return exit, errors.Join(err, streams.finishCopying())
 }
 
 // awaitProcess waits for a process to end, and calls kill when ctx ends first.

@@ -109,7 +109,7 @@ type relay struct {
 }
 
 // startRelay makes the files for a process, and begins to copy. Without streams, all output goes to out.
-// The caller passes the files on, calls closeFarEnds, and calls finish when the process has ended.
+// The caller passes the files on, calls closeFarEnds, and calls finishCopying when the process has ended.
 func startRelay(s *Streams, out io.Writer, kill func()) (r *relay, err error) {
 	r = &relay{kill: kill, ended: make(chan struct{})}
 	switch {
@@ -127,7 +127,7 @@ func startRelay(s *Streams, out io.Writer, kill func()) (r *relay, err error) {
 	}
 	if err != nil {
 		r.closeFarEnds()
-		return nil, errors.Join(fmt.Errorf("connect input and output: %w", err), r.finish())
+		return nil, errors.Join(fmt.Errorf("connect input and output: %w", err), r.finishCopying())
 	}
 	return r, nil
 }
@@ -171,8 +171,8 @@ func (r *relay) closeFarEnds() {
 	}
 }
 
-// fail notes why output is lost, and kills the process.
-func (r *relay) fail(err error) {
+// failAndKill notes why output is lost, and kills the process.
+func (r *relay) failAndKill(err error) {
 	r.mu.Lock()
 	if r.failed == nil {
 		r.failed = err
@@ -181,8 +181,8 @@ func (r *relay) fail(err error) {
 	r.kill()
 }
 
-// finish returns when all output of the ended process has been written.
-func (r *relay) finish() error {
+// finishCopying returns when all output of the ended process has been written.
+func (r *relay) finishCopying() error {
 	close(r.ended)
 	r.work.Wait()
 	for _, c := range r.cleanups {
@@ -194,7 +194,7 @@ func (r *relay) finish() error {
 	return nil
 }
 
-// hasEnded reports whether finish was called.
+// hasEnded reports whether finishCopying was called.
 func (r *relay) hasEnded() bool {
 	select {
 	case <-r.ended:

@@ -77,7 +77,7 @@ func (r *relay) awaitTerminal(s *Streams, out io.Writer) (err error) {
 		if conn, err := r.acceptTerminal(s.TerminalSocket); err == nil {
 			r.serveTerminal(conn, s)
 		} else if !errors.Is(err, os.ErrDeadlineExceeded) {
-			r.fail(fmt.Errorf("receive the terminal: %w", err))
+			r.failAndKill(fmt.Errorf("receive the terminal: %w", err))
 		}
 	})
 	r.stdout, err = r.pipeOutput(out)
@@ -103,7 +103,7 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	master, err := receiveFile(from)
 	if err != nil {
 		if !errors.Is(err, io.EOF) {
-			r.fail(fmt.Errorf("receive the terminal: %w", err))
+			r.failAndKill(fmt.Errorf("receive the terminal: %w", err))
 		}
 		return
 	}
@@ -170,7 +170,7 @@ func (o *terminalOutput) copyWaiting(master int) error {
 			return cmp.Or(err, io.EOF)
 		}
 		if _, err := o.to.Write(o.buffer[:n]); err != nil {
-			o.fail(err)
+			o.failAndKill(err)
 			o.to = io.Discard // so that nothing blocks
 		}
 		left -= n

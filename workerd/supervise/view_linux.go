@@ -118,7 +118,7 @@ func mountView(c startOrder) error {
 		if m.Source == "" {
 			continue
 		}
-		if sources[i], err = held.open(m.Source); err != nil {
+		if sources[i], err = held.holdPath(m.Source); err != nil {
 			return err
 		}
 	}
@@ -130,7 +130,7 @@ func mountView(c startOrder) error {
 	shared := make([]string, len(c.View.Shared)) // opened now, so that what is hidden stays so
 	for i, path := range c.View.Shared {
 		var err error
-		if shared[i], err = held.open(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if shared[i], err = held.holdPath(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -153,8 +153,8 @@ func mountView(c startOrder) error {
 // heldPaths are descriptors of files that stay reachable after mounts have covered them.
 type heldPaths []int
 
-// open returns a path that leads to the file until the descriptors are closed.
-func (h *heldPaths) open(path string) (string, error) {
+// holdPath returns a path that leads to the file until the descriptors are closed.
+func (h *heldPaths) holdPath(path string) (string, error) {
 	fd, err := unix.Open(path, unix.O_PATH|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return "", &fs.PathError{Op: "open", Path: path, Err: err}

@@ -126,8 +126,8 @@ func newOrderSender(conn *net.UnixConn) *orderSender {
 	return s
 }
 
-// send sends one order. Files are attached to its first byte; nil ones are left out.
-func (s *orderSender) send(o order, files ...*os.File) error {
+// sendOrder sends one order. Files are attached to its first byte; nil ones are left out.
+func (s *orderSender) sendOrder(o order, files ...*os.File) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.buf.Reset()

@@ -51,7 +51,7 @@ func (t *Terminal) readSize() *pb.WindowSize {
 	return &pb.WindowSize{Rows: 24, Columns: 80}
 }
 
-// MakeRaw passes every key on as it is, until Release. In the background, that begins when Keys finds this process
+// MakeRaw passes every key on as it is, until Release. In the background, that begins when KeyReader finds this process
 // in the foreground.
 func (t *Terminal) MakeRaw() error {
 	t.mu.Lock()
@@ -110,8 +110,8 @@ func (t *Terminal) Suspend() {
 	}
 }
 
-// Keys reads the terminal's keys, but only while this process is in the foreground.
-func (t *Terminal) Keys() io.Reader {
+// KeyReader reads the terminal's keys, but only while this process is in the foreground.
+func (t *Terminal) KeyReader() io.Reader {
 	return &gatedReader{file: t.in, isOpen: func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()

@@ -56,9 +56,9 @@ func stopOwnGroup() {
 	}
 }
 
-// Shared reads lines from a terminal that other programs may want: it leaves the keys alone while this
+// NewSharedReader reads lines from a terminal that other programs may want: it leaves the keys alone while this
 // process is in the background, or a program such as a pager has switched off line editing.
-func Shared(f *os.File) io.Reader {
+func NewSharedReader(f *os.File) io.Reader {
 	return &gatedReader{file: f, isOpen: func() bool {
 		state, err := term.GetState(f.Fd())
 		return err != nil || state.Lflag&unix.ICANON != 0 && !IsBackground(f)

@@ -40,8 +40,8 @@ func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()
 // IsBackground reports whether using the terminal would stop this process.
 func IsBackground(*os.File) bool { return false }
 
-// Shared reads lines from a terminal that other programs may want.
-func Shared(f *os.File) io.Reader { return f }
+// NewSharedReader reads lines from a terminal that other programs may want.
+func NewSharedReader(f *os.File) io.Reader { return f }
 
 func (r *gatedReader) Read(p []byte) (int, error) { return r.file.Read(p) }
 

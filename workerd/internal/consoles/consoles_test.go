@@ -99,7 +99,7 @@ func TestCommandWaitsForLeaveToStart(t *testing.T) {
 		started := make(chan struct{})
 		go func() { f.task.Console.Started("/src"); close(started) }()
 		f.attach(client, &pb.AttachRequest{Id: "a"})
-		if frame, _ := client.Next(); frame.GetReady() != "/src" || isClosed(started) {
+		if frame, _ := client.NextFrame(); frame.GetReady() != "/src" || isClosed(started) {
 			t.Fatalf("the first frame is %v; started: %v", frame, isClosed(started))
 		}
 		if _, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "b"}); !strings.Contains(refusal, "another program") {

@@ -54,7 +54,7 @@ func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 		Stdin: &inputReader{from: p.endpoint}, Stdout: p.endpoint.Data(), Stderr: p.endpoint.ErrorData(),
 		Started: p.awaitStart, Stopping: p.beginStop,
 		Notice: func(line string) {
-			p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
+			p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
 		},
 	}
 	if terminal != nil {
@@ -70,7 +70,7 @@ func windowSizeOf(s *pb.WindowSize) executor.WindowSize {
 // awaitStart asks the client whether the command may start. It returns without leave only if the process is
 // being stopped.
 func (p *process) awaitStart(checkout string) {
-	p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Ready{Ready: strings.ToValidUTF8(checkout, "?")}})
+	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Ready{Ready: strings.ToValidUTF8(checkout, "?")}})
 	select {
 	case <-p.mayStart:
 	case <-p.stopping:
@@ -83,7 +83,7 @@ func (p *process) reportSuspension(resume func()) {
 	defer p.mu.Unlock()
 	if p.resume == nil {
 		p.suspensions++
-		p.endpoint.Send(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Suspended{Suspended: true}})
+		p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Suspended{Suspended: true}})
 	}
 	p.resume = resume
 }
@@ -204,7 +204,7 @@ type inputReader struct {
 func (r *inputReader) Read(p []byte) (int, error) {
 	for len(r.rest) == 0 && r.err == nil {
 		var f *pb.ConsoleFrame
-		if f, r.err = r.from.Next(); f.GetEnd() != nil {
+		if f, r.err = r.from.NextFrame(); f.GetEnd() != nil {
 			r.err = io.EOF
 		}
 		r.rest = f.GetData()

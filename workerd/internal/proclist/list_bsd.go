@@ -24,4 +24,4 @@ func listEntries() (entries []Entry) {
 	return entries
 }
 
-func describeEntries(entries []Entry) []Process { return Arrange(entries) }
+func describeEntries(entries []Entry) []Process { return ArrangeAsTree(entries) }

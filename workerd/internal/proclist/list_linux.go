@@ -10,8 +10,8 @@ import (
 // maxCommand is how many bytes of a process's arguments are read.
 const maxCommand = 1024
 
-// Describe returns those of the processes that still exist.
-func Describe(pids []int) []Process { return describeEntries(readEntries(pids)) }
+// DescribeProcesses returns those of the processes that still exist.
+func DescribeProcesses(pids []int) []Process { return describeEntries(readEntries(pids)) }
 
 func listEntries() []Entry {
 	var pids []int
@@ -56,5 +56,5 @@ func describeEntries(entries []Entry) []Process {
 			entries[i].Command = strings.ReplaceAll(strings.TrimRight(string(text), "\x00"), "\x00", " ")
 		}
 	}
-	return Arrange(entries)
+	return ArrangeAsTree(entries)
 }

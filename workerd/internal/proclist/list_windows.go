@@ -22,7 +22,7 @@ func ListJobObject(job windows.Handle) []Process {
 			entries = append(entries, Entry{ID: pid, Parent: int(p.ParentProcessID), Process: Process{PID: pid, Name: windows.UTF16ToString(p.ExeFile[:])}})
 		}
 	}
-	return Arrange(entries)
+	return ArrangeAsTree(entries)
 }
 
 func isInJobObject(pid uint32, job windows.Handle) bool {

@@ -1,6 +1,6 @@
 // Package proclist tells which processes a job had when it was stopped.
 //
-// Code that is about to stop a job's processes calls Report. Whoever wants to know has put an observer
+// Code that is about to stop a job's processes calls ReportProcesses. Whoever wants to know has put an observer
 // into the job's context. The texts are the job's own: they may contain secrets and control characters.
 package proclist
 
@@ -24,13 +24,13 @@ type Observer func(list func() []Process)
 
 type observerKey struct{}
 
-// WithObserver returns a context in which Report calls observe.
+// WithObserver returns a context in which ReportProcesses calls observe.
 func WithObserver(ctx context.Context, observe Observer) context.Context {
 	return context.WithValue(ctx, observerKey{}, observe)
 }
 
-// Report calls the context's observer, if it has one.
-func Report(ctx context.Context, list func() []Process) {
+// ReportProcesses calls the context's observer, if it has one.
+func ReportProcesses(ctx context.Context, list func() []Process) {
 	if observe, ok := ctx.Value(observerKey{}).(Observer); ok {
 		observe(list)
 	}
@@ -42,8 +42,8 @@ type Entry struct {
 	ID, Parent int
 }
 
-// Arrange returns the processes as a tree, each before its children.
-func Arrange(entries []Entry) (list []Process) {
+// ArrangeAsTree returns the processes as a tree, each before its children.
+func ArrangeAsTree(entries []Entry) (list []Process) {
 	slices.SortFunc(entries, func(a, b Entry) int { return a.ID - b.ID })
 	children, isListed := map[int][]Entry{}, map[int]bool{}
 	for _, e := range entries {

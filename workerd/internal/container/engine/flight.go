@@ -130,7 +130,7 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 		return nil, fmt.Errorf("create a step's log: %w", err)
 	}
 	// Only the build that has started the step knows the secrets that its processes may show.
-	observed := proclist.WithObserver(context.Background(), func(list func() []proclist.Process) { proclist.Report(starter, list) })
+	observed := proclist.WithObserver(context.Background(), func(list func() []proclist.Process) { proclist.ReportProcesses(starter, list) })
 	ctx, cancel := context.WithCancelCause(observed)
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
 	e.flights[s.ID] = f

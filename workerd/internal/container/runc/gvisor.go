@@ -87,7 +87,7 @@ func (k *instance) listInGVisor() []proclist.Process {
 			entries = append(entries, e)
 		}
 	}
-	return proclist.Arrange(entries)
+	return proclist.ArrangeAsTree(entries)
 }
 
 // terminateInGVisor is terminateProcesses for gVisor. It waits for the command alone.

@@ -317,7 +317,7 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 		defer close(killed)
 		select {
 		case <-ctx.Done():
-			proclist.Report(ctx, k.listProcesses)
+			proclist.ReportProcesses(ctx, k.listProcesses)
 			k.stopContainer(context.Cause(ctx), ended)
 		case <-ended:
 		}

@@ -41,7 +41,7 @@ func (k *instance) listProcesses() []proclist.Process {
 		return nil // runc is still making the container
 	}
 	pids, _ := k.groups.Processes(k.group) // none: it has ended
-	return proclist.Describe(slices.DeleteFunc(pids, func(pid int) bool { return pid == first && pidone.Available() }))
+	return proclist.DescribeProcesses(slices.DeleteFunc(pids, func(pid int) bool { return pid == first && pidone.Available() }))
 }
 
 // exitPollInterval is how often a container that got SIGTERM is checked.

@@ -204,7 +204,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 // reportProcesses reports the processes of a program that is about to be stopped. Those of a custom kind
 // are the operator's, so the job does not learn their arguments.
 func (a *attempt) reportProcesses(ctx context.Context, list func() []proclist.Process) {
-	proclist.Report(ctx, func() []proclist.Process {
+	proclist.ReportProcesses(ctx, func() []proclist.Process {
 		processes := list()
 		if a.Task.Spec.GetCommand() == nil {
 			for i := range processes {
