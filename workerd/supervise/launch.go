@@ -92,7 +92,7 @@ func (c startOrder) classifyStartError(err error) error {
 	var errno syscall.Errno
 	switch {
 	case errors.Is(err, syscall.EAGAIN), errors.Is(err, syscall.ENOMEM):
-		return fmt.Errorf("start %q: %w; this machine is short of processes or memory", c.Argv[0], err)
+		return fmt.Errorf("start %q: %w; the job or this machine is short of processes or memory", c.Argv[0], err)
 	case errors.Is(err, syscall.ENOENT):
 		return c.startError(syscall.ENOENT, "its interpreter is not installed")
 	case errors.Is(err, syscall.E2BIG):
