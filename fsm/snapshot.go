@@ -112,7 +112,7 @@ func (s *State) writeJobs(e *encoder) {
 			m.AttemptKeys = append(m.AttemptKeys, j.Attempts[i].Key[:])
 		}
 		m.WaitLimitMs, m.RetryExitCodes, m.ChargedToMs = j.WaitLimit, j.RetryExits, j.ChargedTo
-		m.SourceBundle, m.DetailsBundle, m.InputBundles = "", "", nil
+		m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = "", "", nil, nil
 		if j.Files != nil {
 			m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 		}
