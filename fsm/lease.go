@@ -140,6 +140,7 @@ func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
 	a.Ended, a.Outcome, a.Phases = s.now, out, phases
 	s.settleHint(j, a)
 	s.learnDuration(j, a)
+	s.correctCharge(j, a)
 	s.holdConcurrencyKey(next, a)
 	s.adjustUsedSlots(j.Pool, a.Worker, j.Slots, -1)
 	s.emitEvent(Event{

@@ -61,6 +61,7 @@ const (
 	UploadDetailsLevel   = 13 // a job names the times of its uploaded files
 	WorkspaceLevel       = 13 // an upload may have layers, and a cancelled job leaves its workspace
 	ClearCacheLevel      = 13 // one cache can be cleared by itself
+	CorrectChargeLevel   = 13 // a client whose jobs were shorter than estimated gets the difference back
 	TerminalsLevel       = 13 // a pool can forbid terminals
 )
 

@@ -212,7 +212,7 @@ type Share struct {
 	Running int
 
 	Returned int64 // total refunds for cancelled jobs that had later jobs charged after them; only differences matter
-	Used     int64 // what Next would be if jobs were charged when they start
+	Used     int64 // what Next would be if jobs were charged when they start, and corrected when they end
 
 	UrgentSince int64 // start of the fixed hour in which urgent jobs are counted, if they are limited
 	Urgents     int64

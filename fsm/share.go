@@ -54,6 +54,22 @@ func (s *State) markChargeUsed(j *Job) {
 	}
 }
 
+// correctCharge replaces the estimate of a job with the time that its first attempt took. The client's next
+// start time follows only when none of its jobs waits: those keep their places, and new ones must not overtake them.
+// Pools that do not both learn and steal keep OCluster's rule.
+func (s *State) correctCharge(j *Job, a *Attempt) {
+	client, ok := s.Client(j.Client)
+	if !ok || s.level < CorrectChargeLevel || len(j.Attempts) != 1 || j.ChargedTo == 0 || !s.measuresCacheWorth(j.Pool) {
+		return
+	}
+	h := s.changeShare(j.Pool, j.Client)
+	actual := int64(float64(min(a.Ended-a.Started, MaxDuration)) / client.In(j.Pool).Rate)
+	h.Used = min(max(h.Used+actual-j.Charge, 0), maxTime)
+	if h.Waiting == 0 {
+		h.Next = min(h.Next, max(h.Used, s.now))
+	}
+}
+
 // estimateCost returns a job's expected duration. It assumes a cache if a worker of the pool has
 // one, or another waiting job will create it.
 func (s *State) estimateCost(j *Job, p *Pool) int64 {

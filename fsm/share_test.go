@@ -70,11 +70,42 @@ func TestShareRefundsCancelledJobs(t *testing.T) {
 	}
 }
 
+// Four jobs that are estimated at 10 s run side by side. Afterwards the client owes what they took, but never more
+// than it was charged.
+func TestShareIsCorrectedAfterShortJobs(t *testing.T) {
+	for took, want := range map[int64]int64{1_000: 4_000, 10_000: 40_000, 20_000: 40_000} {
+		s := learningState(t)
+		const start = 1_000_000
+		var leases []fsm.LeaseID
+		for range 4 {
+			job := submitJob(t, s, fsmtest.At(start, fsmtest.Submit("c", "p", "")))
+			leases = append(leases, fsmtest.Apply(t, s, fsmtest.Grant(job.ID, "w")).Lease)
+		}
+		for _, lease := range leases {
+			fsmtest.Apply(t, s, fsmtest.At(start+took, fsmtest.Finish(lease, fsmtest.Holder("p", "w"), pb.OutcomeKind_OUTCOME_SUCCEEDED)))
+		}
+		if got := submitJob(t, s, fsmtest.Submit("c", "p", "")).FairStart - start; got != want {
+			t.Errorf("after jobs of %d ms, the next one starts at %d, want %d", took, got, want)
+		}
+	}
+}
+
+// A correction never lets a new job overtake one that waits.
+func TestShareIsNotCorrectedWhileJobsWait(t *testing.T) {
+	s := learningState(t)
+	first, waiting := submitJob(t, s, fsmtest.At(1_000_000, fsmtest.Submit("c", "p", ""))), submitJob(t, s, fsmtest.Submit("c", "p", ""))
+	lease := fsmtest.Apply(t, s, fsmtest.Grant(first.ID, "w")).Lease
+	fsmtest.Apply(t, s, fsmtest.At(1_000_001, fsmtest.Finish(lease, fsmtest.Holder("p", "w"), pb.OutcomeKind_OUTCOME_SUCCEEDED)))
+	if next := submitJob(t, s, fsmtest.Submit("c", "p", "")); next.FairStart <= waiting.FairStart {
+		t.Errorf("the new job starts at %d, and the older one at %d", next.FairStart, waiting.FairStart)
+	}
+}
+
 // learningState is a state with a pool that learns and a client, at the newest level.
 func learningState(t *testing.T) *fsm.State {
 	return fsmtest.State(t,
 		&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}},
-		fsmtest.CreatePool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_ON, UncachedCostMs: 10_000}), fsmtest.AddClient("c", 1),
+		fsmtest.CreatePool("p", &pb.PoolConfig{Learn: pb.Switch_SWITCH_ON, Steal: pb.Switch_SWITCH_ON, UncachedCostMs: 10_000}), fsmtest.AddClient("c", 1),
 		fsmtest.RegisterWorker("p", "w", 100))
 }
 

@@ -63,3 +63,18 @@ func (m *Model) refundCharge(j *fsm.Job) {
 		m.next[share] = min(m.next[share], max(m.used[share], m.now))
 	}
 }
+
+// correctCharge counts what a job's first attempt took instead of its estimate. A client without waiting jobs
+// is then no further ahead than that.
+func (m *Model) correctCharge(j *fsm.Job, a *fsm.Attempt) {
+	_, charged := m.ends[j.ID]
+	if m.level < fsm.CorrectChargeLevel || !charged || len(j.Attempts) > 1 || !m.clients[j.Client] || !m.measuresCacheWorth(j.Pool) {
+		return
+	}
+	share := [2]string{j.Pool, j.Client}
+	took := float64(min(a.Ended-a.Started, fsm.MaxDuration))
+	m.used[share] = max(m.used[share]-j.Charge+int64(took/m.allowanceIn(j.Client, j.Pool).Rate), 0)
+	if m.countJobs(j.Pool, j.Client, queued, backoff) == 0 {
+		m.next[share] = min(m.next[share], max(m.used[share], m.now))
+	}
+}
