@@ -24,6 +24,11 @@ func hasFailedItself(j *pb.Job) bool {
 	return len(j.Attempts) > 0 && (kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT)
 }
 
+// hasFailedBeforeCommand reports whether a job's source, image or services have failed, as they would for a shell.
+func hasFailedBeforeCommand(j *pb.Job) bool {
+	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && !j.Spec.RequireArtifacts
+}
+
 // KeptUntil returns when the directory of a job that failed with --keep-failed expires; zero if it has none.
 func KeptUntil(j *pb.Job) time.Time {
 	if !hasFailedItself(j) || j.Spec.GetKeepFailedMs() == 0 {
@@ -43,7 +48,7 @@ func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *Sh
 		return nil
 	case j.State == pb.JobState_JOB_STATE_RUNNING && jobkind.TakesGuests(j.Spec):
 		offer.What = "a shell in the running job"
-	case !hasFailedItself(j), j.Spec.Reopens != 0:
+	case !hasFailedItself(j), hasFailedBeforeCommand(j), j.Spec.Reopens != 0:
 		return nil
 	case j.Spec.Upload != "" && now.Sub(time.UnixMilli(j.SettledMs)) > uploadRetention:
 		return nil

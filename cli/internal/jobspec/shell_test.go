@@ -20,13 +20,14 @@ func TestOfferShellOnlyWhereItWorks(t *testing.T) {
 		"expired":       {func(j *pb.Job, _ *pb.PoolConfig) { j.Spec.KeepFailedMs = 1000 }, "with its source"},
 		"allowed":       {func(j *pb.Job, _ *pb.PoolConfig) { running(j); j.Spec.AllowShell = true }, "in the running job"},
 		"not allowed":   {func(j *pb.Job, _ *pb.PoolConfig) { running(j) }, ""},
+		"never started": {func(j *pb.Job, _ *pb.PoolConfig) { j.Outcome.ExitCode = 0 }, ""},
 		"old upload":    {func(j *pb.Job, _ *pb.PoolConfig) { j.Spec.Upload = "digest" }, ""},
 		"a Dockerfile":  {func(j *pb.Job, _ *pb.PoolConfig) { j.Spec.Kind = &pb.JobSpec_Docker{} }, ""},
 		"no terminals":  {func(_ *pb.Job, p *pb.PoolConfig) { p.Terminals = pb.Switch_SWITCH_OFF }, ""},
 		"older cluster": {func(_ *pb.Job, p *pb.PoolConfig) { p.Reset() }, ""},
 	} {
 		job := &pb.Job{Id: 42, State: pb.JobState_JOB_STATE_SETTLED, SettledMs: now.Add(-25 * time.Hour).UnixMilli(), Attempts: []*pb.Attempt{{}},
-			Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED}, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{}}}}
+			Outcome: &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, ExitCode: 1}, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{}}}}
 		pool := &pb.Pool{Effective: &pb.PoolConfig{Terminals: pb.Switch_SWITCH_ON}}
 		c.change(job, pool.Effective)
 		offer := OfferShell(job, now, func() (*pb.Pool, error) { return pool, nil })
