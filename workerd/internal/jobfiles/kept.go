@@ -164,11 +164,14 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 			return false, fmt.Errorf("open the directory of job %d: %w", job, err)
 		}
 	}
-	state := "as the failure left it; its processes and services are gone"
+	state := "as the failure left it; its processes are gone"
 	if kept.UsedBy != 0 {
 		state = "as your last command there left it"
 	}
 	tellUser("this is the directory of job %d %s", job, state)
+	if len(a.grant.Spec.GetServices()) > 0 {
+		tellUser("its services start again, without their earlier data")
+	}
 	if p.SeenAs != kept.Project {
 		tellUser("its path was %s, and is now %s", kept.Project, p.SeenAs)
 	}
