@@ -26,7 +26,7 @@ func hasFailedItself(j *pb.Job) bool {
 
 // hasFailedBeforeCommand reports whether a job's source, image or services have failed, as they would for a shell.
 func hasFailedBeforeCommand(j *pb.Job) bool {
-	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && !j.Spec.RequireArtifacts
+	return j.Outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED && j.Outcome.ExitCode == 0 && j.Outcome.Signal == "" && !j.Spec.RequireArtifacts
 }
 
 // KeptUntil returns when the directory of a job that failed with --keep-failed expires; zero if it has none.

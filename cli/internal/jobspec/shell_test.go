@@ -21,6 +21,7 @@ func TestOfferShellOnlyWhereItWorks(t *testing.T) {
 		"allowed":       {func(j *pb.Job, _ *pb.PoolConfig) { running(j); j.Spec.AllowShell = true }, "in the running job"},
 		"not allowed":   {func(j *pb.Job, _ *pb.PoolConfig) { running(j) }, ""},
 		"never started": {func(j *pb.Job, _ *pb.PoolConfig) { j.Outcome.ExitCode = 0 }, ""},
+		"crashed":       {func(j *pb.Job, _ *pb.PoolConfig) { j.Outcome.ExitCode, j.Outcome.Signal = 0, "SIGSEGV" }, "with its source"},
 		"old upload":    {func(j *pb.Job, _ *pb.PoolConfig) { j.Spec.Upload = "digest" }, ""},
 		"a Dockerfile":  {func(j *pb.Job, _ *pb.PoolConfig) { j.Spec.Kind = &pb.JobSpec_Docker{} }, ""},
 		"no terminals":  {func(_ *pb.Job, p *pb.PoolConfig) { p.Terminals = pb.Switch_SWITCH_OFF }, ""},
