@@ -113,6 +113,7 @@ func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 	}
 	o.workspace.addToSpec(c.Context(), e, run.request.Spec, o.files.tree)
 	job, err := e.runAttached(c.Context(), cl, run)
+	e.adviseShell(run.request.Spec, job)
 	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
 

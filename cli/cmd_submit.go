@@ -96,8 +96,10 @@ func (o *submitOptions) addToCommand(c *cobra.Command, e *env, sections ...strin
 	e.addOutputFlag(c, &pb.SubmitReply{})
 	o.addFlags(c)
 	common, ofKinds := o.kindOptions.Sections()
-	setFlagSections(c, slices.Concat(sections, []string{"What to build", common}, ofKinds, []string{
-		"Files", "include artifact require-artifacts download input cache cache-key keep-failed",
+	setFlagSections(c, slices.Concat(sections, []string{
+		"What to build", common,
+		"Files", "include include-git artifact require-artifacts download input cache cache-key keep-failed",
+	}, ofKinds, []string{
 		"What people see", "name ref link",
 		"Where and when", "pool label slots cache-hint urgent priority concurrency",
 		"Limits and retries", "timeout wait-limit log-limit cpu memory pids retry-exit-codes",
@@ -350,6 +352,7 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.
 		e.printStatus("its page: %s", page)
 	}
 	job, err := e.followJob(ctx, cl, reply.Job, o.disconnect, interrupts)
+	e.adviseShell(req.Spec, job)
 	o.files.explainFailedStart(ctx, e, job)
 	err = o.files.downloadResult(ctx, e, cl, job, err)
 	e.ci.finishJob(err)

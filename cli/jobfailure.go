@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/failure"
+	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -87,5 +88,13 @@ func showReport(t *ui.Table, r *failure.Report) {
 	}
 	if r.Problem != "" {
 		t.Line("\n%s", strings.Join(ui.Wrap("test reports: "+r.Problem, 80), "\n"))
+	}
+}
+
+// adviseShell explains a command that was not found because it is a whole line for a shell, as ssh takes one.
+func (e *env) adviseShell(spec *pb.JobSpec, job *pb.Job) {
+	argv := jobspec.CommandOf(spec).GetArgv()
+	if o := job.GetOutcome(); o.GetExitCode() == 127 && strings.Contains(o.Message, "command not found") && len(argv) == 1 && strings.Contains(argv[0], " ") {
+		e.printStatus("to have a shell run this line, write: -- %s", ui.Clean(ui.CommandLine([]string{"sh", "-c", argv[0]})))
 	}
 }

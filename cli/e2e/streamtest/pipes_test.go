@@ -45,6 +45,7 @@ func testLikeLocalCommand(w *world) {
 		}
 	}
 	w.expect(`weir exec -- no-such-program`, result{code: 127, err: "no-such-program"})
+	w.expect(`weir exec -- 'cd sub && ls'`, result{code: 127, err: "-- sh -c 'cd sub && ls'"})
 }
 
 func testOwnFailures(w *world) {
