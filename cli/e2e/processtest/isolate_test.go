@@ -39,11 +39,11 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	credentials, program := filepath.Join(v.private, "credentials"), filepath.Join(w.cluster.Dir, "program")
 	w.must(os.WriteFile(credentials, []byte("http://robot:"+password+"@"+repo.address+"\n"), 0o600))
 	w.must(os.WriteFile(program, []byte("#!/bin/sh\nwhoami\n"), 0o755))
-	flags := []string{"--isolate", "--job-uids", "70920-70921", "--shared-path", w.shared, "--custom", "who=" + program,
+	flags := []string{"--isolate", "--job-uids", "71920-71921", "--shared-path", w.shared, "--custom", "who=" + program,
 		"--git-credentials", credentials, "--git-credentials-for", "teams-ci"}
 	worker := w.worker("teams", "shared", v.workerCap, 2, flags...)
 
-	w.checkOutputHas(submit(bob, "--kind", "who", "--label", "isolate/tmp=yes", "--label", "isolate/ipc=yes", "--label", "isolate/user=yes").wait(), "\nweir-job-70920\n")
+	w.checkOutputHas(submit(bob, "--kind", "who", "--label", "isolate/tmp=yes", "--label", "isolate/ipc=yes", "--label", "isolate/user=yes").wait(), "\nweir-job-71920\n")
 	build := []string{"--repo", repo.url(), "--commit", repo.commit, "--", "sh", "-c", `git status --short && cat README && echo "secrets: $WEIR_SECRETS."`}
 	w.checkOutputHas(submit(ann, build...).wait(), "\nhello from git\n")
 	w.checkOutputHas(submit(bob, build...).wait(), "may not use the worker's credentials")
@@ -56,7 +56,7 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	id := strings.TrimSpace(submit(ann, "--detach", "--", "sh", "-c", fmt.Sprintf(
 		"test $WEIR_ATTEMPT = 1 || exit 0; touch /tmp/%s %s/written; exec sleep 1000", note, w.shared)).wait().out)
 	w.waitUntil("the job to write its note", func() bool { return w.exists("written") })
-	w.checkOutputHas(submit(bob, "--", "sh", "-c", "test -e /tmp/"+note+" || whoami").wait(), "\nweir-job-70921\n")
+	w.checkOutputHas(submit(bob, "--", "sh", "-c", "test -e /tmp/"+note+" || whoami").wait(), "\nweir-job-71921\n")
 	for _, try := range [][]string{{"logs", id}, {"job", "show", id}, {"job", "cancel", id}} {
 		w.checkRefused(w.weir(bob, try...), 4)
 	}

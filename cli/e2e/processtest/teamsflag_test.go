@@ -36,7 +36,7 @@ func TestTeamsFlag(t *testing.T) {
 	w.awaitOutput("worker show linux pod", "not kept apart: jobs have no namespaces here")
 	w.must(pod.Stop())
 
-	teams := []string{"--teams", "--job-uids", "70930-70931"}
+	teams := []string{"--teams", "--job-uids", "71930-71931"}
 	for flags, says := range map[string]string{
 		"--isolate=false":         "needs --isolate",
 		"--host-network host":     "needs --host-network private",
