@@ -51,7 +51,8 @@ type Command struct {
 	Keep []string
 	// Alias shows a directory of Keep under a second name. Modes without their own mounts ignore it.
 	Alias Alias
-	// View gives the command mounts and namespaces of its own. Modes without their own mounts refuse it.
+	// View gives the command mounts and namespaces of its own. Modes without their own mounts refuse it,
+	// but Runtime takes a network.
 	View View
 
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the

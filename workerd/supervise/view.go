@@ -24,6 +24,6 @@ type Mount struct {
 	ReadOnly bool
 }
 
-func (v View) isZero() bool {
-	return len(v.Mounts) == 0 && !v.PrivateIPC && !v.ClearKeys && v.Network == ""
-}
+func (v View) isZero() bool { return v.hasOnlyNetwork() && v.Network == "" }
+
+func (v View) hasOnlyNetwork() bool { return len(v.Mounts) == 0 && !v.PrivateIPC && !v.ClearKeys }

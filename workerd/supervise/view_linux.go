@@ -22,7 +22,7 @@ func (r *Runner) ProbeView(ctx context.Context, v View) error {
 // runInView runs a command from a new thread, which enters the view. Namespaces belong to a thread, and
 // this one ends with the command, so nothing is left for the next.
 func (s *supervisor) runInView(c startOrder, files []int) report {
-	if !s.mode.HasNamespaces() {
+	if !s.mode.HasNamespaces() && (s.mode != Runtime || !c.View.hasOnlyNetwork()) {
 		return report{Broken: fmt.Sprintf("a %s cannot give a command its own mounts or network", s.mode)}
 	}
 	done := make(chan report)
@@ -44,13 +44,16 @@ func (s *supervisor) enterView(c startOrder, files []int) error {
 	if err := s.restrictThread(); err != nil {
 		return err
 	}
-	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
-		return fmt.Errorf("make a mount namespace: %w", err)
-	}
 	if c.View.Network != "" {
 		if err := unix.Setns(files[len(files)-1], unix.CLONE_NEWNET); err != nil {
 			return fmt.Errorf("join the network namespace %s: %w", c.View.Network, err)
 		}
+	}
+	if s.mode == Runtime { // which makes its own mounts
+		return nil
+	}
+	if err := unix.Unshare(unix.CLONE_NEWNS); err != nil {
+		return fmt.Errorf("make a mount namespace: %w", err)
 	}
 	if c.View.PrivateIPC {
 		if err := separateIPC(); err != nil {

@@ -95,7 +95,7 @@ func (k *instance) prepareConfig() ([]byte, error) {
 func (k *instance) processConfig() *specs.Process {
 	capabilities := k.allowedCapabilities()
 	return &specs.Process{
-		User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.Groups},
+		User:         specs.User{UID: uint32(k.User.UID), GID: uint32(k.User.GID), AdditionalGids: k.listGroups()},
 		Args:         k.processArgs(),
 		Env:          k.Env,
 		Cwd:          k.Dir,
@@ -122,7 +122,7 @@ func (k *instance) namespaceConfig() []specs.LinuxNamespace {
 	all := []specs.LinuxNamespace{
 		{Type: specs.PIDNamespace}, {Type: specs.IPCNamespace}, {Type: specs.UTSNamespace}, {Type: specs.MountNamespace}, {Type: specs.CgroupNamespace},
 	}
-	if k.Join != nil {
+	if k.Join != nil && k.inheritedNetwork() == "" {
 		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace, Path: k.Join.Path})
 	} else if k.makesNetwork() {
 		all = append(all, specs.LinuxNamespace{Type: specs.NetworkNamespace})

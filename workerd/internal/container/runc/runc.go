@@ -306,7 +306,7 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	outputs := &outputs{cancel: cancel}
-	c.Env, c.Dir = runcEnv, "/"
+	c.Env, c.Dir, c.View.Network = runcEnv, "/", k.inheritedNetwork()
 	more, err := k.connectCommand(&c, outputs.watch)
 	if err != nil {
 		return supervise.Exit{}, err

@@ -29,6 +29,21 @@ func (s *Sandbox) Isolation() container.Isolation {
 	return container.Isolation{UserNamespace: p.UserNamespace, Seccomp: p.Seccomp, ForbidNesting: p.Seccomp && p.ForbidNesting, GVisor: s.gvisor}
 }
 
+// listGroups returns the command's supplementary groups. In a user namespace, a higher one would give no rights:
+// its files belong to nobody.
+func (k *instance) listGroups() []uint32 {
+	return slices.DeleteFunc(slices.Clone(k.Groups), func(gid uint32) bool { return k.cfg.UserNamespace && gid >= userns.Size })
+}
+
+// inheritedNetwork returns the network namespace in which runc starts, so that it need not join it; "": none.
+// For a guest, runc 1.1 enters the user namespace first, and may then join no network that the worker has made.
+func (k *instance) inheritedNetwork() string {
+	if k.Join == nil || !k.cfg.UserNamespace {
+		return ""
+	}
+	return k.Join.Path
+}
+
 // addUserNamespace gives the container ids of its own, and replaces its directories and files by mounts for
 // these ids. releaseIDs undoes it, even after a failure.
 func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
@@ -36,8 +51,6 @@ func (k *instance) addUserNamespace(config *specs.Spec) (err error) {
 		return jobfault.Failed("the command cannot run with uid %d and gid %d: this worker's containers have ids up to %d: choose lower ones",
 			k.User.UID, k.User.GID, userns.Size-1)
 	}
-	// A higher group would give no rights: its files belong to nobody here.
-	config.Process.User.AdditionalGids = slices.DeleteFunc(slices.Clone(k.Groups), func(gid uint32) bool { return gid >= userns.Size })
 	if k.ids, err = userns.Claim(); err != nil {
 		return err
 	}
