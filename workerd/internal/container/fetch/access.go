@@ -113,7 +113,7 @@ func checkLayers(ctx context.Context, img v1.Image) error {
 	for _, layer := range manifest.Layers {
 		checks.Go(func() error {
 			d := &download{ctx: ctx, from: pulled.from, digest: layer.Digest, size: layer.Size, sum: sha256.New()}
-			defer d.Close()
+			defer func() { _ = d.Close() }() // it never fails
 			_, err := io.CopyN(io.Discard, d, min(1, layer.Size))
 			return err
 		})
