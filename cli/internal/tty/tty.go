@@ -116,7 +116,7 @@ func (t *Terminal) KeyReader() io.Reader {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		_ = t.applyRawMode() // MakeRaw has reported why it cannot
-		return !IsBackground(t.in)
+		return t.restore != nil || !IsBackground(t.in)
 	}}
 }
 
