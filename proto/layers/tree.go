@@ -56,6 +56,7 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 	for _, list := range entries {
 		count += len(list)
 	}
+	defer LimitGarbage(count)()
 	m := merger{files: make([]File, 0, count), added: map[string]int{}}
 	for i := range readers {
 		if err := m.applyLayer(uint8(i), i >= len(spec.Files), entries[i], listings[i]); err != nil {

@@ -88,6 +88,7 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 	if err != nil {
 		return nil, err
 	}
+	defer layers.LimitGarbage(len(selection.Entries))()
 	r := &Result{dir: o.Dir, Layers: &pb.UploadLayers{}}
 	files := &stack{store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, packing: o.Packing, sending: o.Sending}
 	if o.AsCommitted || o.WithGit {

@@ -24,6 +24,7 @@ func (a *Attempt) readLayers(ctx context.Context, log io.Writer, use func(contex
 		if err != nil {
 			return err
 		}
+		defer layers.LimitGarbage(len(tree.Files))()
 		return use(ctx, tree)
 	})
 }

@@ -38,6 +38,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		return nil, err
 	}
 	defer top.Close()
+	defer layers.LimitGarbage(len(u.files))()
 	s := &scanner{root: root, startedAt: u.startedAt, all: u.files, before: u.files, after: make([]layers.File, 0, len(u.files)+len(u.files)/64)}
 	bases, err := top.ListNames()
 	if err == nil {

@@ -268,6 +268,7 @@ func (u *Update) writeLayer(ctx context.Context, root *os.Root, layer uint8, rea
 // BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
 // notes how the files are now. isReowned means that all of them have changed their owner.
 func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
+	defer layers.LimitGarbage(len(u.files))()
 	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
 		return err
 	}
