@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -36,18 +37,35 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outp
 			}
 		}
 	}
+	fork := func(c startOrder, path string) (int, error) {
+		return c.forkInCgroup(path, &syscall.ProcAttr{Dir: c.Dir, Env: c.Env, Files: all, Sys: killWithParent(new(attr))})
+	}
 	pid, err = c.startFirstRunnable(func(path string) (int, error) {
-		return c.forkInCgroup(path, &syscall.ProcAttr{
-			Dir:   c.Dir,
-			Env:   c.Env,
-			Files: all,
-			Sys:   killWithParent(new(attr)),
-		})
+		pid, err := fork(c, path)
+		if errors.Is(err, syscall.ENOEXEC) && isPlainScript(path) {
+			viaShell := c
+			viaShell.Argv = append([]string{"/bin/sh", path}, c.Argv[1:]...)
+			return fork(viaShell, "/bin/sh")
+		}
+		return pid, err
 	})
 	if err == nil && c.AwaitsLeftovers {
 		outputs = holdOutputs(all[1], all[2])
 	}
 	return pid, outputs, err
+}
+
+// isPlainScript reports whether a file is text without a #! line, which shells and execvp give to /bin/sh. An empty
+// file does not count: it is more likely a damaged program, and would succeed.
+func isPlainScript(path string) bool {
+	file, err := os.OpenFile(path, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a running job may have put a pipe there
+	if err != nil {
+		return false
+	}
+	defer file.Close()
+	head := make([]byte, 256)
+	n, _ := file.ReadAt(head, 0)
+	return n > 0 && !bytes.Contains(head[:n], []byte{0}) && !bytes.HasPrefix(head, []byte("#!"))
 }
 
 // arrangeFiles returns the command's file descriptors, from 0.

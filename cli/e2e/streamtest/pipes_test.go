@@ -36,6 +36,7 @@ func testLikeLocalCommand(w *world) {
 		`yes | RUN head -n 2`,
 		`RUN cat <&-  2>/dev/null; RUN cat </dev/null`,
 		`cd sub && RUN cat file`,
+		`echo 'echo no interpreter line: $1' >plain; chmod +x plain; RUN ./plain here; rm plain`,
 		`RUN sh -c 'echo ${CI-unset}; test -t 0 || test -t 1 || echo pipes'`,
 		`RUN sh -c 'kill -SEGV $$' 2>/dev/null; echo $?`,
 	} {
