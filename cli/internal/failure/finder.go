@@ -66,8 +66,8 @@ type Finder struct {
 	started bool // the worker's opening lines are over
 	dirs    enteredDirs
 
-	inProcesses   bool   // in the worker's list of processes at the time limit
-	servicePrefix string // of the lines of a service that has outlived the job, while they last
+	inProcesses bool // in the worker's list of processes at the time limit
+	services    serviceLines
 
 	goEvents    goEvents
 	isGoPackage bool // it reads the output of one package of go test -json
@@ -123,7 +123,7 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.isFromLivingService(line.text) || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
+	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
 		return
 	}
 	f.started = f.started || !IsWorkersLine(line.text)
@@ -142,22 +142,6 @@ func (f *Finder) isAboutProcesses(text []byte) bool {
 }
 
 var listedProcess = re(`^ *(\d+  |and \d+ more$)`)
-
-// isFromLivingService reports whether the next line belongs to the output of a service that ran until the job
-// ended. That follows the build's own last lines, and would hide them.
-func (f *Finder) isFromLivingService(text []byte) bool {
-	if f.servicePrefix != "" && hasAnyPrefix(text, f.servicePrefix) {
-		return true
-	}
-	if f.servicePrefix = ""; hasAnyPrefix(text, "[service ") {
-		if m := livingService.FindSubmatch(text); m != nil {
-			f.servicePrefix = string(m[1]) + " |"
-		}
-	}
-	return f.servicePrefix != ""
-}
-
-var livingService = re(`^\[service (\S+) ran until the job ended; `)
 
 func (f *Finder) searchLine(line rawLine) {
 	f.dirs.addLine(line.text)

@@ -25,22 +25,3 @@ Job failed: time limit of 1s reached
 		t.Errorf("excerpt %q", got)
 	}
 }
-
-func TestExcerptLeavesOutServicesThatOutliveTheJob(t *testing.T) {
-	var f Finder
-	_, _ = io.WriteString(&f, `Building on w
-[service cache exited with code 1; its last output follows]
-cache | out of memory
-2 rows, want 3
-[service db ran until the job ended; its last output follows]
-db | db.c:1:1: error: no
-db | 
-db | ready to accept connections
-[service web ran until the job ended; it has printed nothing]
-Job failed: the program exited with code 1
-`)
-	want := []string{"[service cache exited with code 1; its last output follows]", "cache | out of memory", "2 rows, want 3"}
-	if got := f.Excerpt().Texts(); !slices.Equal(got, want) {
-		t.Errorf("excerpt %q", got)
-	}
-}
