@@ -92,7 +92,7 @@ func (w *writeBack) writeFile(ctx context.Context, e *bundle.Entry, content io.R
 		w.refuseName(name, reason)
 		return nil
 	}
-	temp := path.Join(path.Dir(name), ".weir-"+rand.Text()[:12]+".tmp")
+	temp := newTempName(path.Dir(name))
 	defer func() { _ = w.root.Remove(temp) }() // it is gone after a success
 	next, err := w.createFile(temp, name, e, content)
 	if err == nil {
@@ -206,3 +206,5 @@ func leadsIntoTree(name, target string) bool {
 	inTree := path.Join(path.Dir(name), target)
 	return !path.IsAbs(target) && !climbsLate && (inTree == "." || bundle.IsSafeName(inTree))
 }
+
+func newTempName(dir string) string { return path.Join(dir, ".weir-"+rand.Text()[:12]+".tmp") }

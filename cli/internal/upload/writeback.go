@@ -50,7 +50,11 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	if err := w.findBareSubmodules(ctx); err != nil {
 		return w.Applied, err
 	}
-	if err := w.findIgnored(ctx, slices.AppendSeq(slices.Clone(removed), maps.Keys(written))); err != nil {
+	names := append(slices.Sorted(maps.Keys(written)), removed...)
+	if err := w.findIgnored(ctx, names); err != nil {
+		return w.Applied, err
+	}
+	if err := w.checkWritable(names); err != nil {
 		return w.Applied, err
 	}
 	for _, name := range slices.Backward(removed) { // first, since a file may take the place of a directory
@@ -189,6 +193,29 @@ func (w *writeBack) findIgnored(ctx context.Context, names []string) error {
 		}
 		for name := range strings.SplitSeq(out, "\x00") {
 			w.isIgnored[r.prefix+strings.TrimPrefix(name, "./")] = true
+		}
+	}
+	return nil
+}
+
+// checkWritable fails if one of the names is in a directory that the user may not change. A write-back that stopped
+// there could leave a moved file in neither place.
+func (w *writeBack) checkWritable(names []string) error {
+	isChecked := map[string]bool{}
+	for _, name := range names {
+		if isChecked[path.Dir(name)] || w.isIgnored[name] || w.findObstacle(name) != "" {
+			continue
+		}
+		for dir := path.Dir(name); !isChecked[dir]; dir = path.Dir(dir) { // up to one that exists
+			isChecked[dir] = true
+			probe := newTempName(dir)
+			err := w.root.Mkdir(probe, 0o700)
+			if errors.Is(err, fs.ErrPermission) {
+				return fmt.Errorf("nothing was changed, since you may not write to the directory %q%s", dir, w.adviseDownload())
+			} else if err == nil {
+				_ = w.root.Remove(probe) // git passes over an empty directory
+				break
+			}
 		}
 	}
 	return nil
