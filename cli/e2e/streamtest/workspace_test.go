@@ -105,6 +105,21 @@ func TestWorkspace(t *testing.T) {
 			const showTime = "weir exec -- stat -c %y truncated"
 			w.expect(`before=$(`+showTime+`); find $SHARED/.. -path '*/checkout/truncated' -exec chmod g+w {} + 2>/dev/null; test "$before" = "$(`+showTime+`)"`, result{})
 		},
+		"undoes what was moved or added on the worker between commands": func(w *world) {
+			w = w.inNewTree("mkdir linked && echo 1 >linked/a" + commitAll + " && weir exec -- true")
+			const meddle = `cd "$1/.." && mv linked moved && ln -s moved linked && touch stray && : >.git/index`
+			w.expect(`find $SHARED/.. -path '*/checkout/linked' 2>/dev/null | xargs sh -c '`+meddle+`' - &&
+				weir exec -- sh -c 'ls; find linked -type f; git status -s' && git status -s`, result{out: "linked\nlinked/a\n"})
+		},
+		"undoes what a command's own ignore rules have hidden": func(w *world) {
+			w = w.inNewTree("echo '*.o' >.gitignore")
+			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`, result{out: "a.o\n", err: "are undone"})
+		},
+		"changes nothing if a directory is read-only": func(w *world) {
+			w = w.inNewTree("mkdir locked && touch a locked/b")
+			const asUser = "$(test $(id -u) = 0 && echo setpriv --bounding-set=-dac_override) "
+			w.expect(`chmod 555 locked; `+asUser+`weir exec -- mv a locked; echo $?; chmod 755 locked; ls`, result{out: "255\na\nlocked\n", err: "nothing was changed"})
+		},
 		"returns no outputs of a directory that was renamed": func(w *world) {
 			w = w.inNewTree("mkdir old && echo out >old/.gitignore && echo '*.o' >.gitignore && weir exec -- sh -c 'mkdir old/out; touch old/out/a old/b.o'")
 			w.expect(`mv old new && weir exec -- ls old && ls`, result{out: "b.o\nnew\n"})

@@ -102,7 +102,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
 	last, err := workspace.ReadRecord(w.copy.sourcesFile(), next.Files)
-	if err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home"))); err != nil || findDisturbed(last, w.copy) != nil {
+	if err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home"))); err != nil || refreshRecord(last, w.copy) != nil {
 		return nil, "its own is damaged"
 	}
 	for _, name := range workspaceDirs {
@@ -115,14 +115,14 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 	return last, ""
 }
 
-// findDisturbed must come before the files get another owner, which changes all their stamps.
-func findDisturbed(last *workspace.Record, kept *cacheCopy) error {
+// refreshRecord must come before the files get another owner, which changes all their stamps.
+func refreshRecord(last *workspace.Record, kept *cacheCopy) error {
 	root, err := openRoot(kept.treeDir(), "checkout")
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	return last.FindDisturbed(root)
+	return last.Refresh(root)
 }
 
 func (a *Attempt) explainMissingWorkspace(w *openWorkspace, note string) string {

@@ -35,10 +35,9 @@ type State struct {
 
 // The flags of a record's files.
 const (
-	isOutput    = 1 << iota // a job has written its content
-	isEcho                  // the last job has, so the client's copy has the time of its write-back
-	isComplete              // a directory has only recorded entries, so it need not be listed while its stamp stays
-	isDisturbed             // it was changed or removed between two jobs
+	isOutput   = 1 << iota // a job has written its content
+	isEcho                 // the last job has, so the client's copy has the time of its write-back
+	isComplete             // a directory has only recorded entries, so it need not be listed while its stamp stays
 )
 
 // noLayer is the layer of a file that a job has written.
@@ -63,38 +62,6 @@ func (r *Record) Write(file string) error { return layers.WriteList(file, r.Stat
 
 // Has reports whether a name is one of the sources, or a file that the job has added to them.
 func (r *Record) Has(name string) bool { return layers.Find(r.files, name) != nil }
-
-// FindDisturbed notes which files of the directory at root something has changed since the last job, such as a program
-// that cleans disks. Otherwise the next job would run with them, and the change would go to the user's tree as its own.
-func (r *Record) FindDisturbed(root *os.Root) error {
-	top, err := filetimes.OpenDir(root, ".")
-	if err != nil {
-		return err
-	}
-	defer top.Close()
-	for i := range r.files {
-		f := &r.files[i]
-		switch stat, err := top.Stat(f.Name); {
-		case err != nil || typeOf(stat.Mode) != f.Type:
-			f.Flags |= isDisturbed
-		case f.Type == bundle.Dir || stampOf(stat) == f.Stamp:
-		case hasContent(root, f, stat): // as after the removal of a hard link in the job's temporary directory
-			f.Stamp, r.IsIndexStale = stampOf(stat), true
-		default:
-			f.Flags |= isDisturbed
-		}
-	}
-	return nil
-}
-
-// hasContent reports whether a regular file on disk is as its record says.
-func hasContent(root *os.Root, f *layers.File, stat filetimes.Stat) bool {
-	if f.Type != bundle.File || stat.Size != f.Size || f.IsExecutable != (stat.Mode&0o100 != 0) {
-		return false
-	}
-	digest, err := digestFile(root, f.Name)
-	return err == nil && digest == f.Digest
-}
 
 func stampOf(s filetimes.Stat) uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 

@@ -33,40 +33,61 @@ func (c *Changes) IsEmpty() bool { return len(c.Written)+len(c.Removed) == 0 }
 
 // EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
 func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
-	top, err := filetimes.OpenDir(root, ".")
+	s := &scanner{root: root, startedAt: u.startedAt, changedFlags: isOutput | isEcho}
+	err := s.scanTree(u.files)
 	if err != nil {
 		return nil, err
 	}
-	defer top.Close()
-	defer layers.LimitGarbage(len(u.files))()
-	s := &scanner{root: root, startedAt: u.startedAt, all: u.files, before: u.files, after: make([]layers.File, 0, len(u.files)+len(u.files)/64)}
-	bases, err := top.ListNames()
-	if err == nil {
-		_, err = s.scanDir(top, "", bases, place{})
-	}
-	if err != nil {
-		return nil, err
-	}
-	for i := range s.before {
-		s.noteRemoved(&s.before[i])
-	}
-	u.files, u.HasChanges, u.IsIndexStale = s.after, !s.changes.IsEmpty(), s.hasChangedGit || s.indexes != s.repositories
+	u.files, u.HasChanges, u.IsIndexStale = s.after, !s.changes.IsEmpty(), s.isIndexStale()
 	u.Ended, err = filetimes.Now(clockDir)
 	return &s.changes, err
 }
 
+// Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
+// disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
+func (r *Record) Refresh(root *os.Root) error {
+	s := &scanner{root: root, startedAt: r.Ended + 1}
+	if err := s.scanTree(r.files); err != nil {
+		return err
+	}
+	r.files, r.IsIndexStale = s.after, r.IsIndexStale || s.isIndexStale() || s.hasNewStamps
+	return nil
+}
+
+// scanTree compares the whole directory with the files of a record.
+func (s *scanner) scanTree(files []layers.File) error {
+	top, err := filetimes.OpenDir(s.root, ".")
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	defer layers.LimitGarbage(len(files))()
+	s.all, s.before, s.after = files, files, make([]layers.File, 0, len(files)+len(files)/64)
+	bases, err := top.ListNames()
+	if err == nil {
+		_, err = s.scanDir(top, "", bases, place{})
+	}
+	for i := range s.before {
+		s.noteRemoved(&s.before[i])
+	}
+	return err
+}
+
+func (s *scanner) isIndexStale() bool { return s.hasChangedGit || s.indexes != s.repositories }
+
 // scanner walks a directory and its record side by side.
 type scanner struct {
-	root      *os.Root
-	startedAt int64
-	all       []layers.File
-	before    []layers.File // those that the walk has not reached yet
-	after     []layers.File
-	changes   Changes
-	deleted   map[string]bool // tracked names that the upload lacks, with their directories; nil until it is needed
+	root         *os.Root
+	startedAt    int64
+	changedFlags uint8 // for the files that differ from the record
+	all          []layers.File
+	before       []layers.File // those that the walk has not reached yet
+	after        []layers.File
+	changes      Changes
+	deleted      map[string]bool // tracked names that the upload lacks, with their directories; nil until it is needed
 
-	hasChangedGit         bool
-	repositories, indexes int // the latter only if untouched
+	hasNewStamps, hasChangedGit bool
+	repositories, indexes       int // the latter only if untouched
 }
 
 // place is what a directory passes on to its entries.
@@ -221,6 +242,7 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 		s.after = append(s.after, f)
 		return nil
 	}
+	s.hasNewStamps = true
 	e := bundle.Entry{Name: f.Name, Type: f.Type, Mode: stat.Mode.Perm(), ModTime: time.Unix(0, stat.Modified)}
 	if f.Type == bundle.Symlink {
 		e.Link, err = s.root.Readlink(f.Name)
@@ -234,7 +256,7 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 		f.IsExecutable = e.Mode&0o100 != 0
 	}
 	if old.Stamp == 0 || !f.HasSameContent(&old) {
-		f.Layer, f.Flags, f.GitID = noLayer, isOutput|isEcho, layers.GitID{}
+		f.Layer, f.Flags, f.GitID = noLayer, s.changedFlags, layers.GitID{}
 		if isInGit {
 			s.noteGitChange(f.Name)
 		} else {

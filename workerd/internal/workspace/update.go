@@ -36,6 +36,7 @@ type Update struct {
 	overwritten int64
 	redated     []*layers.File
 	hasNewIndex bool
+	undoesRules bool // the last job has written ignore rules that the user does not have
 	startedAt   int64
 }
 
@@ -71,7 +72,23 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 		return nil, err
 	}
 	u.last = &Record{State: last.State} // its list may be large
-	return u, u.removeLeftovers(root, slices.Concat(gone, undecided), rules)
+	if err := u.removeLeftovers(root, slices.Concat(gone, undecided), rules); err != nil || !u.undoesRules {
+		return u, err
+	}
+	return u, u.removeUncovered(root)
+}
+
+// removeUncovered removes the files that only the last job's own ignore rules have hidden. They would pass for the
+// next job's work.
+func (u *Update) removeUncovered(root *os.Root) error {
+	s := &scanner{root: root}
+	err := s.scanTree(u.files)
+	for _, e := range s.changes.Written {
+		if err == nil && !u.Has(e.Name) {
+			err = root.Remove(e.Name)
+		}
+	}
+	return err
 }
 
 // removeLeftovers clears the directories that the user has removed or renamed of all that is no longer ignored, as when
@@ -147,7 +164,7 @@ func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
 func (u *Update) compareFiles() (gone, undecided []*layers.File) {
 	hasNewRules := false
 	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
-		if f != nil && old != nil && f.HasSameContent(old) && old.Flags&isDisturbed == 0 {
+		if f != nil && old != nil && f.HasSameContent(old) {
 			hasNewRules = hasNewRules || old.Flags&isEcho != 0 && path.Base(f.Name) == ".gitignore"
 			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&^isEcho
 			isWriteBack := old.Flags&isEcho != 0 && f.Time <= u.request.GetWrittenBackNs()
@@ -164,8 +181,9 @@ func (u *Update) compareFiles() (gone, undecided []*layers.File) {
 		}
 		if f != nil {
 			u.written[f.Name] = true
-			hasNewRules = hasNewRules || path.Base(f.Name) == ".gitignore" || strings.HasSuffix(f.Name, ".git/info/exclude")
+			hasNewRules = hasNewRules || hasIgnoreRules(f.Name)
 		}
+		u.undoesRules = u.undoesRules || old != nil && old.Flags&isEcho != 0 && hasIgnoreRules(old.Name)
 		if changed := cmp.Or(f, old); path.Base(path.Dir(changed.Name)) == layers.IndexDir && layers.IsInGit(changed.Name) {
 			u.hasNewIndex = true
 		}
@@ -181,6 +199,10 @@ func (u *Update) compareFiles() (gone, undecided []*layers.File) {
 		return true
 	})
 	return gone, undecided
+}
+
+func hasIgnoreRules(name string) bool {
+	return path.Base(name) == ".gitignore" || strings.HasSuffix(name, ".git/info/exclude")
 }
 
 // isReplaced reports whether the upload has something else in place of a name, or of a directory above it.
