@@ -127,7 +127,7 @@ func (e *env) newAttachingClient(retryFor time.Duration) (*client.Client, error)
 // runAttached seals the secrets, submits the job, and connects its command to this process. Call
 // chooseStreams first. It returns the job if that has finished, and the error that weir exits with.
 func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob) (*pb.Job, error) {
-	marks := findJobMarks(j.request.Spec.Workspace)
+	marks := e.findJobMarks(j.request.Spec.Workspace)
 	marks.endAbandonedJobs(ctx, e, cl)
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})

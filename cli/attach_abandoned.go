@@ -30,14 +30,15 @@ type jobMarks struct {
 	workspace   *pb.Workspace
 }
 
-// findJobMarks takes a workspace that may be nil.
-func findJobMarks(workspace *pb.Workspace) jobMarks {
+// findJobMarks takes a workspace that may be nil. Only the capability that has submitted a job finds its mark.
+func (e *env) findJobMarks(workspace *pb.Workspace) jobMarks {
 	cache, err := os.UserCacheDir()
-	host, _ := os.Hostname() // machines may share a home, but not its locks
-	if err != nil || workspace == nil {
+	capability, capabilityErr := e.loadCapability()
+	if err != nil || capabilityErr != nil || workspace == nil {
 		return jobMarks{}
 	}
-	prefix := fmt.Sprintf("%.8x-", sha256.Sum256([]byte(host+" "+workspace.Id)))
+	host, _ := os.Hostname() // another machine with this home, or a copy of the cache, has the files but not their locks
+	prefix := fmt.Sprintf("%.8x-", sha256.Sum256(fmt.Appendln(nil, host, cache, capability.Token().Hash(), workspace.Id)))
 	return jobMarks{dir: filepath.Join(cache, "weir", "attached"), prefix: prefix, workspace: workspace}
 }
 
@@ -83,7 +84,7 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *env, cl *client.Clien
 	}
 }
 
-// endJob leaves the job alone unless it is that command of this workspace: the mark may be for another cluster.
+// endJob leaves the job alone unless it is that command of this workspace.
 func (m jobMarks) endJob(ctx context.Context, e *env, cl *client.Client, id uint64, command string) error {
 	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
 	if its := job.GetSpec().GetWorkspace(); err != nil || job.Outcome != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {

@@ -117,7 +117,8 @@ func testSignals(w *world) {
 func testKilledClient(w *world) {
 	killed, _ := w.startSleeper("")
 	job := w.findLastJob().Id
-	if r := w.runScript(`weir exec -- true`); r.code != 0 || strings.Contains(r.err, "ending") {
+	const withCopiedCache = `mkdir -p ~/copy/weir && cp -a ~/.cache/weir/attached ~/copy/weir && XDG_CACHE_HOME=~/copy `
+	if r := w.runScript(`weir exec -- true && ` + withCopiedCache + `weir exec -- true`); r.code != 0 || strings.Contains(r.err, "ending") {
 		w.Errorf("beside a client that lives: %+v", r)
 	}
 	w.must(killed.Process.Kill())
