@@ -160,9 +160,10 @@ func testSuspend(w *world) {
 	t.typeAndAwait("", "unsaved")
 	t.typeAndAwait(":q!\r", prompt)
 
-	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
+	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; until stty size | grep -q 132; do :; done; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
 	t.typeAndAwait("\x1a", "Stopped")
 	t.typeAndAwait("bg; touch $SHARED/on\r", "down-1")
+	w.must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
 	t.typeAndAwait("jobs\r", "Running")
 	t.typeAndAwait("fg; echo code-$?\r", "SHARED/on\r\n")
 	w.waitUntil("a raw terminal", func() bool { return t.readSettings().Lflag&unix.ISIG == 0 })

@@ -68,6 +68,7 @@ func (t *Terminal) applyRawMode() error {
 	if err != nil {
 		return err
 	}
+	announceResize() // a process in the background hears of none
 	restoreOutput := enableSequences(t.out)
 	t.restore = func() {
 		restoreOutput()

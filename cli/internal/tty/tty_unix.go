@@ -33,6 +33,9 @@ func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()
 	}, func() { signal.Stop(signals) }
 }
 
+// announceResize makes WatchSize read the size again.
+func announceResize() { _ = syscall.Kill(os.Getpid(), syscall.SIGWINCH) } // cannot fail for this process
+
 // IsBackground reports whether using the terminal would stop this process.
 func IsBackground(f *os.File) bool {
 	foreground, err := unix.IoctlGetInt(int(f.Fd()), unix.TIOCGPGRP)

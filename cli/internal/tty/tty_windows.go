@@ -37,6 +37,9 @@ func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()
 	}, ticker.Stop
 }
 
+// announceResize does nothing, since the size is polled.
+func announceResize() {}
+
 // IsBackground reports whether using the terminal would stop this process.
 func IsBackground(*os.File) bool { return false }
 
