@@ -115,6 +115,14 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree("echo '*.o' >.gitignore")
 			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`, result{out: "a.o\n", err: "are undone"})
 		},
+		"keeps outputs whose ignore rule has come back and gone": func(w *world) {
+			w = w.inNewTree("echo stamp >.gitignore" + commitAll + " && weir exec -- sh -c 'touch stamp gen; echo gen >>.gitignore' 2>/dev/null")
+			w.expect(`git checkout -q .gitignore && weir exec -- ls`, result{out: "gen\nstamp\n", err: "made gen"})
+		},
+		"starts again if its ignore rules were changed between commands": func(w *world) {
+			w = w.inNewTree("mkdir ruled && echo '*.o' >ruled/.gitignore && weir exec -- touch ruled/a.o")
+			w.expect(`find $SHARED/.. -path '*/checkout/ruled/.gitignore' -delete 2>/dev/null; weir exec -- ls -A ruled`, result{out: ".gitignore\n", err: "its own is damaged"})
+		},
 		"changes nothing if a directory is read-only": func(w *world) {
 			w = w.inNewTree("mkdir locked && touch a locked/b")
 			const asUser = "$(test $(id -u) = 0 && echo setpriv --bounding-set=-dac_override) "

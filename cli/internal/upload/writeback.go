@@ -211,7 +211,7 @@ func (w *writeBack) checkWritable(names []string) error {
 			probe := newTempName(dir)
 			err := w.root.Mkdir(probe, 0o700)
 			if errors.Is(err, fs.ErrPermission) {
-				return fmt.Errorf("nothing was changed, since you may not write to the directory %q%s", dir, w.adviseDownload())
+				return fmt.Errorf("nothing was changed, since you may not write to the directory %q", dir)
 			} else if err == nil {
 				_ = w.root.Remove(probe) // git passes over an empty directory
 				break

@@ -1,8 +1,10 @@
 package workspace
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
@@ -50,8 +52,14 @@ func (r *Record) Refresh(root *os.Root) error {
 	if err := s.scanTree(r.files); err != nil {
 		return err
 	}
+	var err error
+	layers.Pair(r.files, s.after, func(old, f *layers.File) {
+		if name := cmp.Or(old, f).Name; hasIgnoreRules(name) && (old == nil || f == nil || !f.HasSameContent(old)) {
+			err = fmt.Errorf("%s has changed, so outputs cannot be told from strays", name)
+		}
+	})
 	r.files, r.IsIndexStale = s.after, r.IsIndexStale || s.isIndexStale() || s.hasNewStamps
-	return nil
+	return err
 }
 
 // scanTree compares the whole directory with the files of a record.

@@ -72,23 +72,32 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 		return nil, err
 	}
 	u.last = &Record{State: last.State} // its list may be large
-	if err := u.removeLeftovers(root, slices.Concat(gone, undecided), rules); err != nil || !u.undoesRules {
+	if err := u.removeLeftovers(root, slices.Concat(gone, undecided), rules); err != nil || !u.undoesRules || !u.HasLostChanges() {
 		return u, err
 	}
 	return u, u.removeUncovered(root)
 }
 
 // removeUncovered removes the files that only the last job's own ignore rules have hidden. They would pass for the
-// next job's work.
+// next job's work. Call it only if all sources count as changed, since a stamp may stand for those files.
 func (u *Update) removeUncovered(root *os.Root) error {
-	s := &scanner{root: root}
-	err := s.scanTree(u.files)
-	for _, e := range s.changes.Written {
-		if err == nil && !u.Has(e.Name) {
-			err = root.Remove(e.Name)
+	for hasNewRules := true; hasNewRules; {
+		s := &scanner{root: root}
+		if err := s.scanTree(u.files); err != nil {
+			return err
+		}
+		hasNewRules = false
+		for _, e := range s.changes.Written {
+			if u.Has(e.Name) {
+				continue
+			}
+			if err := root.Remove(e.Name); err != nil {
+				return err
+			}
+			hasNewRules = hasNewRules || hasIgnoreRules(e.Name)
 		}
 	}
-	return err
+	return nil
 }
 
 // removeLeftovers clears the directories that the user has removed or renamed of all that is no longer ignored, as when
