@@ -120,7 +120,18 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 			if !c.AwaitsLeftovers || hangup == nil || len(listSession(pid)) == 0 {
 				return rep, nil
 			}
-			rep.Leftovers = awaitSession(pid, outputs, hangup)
+			interrupt := make(chan struct{})
+			j.guests.Go(func() {
+				defer close(interrupt)
+				select {
+				case <-hangup:
+				case <-j.firstExited: // with ProcessGroup, nothing else ends the guest's session
+				}
+			})
+			rep.Leftovers = awaitSession(pid, outputs, interrupt, &rep.Exit)
+			if j.isKilling.Load() { // the leftovers may be seen to end before the first process
+				return report{}, ErrCommandEnded
+			}
 			select {
 			case <-j.firstExited: // which may have cut their output off
 				return report{}, ErrCommandEnded

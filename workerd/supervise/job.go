@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -23,6 +24,7 @@ type job struct {
 	stops     chan struct{}           // buffer 1; gets a value when the first process has stopped
 	allExited chan struct{}           // closed when no process is left
 	guests    sync.WaitGroup
+	isKilling atomic.Bool // set before all processes get SIGKILL
 
 	mu          sync.Mutex
 	firstExited chan struct{}                   // closed before exits gets its status

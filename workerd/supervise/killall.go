@@ -33,6 +33,7 @@ func (j *job) killAll() {
 
 // signalAll sends SIGKILL to every process of the command that it can find.
 func (j *job) signalAll() {
+	j.isKilling.Store(true)
 	if j.mode.HasNamespaces() {
 		_ = unix.Kill(-1, unix.SIGKILL) // everything in the namespace but us
 		return

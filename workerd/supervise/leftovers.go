@@ -12,8 +12,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/proclist"
 )
 
-// awaitLeftovers gives the processes that have outlived the first one LeftoverGrace to end, unless the
-// command is stopped. It returns the names of those that are left then.
+// cutOff replaces the exit of a first process if its leftovers are stopped: their work is part of the command's.
+var cutOff = Exit{Code: -1, Signal: unix.SIGKILL, Stopped: true}
+
+// awaitLeftovers gives the processes that have outlived the first one LeftoverGrace to end, and returns the names
+// of those that are left then. If the command is stopped first, exit becomes cutOff.
 func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 	if j.command.PIDFile != "" { // a process in a container, whose process 1 adopts the orphans
 		session := readPIDFile(j.command.PIDFile)
@@ -22,7 +25,7 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 		}
 		defer killSession(session)
 		exit.HadLeftovers = len(listSession(session)) > 0
-		return awaitSession(session, outputs, j.orders)
+		return awaitSession(session, outputs, j.orders, exit)
 	}
 	graceOver, stop := StartLeftoverGrace(outputs.isFull)
 	defer stop()
@@ -31,9 +34,11 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 		case <-j.allExited:
 			return nil
 		case <-j.term:
+			*exit = cutOff
 			return nil
 		case o := <-j.orders:
 			if o.Guest == nil { // a stop, or the caller is gone
+				*exit = cutOff
 				return nil
 			}
 			j.startGuest(o) // which refuses it
@@ -47,9 +52,9 @@ func (j *job) awaitLeftovers(outputs outputFiles, exit *Exit) []string {
 	}
 }
 
-// awaitSession gives a session LeftoverGrace to become empty, and returns the names of those left. It returns none if
-// it is interrupted.
-func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T) []string {
+// awaitSession gives a session LeftoverGrace to become empty, and returns the names of those left. If it is
+// interrupted, it returns none, and exit becomes cutOff.
+func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, exit *Exit) []string {
 	graceOver, stop := StartLeftoverGrace(outputs.isFull)
 	defer stop()
 	backoff := retry.Backoff{Min: time.Millisecond, Max: 50 * time.Millisecond}
@@ -58,6 +63,7 @@ func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T) [
 		case <-graceOver:
 			return proclist.ListNames(listSession(session))
 		case <-interrupt:
+			*exit = cutOff
 			return nil
 		case <-time.After(backoff.Next()):
 		}

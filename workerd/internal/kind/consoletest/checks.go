@@ -36,6 +36,7 @@ func (k Kind) CheckPipes(t *testing.T) {
 	t.Run("guest of a stopped job", k.checkGuestOfStoppedJob)
 	t.Run("leftover of a guest when the job ends", k.checkGuestLeftoverAtJobEnd)
 	t.Run("leftover processes", k.checkLeftovers)
+	t.Run("stop while leftovers run", k.checkStopDuringLeftovers)
 	t.Run("leftover with a slow reader", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, false) })
 	t.Run("processes at the time limit", k.checkTimeLimit)
 }
