@@ -50,8 +50,7 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	case err != nil:
 		return Exit{}, ErrCommandEnded
 	}
-	g.Streams.ReportLeftovers(rep.Leftovers)
-	return rep.Exit, rep.err()
+	return streams.reportLeftovers(g.Streams, rep), rep.err()
 }
 
 // startGuest is the supervisor's side. It must run on the thread that has started the command, whose

@@ -59,15 +59,19 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	defer closeAll(outputs)
 	j := &job{supervisor: s, command: c, pid: pid, stops: make(chan struct{}, 1), pidFile: c.PIDFile, exits: make(chan syscall.WaitStatus, 1),
 		allExited: make(chan struct{}), firstExited: make(chan struct{}), guestExits: map[int]chan syscall.WaitStatus{}}
+	terminalSocket := -1
 	if c.HasTerminal {
 		defer j.serveSuspensions(files[0])()
-		files[0] = -1
+		terminalSocket, files[0] = files[0], -1
 	}
 	closeAll(files)     // the output ends with the command
 	go j.reapChildren() // ends when no process is left
 	status, stopped := j.waitForExit()
 	rep := report{Exit: exitOf(status, stopped)}
 	if c.AwaitsLeftovers && !stopped {
+		if c.HasTerminal {
+			_, _ = unix.Write(terminalSocket, []byte{firstHasExited}) // it fails if the caller is gone
+		}
 		rep.Leftovers = j.awaitLeftovers(outputs, &rep.Exit)
 	}
 	j.killAll()

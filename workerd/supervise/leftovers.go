@@ -3,6 +3,7 @@
 package supervise
 
 import (
+	"os"
 	"slices"
 	"time"
 
@@ -69,6 +70,31 @@ func awaitSession[T any](session int, outputs outputFiles, interrupt <-chan T, e
 		}
 	}
 	return nil
+}
+
+// interruptLeftovers kills the processes on a terminal if the first has ended, and reports whether it has. A guest
+// leads its session, so its terminal has no foreground group then.
+func (r *relay) interruptLeftovers(master *os.File) (hasEnded bool) {
+	// This fails once master is closed, and closing waits for it. So kill cannot hit the supervisor's next command.
+	_ = controlFile(master, func(fd int) error {
+		foreground, err := unix.IoctlGetInt(fd, unix.TIOCGPGRP)
+		hasEnded = r.awaitsLeftovers.Load() || err == nil && foreground == 0
+		if hasEnded && !r.isInterrupted.Swap(true) {
+			r.kill()
+		}
+		return nil
+	})
+	return hasEnded
+}
+
+// reportLeftovers tells the user what has become of the leftovers, and returns the process's exit.
+func (r *relay) reportLeftovers(s *Streams, rep report) Exit {
+	s.ReportLeftovers(rep.Leftovers)
+	if r.isInterrupted.Load() && rep.Exit.Stopped {
+		s.Notice(InterruptNotice)
+		return Exit{Code: -1, Signal: unix.SIGINT, Stopped: true}
+	}
+	return rep.Exit
 }
 
 // outputFiles are the supervisor's copies of a process's standard output and error.

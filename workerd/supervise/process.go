@@ -142,8 +142,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	if outErr := streams.finishCopying(); outErr != nil {
 		return Exit{}, outErr
 	}
-	c.Streams.ReportLeftovers(rep.Leftovers)
-	return rep.Exit, err
+	return streams.reportLeftovers(c.Streams, rep), err
 }
 
 // awaitReport returns when every process of the command is dead.

@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -93,6 +94,26 @@ func (s *Streams) ReportLeftovers(names []string) {
 	s.Notice(fmt.Sprintf("killed what still ran %v after the command had ended: %s", LeftoverGrace, strings.Join(quoted, ", ")))
 }
 
+// InterruptNotice tells the user that Ctrl-C has ended the wait for leftovers.
+const InterruptNotice = "interrupted: killed what still ran after the command had ended"
+
+// InterruptibleInput is the input of a terminal. Leftovers often ignore SIGINT, or do not get it, so weir itself
+// acts on Ctrl-C while it waits for them.
+type InterruptibleInput struct {
+	io.Reader
+	// Interrupt is called for each Ctrl-C, and reports whether it has acted. Then the terminal does not get the key.
+	Interrupt func() bool
+}
+
+func (in InterruptibleInput) Read(p []byte) (int, error) {
+	const ctrlC = 3
+	n, err := in.Reader.Read(p)
+	if slices.Contains(p[:n], ctrlC) && in.Interrupt() {
+		n = 0
+	}
+	return n, err
+}
+
 // relay copies the input and output of one process.
 type relay struct {
 	// The process's ends. Those that it does not have are nil. Instead of the others, it may have a
@@ -103,6 +124,9 @@ type relay struct {
 	ended    chan struct{} // closed when the process has ended
 	work     sync.WaitGroup
 	cleanups []io.Closer // closed after work
+
+	awaitsLeftovers atomic.Bool // the supervisor has said that the first process on its terminal has ended
+	isInterrupted   atomic.Bool // the user has typed Ctrl-C after that end
 
 	mu     sync.Mutex
 	failed error

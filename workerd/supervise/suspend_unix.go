@@ -13,6 +13,9 @@ import (
 // The socket that has carried a command's terminal stays open. The supervisor sends a byte when the command has
 // stopped, and continues it when the caller answers with one.
 
+// firstHasExited is the byte that the supervisor sends instead when it begins to wait for leftovers.
+const firstHasExited = 1
+
 // serveSuspensions is the supervisor's side. It takes over the socket. Call stop when the command has ended.
 func (j *job) serveSuspensions(socket int) (stop func()) {
 	_ = unix.SetNonblock(socket, true) // so that Close ends a Read; it fails only for a bad descriptor
@@ -44,8 +47,12 @@ func (j *job) serveSuspensions(socket int) (stop func()) {
 // receiveSuspensions is the caller's side. It returns when the socket is closed.
 func (r *relay) receiveSuspensions(supervisor *net.UnixConn, to chan<- func()) {
 	resume := func() { _, _ = supervisor.Write([]byte{0}) } // it fails if the command has ended
-	for {
-		if _, err := supervisor.Read(make([]byte, 1)); err != nil {
+	for message := []byte{0}; ; {
+		if _, err := supervisor.Read(message); err != nil {
+			return
+		}
+		if message[0] == firstHasExited {
+			r.awaitsLeftovers.Store(true)
 			return
 		}
 		select {

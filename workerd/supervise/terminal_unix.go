@@ -110,7 +110,8 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	defer master.Close()
 	_ = controlFile(master, enableUTF8) // it only improves the erasing of characters
 	if s.Stdin != nil {
-		go copyInput(master, s.Stdin) // see Streams.Stdin
+		interrupt := func() bool { return s.Notice != nil && r.interruptLeftovers(master) }
+		go copyInput(master, InterruptibleInput{s.Stdin, interrupt}) // see Streams.Stdin
 	}
 	suspensions := s.Suspensions
 	if s.TerminalSocket == nil {

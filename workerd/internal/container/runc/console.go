@@ -49,12 +49,14 @@ func (k *instance) connectStreams(c *supervise.Command, streams supervise.Stream
 // container, and the first must not have taken any.
 type heldInput struct {
 	io.Reader
-	started, ended <-chan struct{}
+	started, hasLeftovers, ended <-chan struct{}
 }
 
 func (in heldInput) Read(p []byte) (int, error) {
 	select {
 	case <-in.started:
+		return in.Reader.Read(p)
+	case <-in.hasLeftovers: // the program was too brief to be seen running
 		return in.Reader.Read(p)
 	case <-in.ended:
 		return 0, io.EOF
@@ -74,7 +76,10 @@ func (k *instance) connectCommand(c *supervise.Command, watch func(io.Writer) io
 	streams.Notice = nil // only process 1 can wait for leftovers: see awaitLeftovers
 	streams.Suspensions = k.suspensions
 	if streams.Stdin != nil {
-		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, ended: k.ended}
+		streams.Stdin = heldInput{Reader: streams.Stdin, started: k.started, hasLeftovers: k.hasLeftovers, ended: k.ended}
+		if streams.Terminal != nil {
+			streams.Stdin = supervise.InterruptibleInput{Reader: streams.Stdin, Interrupt: k.interruptLeftovers}
+		}
 	}
 	return k.connectStreams(c, streams, "terminal")
 }

@@ -74,12 +74,13 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	defer read.Close()
 	var report []byte
 	var leftovers []string
+	var isInterrupted bool
 	var reading sync.WaitGroup
 	ended := make(chan struct{})
 	reading.Go(func() {
 		var hasLeftovers bool
 		if report, hasLeftovers = k.readReport(read); hasLeftovers {
-			leftovers = k.awaitLeftovers(ended)
+			leftovers, isInterrupted = k.awaitLeftovers(ended)
 		}
 	})
 	status, err := k.superviseRunc(ctx, out, supervise.Command{PIDFile: k.pidFile(), Result: write}, append(args, "--preserve-fds", "1")...)
@@ -87,6 +88,10 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	err = errors.Join(err, write.Close())
 	_ = read.SetReadDeadline(time.Now().Add(time.Second)) // the job may have passed the pipe to an outsider
 	reading.Wait()
+	if isInterrupted {
+		k.Streams.Notice(supervise.InterruptNotice)
+		return supervise.Exit{Code: -1, Signal: syscall.SIGINT}, err
+	}
 	k.Streams.ReportLeftovers(leftovers)
 	if err != nil || status.Code != 127 {
 		return status, err

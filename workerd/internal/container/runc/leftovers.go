@@ -20,14 +20,17 @@ func (k *instance) awaitsLeftovers() bool {
 	return k.Streams != nil && k.Streams.Notice != nil && !k.gvisor
 }
 
-// awaitLeftovers is called when process 1 has begun to wait for leftovers. After their grace period, it kills
-// them and returns their names. Process 1 is spared, because it has the command's exit code.
-func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string) {
+// awaitLeftovers is called when process 1 has begun to wait for leftovers. After their grace period or Ctrl-C, it
+// kills them and returns their names. Process 1 is spared, because it has the command's exit code.
+func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string, isInterrupted bool) {
+	close(k.hasLeftovers)
 	graceOver, stop := supervise.StartLeftoverGrace(func() bool { return k.writing.Load() > 0 })
 	defer stop()
 	select {
 	case <-ended:
-		return nil
+		return nil, false
+	case <-k.interrupts:
+		isInterrupted = true
 	case <-graceOver:
 	}
 	for {
@@ -43,10 +46,24 @@ func (k *instance) awaitLeftovers(ended <-chan struct{}) (names []string) {
 		}
 		select {
 		case <-ended:
-			return names
+			return names, isInterrupted
 		case <-time.After(exitPollInterval):
 		}
 	}
+}
+
+// interruptLeftovers ends the wait for leftovers, and reports whether it had begun.
+func (k *instance) interruptLeftovers() bool {
+	select {
+	case <-k.hasLeftovers:
+	default:
+		return false
+	}
+	select {
+	case k.interrupts <- struct{}{}:
+	default:
+	}
+	return true
 }
 
 // countedWriter counts the writes that have not returned.

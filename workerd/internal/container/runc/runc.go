@@ -223,6 +223,9 @@ type instance struct {
 	writing     atomic.Int32 // how many writes to Streams are under way
 	suspensions chan func()  // buffer 1; see supervise.Streams
 
+	hasLeftovers chan struct{} // closed when process 1 waits for them
+	interrupts   chan struct{} // buffer 1; gets a value for Ctrl-C during that wait
+
 	isStopping atomic.Bool // set before weir signals its processes, which include the guests
 
 	ids      *userns.Range  // nil: the machine's
@@ -233,7 +236,8 @@ func (s *Sandbox) newContainer(root string, c container.Command) *instance {
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
 	return &instance{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
-		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{}), suspensions: make(chan func(), 1)}
+		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{}), suspensions: make(chan func(), 1),
+		hasLeftovers: make(chan struct{}), interrupts: make(chan struct{}, 1)}
 }
 
 func (k *instance) writeBundle() error {

@@ -25,6 +25,7 @@ func (k Kind) CheckAll(t *testing.T) {
 	t.Run("job control", k.checkJobControl)
 	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
 	t.Run("leftover with a slow terminal", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, true) })
+	t.Run("interrupt while leftovers run", k.checkInterruptDuringLeftovers)
 	t.Run("guest with a terminal", k.checkGuestTerminal)
 }
 

@@ -4,6 +4,10 @@ import (
 	"io"
 	"testing"
 	"time"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // slowWriter is slow with every write.
@@ -36,4 +40,25 @@ func (k Kind) checkStopDuringLeftovers(t *testing.T) {
 	guest.Await("y")
 	job.stop()
 	guest.wantCancelled()
+}
+
+// checkInterruptDuringLeftovers: Ctrl-C ends the wait even if the leftovers ignore it, and the user is told.
+func (k Kind) checkInterruptDuringLeftovers(t *testing.T) {
+	for _, isGuest := range []bool{false, true} {
+		u, notices := newSlowUser(t, true), &screen{}
+		u.Console.Notice = func(line string) { _, _ = io.WriteString(notices, line) }
+		if isGuest {
+			u.Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", endlessLeftover)
+		} else {
+			k.startScript(u, endlessLeftover)
+		}
+		u.Await("y")
+		testenv.WaitUntil(t, "Ctrl-C has ended the process", func() bool { // weir may not know yet that the script has exited
+			_, _ = io.WriteString(u.keys, "\x03") // it fails after the end
+			return u.hasEnded()
+		})
+		if o := u.Wait(); o.GetKind() != pb.OutcomeKind_OUTCOME_FAILED || notices.String() != supervise.InterruptNotice {
+			t.Errorf("as a guest: %v; outcome %v, notices %q", isGuest, o, notices)
+		}
+	}
 }
