@@ -155,8 +155,9 @@ func useJobControl(u *User) {
 	u.Await("code 130")
 }
 
-// describeSelf prints what a guest must have in common with its job.
-const describeSelf = `id; pwd; umask; ulimit -n; ulimit -c; echo "$HOME $WEIR_JOB_ID $PATH"; cat /proc/self/cgroup
+// describeSelf prints what a guest must have in common with its job. That is only the hard limit of open files: in
+// runc exec 1.1, Go's runtime sometimes raises the soft one after runc has set it.
+const describeSelf = `id; pwd; umask; ulimit -Hn; ulimit -c; echo "$HOME $WEIR_JOB_ID $PATH"; cat /proc/self/cgroup
 	grep -E '^(Cap|NoNewPrivs|Seccomp:)' /proc/self/status; for ns in /proc/self/ns/*; do readlink $ns; done; ls /proc/self/fd; echo described`
 
 func (k Kind) checkGuests(t *testing.T) {
