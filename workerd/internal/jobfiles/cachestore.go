@@ -97,6 +97,8 @@ type cacheCopy struct {
 	copyRecord
 	dir     string
 	readers []context.CancelCauseFunc
+	// generation counts how often it was put back, each time with files that no earlier sync has seen.
+	generation uint64
 }
 
 func (c *cacheCopy) treeDir() string    { return filepath.Join(c.dir, "tree") }
@@ -334,6 +336,7 @@ func isDir(path string) bool {
 // putCopy makes a copy idle.
 func (s *cacheStore) putCopy(c *cacheCopy) error {
 	c.Used, c.Unsynced = time.Now(), s.boot
+	c.generation++
 	if err := c.writeRecord(); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package jobfiles
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -73,20 +74,35 @@ func (s *cacheStore) maintain(ctx context.Context) {
 
 // syncCopies makes the idle copies survive a restart of the machine.
 func (s *cacheStore) syncCopies() error {
-	s.mu.Lock()
-	unsynced := slices.DeleteFunc(slices.Clone(s.idle), func(c *cacheCopy) bool { return c.Unsynced == "" })
-	s.mu.Unlock()
+	unsynced := s.listUnsynced()
 	if len(unsynced) == 0 {
 		return nil
 	}
-	err := s.syncFiles(unsynced)
-	if err != nil {
+	if err := s.syncFiles(slices.Collect(maps.Keys(unsynced))); err != nil {
 		return err
 	}
+	return s.markSynced(unsynced)
+}
+
+// listUnsynced returns the idle copies whose files may not be on disk, each with its generation.
+func (s *cacheStore) listUnsynced() map[*cacheCopy]uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, c := range unsynced {
-		if slices.Contains(s.idle, c) {
+	unsynced := map[*cacheCopy]uint64{}
+	for _, c := range s.idle {
+		if c.Unsynced != "" {
+			unsynced[c] = c.generation
+		}
+	}
+	return unsynced
+}
+
+// markSynced records that the copies from listUnsynced are on disk, except those that a job has used since.
+func (s *cacheStore) markSynced(synced map[*cacheCopy]uint64) (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.idle {
+		if generation, ok := synced[c]; ok && generation == c.generation {
 			c.Unsynced = ""
 			err = errors.Join(err, c.writeRecord())
 		}

@@ -68,3 +68,18 @@ func TestRebootKeepsOnlySyncedCopies(t *testing.T) {
 		}
 	}
 }
+
+func TestCopyUsedDuringSyncStaysUnsynced(t *testing.T) {
+	key := cacheKey{Name: "workspace"}
+	s := storeWithCopy(t, key)
+	s.boot = "an earlier boot"
+	unsynced := s.listUnsynced()
+	used := s.removeIdle(func(*cacheCopy) bool { return true })[0]
+	if err := errors.Join(s.markInUse(used), s.putCopy(used), s.markSynced(unsynced)); err != nil {
+		t.Fatal(err)
+	}
+	next, err := openCacheStore(s.dir, 0, nil, s.log)
+	if err != nil || next.hasCache(key.id()) {
+		t.Errorf("the copy has survived a reboot, although no sync has seen its last job's files; error %v", err)
+	}
+}
