@@ -37,6 +37,8 @@ func TestUpgrade(t *testing.T) {
 		"0.2.0-workers-first": {"0.2.0", "bolt", 9, (*upgrade).workersFirst},
 		"0.3.0-nodes-first":   {"0.3.0", "bolt", 12, (*upgrade).nodesFirst},
 		"0.3.0-workers-first": {"0.3.0", "wal", 12, (*upgrade).workersFirst},
+		"0.4.0-nodes-first":   {"0.4.0", "wal", 13, (*upgrade).nodesFirst},
+		"0.4.0-workers-first": {"0.4.0", "bolt", 13, (*upgrade).workersFirst},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
