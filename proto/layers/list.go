@@ -12,7 +12,7 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // A stored list is listStart, a line of JSON, the files, and a checksum. It is only a cache: a list of
@@ -20,13 +20,13 @@ import (
 const (
 	listStart = "weir-files 2 %d\n" // with the number of files
 	// fixedBytes is the size of a file's fields, including the length of its name, which follows them.
-	fixedBytes = 5 + 3*8 + len(File{}.Digest) + len(GitID{}) + 2
+	fixedBytes = 5 + 3*8 + len(tree.File{}.Digest) + len(tree.GitID{}) + 2
 )
 
 var errDamagedList = errors.New("the list of files is damaged, or from another version of weir")
 
 // WriteList stores a list of files together with a header. Only one process may write to a path at a time.
-func WriteList(path string, header any, files []File) error {
+func WriteList(path string, header any, files []tree.File) error {
 	text, err := json.Marshal(header)
 	if err != nil {
 		return err
@@ -53,7 +53,7 @@ func WriteList(path string, header any, files []File) error {
 
 // WalkList calls visit for each file of a stored list. left counts it and those that follow. A damaged list is noticed
 // before header is changed or visit is called.
-func WalkList(path string, header any, visit func(f *File, left int)) error {
+func WalkList(path string, header any, visit func(f *tree.File, left int)) error {
 	file, err := os.Open(path)
 	if err != nil {
 		return err
@@ -71,7 +71,7 @@ func WalkList(path string, header any, visit func(f *File, left int)) error {
 	if err != nil || json.Unmarshal(text, header) != nil {
 		return errDamagedList
 	}
-	for f := (&File{}); left > 0; left-- {
+	for f := (&tree.File{}); left > 0; left-- {
 		if err := readListedFile(r, f); err != nil {
 			return err
 		}
@@ -89,7 +89,7 @@ func hasChecksum(file *os.File) bool {
 	return err == nil && binary.Read(file, binary.BigEndian, &stored) == nil && stored == sum.Sum32()
 }
 
-func readListedFile(r *bufio.Reader, f *File) error {
+func readListedFile(r *bufio.Reader, f *tree.File) error {
 	order := binary.LittleEndian
 	b, err := r.Peek(fixedBytes)
 	if err == nil {
@@ -98,10 +98,10 @@ func readListedFile(r *bufio.Reader, f *File) error {
 	if err != nil {
 		return err
 	}
-	*f = File{
-		Type: bundle.Type(b[0]), IsExecutable: b[1] != 0, Layer: b[2], Flags: b[3], TimeLayer: b[4],
+	*f = tree.File{
+		Type: tree.Type(b[0]), IsExecutable: b[1] != 0, Layer: b[2], Flags: b[3], TimeLayer: b[4],
 		Size: int64(order.Uint64(b[5:])), Time: int64(order.Uint64(b[13:])), Stamp: order.Uint64(b[21:]),
-		GitID: GitID(b[29+len(f.Digest):]), Name: string(b[fixedBytes:]),
+		GitID: tree.GitID(b[29+len(f.Digest):]), Name: string(b[fixedBytes:]),
 	}
 	copy(f.Digest[:], b[29:])
 	_, err = r.Discard(len(b))

@@ -7,18 +7,18 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 func TestListNoticesAnyDamage(t *testing.T) {
 	path, header := filepath.Join(t.TempDir(), "list"), ""
-	files := []File{
-		{Name: "a\n\xff", Type: bundle.File, IsExecutable: true, Layer: 1, Flags: 2, TimeLayer: 3, GitID: GitID{4, 10: 5}, Size: 6, Time: -7, Stamp: 8, Digest: [32]byte{9, 31: 10}},
+	files := []tree.File{
+		{Name: "a\n\xff", Type: tree.Regular, IsExecutable: true, Layer: 1, Flags: 2, TimeLayer: 3, GitID: tree.GitID{4, 10: 5}, Size: 6, Time: -7, Stamp: 8, Digest: [32]byte{9, 31: 10}},
 		{Name: "b"},
 	}
 	testenv.Must(t, WriteList(path, "header", files))
-	var got []File
-	if err := WalkList(path, &header, func(f *File, _ int) { got = append(got, *f) }); err != nil || header != "header" || !slices.Equal(got, files) {
+	var got []tree.File
+	if err := WalkList(path, &header, func(f *tree.File, _ int) { got = append(got, *f) }); err != nil || header != "header" || !slices.Equal(got, files) {
 		t.Fatalf("got %q, %+v and %v", header, got, err)
 	}
 	whole, err := os.ReadFile(path)

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -23,7 +24,7 @@ const maxKeptEntries = 10_000
 
 // Tree is the directory that a job's layers make together.
 type Tree struct {
-	Files   []File // regular files have no digest yet
+	Files   []tree.File // regular files have no digest yet
 	Layers  []string
 	Readers []*bundle.Reader // of the layers
 	Digest  string           // what the digest of Files must be
@@ -56,16 +57,15 @@ func Open(ctx context.Context, spec *pb.UploadLayers, readers []*bundle.Reader, 
 	for _, list := range entries {
 		count += len(list)
 	}
-	defer LimitGarbage(count)()
-	m := merger{files: make([]File, 0, count), added: map[string]int{}}
+	m := merger{files: make([]tree.File, 0, count), added: map[string]int{}}
 	for i := range readers {
 		if err := m.applyLayer(uint8(i), i >= len(spec.Files), entries[i], listings[i]); err != nil {
 			return nil, fmt.Errorf("the listing of a layer is damaged: %w", err)
 		}
 		entries[i], listings[i] = nil, nil
 	}
-	t.Files = slices.DeleteFunc(m.files, func(f File) bool { return f.Type == 0 })
-	Sort(t.Files)
+	t.Files = slices.DeleteFunc(m.files, func(f tree.File) bool { return f.Type == 0 })
+	tree.Sort(t.Files)
 	return t, checkFiles(t.Files, limits)
 }
 
@@ -84,21 +84,22 @@ func readListing(ctx context.Context, reader *bundle.Reader) (data []byte, err e
 
 // merger lays layers over each other.
 type merger struct {
-	files  []File
+	files  []tree.File
 	sorted int            // how many of them are from the first layer, which has most
 	next   int            // the likely position of the next name among those
 	added  map[string]int // the positions of the others
 }
 
-func (m *merger) findFile(name string) *File {
+func (m *merger) findFile(name string) *tree.File {
 	if i, isAdded := m.added[name]; isAdded {
 		return &m.files[i]
 	}
 	i, found := m.next, m.next < m.sorted && m.files[m.next].Name == name
 	if !found {
-		if i, found = searchList(m.files[:m.sorted], name); !found {
-			return nil
-		}
+		i, found = tree.Search(m.files[:m.sorted], name)
+	}
+	if !found {
+		return nil
 	}
 	m.next = i + 1
 	return &m.files[i]
@@ -115,13 +116,14 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, enc
 		return fmt.Errorf("it has %d times for %d files", len(listing.TimeSteps), len(listing.Dated))
 	}
 	for _, name := range listing.Removed {
-		if f := m.findFile(string(name)); f != nil && IsInGit(f.Name) == isGit {
+		if f := m.findFile(string(name)); f != nil && tree.IsInGit(f.Name) == isGit {
 			f.Type = 0
 		}
 	}
 	for i := range entries {
 		f := FileOf(&entries[i])
-		if f.Layer = layer; IsInGit(f.Name) != isGit || f.Name == ListingName {
+		f.Layer = layer
+		if tree.IsInGit(f.Name) != isGit || f.Name == ListingName {
 			continue
 		}
 		if layer == 0 {
@@ -144,7 +146,7 @@ func (m *merger) applyLayer(layer uint8, isGit bool, entries []bundle.Entry, enc
 }
 
 // checkFiles refuses a list in which something lies behind a link or a file.
-func checkFiles(files []File, limits bundle.Limits) error {
+func checkFiles(files []tree.File, limits bundle.Limits) error {
 	var bytes int64
 	dirs := []string{"."}
 	for i := range files {
@@ -155,9 +157,9 @@ func checkFiles(files []File, limits bundle.Limits) error {
 		switch {
 		case len(dirs) == 0:
 			return fmt.Errorf("%q is not in a directory of the layers", f.Name)
-		case f.Type == bundle.HardLink:
+		case f.Type == tree.Type(bundle.HardLink):
 			return fmt.Errorf("%q is a hard link, which a layer cannot have", f.Name)
-		case f.Type == bundle.Dir:
+		case f.Type == tree.Directory:
 			dirs = append(dirs, f.Name)
 		}
 		bytes += f.Size

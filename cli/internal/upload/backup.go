@@ -10,15 +10,14 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // backupTimeout is how long the copies of replaced files are kept.
 const backupTimeout = 24 * time.Hour
 
 // backUpFile copies a file or link into the job's backup directory.
-func (w *writeBack) backUpFile(ctx context.Context, f *layers.File) (err error) {
+func (w *writeBack) backUpFile(ctx context.Context, f *tree.File) (err error) {
 	defer func() {
 		if err != nil {
 			err = fmt.Errorf("keep a copy of it: %w", err)
@@ -33,7 +32,7 @@ func (w *writeBack) backUpFile(ctx context.Context, f *layers.File) (err error) 
 	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
 		return err
 	}
-	if f.Type == bundle.Symlink {
+	if f.Type == tree.Symlink {
 		target, err := w.root.Readlink(f.Name)
 		if err != nil {
 			return err

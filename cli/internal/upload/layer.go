@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -42,13 +43,13 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 		Open: func(e *bundle.Entry) (io.ReadCloser, error) {
 			if e.Name == layers.ListingName {
 				return io.NopCloser(bytes.NewReader(listing)), nil
-			} else if f := layers.Find(s.files, e.Name); f.Flags&isConverted != 0 {
+			} else if f := tree.Find(s.files, e.Name); f.Flags&isConverted != 0 {
 				return openFile(s.root, f)
 			}
 			return nil, nil
 		},
 		Digested: func(name string, sum [sha256.Size]byte) { // what was packed counts, whatever the file is by now
-			if f := layers.Find(s.files, name); f != nil {
+			if f := tree.Find(s.files, name); f != nil {
 				f.Digest = sum
 			}
 		},
@@ -128,7 +129,7 @@ func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (s
 	defer scratch.Close()
 	isSame := true
 	packed, err := bundle.Pack(ctx, root, selection, scratch, bundle.PackOptions{NoTimes: true, Digested: func(name string, sum [sha256.Size]byte) {
-		isSame = isSame && layers.Find(s.files, name).Digest == sum
+		isSame = isSame && tree.Find(s.files, name).Digest == sum
 	}})
 	if err != nil {
 		return "", err

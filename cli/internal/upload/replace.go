@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )
@@ -24,7 +25,7 @@ import (
 // These are the steps of a write-back that change single files.
 
 // readLocal describes what has a name in the tree now, as it would be sent. Its type is 0 if there is nothing.
-func (w *writeBack) readLocal(name string) (f layers.File, mode fs.FileMode, err error) {
+func (w *writeBack) readLocal(name string) (f tree.File, mode fs.FileMode, err error) {
 	f.Name = name
 	info, err := w.root.Lstat(name)
 	switch {
@@ -33,7 +34,7 @@ func (w *writeBack) readLocal(name string) (f layers.File, mode fs.FileMode, err
 	case err != nil:
 		return f, 0, err
 	case info.Mode().IsRegular():
-		f.Type, f.Size, f.IsExecutable = bundle.File, info.Size(), info.Mode()&0o100 != 0
+		f.Type, f.Size, f.IsExecutable = tree.Regular, info.Size(), info.Mode()&0o100 != 0
 		if sent := w.findSent(name); sent != nil {
 			if f.Flags = sent.Flags; ignoresModes(w.repositories, name) {
 				f.IsExecutable = sent.IsExecutable
@@ -43,9 +44,9 @@ func (w *writeBack) readLocal(name string) (f layers.File, mode fs.FileMode, err
 	case info.Mode().Type() == fs.ModeSymlink:
 		var target string
 		target, err = w.root.Readlink(name)
-		f.Type, f.Digest = bundle.Symlink, sha256.Sum256([]byte(filepath.ToSlash(target)))
+		f.Type, f.Digest = tree.Symlink, sha256.Sum256([]byte(filepath.ToSlash(target)))
 	default:
-		f.Type = bundle.Dir
+		f.Type = tree.Directory
 	}
 	return f, info.Mode().Perm(), err
 }
@@ -62,7 +63,7 @@ func (w *writeBack) removeFile(ctx context.Context, name string) error {
 	case !local.HasSameContent(sent):
 		w.skipName(name, "the command has deleted it, but you have changed it meanwhile")
 		return nil
-	case local.Type == bundle.Dir:
+	case local.Type == tree.Directory:
 		_ = w.root.Remove(name) // it stays while it has other files
 		return nil
 	case w.isIgnored[name]:
@@ -105,7 +106,7 @@ func (w *writeBack) writeFile(ctx context.Context, e *bundle.Entry, content io.R
 }
 
 // createFile writes the job's version of a file under a temporary name, with the line ends that the user has.
-func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Reader) (layers.File, error) {
+func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Reader) (tree.File, error) {
 	next := layers.FileOf(e)
 	next.Name = name
 	if err := w.root.MkdirAll(path.Dir(name), 0o777); err != nil {
@@ -147,22 +148,22 @@ func (w *writeBack) restoreLineEnds(name string) error {
 	return w.root.WriteFile(name, toCRLF(text), 0o600)
 }
 
-func (w *writeBack) replaceFile(ctx context.Context, temp string, next *layers.File) error {
+func (w *writeBack) replaceFile(ctx context.Context, temp string, next *tree.File) error {
 	name, sent := next.Name, w.findSent(next.Name)
 	local, mode, err := w.readLocal(name)
 	switch {
 	case err != nil || local.HasSameContent(next):
 		return err
-	case local.Type == 0 && (sent == nil || sent.Type == bundle.Dir):
+	case local.Type == 0 && (sent == nil || sent.Type == tree.Directory):
 		return w.moveIntoPlace(temp, next, &w.Made)
-	case local.Type == bundle.Dir:
+	case local.Type == tree.Directory:
 		w.refuseName(name, "it is a directory here, with files that the command did not get"+w.adviseDownload())
 		return nil
 	case sent == nil || !local.HasSameContent(sent):
 		w.skipName(name, "you have changed it meanwhile"+w.adviseDownload())
 		return nil
 	}
-	if local.Type == bundle.File && next.Type == bundle.File {
+	if local.Type == tree.Regular && next.Type == tree.Regular {
 		if next.IsExecutable && !local.IsExecutable {
 			mode |= mode & 0o444 >> 2
 		} else if local.IsExecutable && !next.IsExecutable {
@@ -187,7 +188,7 @@ func (w *writeBack) copyOwner(from, to string) {
 }
 
 // moveIntoPlace gives a temporary file its name, and adds that to a list.
-func (w *writeBack) moveIntoPlace(temp string, f *layers.File, list *[]string) error {
+func (w *writeBack) moveIntoPlace(temp string, f *tree.File, list *[]string) error {
 	if err := w.root.Rename(temp, f.Name); err != nil {
 		return err
 	}

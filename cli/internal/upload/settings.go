@@ -15,8 +15,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // repository is the tree's own, a submodule or a nested one, with the settings that make its files differ
@@ -117,7 +116,7 @@ func (s *stack) undoSettings(all []repository) {
 }
 
 // saltStamps makes all files count as unknown when a .gitattributes changes, if that decides about their line ends.
-func (s *stack) saltStamps(files []layers.File) {
+func (s *stack) saltStamps(files []tree.File) {
 	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.convertsLineEnds }) {
 		return
 	}
@@ -142,7 +141,7 @@ func ignoresModes(all []repository, name string) bool {
 
 // applyIndexModes takes the modes of tracked files from git's index, where git ignores those on disk. A mode
 // that a command has set wins over both.
-func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error {
+func (s *stack) applyIndexModes(ctx context.Context, files []tree.File) error {
 	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.ignoresModes }) {
 		return nil
 	}
@@ -151,7 +150,7 @@ func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error 
 			continue
 		}
 		err := r.walkIndex(ctx, func(mode, name string) {
-			if f := layers.Find(files, name); f != nil && f.Type == bundle.File {
+			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular {
 				f.IsExecutable = mode == "100755"
 			}
 		})
@@ -164,14 +163,14 @@ func (s *stack) applyIndexModes(ctx context.Context, files []layers.File) error 
 }
 
 // convertLineEnds marks those of some files whose CRLF git would commit as LF, and corrects their sizes.
-func (s *stack) convertLineEnds(ctx context.Context, files []*layers.File) error {
+func (s *stack) convertLineEnds(ctx context.Context, files []*tree.File) error {
 	const maxNamed = 100 // a command line has a limit; without names, git reads all files
 	for i := range s.repositories {
 		r := &s.repositories[i]
 		if !r.convertsLineEnds {
 			continue
 		}
-		byName := map[string]*layers.File{}
+		byName := map[string]*tree.File{}
 		for _, f := range files {
 			if findRepository(s.repositories, f.Name) == r {
 				byName[f.Name[len(r.prefix):]] = f
@@ -206,7 +205,7 @@ func isCommittedWithLF(about []string) bool {
 	return has("w/crlf", "w/mixed") && !has("attr/-text", "eol=crlf") && (has("attr/text") || !has("i/crlf", "i/mixed"))
 }
 
-func markConverted(root *os.Root, f *layers.File) error {
+func markConverted(root *os.Root, f *tree.File) error {
 	f.Flags |= isConverted
 	content, err := openFile(root, f)
 	if err != nil {

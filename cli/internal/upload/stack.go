@@ -16,6 +16,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -34,7 +35,7 @@ type stack struct {
 
 	root   *os.Root
 	layers []*pb.Manifest
-	files  []layers.File // with those that were removed while a layer has them
+	files  []tree.File // with those that were removed while a layer has them
 }
 
 // layerTimeout is how long the cluster keeps an upload that no job uses.
@@ -98,17 +99,17 @@ func (s *stack) sendChanges(ctx context.Context, entries []bundle.Entry) (err er
 	return nil
 }
 
-func isPending(f layers.File) bool { return f.Layer == pending || f.TimeLayer == pending }
+func isPending(f tree.File) bool { return f.Layer == pending || f.TimeLayer == pending }
 
 // listFiles describes the entries as they would be sent. All are pending, and regular files have no digest yet.
 func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
-	s.files = make([]layers.File, 0, len(entries)+len(entries)/32) // with room for removed ones
+	s.files = make([]tree.File, 0, len(entries)+len(entries)/32) // with room for removed ones
 	for i := range entries {
 		e := &entries[i]
 		f := layers.FileOf(e)
 		if f.Stamp, f.Layer, f.TimeLayer = e.Stamp(), pending, pending; !s.isGit {
 			f.Time = e.ModTime.UnixNano()
-		} else if !layers.IsInGit(f.Name) {
+		} else if !tree.IsInGit(f.Name) {
 			continue
 		}
 		s.files = append(s.files, f)
@@ -119,10 +120,10 @@ func (s *stack) listFiles(ctx context.Context, entries []bundle.Entry) error {
 
 // recallFiles adds what is remembered of the last upload. It returns the earlier versions of the files whose stamps
 // cannot tell.
-func (s *stack) recallFiles() (doubtful []layers.File, err error) {
-	var removed []layers.File
+func (s *stack) recallFiles() (doubtful []tree.File, err error) {
+	var removed []tree.File
 	rest, hasBegun := s.files, false
-	err = layers.WalkList(s.file, &s.layers, func(old *layers.File, _ int) {
+	err = layers.WalkList(s.file, &s.layers, func(old *tree.File, _ int) {
 		for hasBegun = true; len(rest) > 0 && rest[0].Name != old.Name && bundle.CompareNames(rest[0].Name, old.Name) < 0; {
 			rest = rest[1:]
 		}
@@ -130,13 +131,13 @@ func (s *stack) recallFiles() (doubtful []layers.File, err error) {
 		case !isThere && old.Type == 0:
 			removed = append(removed, *old)
 		case !isThere:
-			removed = append(removed, layers.File{Name: old.Name, Layer: pending, TimeLayer: pending})
-		case rest[0].Type != bundle.File:
+			removed = append(removed, tree.File{Name: old.Name, Layer: pending, TimeLayer: pending})
+		case rest[0].Type != tree.Regular:
 			keepLayers(&rest[0], old)
 		case rest[0].Stamp != 0 && rest[0].Stamp == old.Stamp:
 			rest[0].Size, rest[0].Digest, rest[0].Flags = old.Size, old.Digest, old.Flags
 			keepLayers(&rest[0], old)
-		case old.Type == bundle.File:
+		case old.Type == tree.Regular:
 			doubtful = append(doubtful, *old)
 		}
 	})
@@ -145,13 +146,13 @@ func (s *stack) recallFiles() (doubtful []layers.File, err error) {
 		return nil, nil
 	}
 	if s.files = append(s.files, removed...); len(removed) > 0 {
-		layers.Sort(s.files)
+		tree.Sort(s.files)
 	}
 	return doubtful, err
 }
 
 // keepLayers leaves a file where the cluster has it, if it has not changed.
-func keepLayers(f, old *layers.File) {
+func keepLayers(f, old *tree.File) {
 	if f.HasSameContent(old) {
 		if f.Layer = old.Layer; f.Time == old.Time {
 			f.TimeLayer = old.TimeLayer
@@ -160,10 +161,10 @@ func keepLayers(f, old *layers.File) {
 }
 
 // readUnknown reads the files that may be as they were, and reports whether it has learnt new stamps.
-func (s *stack) readUnknown(ctx context.Context, doubtful []layers.File) (hasNews bool, err error) {
-	var unknown []*layers.File
+func (s *stack) readUnknown(ctx context.Context, doubtful []tree.File) (hasNews bool, err error) {
+	var unknown []*tree.File
 	for i := range s.files {
-		if f := &s.files[i]; f.Type == bundle.File && f.Digest == ([sha256.Size]byte{}) {
+		if f := &s.files[i]; f.Type == tree.Regular && f.Digest == ([sha256.Size]byte{}) {
 			unknown, hasNews = append(unknown, f), hasNews || f.Stamp != 0
 		}
 	}
@@ -171,7 +172,7 @@ func (s *stack) readUnknown(ctx context.Context, doubtful []layers.File) (hasNew
 		return false, err
 	}
 	for i := range doubtful {
-		if f := layers.Find(s.files, doubtful[i].Name); f.Size == doubtful[i].Size {
+		if f := tree.Find(s.files, doubtful[i].Name); f.Size == doubtful[i].Size {
 			if f.Digest, err = digestFile(s.root, f); err != nil || ctx.Err() != nil {
 				return false, cmp.Or(ctx.Err(), err)
 			}
@@ -225,13 +226,13 @@ func (s *stack) dropLayers(isDropped []bool) {
 		}
 	}
 	if len(kept) == 0 {
-		s.files = slices.DeleteFunc(s.files, func(f layers.File) bool { return f.Type == 0 })
+		s.files = slices.DeleteFunc(s.files, func(f tree.File) bool { return f.Type == 0 })
 	}
 }
 
 // isWhole reports whether the first layer is just what an upload without layers would be.
 func (s *stack) isWhole() bool {
-	return int64(len(s.files)) == s.layers[0].Files && !slices.ContainsFunc(s.files, func(f layers.File) bool { return f.Layer != 0 || f.Type == 0 })
+	return int64(len(s.files)) == s.layers[0].Files && !slices.ContainsFunc(s.files, func(f tree.File) bool { return f.Layer != 0 || f.Type == 0 })
 }
 
 func (s *stack) listDigests() (digests []string) {
@@ -242,7 +243,7 @@ func (s *stack) listDigests() (digests []string) {
 }
 
 // openFile returns a file's content as it is sent.
-func openFile(root *os.Root, f *layers.File) (io.ReadCloser, error) {
+func openFile(root *os.Root, f *tree.File) (io.ReadCloser, error) {
 	file, err := root.OpenFile(f.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read %q: %w", f.Name, bundle.ErrChanged)
@@ -255,7 +256,7 @@ func openFile(root *os.Root, f *layers.File) (io.ReadCloser, error) {
 	return io.NopCloser(bytes.NewReader(toLF(text))), err
 }
 
-func digestFile(root *os.Root, f *layers.File) (digest [sha256.Size]byte, err error) {
+func digestFile(root *os.Root, f *tree.File) (digest [sha256.Size]byte, err error) {
 	content, err := openFile(root, f)
 	if err != nil {
 		return digest, err

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -57,7 +58,7 @@ type Result struct {
 	Layers *pb.UploadLayers
 
 	dir          string
-	files        []layers.File // as they were sent
+	files        []tree.File // as they were sent
 	repositories []repository
 }
 
@@ -88,7 +89,6 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 	if err != nil {
 		return nil, err
 	}
-	defer layers.LimitGarbage(len(selection.Entries))()
 	r := &Result{dir: o.Dir, Layers: &pb.UploadLayers{}}
 	files := &stack{store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, packing: o.Packing, sending: o.Sending}
 	if o.AsCommitted || o.WithGit {

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -67,13 +68,13 @@ func (s *memoryStore) unpackTree(t *testing.T, spec *pb.UploadLayers) string {
 	for _, digest := range slices.Concat(spec.Files, spec.Git) {
 		readers = append(readers, s.readers[digest])
 	}
-	tree, err := layers.Open(t.Context(), spec, readers, bundle.Limits{})
+	upload, err := layers.Open(t.Context(), spec, readers, bundle.Limits{})
 	testenv.Must(t, err)
 	dir := t.TempDir()
-	for i := range tree.Files {
-		f := &tree.Files[i]
+	for i := range upload.Files {
+		f := &upload.Files[i]
 		name := filepath.Join(dir, f.Name)
-		if f.Type == bundle.Dir {
+		if f.Type == tree.Directory {
 			testenv.Must(t, os.Mkdir(name, 0o755))
 			continue
 		}
@@ -83,7 +84,7 @@ func (s *memoryStore) unpackTree(t *testing.T, spec *pb.UploadLayers) string {
 		f.Digest = sha256.Sum256(content)
 		testenv.Must(t, errors.Join(err, file.Close(), os.WriteFile(name, content, 0o644), os.Chtimes(name, time.Time{}, time.Unix(0, f.Time))))
 	}
-	if layers.Digest(tree.Files) != spec.Tree {
+	if layers.Digest(upload.Files) != spec.Tree {
 		t.Fatal("the layers do not add up to the tree's digest")
 	}
 	return dir

@@ -12,8 +12,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -122,11 +121,11 @@ func (w *Workspace) rememberModes(ctx context.Context, isExecutable map[string]b
 }
 
 // applyModes gives files the modes of rememberModes. It forgets a mode once the file has it anyway, or is gone.
-func (w *Workspace) applyModes(ctx context.Context, files []layers.File, repositories []repository) {
+func (w *Workspace) applyModes(ctx context.Context, files []tree.File, repositories []repository) {
 	// Where the state cannot be written, no mode was remembered.
 	_ = w.changeState(ctx, func(s *workspaceState) {
 		for name, isExecutable := range s.IsExecutable {
-			if f := layers.Find(files, name); f != nil && f.Type == bundle.File && f.IsExecutable != isExecutable && ignoresModes(repositories, name) {
+			if f := tree.Find(files, name); f != nil && f.Type == tree.Regular && f.IsExecutable != isExecutable && ignoresModes(repositories, name) {
 				f.IsExecutable = isExecutable
 			} else {
 				delete(s.IsExecutable, name)

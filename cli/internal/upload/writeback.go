@@ -18,6 +18,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -132,8 +133,8 @@ func (w *writeBack) skipName(name, reason string) {
 }
 
 // findSent returns a file as it was uploaded, or nil.
-func (w *writeBack) findSent(name string) *layers.File {
-	if f := layers.Find(w.files, name); f != nil && f.Type != 0 {
+func (w *writeBack) findSent(name string) *tree.File {
+	if f := tree.Find(w.files, name); f != nil && f.Type != 0 {
 		return f
 	}
 	return nil
@@ -141,7 +142,7 @@ func (w *writeBack) findSent(name string) *layers.File {
 
 func (w *writeBack) wasDir(name string) bool {
 	sent := w.findSent(name)
-	return sent != nil && sent.Type == bundle.Dir
+	return sent != nil && sent.Type == tree.Directory
 }
 
 // findObstacle says why a name must not be written or deleted, whatever is there, or returns "".

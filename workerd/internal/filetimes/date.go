@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // Cache is what dating needs to know of one of a job's caches. None of its times may be in the future.
@@ -65,7 +67,7 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 		} else {
 			earliest = max(earliest, f.time+minStep)
 		}
-		if !f.Mode.IsDir() && !isWithin(f.Name, ".git") {
+		if !f.Mode.IsDir() && !tree.IsWithin(f.Name, ".git") {
 			if changes.All++; f.isNew || f.isMoved {
 				changes.New++
 			}
@@ -74,14 +76,14 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	if err := chooseNewTimes(ctx, fresh, earliest, o); err != nil {
 		return changes, err
 	}
-	err := s.forEachOnDisk(root, func(dir Dir, base string, f *source) (err error) {
+	err := s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) (err error) {
 		if err = dir.SetTime(base, f.time); err == nil {
 			f.stat, err = dir.Stat(base)
 		}
 		return err
 	})
 	if err == nil && slices.ContainsFunc(all, func(f *source) bool { return f.SameFile != "" }) {
-		err = s.forEachOnDisk(root, func(dir Dir, base string, f *source) (err error) {
+		err = s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) (err error) {
 			if f.stat.Links > 1 { // it has changed again under its other names
 				f.stat, err = dir.Stat(base)
 			}

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // Record returns the record for the job's caches, and the times at which the job has rewritten sources.
@@ -25,7 +27,7 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 	var mu sync.Mutex
 	var movedDirs []*source
 	if root != nil {
-		_ = s.forEachOnDisk(root, func(dir Dir, base string, f *source) error { // what cannot be read counts as removed
+		_ = s.forEachOnDisk(root, func(dir tree.Dir, base string, f *source) error { // what cannot be read counts as removed
 			now, err := dir.Stat(base)
 			if err != nil {
 				return nil
@@ -55,13 +57,13 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 	return encodeRecord(entries), rewrites
 }
 
-func (f *source) findFate(root *os.Root, now Stat) fate {
+func (f *source) findFate(root *os.Root, now tree.Stat) fate {
 	switch isIntact := isUntouched(f.stat, now); {
 	case isIntact && (f.lastFate == touched || f.lastFate == displaced && !f.isNew):
 		return displaced
 	case isIntact:
 		return untouched
-	case f.Mode.IsRegular() && !isWithin(f.Name, ".git") && (now.Size != f.stat.Size || !hasDigest(root, f)):
+	case f.Mode.IsRegular() && !tree.IsWithin(f.Name, ".git") && (now.Size != f.stat.Size || !hasDigest(root, f)):
 		return rewritten
 	}
 	return touched
@@ -69,8 +71,8 @@ func (f *source) findFate(root *os.Root, now Stat) fate {
 
 // isUntouched reports whether a file still has its content and its time. A change of which only the time
 // of change tells may be an edit that was undone, so it must be explained by the owner, mode or links.
-func isUntouched(before, now Stat) bool {
-	if before == (Stat{}) || now.Modified != before.Modified || now.Inode != before.Inode || now.Mode.Type() != before.Mode.Type() {
+func isUntouched(before, now tree.Stat) bool {
+	if before == (tree.Stat{}) || now.Modified != before.Modified || now.Inode != before.Inode || now.Mode.Type() != before.Mode.Type() {
 		return false
 	}
 	isExplained := now.UID != before.UID || now.GID != before.GID || now.Mode != before.Mode || now.Links != before.Links

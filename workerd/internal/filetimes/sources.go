@@ -13,7 +13,8 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // Origin says where a source is from. Among changed sources, a later origin is newer.
@@ -50,10 +51,10 @@ type source struct {
 	Source
 	id       sourceID
 	time     int64
-	isNew    bool // it must be newer than the caches
-	isMoved  bool // it gets a later time than it had, to keep the upload's order
-	lastFate fate // in the job that recorded the same content
-	stat     Stat // after Date; zero if it is missing
+	isNew    bool      // it must be newer than the caches
+	isMoved  bool      // it gets a later time than it had, to keep the upload's order
+	lastFate fate      // in the job that recorded the same content
+	stat     tree.Stat // after Date; zero if it is missing
 	fate     fate
 }
 
@@ -85,16 +86,16 @@ func (s *Sources) IsEmpty() bool { return len(s.byName) == 0 }
 func (s *Sources) Has(name string) bool { return s.byName[name] != nil }
 
 // Dated returns a source as Date has left it, if it is from an origin.
-func (s *Sources) Dated(name string, from Origin) (Stat, bool) {
+func (s *Sources) Dated(name string, from Origin) (tree.Stat, bool) {
 	if f := s.byName[name]; f != nil && f.Origin == from {
-		return f.stat, f.stat != Stat{}
+		return f.stat, f.stat != tree.Stat{}
 	}
-	return Stat{}, false
+	return tree.Stat{}, false
 }
 
 // LeaveDirs leaves the times of a directory, and of those in it, to the cache that is there.
 func (s *Sources) LeaveDirs(cache string) {
-	maps.DeleteFunc(s.byName, func(name string, f *source) bool { return f.Mode.IsDir() && isWithin(name, cache) })
+	maps.DeleteFunc(s.byName, func(name string, f *source) bool { return f.Mode.IsDir() && tree.IsWithin(name, cache) })
 }
 
 func (f *source) isInputFile() bool { return f.Origin == Input && !f.Mode.IsDir() }
@@ -107,10 +108,6 @@ func (s *Sources) visitTree(top *source, visit func(*source)) {
 			s.visitTree(below, visit)
 		}
 	}
-}
-
-func isWithin(name, dir string) bool {
-	return dir == "." || strings.HasPrefix(name, dir) && (len(name) == len(dir) || name[len(dir)] == '/')
 }
 
 // computeIDs groups the sources by directory, and gives each its id. A directory's content is the names in it.
@@ -142,7 +139,7 @@ func (f *source) pathID() sourceID {
 }
 
 // forEachOnDisk calls visit for the sources whose directory still exists, from several goroutines.
-func (s *Sources) forEachOnDisk(root *os.Root, visit func(dir Dir, base string, f *source) error) error {
+func (s *Sources) forEachOnDisk(root *os.Root, visit func(dir tree.Dir, base string, f *source) error) error {
 	names := slices.Collect(maps.Keys(s.inDirs))
 	errs := make([]error, min(runtime.GOMAXPROCS(0), 4, len(names)))
 	var next atomic.Int64
@@ -150,15 +147,15 @@ func (s *Sources) forEachOnDisk(root *os.Root, visit func(dir Dir, base string, 
 	for w := range errs {
 		workers.Go(func() {
 			for i := next.Add(1); int(i) <= len(names) && errs[w] == nil; i = next.Add(1) {
-				dir, err := OpenDir(root, names[i-1])
+				dir, err := tree.OpenDir(root, names[i-1])
 				if err != nil {
-					if !isGone(err) {
+					if !tree.IsGone(err) {
 						errs[w] = err
 					}
 					continue
 				}
 				for _, f := range s.inDirs[names[i-1]] {
-					if err := visit(dir, path.Base(f.Name), f); err != nil && !isGone(err) {
+					if err := visit(dir, path.Base(f.Name), f); err != nil && !tree.IsGone(err) {
 						errs[w] = err
 					}
 				}
@@ -169,6 +166,3 @@ func (s *Sources) forEachOnDisk(root *os.Root, visit func(dir Dir, base string, 
 	workers.Wait()
 	return errors.Join(errs...)
 }
-
-// isGone reports whether an error means that a source was removed, or replaced by an input.
-func isGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }

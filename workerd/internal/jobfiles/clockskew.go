@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -29,7 +30,7 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 	var times []int64
 	for _, o := range c.open {
 		times = slices.AppendSeq(times, o.sources.Times())
-		err = errors.Join(err, walkCache(o.copy.treeDir(), o.cachePath, func(_ filetimes.Dir, _ string, s filetimes.Stat, isOutput bool) error {
+		err = errors.Join(err, walkCache(o.copy.treeDir(), o.cachePath, func(_ tree.Dir, _ string, s tree.Stat, isOutput bool) error {
 			if isOutput {
 				times = append(times, s.Modified)
 			}
@@ -48,9 +49,9 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 }
 
 func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error {
-	tree, moved := o.copy.treeDir(), map[uint64]bool{}
+	top, moved := o.copy.treeDir(), map[uint64]bool{}
 	var ninjaLogs []string
-	err := walkCache(tree, o.cachePath, func(dir filetimes.Dir, name string, s filetimes.Stat, isOutput bool) error {
+	err := walkCache(top, o.cachePath, func(dir tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if !isOutput || moveBack(s.Modified) == s.Modified || moved[s.Inode] {
 			return nil
 		}
@@ -58,7 +59,7 @@ func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error 
 			moved[s.Inode] = true
 		}
 		if path.Base(name) == ".ninja_log" && s.Mode.IsRegular() {
-			ninjaLogs = append(ninjaLogs, filepath.Join(tree, name))
+			ninjaLogs = append(ninjaLogs, filepath.Join(top, name))
 		}
 		return dir.SetTime(path.Base(name), moveBack(s.Modified))
 	})
@@ -70,7 +71,7 @@ func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error 
 	if err != nil {
 		return err
 	}
-	o.copy.Contents, err = scanContents(tree, o.cachePath, nil)
+	o.copy.Contents, err = scanContents(top, o.cachePath, nil)
 	return err
 }
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // contents sums up the files of a cache.
@@ -52,9 +52,9 @@ func isStoreByContent(dir string) bool {
 // own installation ten years ahead, and refuses to start if that has changed.
 const deliberateLead = 5 * 365 * 24 * time.Hour
 
-// walkCache is filetimes.Walk for a copy of a cache. It also says whether each file is an output.
-func walkCache(tree string, p cachePath, visit func(dir filetimes.Dir, name string, stat filetimes.Stat, isOutput bool) error) error {
-	root, err := os.OpenRoot(tree)
+// walkCache is tree.Walk for a copy of a cache. It also says whether each file is an output.
+func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, stat tree.Stat, isOutput bool) error) error {
+	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
 	}
@@ -64,7 +64,7 @@ func walkCache(tree string, p cachePath, visit func(dir filetimes.Dir, name stri
 		store = "."
 	}
 	deliberate := time.Now().Add(deliberateLead).UnixNano()
-	return filetimes.Walk(root, func(dir filetimes.Dir, name string, stat filetimes.Stat) error {
+	return tree.Walk(root, func(dir tree.Dir, name string, stat tree.Stat) error {
 		isInStore := store == "." || store != "" && isWithin(name, store)
 		if p.inCheckout != "" {
 			return visit(dir, name, stat, !isInStore && stat.Modified != emptyCacheTime.UnixNano())
@@ -77,11 +77,11 @@ func walkCache(tree string, p cachePath, visit func(dir filetimes.Dir, name stri
 }
 
 // scanContents reads the names and times of a copy's files, but none of their content. last may be nil.
-func scanContents(tree string, p cachePath, last *contents) (*contents, error) {
+func scanContents(dir string, p cachePath, last *contents) (*contents, error) {
 	c, all, outputs := &contents{Files: -1}, sha256.New(), sha256.New()
 	now, linked := time.Now().UnixNano(), map[uint64]bool{}
 	var line []byte
-	err := walkCache(tree, p, func(_ filetimes.Dir, name string, s filetimes.Stat, isOutput bool) error {
+	err := walkCache(dir, p, func(_ tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if s.Mode.IsDir() { // these change when it is moved, or when the job's own files are laid into it
 			s.Size, s.Changed = 0, 0
 		}

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
 // ForeignFiles are the files that other jobs have made: those of caches, and the test reports among the
@@ -71,7 +71,7 @@ func describeNames(names []string) string {
 }
 
 func isUnchanged(root *os.Root, name string, since int64) bool {
-	dir, err := filetimes.OpenDir(root, path.Dir(name))
+	dir, err := tree.OpenDir(root, path.Dir(name))
 	if err != nil {
 		return false
 	}

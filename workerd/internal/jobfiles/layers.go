@@ -20,12 +20,11 @@ func (a *Attempt) readLayers(ctx context.Context, log io.Writer, use func(contex
 	return a.readAllNeeded(ctx, ids, "the uploaded directory", log, func(ctx context.Context, readers []*bundle.Reader) error {
 		limits := a.limits()
 		limits.Files, limits.Bytes = 2*limits.Files, 2*limits.Bytes // .git comes on top
-		tree, err := layers.Open(ctx, spec, readers, limits)
+		upload, err := layers.Open(ctx, spec, readers, limits)
 		if err != nil {
 			return err
 		}
-		defer layers.LimitGarbage(len(tree.Files))()
-		return use(ctx, tree)
+		return use(ctx, upload)
 	})
 }
 

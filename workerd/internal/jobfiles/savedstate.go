@@ -11,6 +11,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
@@ -86,7 +87,7 @@ func addStateFile(root *os.Root, all *bundle.Selection, state cacheState, source
 	all.Entries = withoutStateFile(all.Entries)
 	saved := savedState{Format: stateFormat, Entries: hashEntries(all.Entries), cacheState: state, Sources: sources}
 	next, last := -1, ownerRun{}
-	err := filetimes.Walk(root, func(_ filetimes.Dir, name string, s filetimes.Stat) error {
+	err := tree.Walk(root, func(_ tree.Dir, name string, s tree.Stat) error {
 		if name == "." {
 			saved.Top = topDir{s.Mode &^ fs.ModeDir, s.Modified}
 		} else if next == len(all.Entries) || name != all.Entries[next].Name { // such as a socket

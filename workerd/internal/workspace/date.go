@@ -8,8 +8,7 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -21,17 +20,17 @@ func (u *Update) AddSources(sources *filetimes.Sources) {
 	}
 }
 
-func describeSource(f *layers.File) filetimes.Source {
+func describeSource(f *tree.File) filetimes.Source {
 	s := filetimes.Source{Name: f.Name, Mode: 0o644, Digest: f.Digest[:], Origin: filetimes.Upload, Order: f.Time}
 	switch {
-	case f.Type == bundle.Dir:
+	case f.Type == tree.Directory:
 		s.Mode, s.Digest = fs.ModeDir, nil
-	case f.Type == bundle.Symlink:
+	case f.Type == tree.Symlink:
 		s.Mode = fs.ModeSymlink
 	case f.IsExecutable:
 		s.Mode = 0o755
 	}
-	if layers.IsInGit(f.Name) {
+	if tree.IsInGit(f.Name) {
 		s.Origin = filetimes.Checkout
 	}
 	return s
@@ -47,9 +46,9 @@ func (u *Update) HasLostChanges() bool {
 func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string) error {
 	// A file may come with an old time. Those that are newer for the user stay so: it may be made from them.
 	oldest := int64(math.MaxInt64)
-	isChanged := func(f *layers.File) bool { return f.Type != bundle.Dir && (u.written[f.Name] || u.touched[f.Name]) }
+	isChanged := func(f *tree.File) bool { return f.Type != tree.Directory && (u.written[f.Name] || u.touched[f.Name]) }
 	for i := range u.files {
-		if f := &u.files[i]; isChanged(f) && !layers.IsInGit(f.Name) {
+		if f := &u.files[i]; isChanged(f) && !tree.IsInGit(f.Name) {
 			oldest = min(oldest, f.Time+int64(time.Second)) // a checkout writes its files in no useful order
 		}
 	}
@@ -58,7 +57,7 @@ func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string
 	for i := range u.files {
 		f := &u.files[i]
 		isLater := renewsAll || f.Time > oldest && f.Flags&isOutput == 0
-		if isChanged(f) || isLater && f.Type != bundle.Dir && !layers.IsInGit(f.Name) {
+		if isChanged(f) || isLater && f.Type != tree.Directory && !tree.IsInGit(f.Name) {
 			f.Stamp, u.redated = 0, append(u.redated, f)
 			sources.Add(describeSource(f))
 		}

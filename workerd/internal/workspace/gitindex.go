@@ -18,9 +18,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
 // The client sends the entries of git's index, and the worker writes the file, see gitformat-index(5). An index
@@ -61,7 +61,7 @@ func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool
 }
 
 // readIndexes returns the index that the client has sent for each repository.
-func readIndexes(root *os.Root, files []layers.File) iter.Seq2[*gitIndex, error] {
+func readIndexes(root *os.Root, files []tree.File) iter.Seq2[*gitIndex, error] {
 	return func(yield func(*gitIndex, error) bool) {
 		for i := range files {
 			prefix, isIndexDir := strings.CutSuffix(files[i].Name, ".git/"+layers.IndexDir)
@@ -78,13 +78,13 @@ func readIndexes(root *os.Root, files []layers.File) iter.Seq2[*gitIndex, error]
 type gitIndex struct {
 	root    *os.Root
 	prefix  string // of the names in its working tree
-	files   []layers.File
+	files   []tree.File
 	entries []indexEntry
 	idBytes int
 }
 
 // readEntries reads the parts in a directory, with which a list of files begins.
-func (x *gitIndex) readEntries(files []layers.File) error {
+func (x *gitIndex) readEntries(files []tree.File) error {
 	x.idBytes = sha1.Size
 	if config, _ := readSmallFile(x.root, x.prefix+".git/config"); bytes.Contains(config, []byte("objectformat = sha256")) {
 		x.idBytes = sha256.Size
@@ -137,8 +137,8 @@ func (x *gitIndex) newHash() hash.Hash {
 }
 
 // hasCleanFile reports whether one of some files is as the index has it.
-func (x *gitIndex) hasCleanFile(files []*layers.File) bool {
-	byName := map[string]*layers.File{}
+func (x *gitIndex) hasCleanFile(files []*tree.File) bool {
+	byName := map[string]*tree.File{}
 	for _, f := range files {
 		if name, isBelow := strings.CutPrefix(f.Name, x.prefix); isBelow {
 			byName[name] = f
@@ -148,41 +148,41 @@ func (x *gitIndex) hasCleanFile(files []*layers.File) bool {
 }
 
 // isClean reports whether a file, which may be nil, has the content of an entry.
-func (x *gitIndex) isClean(f *layers.File, e indexEntry) bool {
-	if f == nil || f.Type == bundle.Dir || e.stage != 0 || e.extended != 0 {
+func (x *gitIndex) isClean(f *tree.File, e indexEntry) bool {
+	if f == nil || f.Type == tree.Directory || e.stage != 0 || e.extended != 0 {
 		return false
 	}
-	if f.GitID == (layers.GitID{}) {
+	if f.GitID == (tree.GitID{}) {
 		f.GitID = x.identifyFile(f)
 	}
-	if f.GitID == layers.GitID(e.id) {
+	if f.GitID == tree.GitID(e.id) {
 		return true
 	}
 	pointer := fmt.Sprintf("version https://git-lfs.github.com/spec/v1\noid sha256:%x\nsize %d\n", f.Digest, f.Size)
-	return x.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == layers.GitID(e.id)
+	return x.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == tree.GitID(e.id)
 }
 
 // identifyFile returns zeros for a file that it cannot read. git then looks for itself.
-func (x *gitIndex) identifyFile(f *layers.File) layers.GitID {
-	if f.Type == bundle.Symlink {
+func (x *gitIndex) identifyFile(f *tree.File) tree.GitID {
+	if f.Type == tree.Symlink {
 		target, _ := x.root.Readlink(f.Name)
 		return x.identifyBlob(strings.NewReader(target), int64(len(target)))
 	}
 	file, info, err := openRegular(x.root, f.Name)
 	if err != nil {
-		return layers.GitID{}
+		return tree.GitID{}
 	}
 	defer file.Close()
 	return x.identifyBlob(file, info.Size())
 }
 
-func (x *gitIndex) identifyBlob(content io.Reader, size int64) layers.GitID {
+func (x *gitIndex) identifyBlob(content io.Reader, size int64) tree.GitID {
 	sum := x.newHash()
 	_, _ = fmt.Fprintf(sum, "blob %d\x00", size) // a hash takes everything
 	if _, err := io.CopyN(sum, content, size); err != nil {
-		return layers.GitID{}
+		return tree.GitID{}
 	}
-	return layers.GitID(sum.Sum(nil))
+	return tree.GitID(sum.Sum(nil))
 }
 
 func (x *gitIndex) writeFile(owner *bundle.Owner) error {
@@ -197,8 +197,8 @@ func (x *gitIndex) writeFile(owner *bundle.Owner) error {
 	disk := statter{root: x.root}
 	defer disk.close()
 	for _, e := range x.entries {
-		var stat filetimes.Stat
-		if f := layers.Find(x.files, x.prefix+e.name); x.isClean(f, e) {
+		var stat tree.Stat
+		if f := tree.Find(x.files, x.prefix+e.name); x.isClean(f, e) {
 			stat, _ = disk.statName(f.Name) // without it, git compares the content
 		}
 		index = appendIndexEntry(index, e, stat)
@@ -216,7 +216,7 @@ func (x *gitIndex) writeFile(owner *bundle.Owner) error {
 	return err
 }
 
-func appendIndexEntry(index []byte, e indexEntry, s filetimes.Stat) []byte {
+func appendIndexEntry(index []byte, e indexEntry, s tree.Stat) []byte {
 	order, start := binary.BigEndian, len(index)
 	for _, n := range [...]uint32{
 		uint32(s.Changed / 1e9), uint32(s.Changed % 1e9), uint32(s.Modified / 1e9), uint32(s.Modified % 1e9),

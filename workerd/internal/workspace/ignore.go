@@ -9,7 +9,7 @@ import (
 
 	"github.com/bmatcuk/doublestar/v4"
 
-	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // ignoreRules are the patterns of one .gitignore, see gitignore(5). The worker cannot ask git: the job may have
@@ -107,7 +107,7 @@ func (r *ignoreRules) isExcluded(name string, isDir bool) bool {
 // ruleFinder finds the rules of single directories.
 type ruleFinder struct {
 	root  *os.Root
-	files []layers.File
+	files []tree.File
 	byDir map[string]*ignoreRules
 }
 
@@ -120,7 +120,7 @@ func (f ruleFinder) findRules(dir string) *ignoreRules {
 	if dir != "." {
 		prefix, rules = dir+"/", f.findRules(path.Dir(dir))
 	}
-	if layers.Find(f.files, prefix+".git") != nil {
+	if tree.Find(f.files, prefix+".git") != nil {
 		rules = readRepositoryRules(f.root, prefix)
 	}
 	f.byDir[dir] = readIgnoreRules(f.root, prefix+".gitignore", prefix, rules)

@@ -7,16 +7,16 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
 // Record lists the files of a directory that git tracks or would add, and those in .git. It must be kept out
 // of the job's reach. The zero value stands for an empty directory.
 type Record struct {
 	State
-	files []layers.File
+	files []tree.File
 }
 
 // State is what a record says about the directory as a whole.
@@ -44,9 +44,9 @@ const (
 const noLayer = 0xff
 
 // ReadRecord reads a record that Write has stored. To save memory, it shares the names of the next job's files.
-func ReadRecord(file string, next []layers.File) (*Record, error) {
+func ReadRecord(file string, next []tree.File) (*Record, error) {
 	r := &Record{}
-	return r, layers.WalkList(file, &r.State, func(f *layers.File, left int) {
+	return r, layers.WalkList(file, &r.State, func(f *tree.File, left int) {
 		for len(next) > 0 && next[0].Name != f.Name && bundle.CompareNames(next[0].Name, f.Name) < 0 {
 			next = next[1:]
 		}
@@ -61,26 +61,26 @@ func ReadRecord(file string, next []layers.File) (*Record, error) {
 func (r *Record) Write(file string) error { return layers.WriteList(file, r.State, r.files) }
 
 // Has reports whether a name is one of the sources, or a file that the job has added to them.
-func (r *Record) Has(name string) bool { return layers.Find(r.files, name) != nil }
+func (r *Record) Has(name string) bool { return tree.Find(r.files, name) != nil }
 
-func stampOf(s filetimes.Stat) uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
+func stampOf(s tree.Stat) uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 
 // statter describes names in their order, and keeps the directories on the way open. It follows no link.
 type statter struct {
 	root  *os.Root
 	names []string
-	dirs  []filetimes.Dir
+	dirs  []tree.Dir
 }
 
-func (s *statter) statName(name string) (filetimes.Stat, error) {
+func (s *statter) statName(name string) (tree.Stat, error) {
 	dir, err := s.enterDir(path.Dir(name))
 	if err != nil {
-		return filetimes.Stat{}, err
+		return tree.Stat{}, err
 	}
 	return dir.Stat(path.Base(name))
 }
 
-func (s *statter) enterDir(name string) (dir filetimes.Dir, err error) {
+func (s *statter) enterDir(name string) (dir tree.Dir, err error) {
 	for top := len(s.names) - 1; top >= 0; top-- {
 		if s.names[top] == name {
 			return s.dirs[top], nil
@@ -92,7 +92,7 @@ func (s *statter) enterDir(name string) (dir filetimes.Dir, err error) {
 		s.names, s.dirs = s.names[:top], s.dirs[:top]
 	}
 	if name == "." {
-		dir, err = filetimes.OpenDir(s.root, ".")
+		dir, err = tree.OpenDir(s.root, ".")
 	} else if dir, err = s.enterDir(path.Dir(name)); err == nil {
 		dir, err = dir.OpenBelow(path.Base(name))
 	}

@@ -16,8 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
-	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -53,24 +53,23 @@ func (r *Record) Refresh(root *os.Root) error {
 		return err
 	}
 	var err error
-	layers.Pair(r.files, s.after, func(old, f *layers.File) {
+	for old, f := range tree.Pair(r.files, s.after) {
 		if name := cmp.Or(old, f).Name; hasIgnoreRules(name) && (old == nil || f == nil || !f.HasSameContent(old)) {
 			err = fmt.Errorf("%s has changed, so outputs cannot be told from strays", name)
 		}
-	})
+	}
 	r.files, r.IsIndexStale = s.after, r.IsIndexStale || s.isIndexStale() || s.hasNewStamps
 	return err
 }
 
 // scanTree compares the whole directory with the files of a record.
-func (s *scanner) scanTree(files []layers.File) error {
-	top, err := filetimes.OpenDir(s.root, ".")
+func (s *scanner) scanTree(files []tree.File) error {
+	top, err := tree.OpenDir(s.root, ".")
 	if err != nil {
 		return err
 	}
 	defer top.Close()
-	defer layers.LimitGarbage(len(files))()
-	s.all, s.before, s.after = files, files, make([]layers.File, 0, len(files)+len(files)/64)
+	s.all, s.before, s.after = files, files, make([]tree.File, 0, len(files)+len(files)/64)
 	bases, err := top.ListNames()
 	if err == nil {
 		_, err = s.scanDir(top, "", bases, place{})
@@ -88,9 +87,9 @@ type scanner struct {
 	root         *os.Root
 	startedAt    int64
 	changedFlags uint8 // for the files that differ from the record
-	all          []layers.File
-	before       []layers.File // those that the walk has not reached yet
-	after        []layers.File
+	all          []tree.File
+	before       []tree.File // those that the walk has not reached yet
+	after        []tree.File
 	changes      Changes
 	deleted      map[string]bool // tracked names that the upload lacks, with their directories; nil until it is needed
 
@@ -106,9 +105,9 @@ type place struct {
 }
 
 // scanDir scans the entries of a directory, and reports whether all of them are in the record now.
-func (s *scanner) scanDir(dir filetimes.Dir, prefix string, bases []string, p place) (hasAll bool, err error) {
+func (s *scanner) scanDir(dir tree.Dir, prefix string, bases []string, p place) (hasAll bool, err error) {
 	slices.Sort(bases)
-	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit && layers.Find(s.all, prefix+".git") != nil {
+	if _, hasGit := slices.BinarySearch(bases, ".git"); hasGit && !p.isInGit && tree.Find(s.all, prefix+".git") != nil {
 		p.rules = readRepositoryRules(s.root, prefix)
 		s.repositories++
 	}
@@ -131,7 +130,7 @@ func (s *scanner) scanDir(dir filetimes.Dir, prefix string, bases []string, p pl
 }
 
 // scanBelow is scanDir for a directory in or below dir. In a large tree, opening them all would take most of the time.
-func (s *scanner) scanBelow(dir filetimes.Dir, name string, isKnown bool, p place) (hasAll bool, err error) {
+func (s *scanner) scanBelow(dir tree.Dir, name string, isKnown bool, p place) (hasAll bool, err error) {
 	const maxPathBytes = 512
 	prefix := name + "/"
 	var bases []string
@@ -155,7 +154,7 @@ func (s *scanner) scanBelow(dir filetimes.Dir, name string, isKnown bool, p plac
 }
 
 // takeRecorded returns the recorded file with a name, or nil. Those before it are gone.
-func (s *scanner) takeRecorded(name string) *layers.File {
+func (s *scanner) takeRecorded(name string) *tree.File {
 	for len(s.before) > 0 {
 		f := &s.before[0]
 		if f.Name != name && bundle.CompareNames(f.Name, name) > 0 {
@@ -169,16 +168,16 @@ func (s *scanner) takeRecorded(name string) *layers.File {
 	return nil
 }
 
-func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat, p place) error {
+func (s *scanner) scanEntry(dir tree.Dir, name string, stat tree.Stat, p place) error {
 	old, base := s.takeRecorded(name), path.Base(name)
-	f := layers.File{Name: name, Type: typeOf(stat.Mode), Layer: noLayer}
+	f := tree.File{Name: name, Type: tree.TypeOf(stat.Mode), Layer: noLayer}
 	p.isInGit = p.isInGit || base == ".git"
 	switch {
 	case old != nil && old.Type == f.Type:
 		f = *old
 	case old != nil:
 		s.noteRemoved(old)
-	case p.isInGit && base == "index" && f.Type == bundle.File && path.Base(path.Dir(name)) == ".git":
+	case p.isInGit && base == "index" && f.Type == tree.Regular && path.Base(path.Dir(name)) == ".git":
 		if stat.Changed < s.startedAt {
 			s.indexes++
 		}
@@ -186,13 +185,13 @@ func (s *scanner) scanEntry(dir filetimes.Dir, name string, stat filetimes.Stat,
 	case base == ".git" && name != base: // of a repository that the job has made
 		return nil
 	case p.isInGit: // the next update removes it
-	case p.rules.isIgnored(name, f.Type == bundle.Dir) && !s.isTracked(name):
+	case p.rules.isIgnored(name, f.Type == tree.Directory) && !s.isTracked(name):
 		return nil
 	}
 	switch {
 	case f.Type == 0: // such as a socket
 		return nil
-	case f.Type != bundle.Dir:
+	case f.Type != tree.Directory:
 		return s.scanFile(f, stat, p.isInGit)
 	}
 	isSource := f.Layer != noLayer
@@ -221,7 +220,7 @@ func (s *scanner) isTracked(name string) bool {
 	s.deleted = map[string]bool{}
 	for x, err := range readIndexes(s.root, s.all) {
 		for _, e := range x.entries {
-			if name := x.prefix + e.name; err == nil && e.extended != skipWorktree && layers.Find(s.all, name) == nil {
+			if name := x.prefix + e.name; err == nil && e.extended != skipWorktree && tree.Find(s.all, name) == nil {
 				for ; name != "." && name != "/"; name = path.Dir(name) {
 					s.deleted[name] = true
 				}
@@ -231,28 +230,16 @@ func (s *scanner) isTracked(name string) bool {
 	return s.deleted[name]
 }
 
-func typeOf(mode fs.FileMode) bundle.Type {
-	switch mode.Type() {
-	case 0:
-		return bundle.File
-	case fs.ModeDir:
-		return bundle.Dir
-	case fs.ModeSymlink:
-		return bundle.Symlink
-	}
-	return 0
-}
-
 // scanFile compares a file or link with what the record has of it.
-func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (err error) {
+func (s *scanner) scanFile(old tree.File, stat tree.Stat, isInGit bool) (err error) {
 	f := old
 	if f.Stamp = stampOf(stat); f.Stamp == old.Stamp {
 		s.after = append(s.after, f)
 		return nil
 	}
 	s.hasNewStamps = true
-	e := bundle.Entry{Name: f.Name, Type: f.Type, Mode: stat.Mode.Perm(), ModTime: time.Unix(0, stat.Modified)}
-	if f.Type == bundle.Symlink {
+	e := bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type), Mode: stat.Mode.Perm(), ModTime: time.Unix(0, stat.Modified)}
+	if f.Type == tree.Symlink {
 		e.Link, err = s.root.Readlink(f.Name)
 		e.Link = filepath.ToSlash(e.Link)
 		f.Digest = sha256.Sum256([]byte(e.Link))
@@ -264,7 +251,7 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 		f.IsExecutable = e.Mode&0o100 != 0
 	}
 	if old.Stamp == 0 || !f.HasSameContent(&old) {
-		f.Layer, f.Flags, f.GitID = noLayer, s.changedFlags, layers.GitID{}
+		f.Layer, f.Flags, f.GitID = noLayer, s.changedFlags, tree.GitID{}
 		if isInGit {
 			s.noteGitChange(f.Name)
 		} else {
@@ -275,8 +262,8 @@ func (s *scanner) scanFile(old layers.File, stat filetimes.Stat, isInGit bool) (
 	return err
 }
 
-func (s *scanner) noteRemoved(f *layers.File) {
-	if layers.IsInGit(f.Name) {
+func (s *scanner) noteRemoved(f *tree.File) {
+	if tree.IsInGit(f.Name) {
 		s.noteGitChange(f.Name)
 	} else {
 		s.changes.Removed = append(s.changes.Removed, f.Name)
@@ -288,7 +275,7 @@ func (s *scanner) noteGitChange(name string) {
 	s.hasChangedGit = true
 	top, inGit, _ := strings.Cut("/"+name, "/.git/")
 	gitDir := strings.TrimPrefix(top+"/.git/", "/")
-	if layers.Find(s.all, gitDir+"HEAD") == nil {
+	if tree.Find(s.all, gitDir+"HEAD") == nil {
 		return
 	}
 	head, _ := readSmallFile(s.root, gitDir+"HEAD") // without it, HEAD counts as changed anyway
@@ -302,7 +289,7 @@ func (s *scanner) noteGitChange(name string) {
 
 // isPackedUnchanged reports whether git gc has moved a branch from its own file into packed-refs.
 func (s *scanner) isPackedUnchanged(gitDir, branch string) bool {
-	sent := layers.Find(s.all, gitDir+branch)
+	sent := tree.Find(s.all, gitDir+branch)
 	if _, err := s.root.Lstat(gitDir + branch); err == nil || sent == nil {
 		return false
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -34,7 +35,7 @@ type Update struct {
 	touched map[string]bool // equal, but with another time on the client
 	// overwritten is the latest time of a file that has got other content of the same size.
 	overwritten int64
-	redated     []*layers.File
+	redated     []*tree.File
 	hasNewIndex bool
 	undoesRules bool // the last job has written ignore rules that the user does not have
 	startedAt   int64
@@ -42,10 +43,10 @@ type Update struct {
 
 // Apply makes the directory at root, which last describes, equal to a tree. Files that are in neither stay.
 // owner and request may be nil. After an error the directory is of no use.
-func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
-	u := &Update{Record: &Record{State: last.State, files: tree.Files}, last: last, request: request, written: map[string]bool{}, touched: map[string]bool{}}
-	u.Layers = tree.Layers
-	if err := u.digestDoubtful(ctx, tree); err != nil {
+func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace, owner *bundle.Owner) (*Update, error) {
+	u := &Update{Record: &Record{State: last.State, files: upload.Files}, last: last, request: request, written: map[string]bool{}, touched: map[string]bool{}}
+	u.Layers = upload.Layers
+	if err := u.digestDoubtful(ctx, upload); err != nil {
 		return nil, err
 	}
 	gone, undecided := u.compareFiles()
@@ -55,18 +56,18 @@ func Apply(ctx context.Context, root *os.Root, last *Record, tree *layers.Tree, 
 	if err := u.checkNames(root); err != nil {
 		return nil, err
 	}
-	for i, reader := range tree.Readers {
+	for i, reader := range upload.Readers {
 		if err := u.writeLayer(ctx, root, uint8(i), reader, owner); err != nil {
 			return nil, err
 		}
 	}
-	if layers.Digest(u.files) != tree.Digest {
+	if layers.Digest(u.files) != upload.Digest {
 		return nil, ErrOtherFiles
 	}
 	// An output that the user has told git to ignore was not deleted.
 	rules := ruleFinder{root: root, files: u.files, byDir: map[string]*ignoreRules{}}
-	undecided = slices.DeleteFunc(undecided, func(f *layers.File) bool {
-		return f.Type != bundle.Dir && rules.findRules(path.Dir(f.Name)).isIgnored(f.Name, false)
+	undecided = slices.DeleteFunc(undecided, func(f *tree.File) bool {
+		return f.Type != tree.Directory && rules.findRules(path.Dir(f.Name)).isIgnored(f.Name, false)
 	})
 	if err := u.removeFiles(root, undecided); err != nil {
 		return nil, err
@@ -102,10 +103,10 @@ func (u *Update) removeUncovered(root *os.Root) error {
 
 // removeLeftovers clears the directories that the user has removed or renamed of all that is no longer ignored, as when
 // they had their own .gitignore. It would otherwise pass for the job's work, and appear in the user's tree.
-func (u *Update) removeLeftovers(root *os.Root, gone []*layers.File, rules ruleFinder) error {
+func (u *Update) removeLeftovers(root *os.Root, gone []*tree.File, rules ruleFinder) error {
 	for _, f := range gone {
 		parent := path.Dir(f.Name)
-		if f.Type != bundle.Dir || u.isReplaced(f.Name) || parent != "." && layers.Find(u.files, parent) == nil || layers.IsInGit(f.Name) {
+		if f.Type != tree.Directory || u.isReplaced(f.Name) || parent != "." && tree.Find(u.files, parent) == nil || tree.IsInGit(f.Name) {
 			continue
 		}
 		var dirs []string
@@ -138,25 +139,25 @@ func (u *Update) IsCold() bool { return u.last.Ended == 0 }
 
 // digestDoubtful finds the digests of the files that may be on disk already. If such a file comes from the
 // same layer as before, it is; otherwise only its content can tell.
-func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
-	doubtful := make([]map[string]*layers.File, len(tree.Readers))
-	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
+func (u *Update) digestDoubtful(ctx context.Context, upload *layers.Tree) error {
+	doubtful := make([]map[string]*tree.File, len(upload.Readers))
+	for old, f := range tree.Pair(u.last.files, u.files) {
 		switch {
-		case old == nil || f == nil || old.Type != bundle.File || f.Type != bundle.File || old.Size != f.Size:
+		case old == nil || f == nil || old.Type != tree.Regular || f.Type != tree.Regular || old.Size != f.Size:
 		case int(old.Layer) < len(u.last.Layers) && u.last.Layers[old.Layer] == u.Layers[f.Layer]:
 			f.Digest = old.Digest
 		case doubtful[f.Layer] == nil:
-			doubtful[f.Layer] = map[string]*layers.File{f.Name: f}
+			doubtful[f.Layer] = map[string]*tree.File{f.Name: f}
 		default:
 			doubtful[f.Layer][f.Name] = f
 		}
-	})
+	}
 	buffer := make([]byte, 64<<10)
 	for i, files := range doubtful {
 		if files == nil {
 			continue
 		}
-		err := tree.Readers[i].ReadFiles(ctx, func(name string) bool { return files[name] != nil }, func(e *bundle.Entry, content io.Reader) error {
+		err := upload.Readers[i].ReadFiles(ctx, func(name string) bool { return files[name] != nil }, func(e *bundle.Entry, content io.Reader) error {
 			sum := sha256.New()
 			_, err := io.CopyBuffer(sum, content, buffer)
 			sum.Sum(files[e.Name].Digest[:0])
@@ -170,21 +171,21 @@ func (u *Update) digestDoubtful(ctx context.Context, tree *layers.Tree) error {
 }
 
 // compareFiles decides what to write. It returns what to remove first, and what only the new ignore rules can decide.
-func (u *Update) compareFiles() (gone, undecided []*layers.File) {
+func (u *Update) compareFiles() (gone, undecided []*tree.File) {
 	hasNewRules := false
-	layers.Pair(u.last.files, u.files, func(old, f *layers.File) {
+	for old, f := range tree.Pair(u.last.files, u.files) {
 		if f != nil && old != nil && f.HasSameContent(old) {
 			hasNewRules = hasNewRules || old.Flags&isEcho != 0 && path.Base(f.Name) == ".gitignore"
 			f.Stamp, f.GitID, f.Flags = old.Stamp, old.GitID, old.Flags&^isEcho
 			isWriteBack := old.Flags&isEcho != 0 && f.Time <= u.request.GetWrittenBackNs()
-			if f.Type == bundle.File && f.Time != old.Time && !isWriteBack {
+			if f.Type == tree.Regular && f.Time != old.Time && !isWriteBack {
 				u.touched[f.Name] = true
 			}
-			return
+			continue
 		}
 		if old != nil && (f == nil || f.Type != old.Type) {
 			gone = append(gone, old)
-			if parent := layers.Find(u.files, path.Dir(old.Name)); parent != nil { // it may stay, unrecorded
+			if parent := tree.Find(u.files, path.Dir(old.Name)); parent != nil { // it may stay, unrecorded
 				parent.Flags &^= isComplete
 			}
 		}
@@ -193,15 +194,15 @@ func (u *Update) compareFiles() (gone, undecided []*layers.File) {
 			hasNewRules = hasNewRules || hasIgnoreRules(f.Name)
 		}
 		u.undoesRules = u.undoesRules || old != nil && old.Flags&isEcho != 0 && hasIgnoreRules(old.Name)
-		if changed := cmp.Or(f, old); path.Base(path.Dir(changed.Name)) == layers.IndexDir && layers.IsInGit(changed.Name) {
+		if changed := cmp.Or(f, old); path.Base(path.Dir(changed.Name)) == layers.IndexDir && tree.IsInGit(changed.Name) {
 			u.hasNewIndex = true
 		}
-	})
+	}
 	if !hasNewRules {
 		return gone, nil
 	}
-	gone = slices.DeleteFunc(gone, func(f *layers.File) bool {
-		if f.Flags&isOutput == 0 && f.Type != bundle.Dir || layers.IsInGit(f.Name) || u.isReplaced(f.Name) {
+	gone = slices.DeleteFunc(gone, func(f *tree.File) bool {
+		if f.Flags&isOutput == 0 && f.Type != tree.Directory || tree.IsInGit(f.Name) || u.isReplaced(f.Name) {
 			return false
 		}
 		undecided = append(undecided, f)
@@ -217,23 +218,23 @@ func hasIgnoreRules(name string) bool {
 // isReplaced reports whether the upload has something else in place of a name, or of a directory above it.
 func (u *Update) isReplaced(name string) bool {
 	for above := name; above != "."; above = path.Dir(above) {
-		if f := layers.Find(u.files, above); f != nil {
-			return above == name || f.Type != bundle.Dir
+		if f := tree.Find(u.files, above); f != nil {
+			return above == name || f.Type != tree.Directory
 		}
 	}
 	return false
 }
 
 // removeFiles removes what has left the upload. As with git, a directory stays while it has ignored files.
-func (u *Update) removeFiles(root *os.Root, gone []*layers.File) error {
+func (u *Update) removeFiles(root *os.Root, gone []*tree.File) error {
 	for _, f := range slices.Backward(gone) {
 		remove := root.Remove
 		if path.Base(f.Name) == ".git" {
 			remove = root.RemoveAll
-		} else if f.Type == bundle.Dir && layers.Find(u.last.files, f.Name+"/.git") == nil {
+		} else if f.Type == tree.Directory && tree.Find(u.last.files, f.Name+"/.git") == nil {
 			_ = root.RemoveAll(f.Name + "/.git") // of a clone that a job has made; most directories have none
 		}
-		if err := remove(f.Name); err != nil && f.Type != bundle.Dir && !errors.Is(err, fs.ErrNotExist) {
+		if err := remove(f.Name); err != nil && f.Type != tree.Directory && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
@@ -249,14 +250,14 @@ func (u *Update) makeWay(root *os.Root) error {
 	defer disk.close()
 	for i := range u.files {
 		f := &u.files[i]
-		if !u.written[f.Name] || f.Type == bundle.Dir {
+		if !u.written[f.Name] || f.Type == tree.Directory {
 			continue
 		}
 		if stat, err := disk.statName(f.Name); err == nil && stat.Mode.IsDir() {
 			if err := root.RemoveAll(f.Name); err != nil {
 				return err
 			}
-		} else if err == nil && stat.Size == f.Size && !layers.IsInGit(f.Name) {
+		} else if err == nil && stat.Size == f.Size && !tree.IsInGit(f.Name) {
 			u.overwritten = max(u.overwritten, stat.Modified)
 		}
 	}
@@ -270,13 +271,13 @@ func (u *Update) checkNames(root *os.Root) error {
 	}
 	entries := make([]bundle.Entry, len(u.files))
 	for i, f := range u.files {
-		entries[i] = bundle.Entry{Name: f.Name, Type: f.Type}
+		entries[i] = bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type)}
 	}
 	return bundle.CheckNames(root, entries)
 }
 
 func (u *Update) writeLayer(ctx context.Context, root *os.Root, layer uint8, reader *bundle.Reader, owner *bundle.Owner) error {
-	wanted := map[string]*layers.File{}
+	wanted := map[string]*tree.File{}
 	for i := range u.files {
 		if f := &u.files[i]; f.Layer == layer && u.written[f.Name] {
 			wanted[f.Name] = f
@@ -299,14 +300,13 @@ func (u *Update) writeLayer(ctx context.Context, root *os.Root, layer uint8, rea
 // BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
 // notes how the files are now. isReowned means that all of them have changed their owner.
 func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, owner *bundle.Owner, isReowned bool) error {
-	defer layers.LimitGarbage(len(u.files))()
 	if err := u.writeIndexes(root, owner, isReowned); err != nil || u.request == nil {
 		return err
 	}
 	disk := statter{root: root}
 	defer disk.close()
 	for i := range u.files {
-		if f := &u.files[i]; f.Type != bundle.Dir && (f.Stamp == 0 || isReowned) {
+		if f := &u.files[i]; f.Type != tree.Directory && (f.Stamp == 0 || isReowned) {
 			stat, err := disk.statName(f.Name)
 			if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 				return err

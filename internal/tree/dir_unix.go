@@ -1,6 +1,6 @@
 //go:build unix
 
-package filetimes
+package tree
 
 import (
 	"io/fs"
@@ -27,10 +27,51 @@ func OpenDir(root *os.Root, name string) (Dir, error) {
 // OpenBelow opens an entry that is a directory.
 func (d Dir) OpenBelow(base string) (Dir, error) {
 	fd, err := unix.Openat(d.fd, base, unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+	if isLinkError(err) {
+		err = unix.ENOTDIR
+	}
 	if err != nil {
 		return Dir{}, &fs.PathError{Op: "open", Path: base, Err: err}
 	}
 	return Dir{os.NewFile(uintptr(fd), base), fd}, nil
+}
+
+// isLinkError reports whether O_NOFOLLOW has met a link. FreeBSD has its own error for that.
+func isLinkError(err error) bool { return err == unix.ELOOP || err == unix.EMLINK }
+
+// Open opens an entry that is a regular file, for reading.
+func (d Dir) Open(base string) (*os.File, error) {
+	fd, err := unix.Openat(d.fd, base, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_NOFOLLOW|unix.O_NOCTTY|unix.O_CLOEXEC, 0)
+	if isLinkError(err) {
+		err = ErrNotRegular
+	}
+	if err != nil {
+		return nil, &fs.PathError{Op: "open", Path: base, Err: err}
+	}
+	var s unix.Stat_t
+	err = unix.Fstat(fd, &s)
+	if err == nil && s.Mode&unix.S_IFMT != unix.S_IFREG {
+		err = ErrNotRegular
+	}
+	if err != nil {
+		_ = unix.Close(fd) // nothing was written to it
+		return nil, &fs.PathError{Op: "open", Path: base, Err: err}
+	}
+	return os.NewFile(uintptr(fd), base), nil
+}
+
+// Readlink returns the target of an entry that is a link.
+func (d Dir) Readlink(base string) (string, error) {
+	for size := 256; ; size *= 4 {
+		target := make([]byte, size)
+		n, err := unix.Readlinkat(d.fd, base, target)
+		if err != nil {
+			return "", &fs.PathError{Op: "readlink", Path: base, Err: err}
+		}
+		if n < size {
+			return string(target[:n]), nil
+		}
+	}
 }
 
 // Close closes the directory.

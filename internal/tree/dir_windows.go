@@ -1,8 +1,10 @@
-package filetimes
+package tree
 
 import (
 	"io/fs"
 	"os"
+	"path/filepath"
+	"syscall"
 	"time"
 )
 
@@ -16,7 +18,34 @@ func OpenDir(root *os.Root, name string) (Dir, error) {
 }
 
 // OpenBelow opens an entry that is a directory.
-func (d Dir) OpenBelow(base string) (Dir, error) { return OpenDir(d.root, base) }
+func (d Dir) OpenBelow(base string) (Dir, error) {
+	info, err := d.root.Lstat(base)
+	if err != nil {
+		return Dir{}, err
+	}
+	if info.Mode().Type() != fs.ModeDir {
+		return Dir{}, &fs.PathError{Op: "open", Path: base, Err: syscall.ENOTDIR}
+	}
+	return OpenDir(d.root, base)
+}
+
+// Open opens an entry that is a regular file, for reading.
+func (d Dir) Open(base string) (*os.File, error) {
+	info, err := d.root.Lstat(base)
+	if err != nil {
+		return nil, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, &fs.PathError{Op: "open", Path: base, Err: ErrNotRegular}
+	}
+	return d.root.Open(base)
+}
+
+// Readlink returns the target of an entry that is a link, with slashes.
+func (d Dir) Readlink(base string) (string, error) {
+	target, err := d.root.Readlink(base)
+	return filepath.ToSlash(target), err
+}
 
 // Close closes the directory.
 func (d Dir) Close() { _ = d.root.Close() } // nothing was written to it

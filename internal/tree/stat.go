@@ -1,0 +1,91 @@
+package tree
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// ErrNotRegular means that a name which was to be read is not that of a regular file.
+var ErrNotRegular = errors.New("not a regular file")
+
+// IsGone reports whether an error means that a name does not exist, perhaps since a file or a link has
+// taken the place of a directory above it.
+func IsGone(err error) bool { return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) }
+
+// Stat is what the file system says about a file. Its times are nanoseconds since 1970.
+type Stat struct {
+	Mode     fs.FileMode
+	UID, GID uint32
+	Size     int64
+	Modified int64
+	Changed  int64 // the time of its last change of any kind, which no program can set; Modified on Windows
+	Inode    uint64
+	Links    uint64
+}
+
+// Stamp returns a number, never 0, that changes whenever the file does. A second change within one tick of the
+// file system's clock may go unnoticed, so only the stamp of an older file can be trusted.
+func (s Stat) Stamp() uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
+
+// toNanoseconds keeps the order of the times that a number of nanoseconds cannot hold.
+func toNanoseconds(seconds, nanoseconds int64) int64 {
+	const second = int64(time.Second)
+	const most = math.MaxInt64/second - 10
+	return min(max(seconds, -most), most)*second + nanoseconds
+}
+
+// Walk calls visit for the directory root, as ".", and for all below it, in the order of CompareNames.
+// It does not enter what it may not read.
+func Walk(root *os.Root, visit func(dir Dir, name string, stat Stat) error) error {
+	top, err := OpenDir(root, ".")
+	if err != nil {
+		return err
+	}
+	defer top.Close()
+	stat, err := top.Stat(".")
+	if err == nil {
+		err = visit(top, ".", stat)
+	}
+	if err != nil {
+		return err
+	}
+	return walkEntries(top, "", visit)
+}
+
+func walkEntries(dir Dir, prefix string, visit func(Dir, string, Stat) error) error {
+	bases, err := dir.ListNames()
+	if err != nil {
+		return err
+	}
+	slices.Sort(bases)
+	for _, base := range bases {
+		err := walkEntry(dir, prefix+base, base, visit)
+		if err != nil && !errors.Is(err, fs.ErrPermission) {
+			return err
+		}
+	}
+	return nil
+}
+
+func walkEntry(dir Dir, name, base string, visit func(Dir, string, Stat) error) error {
+	stat, err := dir.Stat(base)
+	if err != nil {
+		return err
+	}
+	if err := visit(dir, name, stat); err != nil || !stat.Mode.IsDir() {
+		return err
+	}
+	below, err := dir.OpenBelow(base)
+	if err != nil {
+		return err
+	}
+	defer below.Close()
+	return walkEntries(below, name+"/", visit)
+}
