@@ -35,6 +35,15 @@ var (
 	_ raft.ConfigurationStore = (*replica)(nil)
 )
 
+// newReplica returns the replica of a node whose store is open.
+func (n *Node) newReplica(machine Machine) *replica {
+	return &replica{
+		machine: machine, observe: n.config.ApplyObserver, log: n.log, metrics: n.metrics, unreadable: n.config.Unreadable,
+		persist: persistOptions{n.store.SnapshotPath(), n.config.SnapshotRate, n.stopping},
+		newest:  &newestSnapshot{store: n.store.Snapshots},
+	}
+}
+
 // View calls f while no command is being applied. f sees this node's state, which may be old on
 // a follower or a former leader.
 func (n *Node) View(f func()) {

@@ -77,11 +77,7 @@ func Open(config Config, machine Machine) (*Node, error) {
 	n.contacts = &contacts{}
 	n.profiles, n.catchUp = newProfiles(config.Profile, n.log), newCatchUp(config.Profile)
 	n.stream = n.newStream()
-	n.replica = &replica{
-		machine: machine, observe: config.ApplyObserver, log: n.log, metrics: n.metrics, unreadable: config.Unreadable,
-		persist: persistOptions{n.store.SnapshotPath(), config.SnapshotRate, n.stopping},
-		newest:  &newestSnapshot{store: n.store.Snapshots},
-	}
+	n.replica = n.newReplica(machine)
 	n.proposer = newProposer(config.ProposeTimeout, n.metrics)
 	n.verifier = newVerifier(n)
 	n.prober = &prober{node: n}

@@ -35,6 +35,7 @@ type Survivor struct {
 // machine. The configuration must have DataDir and LogStore; Name and Advertise are used if the
 // node is no longer a member. The caller closes the survivor.
 func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
+	c.ApplyObserver, c.Unreadable = nil, nil // they are for a running node
 	c.setDefaults()
 	if !storage.HasNodeID(c.DataDir) {
 		return nil, configError("%s has no node's data: give the --data-dir of the node", c.DataDir)
@@ -44,7 +45,7 @@ func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 	if err := s.node.openStore(); err != nil {
 		return nil, err
 	}
-	err := s.loadState(&replica{machine: m, observe: func(uint64, []any) {}, log: c.Logger, metrics: s.node.metrics})
+	err := s.loadState(s.node.newReplica(m))
 	if err != nil {
 		return nil, errors.Join(err, s.node.store.Close())
 	}

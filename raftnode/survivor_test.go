@@ -17,8 +17,10 @@ import (
 func TestRecoverALostMajority(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {
-		c := newTestCluster(t, 3, tune)
+		c := newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 1 })
 		c.startAll()
+		c.propose("in the snapshot")
+		c.snapshotAll()
 		c.propose("a")
 		c.converge("a")
 		survivor, old := c.nodes[0], c.nodes[1:]
@@ -30,7 +32,7 @@ func TestRecoverALostMajority(t *testing.T) {
 		machine := &tally{}
 		s, err := OpenSurvivor(survivor.config(), machine)
 		must(t, err)
-		if !slices.Equal(machine.commands, []string{"a"}) || s.Cluster != before || len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
+		if !slices.Equal(machine.commands, []string{"in the snapshot", "a"}) || s.Snapshot == 0 || s.Cluster != before || len(s.Members) != 3 || s.Self.Name != survivor.name || s.Last < s.Committed || s.LastTerm == 0 {
 			t.Errorf("found %v, %+v", machine.commands, s)
 		}
 		after, err := s.Recover(nil, []byte("recovered"))
@@ -62,7 +64,7 @@ func TestRecoverALostMajority(t *testing.T) {
 			n.start()
 		}
 		c.voters("n1", "n2", "n3")
-		c.converge("a", "recovered", "b")
+		c.converge("in the snapshot", "a", "recovered", "b")
 	})
 }
 
