@@ -3,24 +3,34 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"os"
 	"sync"
+	"time"
 )
 
 // floorKey is the key of minLastIndex in the stable store.
 var floorKey = []byte("weir-log-floor")
+
+// floorDelay is how long the floor may lag behind a growing log.
+const floorDelay = time.Second
 
 // minLastIndex (the floor) is an index that the log on disk is known to have reached. A store cannot tell a
 // lost tail from a write that a crash cut short, nor a lost file from a new one. A node that
 // continued with such a log could help elect a leader that lacks acknowledged entries. So it
 // refuses a log that ends before the floor, unless the newest snapshot reaches it.
 //
-// The floor is raised with the first entry and when the node starts and stops, and lowered
-// before entries are removed: it costs a running node nothing. A nil floor does nothing.
+// The floor is raised when the node starts and stops, and in the background while the log grows: only the
+// log's first append waits for it. It is lowered before entries are removed. A nil floor does nothing.
 type minLastIndex struct {
 	stable *guardedStable
 
-	mu    sync.Mutex
-	index uint64
+	writing sync.Mutex // held while the floor is written; guards index
+	index   uint64     // the stored floor is not above it
+
+	mu       sync.Mutex  // never held during I/O
+	appended uint64      // the last entry that is on the disk, and is not being removed
+	raise    *time.Timer // nil: no raise is due
+	isClosed bool
 }
 
 func readFloor(stable stableStore, path string) (uint64, error) {
@@ -53,17 +63,35 @@ func checkTerm(stable stableStore, path string) error {
 	return nil
 }
 
-// recordFirstEntry records the first entry of a log.
-func (f *minLastIndex) recordFirstEntry(last uint64) error {
-	if f == nil {
+// checkLogExists refuses a missing or empty log file if the log has had entries. Opening the store would
+// begin a new log, which a snapshot could make look whole.
+func checkLogExists(file string, floor uint64) error {
+	if floor == 0 || !isMissingOrEmpty(file) {
 		return nil
+	}
+	return ExplainStore("read log store", file, fmt.Errorf("it is missing or empty, but the log had reached entry %d", floor))
+}
+
+func isMissingOrEmpty(file string) bool {
+	info, err := os.Stat(file)
+	return errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0
+}
+
+// recordAppend is called when the entries up to last are on the disk.
+func (f *minLastIndex) recordAppend(last uint64) {
+	if f == nil {
+		return
 	}
 	f.mu.Lock()
-	defer f.mu.Unlock()
-	if f.index > 0 {
-		return nil
+	isFirst := f.appended == 0
+	f.appended = last
+	if f.raise == nil && !f.isClosed {
+		f.raise = time.AfterFunc(floorDelay, f.raiseToLastAppend)
 	}
-	return f.storeIndex(last)
+	f.mu.Unlock()
+	if isFirst {
+		f.raiseToLastAppend()
+	}
 }
 
 // lowerBefore is called before the entries from first on are removed.
@@ -71,31 +99,52 @@ func (f *minLastIndex) lowerBefore(first uint64) error {
 	if f == nil {
 		return nil
 	}
+	f.writing.Lock()
+	defer f.writing.Unlock()
 	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.appended = min(f.appended, first-1)
+	f.mu.Unlock()
 	if f.index < first {
 		return nil
 	}
-	return f.storeIndex(first - 1)
-}
-
-func (f *minLastIndex) storeIndex(index uint64) error {
-	if err := f.stable.SetUint64(floorKey, index); err != nil {
+	if err := f.stable.SetUint64(floorKey, first-1); err != nil {
 		return err
 	}
-	f.index = index
+	f.index = first - 1
 	return nil
 }
 
-// raiseTo records how far the log is now. It tries only once: a lower floor detects less, but
+// raiseToLastAppend records how far the log is now. It tries only once: a lower floor detects less, but
 // does no harm.
-func (f *minLastIndex) raiseTo(last uint64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+func (f *minLastIndex) raiseToLastAppend() {
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	last := f.takeLastAppend()
 	if last <= f.index {
 		return
 	}
-	if f.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) }) == nil {
-		f.index = last
+	f.index = last // a write that fails may still reach the disk
+	_ = f.stable.tryOnStore(func(s stableStore) error { return s.SetUint64(floorKey, last) })
+}
+
+// takeLastAppend returns the last entry on the disk, and cancels the raise that is due.
+func (f *minLastIndex) takeLastAppend() uint64 {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.raise != nil {
+		f.raise.Stop()
+		f.raise = nil
 	}
+	return f.appended
+}
+
+// closeFloor raises the floor a last time, and so waits for a raise in the background.
+func (f *minLastIndex) closeFloor() {
+	if f == nil {
+		return
+	}
+	f.mu.Lock()
+	f.isClosed = true
+	f.mu.Unlock()
+	f.raiseToLastAppend()
 }

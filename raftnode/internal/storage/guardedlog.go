@@ -86,7 +86,8 @@ func (g *guardedLog) StoreLogs(logs []*raft.Log) error {
 	if err := g.writeAndWait(w); err != nil {
 		return err
 	}
-	return g.floor.recordFirstEntry(logs[len(logs)-1].Index)
+	g.floor.recordAppend(logs[len(logs)-1].Index)
+	return nil
 }
 
 // deleteChunk is how many entries are deleted in one transaction, so that appends need not wait
@@ -315,23 +316,6 @@ func (g *guardedLog) readWithRetries(do func(logStore) error) error {
 func (g *guardedLog) awaitAbandonedWrites() {
 	g.writing.Lock()
 	defer g.writing.Unlock()
-}
-
-// floorRecorder returns a function that records in the stable store how far the log is. The
-// stopping node calls it last. It does nothing while the disk has trouble.
-func (g *guardedLog) floorRecorder() func() {
-	if g.floor == nil || g.health.String() != "" || !g.writing.TryLock() {
-		return func() {}
-	}
-	defer g.writing.Unlock()
-	if g.store == nil {
-		return func() {}
-	}
-	last, err := g.store.LastIndex()
-	if err != nil || g.broken > 0 {
-		return func() {}
-	}
-	return func() { g.floor.raiseTo(last) }
 }
 
 // closeStore waits at most a moment for a write that hangs.

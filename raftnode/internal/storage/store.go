@@ -51,6 +51,8 @@ type Store struct {
 	health diskHealth
 	log    *guardedLog
 	stable *guardedStable
+
+	knownFloor uint64 // the floor that Open found
 }
 
 // Open locks a data directory, opens its stores and checks them.
@@ -76,15 +78,22 @@ func (s *Store) openStores() (err error) {
 	if err := CheckStore(c.DataDir, c.LogStore); err != nil {
 		return err
 	}
-	if s.log.store, err = c.openLog(); err != nil {
-		return err
-	}
 	s.stable = &guardedStable{
 		open: c.openStable, awaitLogWrites: s.log.awaitAbandonedWrites, deadline: c.Deadline,
 		health: &s.health, metrics: m, log: log, closing: c.Stopping, probing: make(chan struct{}, 1),
 	}
 	s.stable.probing <- struct{}{}
 	if s.stable.store, err = c.openStable(); err != nil {
+		return err
+	}
+	s.knownFloor, err = readFloor(s.stable.store, filepath.Join(c.DataDir, stableFile))
+	if err != nil {
+		return err
+	}
+	if err := checkLogExists(mainLogFile(c.DataDir, c.LogStore), s.knownFloor); err != nil {
+		return err
+	}
+	if s.log.store, err = c.openLog(); err != nil {
 		return err
 	}
 	s.Snapshots, err = openSnapshots(c.DataDir, c.Logger.Named("snapshots"))
@@ -94,11 +103,7 @@ func (s *Store) openStores() (err error) {
 // checkStores refuses stores that have lost data.
 func (s *Store) checkStores() error {
 	stable := filepath.Join(s.config.DataDir, stableFile)
-	known, err := readFloor(s.stable.store, stable)
-	if err != nil {
-		return err
-	}
-	last, snapshot, err := checkLog(s.LogPath(), s.log.store, s.Snapshots, known)
+	last, snapshot, err := checkLog(s.LogPath(), s.log.store, s.Snapshots, s.knownFloor)
 	if err != nil {
 		return err
 	}
@@ -110,8 +115,8 @@ func (s *Store) checkStores() error {
 	if s.Unfit, err = s.dir.readUnfit(); err != nil {
 		return err
 	}
-	s.log.floor = &minLastIndex{stable: s.stable, index: known}
-	s.log.floor.raiseTo(last)
+	s.log.floor = &minLastIndex{stable: s.stable, index: s.knownFloor, appended: last}
+	s.log.floor.raiseToLastAppend()
 	return nil
 }
 
@@ -138,13 +143,11 @@ func (s *Store) resolveIDs() error {
 // Close releases the directory. Close Config.Stopping first, so that no write is still being retried.
 func (s *Store) Close() error {
 	var errs []error
-	last := func() {}
 	if s.log != nil {
-		last = s.log.floorRecorder()
 		errs = append(errs, s.log.closeStore())
 	}
 	if s.stable != nil && s.stable.store != nil {
-		errs = append(errs, s.stable.closeStore(last))
+		errs = append(errs, s.stable.closeStore(s.log.floor.closeFloor))
 	}
 	if s.dir != nil {
 		errs = append(errs, s.dir.releaseLock())

@@ -50,15 +50,23 @@ func (c *Config) openLog() (logStore, error) {
 	return &faultyLog{checkedLog{store}, c.Faults}, nil
 }
 
+// mainLogFile returns the file that a kind of log store cannot be without.
+func mainLogFile(dir, store string) string {
+	if store == WAL {
+		return filepath.Join(dir, walLogDir, metadb.FileName)
+	}
+	return filepath.Join(dir, boltLogFile)
+}
+
 // CheckStore refuses to begin a new log in a data directory that has a log in the other kind of
 // store.
 func CheckStore(dir, store string) error {
-	bolt, segments := filepath.Join(dir, boltLogFile), filepath.Join(dir, walLogDir, metadb.FileName)
-	own, other, kind := bolt, segments, WAL
+	kind := WAL
 	if store == WAL {
-		own, other, kind = segments, bolt, Bolt
+		kind = Bolt
 	}
-	if fileExists(own) || !fileExists(other) {
+	other := mainLogFile(dir, kind)
+	if fileExists(mainLogFile(dir, store)) || !fileExists(other) {
 		return nil
 	}
 	return configError("%s has this node's log, in a %s store: start the node with --log-store %s; to change the store, reset one node after the other ('weir server reset') and let each join again", other, kind, kind)

@@ -36,7 +36,7 @@ func openSegments(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 }
 
 func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
-	files := &segmentFiles{Filer: segment.NewFiler(dir, fs.New())}
+	files := &segmentFiles{Filer: segment.NewFiler(dir, fs.New()), dir: dir}
 	meta := &metadb.BoltMetaDB{}
 	w, err := wal.Open(dir, wal.WithSegmentFiler(files), wal.WithMetaStore(meta), wal.WithSegmentSize(size), wal.WithLogger(log))
 	if err != nil { // close what it left open: the next try would wait for it
@@ -46,9 +46,10 @@ func tryOpen(dir string, size int, log hclog.Logger) (*wal.WAL, error) {
 	return w, nil
 }
 
-// segmentFiles are the files that a wal opens. They refuse a full last segment.
+// segmentFiles are the files that a wal opens. They refuse a last segment that is full or damaged.
 type segmentFiles struct {
 	*segment.Filer
+	dir    string
 	opened []io.Closer
 }
 
@@ -68,6 +69,9 @@ func (f *segmentFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter,
 		return nil, err
 	}
 	f.opened = append(f.opened, w)
+	if err := checkLastSegment(filepath.Join(f.dir, segment.FileName(info)), info, w); err != nil {
+		return nil, err
+	}
 	if full, _, err := w.Sealed(); full || err != nil {
 		return nil, errors.Join(err, errLastSegmentFull)
 	}
@@ -161,30 +165,31 @@ func hasCompleteIndex(file io.ReaderAt, index int64, info types.SegmentInfo, t t
 	return true, nil
 }
 
-// frameHeader is the size of a frame's header in a segment. The data of a frame is padded to a
-// multiple of it. A commit is a frame without data.
-const frameHeader = 8
-
 // truncateAfterLastCommit ends a segment's file after its last commit. The rest of a torn write could be taken
 // for entries once shorter ones are written over it.
 func truncateAfterLastCommit(file *os.File, info types.SegmentInfo, t tail) error {
-	end := int64(0)
-	if last := t.LastIndex(); last >= info.MinIndex {
-		offset, err := t.OffsetForFrame(last)
-		if err != nil {
-			return err
-		}
-		entry, err := t.GetLog(last)
-		if err != nil {
-			return err
-		}
-		size := (int64(len(entry.Bs)) + frameHeader - 1) / frameHeader * frameHeader
-		if err := entry.Close(); err != nil {
-			return err
-		}
-		end = int64(offset) + frameHeader + size + frameHeader
+	end, err := findEndOfLastCommit(info, t)
+	if err != nil {
+		return err
 	}
 	return errors.Join(file.Truncate(end), file.Sync())
+}
+
+// findEndOfLastCommit returns the offset after the frame that follows a segment's last entry, or 0 if it has no entry.
+func findEndOfLastCommit(info types.SegmentInfo, t tail) (int64, error) {
+	last := t.LastIndex()
+	if last < info.MinIndex {
+		return 0, nil
+	}
+	offset, err := t.OffsetForFrame(last)
+	if err != nil {
+		return 0, err
+	}
+	entry, err := t.GetLog(last)
+	if err != nil {
+		return 0, err
+	}
+	return int64(offset) + frameSize(int64(len(entry.Bs))) + frameHeader, entry.Close()
 }
 
 // writeAgain writes a file once more and syncs it: after a failed sync, the next one may skip
