@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/dataformat"
+	"github.com/weirbuild/weir/proto/logtime"
 )
 
 const (
@@ -56,7 +57,7 @@ func Open(dir string, budget int64) (*Spool, error) {
 // checkVersion refuses a spool written by a later release. Version 1 has no version file.
 func checkVersion(path string) error {
 	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) || err == nil && len(b) == 0 {
 		return nil
 	}
 	if err != nil {
@@ -88,7 +89,7 @@ func (s *Spool) loadLog(dir, name string) error {
 	return nil
 }
 
-// verifyAfterReboot verifies finished logs if the machine has restarted since the spool was last
+// verifyAfterReboot repairs the logs if the machine has restarted since the spool was last
 // opened. Otherwise they cannot have changed.
 func (s *Spool) verifyAfterReboot(dir string) error {
 	path := filepath.Join(dir, bootIDFile)
@@ -104,25 +105,34 @@ func (s *Spool) verifyAfterReboot(dir string) error {
 		return nil
 	}
 	for _, l := range s.logs {
-		if err := l.verifyDigest(); err != nil {
+		if err := l.repairAfterCrash(); err != nil {
 			return err
 		}
 	}
 	return os.WriteFile(path, now, 0o600)
 }
 
-// verifyDigest compares a finished log with the digest in its name. A damaged log gets a last
-// line that says so.
-func (l *Log) verifyDigest() error {
-	if !l.finished {
+// repairAfterCrash ends a log that has lost its end with a line that says so. A finished log has its digest in
+// its name. Of an unfinished one, only zeros at its end tell.
+func (l *Log) repairAfterCrash() error {
+	if l.finished {
+		if err := l.restoreHash(); err != nil {
+			return err
+		}
+		if l.size == l.end.Bytes && bytes.Equal(l.hash.Sum(nil), l.end.SHA256[:]) {
+			l.hash, l.hasChecksum = nil, true
+			return nil
+		}
+	}
+	wasFinished, size := l.finished, l.size
+	if err := l.trimZeros(); err != nil {
+		return fmt.Errorf("repair log of lease %d: %w", l.id.Lease, err)
+	}
+	if !wasFinished && l.size == size {
 		return nil
 	}
 	if err := l.restoreHash(); err != nil {
 		return err
-	}
-	if l.size == l.end.Bytes && bytes.Equal(l.hash.Sum(nil), l.end.SHA256[:]) {
-		l.hash, l.hasChecksum = nil, true
-		return nil
 	}
 	l.finished = false
 	n, err := l.appendBytes([]byte(DamageNotice), true)
@@ -130,6 +140,31 @@ func (l *Log) verifyDigest() error {
 	if err != nil {
 		return fmt.Errorf("mark damaged log of lease %d: %w", l.id.Lease, err)
 	}
-	_, err = l.finish()
+	if wasFinished {
+		_, err = l.finish()
+	}
 	return err
+}
+
+// trimZeros removes the zeros at the end of a log. Its space is reserved, so its size may reach the disk before its text.
+func (l *Log) trimZeros() error {
+	size, buffer := l.size, make([]byte, 64<<10)
+	for size > 0 {
+		block := buffer[:min(size, int64(len(buffer)))]
+		if _, err := l.file.readAt(block, size-int64(len(block))); err != nil {
+			return err
+		}
+		text := bytes.TrimRight(block, "\x00")
+		size -= int64(len(block) - len(text))
+		if len(text) > 0 {
+			break
+		}
+	}
+	if size == l.size {
+		return nil
+	}
+	l.spool.used -= l.size - size
+	l.size, l.hash = size, nil
+	l.times.recorder = logtime.Resume(l.times.recorder.Marks().Covering(0, size))
+	return os.Truncate(l.file.(*file).path(), size)
 }

@@ -254,7 +254,7 @@ func TestMachineCrash(t *testing.T) {
 			s = open(t, dir, largeBudget)
 			got, _ := s.Get(5)
 			text := content(t, got)
-			if !strings.HasSuffix(text, DamageNotice) {
+			if !strings.HasSuffix(text, DamageNotice) || strings.Contains(text, "\x00") {
 				t.Fatalf("damaged log ends %q", text)
 			}
 			if end, ok := got.End(); !ok || end.SHA256 != sha256.Sum256([]byte(text)) || end.Bytes != int64(len(text)) {
@@ -267,6 +267,21 @@ func TestMachineCrash(t *testing.T) {
 				t.Fatalf("used %d", used)
 			}
 		})
+	}
+}
+
+func TestUnfinishedLogLosesItsZerosAfterAMachineCrash(t *testing.T) {
+	dir := t.TempDir()
+	l := create(t, open(t, dir, largeBudget), 5)
+	write(t, l, "on disk"+strings.Repeat("\x00", 100_000))
+	if err := os.WriteFile(filepath.Join(dir, bootIDFile), nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got, _ := open(t, dir, largeBudget).Get(5)
+	write(t, got, "last line")
+	const want = "on disk" + DamageNotice + "last line"
+	if end, err := got.Finish(); err != nil || content(t, got) != want || end.SHA256 != sha256.Sum256([]byte(want)) {
+		t.Errorf("the log reads %.200q, and ends with %v, %v", content(t, got), end, err)
 	}
 }
 
