@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"bytes"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,8 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/weirbuild/weir/internal/dataformat"
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -90,7 +93,7 @@ func isStateFile(path string) bool {
 }
 
 // openState opens the state directory, or creates it, and locks it.
-func openState(path string) (*stateDir, error) {
+func openState(path string, log hclog.Logger) (*stateDir, error) {
 	if err := checkDir(path); err != nil {
 		return nil, err
 	}
@@ -102,8 +105,8 @@ func openState(path string) (*stateDir, error) {
 		return nil, err
 	}
 	s := &stateDir{path: path, lock: lock}
-	if s.key, err = instanceKey(filepath.Join(path, keyFile)); err == nil {
-		s.cluster, err = readCluster(filepath.Join(path, clusterFile))
+	if s.key, err = instanceKey(filepath.Join(path, keyFile), log); err == nil {
+		s.cluster, err = readCluster(filepath.Join(path, clusterFile), log)
 	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
@@ -152,13 +155,17 @@ func lockDir(path string) (*os.File, error) {
 	return f, nil
 }
 
-// instanceKey reads the worker's key, or creates it at the first start.
-func instanceKey(path string) ([]byte, error) {
+// instanceKey reads the worker's key, or makes one if it is missing, cut short or all zeros.
+func instanceKey(path string, log hclog.Logger) ([]byte, error) {
 	key, err := mtls.ReadSecret(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	isDamaged := err == nil && (len(key) < keySize || bytes.Equal(key, make([]byte, keySize)))
+	if isDamaged {
+		log.Warn("the instance key is damaged: making a new one, which gets this worker's name once the old one's leases have expired", "file", path)
+	}
+	if isDamaged || errors.Is(err, fs.ErrNotExist) {
 		key = make([]byte, keySize)
 		rand.Read(key) // never fails
-		err = mtls.CreateSecret(path, key)
+		err = mtls.WriteSecret(path, key)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("open instance key: %w", err)
@@ -170,9 +177,13 @@ func instanceKey(path string) ([]byte, error) {
 	return key, nil
 }
 
-func readCluster(path string) (c cluster, err error) {
+func readCluster(path string, log hclog.Logger) (c cluster, err error) {
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
+		return c, nil
+	}
+	if err == nil && !json.Valid(b) {
+		log.Warn("ignoring a damaged file: the worker looks for its cluster at the capability's addresses", "file", path)
 		return c, nil
 	}
 	var head struct {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"time"
 
@@ -110,7 +111,7 @@ func (s *stateDir) updateError() (string, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
-	return string(text), err
+	return strings.ToValidUTF8(string(text), ""), err
 }
 
 func (s *stateDir) setUpdateError(text string) error {

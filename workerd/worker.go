@@ -143,7 +143,7 @@ func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 
 func (w *Worker) openResources(build Build) error {
 	var err error
-	if w.state, err = openState(w.cfg.StateDir); err != nil {
+	if w.state, err = openState(w.cfg.StateDir, w.log); err != nil {
 		return err
 	}
 	w.journal, err = journal.Open(w.cfg.StateDir, journal.Options{Logger: w.log.Named("journal"), Synced: w.metrics.observeFsync, Sync: w.cfg.syncJournal})

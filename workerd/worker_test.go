@@ -425,7 +425,7 @@ func TestStateDirectoryThatOthersCanReachIsRefused(t *testing.T) {
 	if err := os.Chmod(dir, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := openState(dir); err == nil || !strings.Contains(err.Error(), "chmod 700") {
+	if _, err := openState(dir, hclog.NewNullLogger()); err == nil || !strings.Contains(err.Error(), "chmod 700") {
 		t.Errorf("opened: %v", err)
 	}
 }

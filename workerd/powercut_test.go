@@ -1,0 +1,49 @@
+package workerd
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/go-hclog"
+)
+
+func TestDamagedFilesDoNotStopAWorker(t *testing.T) {
+	b := newFixture(t)
+	dir := b.config().StateDir
+	b.start()
+	b.until("the cluster's addresses", func() bool {
+		_, err := os.Stat(filepath.Join(dir, clusterFile))
+		return err == nil
+	})
+	b.worker.Stop()
+	if err := b.stopped(); err != nil {
+		t.Fatal(err)
+	}
+	files := map[string][]byte{
+		filepath.Join(dir, cacheHintsFile): []byte(`{"version": 2, "hints": []}`),
+		filepath.Join(dir, updateFile):     []byte("exit status 1"),
+	}
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.Type().IsRegular() {
+			files[path], err = os.ReadFile(path)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for path, whole := range files {
+		for name, content := range map[string][]byte{"empty": nil, "half written": whole[:len(whole)/2], "zeros": make([]byte, len(whole))} {
+			if err := os.WriteFile(path, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			w, err := Open(b.config(), scripted(b.script), hclog.NewNullLogger())
+			if err != nil {
+				t.Fatalf("%s is %s: %v", path, name, err)
+			}
+			w.close()
+		}
+	}
+}
