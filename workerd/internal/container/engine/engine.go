@@ -75,7 +75,7 @@ func readKey(file string) ([]byte, error) {
 	if _, err := rand.Read(key); err != nil {
 		return nil, err
 	}
-	return key, fsutil.ReplaceFile(file, key)
+	return key, fsutil.WriteFile(file, key, 0o600, fsutil.SoleWriter|fsutil.Durable)
 }
 
 // Sync writes all results to the disk, so that they survive a crash of the machine. It may take

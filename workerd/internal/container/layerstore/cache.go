@@ -81,14 +81,13 @@ func (s *Store) openCache(place string) (*Cache, error) {
 		return nil, err
 	}
 	text, err := os.ReadFile(c.currentFile())
-	var last currentVersion
-	if err == nil {
-		err = json.Unmarshal(text, &last)
-	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	c.version, c.layers = last.Version, last.Layers
+	var last currentVersion
+	if json.Unmarshal(text, &last) == nil { // otherwise it is new or damaged, and starts empty
+		c.version, c.layers = last.Version, last.Layers
+	}
 	return c, c.removeOld()
 }
 

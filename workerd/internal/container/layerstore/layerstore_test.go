@@ -3,6 +3,8 @@
 package layerstore
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"testing"
 )
@@ -38,5 +40,20 @@ func TestUnsyncedMarksAreUnique(t *testing.T) {
 	}
 	if marks, err := listNames(filepath.Join(s.root, unsyncedDir)); len(marks) != 0 || err != nil {
 		t.Errorf("after Sync the marks are %v, %v", marks, err)
+	}
+}
+
+func TestCacheWithDamagedRecordStartsEmpty(t *testing.T) {
+	s, err := Open(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	dir := filepath.Join(s.root, cachesDir, cacheDirName("s", "c"))
+	if err := errors.Join(os.MkdirAll(filepath.Join(dir, "1"), 0o700), os.WriteFile(filepath.Join(dir, "current"), []byte(`{"version":1,"lay`), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if _, version, layers, err := s.Cache("s", "c"); version != 0 || len(layers) != 0 || err != nil {
+		t.Errorf("version %d with the layers %q, %v", version, layers, err)
 	}
 }

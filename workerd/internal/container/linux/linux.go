@@ -9,11 +9,14 @@ import (
 	"net/netip"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/google/go-containerregistry/pkg/authn"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/copystore"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -160,14 +163,27 @@ func resolveStoreKind(kind, dir string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("open store: %w", err)
 	}
+	if isDamagedKind(string(text)) { // nobody knows how to read the trees
+		return kind, owndir.RemoveAll(dir)
+	}
 	if kind != Auto && kind != string(text) {
 		return "", fmt.Errorf("the store in %s is of the kind %s: use that kind, or remove the directory", dir, text)
 	}
 	return string(text), nil
 }
 
+// isDamagedKind reports whether a power cut has left only a part of a kind's name, or zeros.
+func isDamagedKind(text string) bool {
+	start := strings.TrimRight(text, "\x00")
+	return text != Overlay && text != Copy && (strings.HasPrefix(Overlay, start) || strings.HasPrefix(Copy, start))
+}
+
 func recordStoreKind(dir, kind string) error {
-	return os.WriteFile(filepath.Join(dir, "kind"), []byte(kind), 0o600)
+	file := filepath.Join(dir, "kind")
+	if _, err := os.Stat(file); err == nil {
+		return nil
+	}
+	return fsutil.WriteFile(file, []byte(kind), 0o600, fsutil.SoleWriter|fsutil.Durable)
 }
 
 // Close closes the engine, then its parts.

@@ -5,6 +5,7 @@ package linux_test
 import (
 	"bufio"
 	"context"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -56,6 +57,25 @@ func TestOpen(t *testing.T) {
 	}
 	if err := e.Close(); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestStoreOfUnknownKindIsEmptied(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.Need(t, "runc", "runc")
+	dir := filepath.Join(t.TempDir(), "engine")
+	cache := filepath.Join(dir, "store/caches/a-b")
+	for _, text := range []string{"", "over", "\x00\x00\x00\x00", linux.Copy} {
+		e, err := linux.Open(t.Context(), linux.Config{Dir: dir, Store: linux.Copy})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := os.Stat(cache); err == nil {
+			t.Error("the store has kept a cache that it may misread")
+		}
+		if err := errors.Join(e.Close(), os.MkdirAll(cache, 0o700), os.WriteFile(filepath.Join(dir, "store/kind"), []byte(text), 0o600)); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 

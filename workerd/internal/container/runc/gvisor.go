@@ -104,7 +104,7 @@ func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{})
 
 // removeGVisorState ends the containers that gVisor still has, and removes its files. They may be from an
 // earlier process with another runtime.
-func (s *Sandbox) removeGVisorState(ctx context.Context) error {
+func (s *Sandbox) removeGVisorState(ctx context.Context, hasRebooted bool) error {
 	dir, program := s.pathTo(gvisorState), "runsc"
 	if s.gvisor {
 		program = s.cfg.Program
@@ -114,7 +114,7 @@ func (s *Sandbox) removeGVisorState(ctx context.Context) error {
 		return nil
 	}
 	for _, e := range left {
-		if name, ok := strings.CutSuffix(e.Name(), ".state"); ok {
+		if name, ok := strings.CutSuffix(e.Name(), ".state"); ok && mayStillRun(filepath.Join(dir, e.Name()), hasRebooted) {
 			id, _, _ := strings.Cut(name, "_sandbox:")
 			err = errors.Join(err, callRuntime(ctx, program, "--root", dir, "delete", "--force", id), s.groups.Remove(filepath.Join("/", s.home, id)))
 		}

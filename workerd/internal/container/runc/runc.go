@@ -124,32 +124,7 @@ func (s *Sandbox) pathTo(name string) string { return filepath.Join(s.cfg.Dir, n
 // Close removes the sandbox's files. No command may be running.
 func (s *Sandbox) Close() error {
 	s.runner.Close()
-	return errors.Join(s.removeGVisorState(context.Background()), s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
-}
-
-// removeLeftovers ends the containers of an earlier process, and removes their files.
-func (s *Sandbox) removeLeftovers(ctx context.Context) error {
-	left, err := os.ReadDir(s.pathTo("state"))
-	if err != nil {
-		return err
-	}
-	program := s.cfg.Program
-	if s.gvisor {
-		program = "runc" // the earlier process had another runtime
-	}
-	for _, e := range left {
-		if err := callRuntime(ctx, program, "--root", s.pathTo("state"), "delete", "--force", e.Name()); err != nil {
-			return err
-		}
-		// runc does not know containers that were only half made.
-		if err := os.RemoveAll(filepath.Join(s.pathTo("state"), e.Name())); err != nil {
-			return err
-		}
-	}
-	if err := errors.Join(s.removeGVisorState(ctx), userns.RemoveLeftovers(), os.RemoveAll(s.pathTo("bundles"))); err != nil {
-		return err
-	}
-	return os.Mkdir(s.pathTo("bundles"), 0o700)
+	return errors.Join(s.removeGVisorState(context.Background(), false), s.secrets.close(), os.RemoveAll(s.pathTo("bundles")))
 }
 
 // runcEnv is the whole environment of runc.

@@ -3,6 +3,7 @@
 package runc
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
@@ -76,6 +77,27 @@ func TestLeftoverContainersAreStopped(t *testing.T) {
 		if entries, err := os.ReadDir(next.pathTo(part)); err != nil || len(entries) != 0 {
 			t.Errorf("left in %s: %v, %v", part, entries, err)
 		}
+	}
+}
+
+func TestStateOfAnEarlierBootIsDiscarded(t *testing.T) {
+	for name, files := range map[string]map[string]string{
+		"emptied":         {"state/c/state.json": "", gvisorState + "/c_sandbox:c.state": ""},
+		"half written":    {"state/c/state.json": `{"id": "c", "init_`},
+		"of another boot": {"state/c/state.json": `{"id": 1}`, gvisorState + "/c_sandbox:c.state": "{}", bootFile: "another"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := t.TempDir()
+			for file, text := range files {
+				path := filepath.Join(dir, file)
+				if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			if entries, err := os.ReadDir(open(t, Config{Dir: dir}).pathTo("state")); err != nil || len(entries) != 0 {
+				t.Errorf("left: %v, %v", entries, err)
+			}
+		})
 	}
 }
 
