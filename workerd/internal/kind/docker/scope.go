@@ -84,7 +84,11 @@ func (c *classicScope) claimCache(scope string) (bool, error) {
 	if !first {
 		scope = severalScopes
 	}
-	if err := fsutil.ReplaceFile(c.file, []byte(scope+"\n")); err != nil {
+	if strings.TrimSpace(string(known)) == severalScopes {
+		return false, nil
+	}
+	// Docker's results survive a power cut, so the record of whose they are must too.
+	if err := fsutil.WriteFile(c.file, []byte(scope+"\n"), 0o600, fsutil.SoleWriter|fsutil.Durable); err != nil {
 		return false, fmt.Errorf("record the cache scope of Docker's classic builder: %w", err)
 	}
 	return first, nil
