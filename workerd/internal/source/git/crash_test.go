@@ -5,9 +5,13 @@ package git
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"net/http"
 	"os"
+	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -123,4 +127,45 @@ func TestCancelledFetch(t *testing.T) {
 	}
 	s.before.Store(nil)
 	b.mustCheckout(t, r.url, commit)
+}
+
+// TestDamagedFilesOfAClone empties or halves each file of a clone in turn. The next checkout must be as before.
+func TestDamagedFilesOfAClone(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	r := newServer(t).repo(t, "project")
+	r.commitAndPush("file", "one")
+	r.git("tag", "-a", "-m", "first", "v1")
+	r.git("push", "--quiet", r.bare, "v1")
+	commit := r.commitAndPush("file", "two")
+	for _, isBare := range []bool{false, true} {
+		b := newFixture(t)
+		b.bare, b.tags = isBare, !isBare
+		describeCheckout := func() string {
+			dir, log, err := b.checkout(t.Context(), r.url, commit)
+			if err != nil {
+				return fmt.Sprint(err, log)
+			}
+			said, err := exec.Command("git", "-c", "safe.directory=*", "-C", dir, "log", "--all", "--format=%H %D", "--patch").CombinedOutput()
+			return fmt.Sprint(string(said), err)
+		}
+		want := describeCheckout()
+		clone, sound := b.cloneDir(t), t.TempDir()
+		err := errors.Join(os.CopyFS(sound, os.DirFS(clone)), fs.WalkDir(os.DirFS(sound), ".", func(name string, d fs.DirEntry, err error) error {
+			if err != nil || d.IsDir() {
+				return err
+			}
+			whole, err := os.ReadFile(filepath.Join(sound, name))
+			for _, size := range slices.Compact([]int{0, len(whole) / 2}) {
+				err = errors.Join(err, os.RemoveAll(clone), os.CopyFS(clone, os.DirFS(sound)))
+				write(t, filepath.Join(clone, name), string(whole[:size]))
+				if got := describeCheckout(); got != want {
+					t.Errorf("without history: %v; %s has %d of %d bytes:\n%s\nwant:\n%s", isBare, name, size, len(whole), got, want)
+				}
+			}
+			return err
+		}))
+		if err != nil || !strings.Contains(want, "+two") {
+			t.Fatal(err, want)
+		}
+	}
 }
