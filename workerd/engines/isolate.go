@@ -35,7 +35,7 @@ func (x *Engines) allowedKindNames() (names []string) {
 
 // openHostIsolation returns how jobs on the host are kept apart, and reserves their users' ids.
 func (x *Engines) openHostIsolation(env workerd.Env) (command.Isolation, error) {
-	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths}
+	host := command.Isolation{Tmp: x.protections[isolation.Tmp], IPC: x.protections[isolation.IPC], Shared: x.isolation.SharedPaths, HidesDaemons: x.teams}
 	for _, path := range host.Shared {
 		if _, err := os.Stat(path); err != nil && host.Tmp {
 			env.Logger.Warn("jobs see a --shared-path only if it exists when they start", "error", err)

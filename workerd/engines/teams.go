@@ -16,7 +16,7 @@ import (
 )
 
 const teamsHelp = "keep the pool's clients apart, or refuse to start: turns on --isolate, --job-uids and --host-network private, " +
-	"and lends git credentials and registry logins only to clients that you name (Linux, root only)"
+	"hides the system bus and systemd from jobs, and lends git credentials and registry logins only to clients that you name (Linux, root only)"
 
 // ApplyTeams gives the settings that --teams stands for to those that the operator has not set. Call it
 // before Check.
@@ -104,6 +104,7 @@ func (x *Engines) listIsolationGaps() (gaps []string) {
 		}
 	}
 	add(!x.networks.policy.ReplacesHost && x.allowsKind("command", "sandbox", "obuilder"), "jobs can use the host's network")
+	add(!x.teams && x.runsJobsOnHost(), "jobs can ask systemd about other jobs, which only --teams prevents")
 	add(x.allowsKind("custom"), "custom jobs always have the host's network")
 	// Docker and Podman give FROM a stored image by its name, and BuildKit by its digest, without asking the registry.
 	add(x.allowsKind("docker"), "all Dockerfiles share their engine's images, even private ones (--docker)")

@@ -13,6 +13,7 @@ func TestSharedImagesAndPathsAreGaps(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--docker docker":                         "share their engine's images",
 		"--docker buildkit":                       "share their engine's images",
+		"--allow-command":                         "jobs can ask systemd about other jobs",
 		"--allow-command --shared-path /run/lock": "all jobs share /run/lock",
 	} {
 		x := withFlags(t, strings.Fields("--isolate "+flags)...)

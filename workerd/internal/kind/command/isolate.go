@@ -20,6 +20,8 @@ type Isolation struct {
 	IPC    bool               // and its own System V objects and message queues
 	UIDs   isolation.UIDRange // and its own user; empty: all run as the job user
 	Shared []string           // temporaryDirs, or paths below them, that all jobs still see
+
+	HidesDaemons bool // jobs cannot reach daemonDirs
 }
 
 // temporaryDirs are the directories that every user may write to.
@@ -32,6 +34,11 @@ var temporaryDirs = []struct {
 // are in the attempt's directory, and are removed with it.
 func (a *attempt) isolateView(view *supervise.View, env []string) error {
 	view.PrivateIPC = a.isolation.IPC
+	if a.isolation.HidesDaemons {
+		if err := hideDaemons(view, "/"); err != nil {
+			return fmt.Errorf("hide the machine's daemons from the job: %w", err)
+		}
+	}
 	if !a.isolation.Tmp && !a.hasOwnUser() {
 		return nil
 	}
@@ -79,7 +86,7 @@ func (a *attempt) addTemporaryDirs(view *supervise.View, dir string, env []strin
 		}
 		view.Mounts, covered = append(view.Mounts, mount), append(covered, target)
 	}
-	view.Shared = append(slices.Clone(a.isolation.Shared), a.area.WorkDir)
+	view.Shared = slices.Concat(view.Shared, a.isolation.Shared, []string{a.area.WorkDir})
 	if a.SecretDir != "" {
 		view.Shared = append(view.Shared, a.area.Secrets.Dir())
 	}

@@ -5,6 +5,7 @@ package command
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -111,6 +112,36 @@ func TestIsolatedJobsShareNoIPC(t *testing.T) {
 	look := "cat /proc/sysvipc/msg /proc/sysvipc/shm /proc/sysvipc/sem | grep -vc key; ls /dev/mqueue 2>/dev/null; true"
 	whileRunning(t, e, "ipcmk -Q; ipcmk -M 4096; ipcmk -S 1; test ! -d /dev/mqueue || touch /dev/mqueue/q", func() { wantOutput(t, e, look, "0\n") })
 	wantOutput(t, e, look, "0\n")
+}
+
+func TestHiddenDaemonsLeaveOnlyTheResolver(t *testing.T) {
+	testenv.NeedRoot(t)
+	root := t.TempDir()
+	for _, name := range []string{"run/dbus/system_bus_socket", "run/systemd/private", "run/systemd/transient/a.service", "run/user/1000/bus",
+		"var/log/journal/system.journal", "run/docker.sock", resolverMonitor, resolverDir + "/io.systemd.Resolve", resolverDir + "/stub-resolv.conf", "own"} {
+		path := filepath.Join(root, name)
+		if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, []byte(filepath.Base(name)+"\n"), 0o644)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := errors.Join(os.Symlink("../run", root+"/var/run"), os.Symlink("run/systemd/resolve/stub-resolv.conf", root+"/resolv.conf")); err != nil {
+		t.Fatal(err)
+	}
+	view := supervise.View{Mounts: []supervise.Mount{{Source: root + "/own", Target: root + "/resolv.conf", ReadOnly: true}}} // as for a private network
+	if err := hideDaemons(&view, root); err != nil {
+		t.Fatal(err)
+	}
+	r := &supervise.Runner{Mode: modes()[0]}
+	defer r.Close()
+	if !r.Mode.HasNamespaces() {
+		testenv.Missing(t, "namespaces")
+	}
+	var out bytes.Buffer
+	argv := []string{"/bin/sh", "-c", "cat resolv.conf; find run var -type f -exec cat {} + | sort"}
+	_, err := r.Run(t.Context(), supervise.Command{Argv: argv, Env: []string{"PATH=" + supervise.DefaultPath()}, Dir: root, View: view}, &out)
+	if want := "own\ndocker.sock\nio.systemd.Resolve\nown\n"; err != nil || out.String() != want {
+		t.Errorf("the job sees %q, want %q; error %v", out.String(), want, err)
+	}
 }
 
 func TestIsolatedJobsKeepSharedPathsAndTheirProgram(t *testing.T) {
