@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"time"
 
@@ -27,31 +28,51 @@ func (w *world) mountTmpfs(dir string) {
 	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
 
-// mountExt4 mounts a new file system over a directory, which also holds its image, and opens it. Disks are
-// frozen only through this file, because a path could end up on one of the machine's real disks.
-func (w *world) mountExt4(dir string) *os.File {
-	w.runShell("mkfs.ext4 -q -m 0 '%[1]s/image' 4g; mount -o loop,noatime,noinit_itable '%[1]s/image' '%[1]s'; chmod 700 '%[1]s'", dir)
-	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
-	disk, err := os.Open(dir)
+// disk is an ext4 file system on a loop device, whose image is in memory.
+type disk struct {
+	dir, image string
+	// root is the open dir. Disks are frozen and shut down only through it, because a path could end up on one
+	// of the machine's real disks.
+	root    *os.File
+	unmount func()
+}
+
+// makeDisk mounts a new file system at a new directory.
+func (w *world) makeDisk(dir string, mode os.FileMode) *disk {
+	d := &disk{dir: dir, image: filepath.Join(dir+"-image", "ext4")}
+	w.mountTmpfs(filepath.Dir(d.image))
+	w.runShell("mkfs.ext4 -q -m 0 '%s' 4g", d.image)
+	w.mountDisk(d)
+	w.t.Cleanup(func() { d.unmount() })
+	w.must(errors.Join(d.root.Chmod(mode), d.root.Sync()))
+	return d
+}
+
+func (w *world) mountDisk(d *disk) {
+	w.runShell("mkdir '%[2]s'; mount -o loop,noatime,noinit_itable '%[1]s' '%[2]s'", d.image, d.dir)
+	root, err := os.Open(d.dir)
 	w.must(err)
 	var own, parent unix.Stat_t
-	w.must(errors.Join(unix.Fstat(int(disk.Fd()), &own), unix.Stat(filepath.Dir(dir), &parent)))
+	w.must(errors.Join(unix.Fstat(int(root.Fd()), &own), unix.Stat(filepath.Dir(d.dir), &parent)))
 	if own.Dev == parent.Dev {
-		w.t.Fatalf("%s is not a file system of its own", dir)
+		w.t.Fatalf("%s is not a file system of its own", d.dir)
 	}
 
 	// No signal can kill a process that waits for a frozen disk. This helper thaws it if the suite is killed.
 	thaw := exec.Command("sh", "-c", "read end; fsfreeze --unfreeze /proc/self/fd/3 || true")
-	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{disk}, &syscall.SysProcAttr{Setsid: true}
+	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{root}, &syscall.SysProcAttr{Setsid: true}
 	alive, err := thaw.StdinPipe()
 	w.must(errors.Join(err, thaw.Start()))
-	w.t.Cleanup(func() { w.must(errors.Join(alive.Close(), thaw.Wait(), disk.Close())) })
-	return disk
+	d.root = root
+	d.unmount = sync.OnceFunc(func() {
+		// Removing the directory also unmounts the disk in the namespaces of workers and builds.
+		w.must(errors.Join(alive.Close(), thaw.Wait(), root.Close(), syscall.Unmount(d.dir, syscall.MNT_DETACH), os.Remove(d.dir)))
+	})
 }
 
 // hangDisk blocks all writes of a node for a time.
 func (s injection) hangDisk(n *local.Node, length time.Duration) {
-	disk := int(s.disks[n.Name].Fd())
+	disk := int(s.disks[n.Name].root.Fd())
 	s.must(unix.IoctlSetInt(disk, freezeDisk, 0))
 	<-time.After(length)
 	s.must(unix.IoctlSetInt(disk, thawDisk, 0))
@@ -71,7 +92,7 @@ func (s injection) fillDisk() {
 		s.shrinkTmpfs()
 		return
 	}
-	filler, err := unix.Openat(int(disk.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
+	filler, err := unix.Openat(int(disk.root.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
 	s.must(err)
 	for size, step := int64(0), int64(1<<30); step >= 4096; {
 		if err := unix.Fallocate(filler, 0, size, step); errors.Is(err, unix.ENOSPC) {

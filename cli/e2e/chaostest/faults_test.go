@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
@@ -75,6 +77,12 @@ var moreFaults = []fault{
 	{"bits flip in a node's files", injection.flipBits},
 	{"bits flip in a node's files, and the other nodes are replaced", injection.replaceOtherNodes},
 	{"a node's disk is slow", injection.slowDisk},
+	{"the leader loses power", func(s injection) { s.cutPower(s.leader.Name) }},
+	{"a follower loses power", func(s injection) { s.cutPower(s.follower.Name) }},
+	{"a majority loses power", func(s injection) { s.cutPower(s.leader.Name, s.follower.Name) }},
+	{"all nodes lose power", func(s injection) { s.cutPower(nodes...) }},
+	{"a worker loses power", func(s injection) { s.cutPower(s.worker) }},
+	{"all nodes and workers lose power", func(s injection) { s.cutPower(slices.Concat(nodes, workers)...) }},
 	{"a node's clock jumps forward", func(s injection) { s.jumpClock(1) }},
 	{"a node's clock jumps back", func(s injection) { s.jumpClock(-1) }},
 	{"restore a snapshot", injection.restoreSnapshot},
@@ -175,7 +183,7 @@ func (s injection) replaceCertificate() {
 
 // recordDeath records that the worker was down from a time until now, which excuses restarts of its builds.
 func (s injection) recordDeath(from time.Time, diskLost bool) {
-	s.deaths = append(s.deaths, death{s.worker, from, time.Now(), diskLost})
+	s.deaths = append(s.deaths, death{worker: s.worker, from: from, to: time.Now(), diskLost: diskLost})
 }
 
 func (s injection) killWorker() {
@@ -187,11 +195,14 @@ func (s injection) killWorker() {
 
 func (s injection) rollBackWorker() {
 	defer s.recordDeath(time.Now(), true)
-	dir := s.WorkerDir(s.worker)
+	dir := filepath.Join(s.WorkerDir(s.worker), "disk")
 	s.freezeProcess(s.workers[s.worker], func() { s.runShell("cd '%s'; cp -a state copy || { rm -rf copy; cp -a state copy; }", dir) }) // a call may have been in flight
 	s.holdFault()
 	s.workers[s.worker].Kill()
 	s.runShell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
+	if d := s.disks[s.worker]; d != nil { // or a power cut would damage the copy
+		s.must(unix.Syncfs(int(d.root.Fd())))
+	}
 	s.startWorker(s.worker)
 }
 

@@ -162,6 +162,9 @@ func (l *load) runBuild(cl *client.Client, r *rand.Rand, keyed bool) {
 		l.fail("an upload failed: %v", err)
 		return
 	}
+	if !isShortRun() && l.storesFiles.Load() && r.IntN(3) == 0 {
+		addCache(req)
+	}
 	id, ok := l.sendSubmit(cl, req)
 	if !ok {
 		return

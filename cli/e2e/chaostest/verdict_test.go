@@ -26,6 +26,7 @@ const (
 	logOpen       = "logs that never end"
 	logAbandoned  = "logs given up during an outage"
 	artifactsLost = "acknowledged artifacts lost or different"
+	cacheDamaged  = "builds that found a damaged cache"
 	wrongDiskUse  = "disks with other files than the state lists"
 	notLinear     = "histories not linearizable"
 	wrongTime     = "jobs with the time of a wrong clock"
@@ -46,6 +47,7 @@ type verdict struct {
 	counts      map[string]int
 
 	artifactsCompared int // jobs
+	logsCutByPower    int
 }
 
 func (v *verdict) recordViolation(promise, format string, args ...any) {
@@ -75,17 +77,21 @@ func (v *verdict) checkAll() {
 		v.checkOutcome(j, account[buildRecord{j.Id, lastAttempt(j).GetNumber(), "ends"}])
 	}
 	v.checkStreams()
+	v.w.checkCutsWereLossy()
 	if !isShortRun() { // deleting takes two minutes
 		v.checkDiskUse()
 	}
 	row := func(name string, value any) { fmt.Printf("%-46s %v\n", name, value) }
 	row("faults", v.faults)
 	row("faults not healed", v.faults-v.healed)
+	row("hosts that lost power", v.w.powerCuts)
+	row("of these, hosts that lost an unsynced file", v.w.lossyCuts)
+	row("logs that say that a power cut took their end", v.logsCutByPower)
 	row("jobs acknowledged", len(v.load.jobs))
 	row("jobs whose artifacts were compared", v.artifactsCompared)
 	row("streams compared", len(v.load.streams))
-	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, wrongDiskUse, notLinear, wrongTime,
-		streamDamaged, streamBroken, streamRepeated} {
+	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, cacheDamaged, wrongDiskUse,
+		notLinear, wrongTime, streamDamaged, streamBroken, streamRepeated} {
 		row(promise, v.counts[promise])
 	}
 	row("other failures", v.w.failures.Load())
@@ -124,6 +130,8 @@ func (v *verdict) readBuildRecords() map[buildRecord]time.Time {
 		switch _, again := account[e]; {
 		case e.event == "overlaps":
 			v.recordViolation(overlapped, "%s", line)
+		case e.event == "finds-damage":
+			v.recordViolation(cacheDamaged, "%s", line)
 		case e.event == "begins" && again:
 			v.recordViolation(heldTwice, "%s", line)
 		case e.event == "begins" && v.load.calls[e.job] == nil && !v.w.forgotten[e.job]:
@@ -189,13 +197,17 @@ func (v *verdict) checkLog(j *pb.Job) {
 	if a.Log == nil && slices.ContainsFunc(v.w.deaths, func(d death) bool { return d.diskLost && d.overlapsAttempt(a) }) {
 		return // only the lost disk had the end of the log
 	}
-	if f, ok := v.load.followed[j.Id]; ok && !f.logComplete && !(f.warned && v.workerDied(a)) {
-		v.recordViolation(logIncomplete, "for the client that followed job %d: %v", j.Id, a)
-	}
 	ctx, cancel := context.WithTimeout(v.w.t.Context(), testTimeout)
 	defer cancel()
 	logs := follower{}
 	err := v.w.admin.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: true}, logs.Log)
+	if err == nil && v.w.isLogCutByPower(logs[a.Number], j.Id, a) {
+		v.logsCutByPower++
+		return
+	}
+	if f, ok := v.load.followed[j.Id]; ok && !f.logComplete && !(f.warned && v.workerDied(a)) {
+		v.recordViolation(logIncomplete, "for the client that followed job %d: %v", j.Id, a)
+	}
 	if err != nil || !isExpectedLog(logs[a.Number], j.Id, a.Worker) {
 		v.recordViolation(logIncomplete, "job %d has %d bytes, %v: %v", j.Id, len(logs[a.Number]), err, a)
 	}

@@ -45,12 +45,14 @@ type world struct {
 	abandonedLogs []string // logs that a follower abandoned during an outage
 
 	// Unused in a short run.
-	disks     map[string]*os.File
+	disks     map[string]*disk // by host
 	clocks    map[string]*atomic.Int64
 	gossipKey string // its id
 	bucket    s3test.Fake
 	bucketURL string
 	flipped   map[string]bool // names of pieces
+	powerCuts int             // of one host each
+	lossyCuts int             // those that have lost the control's unsynced file
 
 	// Events that the verdict must allow for.
 	deaths     []death
@@ -64,11 +66,12 @@ type death struct {
 	worker   string
 	from, to time.Time
 	diskLost bool
+	powerCut bool
 }
 
 func startWorld(t *testing.T) *world {
 	w := &world{t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
-		disks: map[string]*os.File{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}, flipped: map[string]bool{}}
+		disks: map[string]*disk{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}, flipped: map[string]bool{}}
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
 	w.must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
 	t.Cleanup(func() {
@@ -84,9 +87,11 @@ func startWorld(t *testing.T) *world {
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
 	for _, n := range nodes {
 		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), hostCommand(n)
-		w.mountTmpfs(filepath.Join(dir, n, "data"))
 	}
 	if isShortRun() {
+		for _, n := range nodes {
+			w.mountTmpfs(filepath.Join(dir, n, "data"))
+		}
 		c.Flags = append(c.Flags, "--files-budget", "1GiB") // the default would shrink with a tmpfs, as no real disk does
 	} else {
 		w.prepareMoreFaults(&c)
@@ -117,8 +122,15 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 	w.copyGossipKey(c.Dir)
 	for _, n := range nodes {
 		clock := filepath.Join(c.Dir, n, "clock")
-		w.disks[n], w.clocks[n] = w.mountExt4(filepath.Join(c.Dir, n, "data")), w.makeClock(clock)
+		w.disks[n], w.clocks[n] = w.makeDisk(filepath.Join(c.Dir, n, "data"), 0o700), w.makeClock(clock)
 		c.NodesBy[n] = append(hostCommand(n), "env", clockEnv+"="+clock)
+	}
+	for _, name := range workers {
+		w.must(os.Mkdir(filepath.Join(c.Dir, name), 0o755))
+		w.disks[name] = w.makeDisk(filepath.Join(c.Dir, name, "disk"), 0o755)
+	}
+	if *seed%2 == 0 { // so that wal, too, can be the only store that has an entry
+		c.NodeFlags["n2"] = c.NodeFlags["n3"]
 	}
 }
 
@@ -192,14 +204,16 @@ func (w *world) waitFor(check func() error) {
 // waitUntilHealthy waits for all nodes and workers, as an operator would before touching the next machine.
 func (w *world) waitUntilHealthy() {
 	w.t.Helper()
-	w.waitFor(func() error {
-		for _, r := range w.admin.Survey(w.t.Context()) {
-			if !r.Status.GetReady() {
-				return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
-			}
+	w.waitFor(w.checkHealth)
+}
+
+func (w *world) checkHealth() error {
+	for _, r := range w.admin.Survey(w.t.Context()) {
+		if !r.Status.GetReady() {
+			return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
 		}
-		return w.checkWorkers()
-	})
+	}
+	return w.checkWorkers()
 }
 
 func (w *world) checkWorkers() error {
@@ -245,7 +259,8 @@ func (w *world) exitCode(p *local.Process) int {
 func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nodes, n))) }
 
 func (w *world) startWorker(name string) {
-	p, err := w.StartWorkerBy(hostCommand(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody", "--log-level", "debug")
+	p, err := w.StartWorkerBy(w.bootCommand(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody",
+		"--state-dir", filepath.Join(w.WorkerDir(name), "disk", "state"), "--min-free", "0", "--log-level", "debug")
 	w.must(err)
 	w.workers[name] = p
 }

@@ -1,0 +1,196 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/spool"
+)
+
+// The ioctl request EXT4_IOC_SHUTDOWN, and its flag that writes neither data nor the journal.
+const (
+	shutDownDisk = 0x8004587d
+	withoutFlush = 2
+)
+
+// The control's files, which show that a cut loses unsynced data, and only that.
+const (
+	syncedFile   = "control-synced"
+	unsyncedFile = "control-unsynced"
+)
+
+var controlText = strings.Repeat("control\n", 1000)
+
+// cacheScript comes first in a build with a cache. It checks the files of earlier builds, and replaces one.
+const cacheScript = `mkdir -p kept
+for file in kept/file*; do
+	[ ! -e "$file" ] || [ "$(tail -n 1 "$file")" = 3000 ] || echo "$WEIR_JOB_ID $WEIR_ATTEMPT finds-damage" >>"$1/runs"
+done
+seq 3000 >kept/new && rm -f "kept/file$((WEIR_JOB_ID % 4))" && mv kept/new "kept/file$((WEIR_JOB_ID % 4))"
+`
+
+func addCache(req *pb.SubmitRequest) {
+	command := req.Spec.GetCommand()
+	command.Argv[2] = cacheScript + command.Argv[2]
+	req.Spec.Caches = []string{"kept"}
+}
+
+// bootCommand is hostCommand for a worker, which sees a new boot id after each power cut.
+func (w *world) bootCommand(worker string) []string {
+	if w.disks[worker] == nil {
+		return hostCommand(worker)
+	}
+	if _, err := os.Stat(w.bootIDFile(worker)); errors.Is(err, fs.ErrNotExist) {
+		w.must(os.WriteFile(w.bootIDFile(worker), []byte(rand.Text()+"\n"), 0o644))
+	}
+	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
+	return append(hostCommand(worker), "unshare", "--mount", "sh", "-c", script, w.bootIDFile(worker))
+}
+
+func (w *world) bootIDFile(worker string) string {
+	return filepath.Join(w.WorkerDir(worker), "boot-id")
+}
+
+// cutPower stops hosts at the same moment, drops what they have not synced, and starts them again.
+func (s injection) cutPower(hosts ...string) {
+	from := time.Now()
+	// Without a commit of the journal, the latest names are lost too. With one, as by its timer, they lead to empty files.
+	commitsJournal := s.length.Milliseconds()%3 != 0
+	for _, host := range hosts {
+		s.must(os.WriteFile(filepath.Join(s.disks[host].dir, unsyncedFile), []byte(controlText), 0o600))
+	}
+	for _, host := range hosts { // first, so that nobody can report the errors of a dead disk
+		s.must(s.findProcess(host).Signal(syscall.SIGKILL))
+	}
+	for _, host := range hosts {
+		if commitsJournal {
+			s.writeSyncedFile(s.disks[host])
+		}
+		s.must(unix.IoctlSetPointerInt(int(s.disks[host].root.Fd()), shutDownDisk, withoutFlush))
+	}
+	for _, host := range hosts {
+		s.waitFor(func() error { return killHost(host) })
+		s.exitCode(s.findProcess(host))
+		s.remountDisk(s.disks[host])
+		s.checkControl(s.disks[host], commitsJournal)
+	}
+	for _, host := range hosts {
+		if i := slices.Index(nodes, host); i >= 0 {
+			s.startNode(s.Nodes[i])
+			continue
+		}
+		s.must(os.Remove(s.bootIDFile(host)))
+		s.startWorker(host)
+		s.deaths = append(s.deaths, death{worker: host, from: from, to: time.Now(), powerCut: true})
+	}
+	s.waitUntilBack(hosts)
+	s.holdFault() // so that the next cut finds builds running
+}
+
+// waitUntilBack is waitUntilHealthy, but gives up at once if one of the hosts has refused to start.
+func (w *world) waitUntilBack(hosts []string) {
+	w.waitFor(func() error {
+		for _, host := range hosts {
+			select {
+			case <-w.findProcess(host).Done():
+				w.t.Fatalf("%s has not come back from a power cut: see %s", host, w.findProcess(host).Log)
+			default:
+			}
+		}
+		return w.checkHealth()
+	})
+}
+
+func (w *world) findProcess(host string) *local.Process {
+	if i := slices.Index(nodes, host); i >= 0 {
+		return w.Nodes[i].Process
+	}
+	return w.workers[host]
+}
+
+// killHost kills the processes in a host's network namespace. It returns an error if there were any.
+func killHost(host string) error {
+	network, err := os.Stat("/run/netns/" + host)
+	if err != nil {
+		return err
+	}
+	entries, err := os.ReadDir("/proc")
+	for _, e := range entries {
+		pid, _ := strconv.Atoi(e.Name()) // 0: not a process
+		if own, statErr := os.Stat(fmt.Sprintf("/proc/%d/ns/net", pid)); statErr == nil && os.SameFile(own, network) {
+			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have ended
+			err = fmt.Errorf("process %d of %s is still there", pid, host)
+		}
+	}
+	return err
+}
+
+// remountDisk mounts a disk again, once the kernel has forgotten all that it had cached.
+func (w *world) remountDisk(d *disk) {
+	d.unmount()
+	w.waitFor(func() error {
+		devices, err := commandOutput("losetup", "--associated", d.image)
+		if devices != "" {
+			return fmt.Errorf("the disk is still in use: %s", devices)
+		}
+		return err
+	})
+	w.mountDisk(d)
+}
+
+func (w *world) writeSyncedFile(d *disk) {
+	file, err := os.Create(filepath.Join(d.dir, syncedFile))
+	w.must(err)
+	_, err = file.WriteString(controlText)
+	w.must(errors.Join(err, file.Sync(), file.Close()))
+}
+
+// checkControl looks at the control's files after a cut, and removes them.
+func (w *world) checkControl(d *disk, hasSyncedFile bool) {
+	isWhole := func(name string) bool {
+		text, _ := os.ReadFile(filepath.Join(d.dir, name)) // it may be missing
+		w.must(os.RemoveAll(filepath.Join(d.dir, name)))
+		return string(text) == controlText
+	}
+	w.powerCuts++
+	if !isWhole(unsyncedFile) {
+		w.lossyCuts++
+	}
+	if !isWhole(syncedFile) && hasSyncedFile {
+		w.fail("the power cut of %s has lost a synced file, so it proves nothing about weir", d.dir)
+	}
+}
+
+// checkCutsWereLossy allows for a few cuts that came just after a sync of the whole disk.
+func (w *world) checkCutsWereLossy() {
+	if 2*w.lossyCuts < w.powerCuts {
+		w.fail("only %d of %d power cuts have lost an unsynced file, so they prove little about weir", w.lossyCuts, w.powerCuts)
+	}
+}
+
+// isLogCutByPower reports whether a log is a beginning of the right one, and then says that its worker has crashed,
+// as it really did before the log was complete.
+func (w *world) isLogCutByPower(log string, job uint64, a *pb.Attempt) bool {
+	start, hasNotice := strings.CutSuffix(log, spool.DamageNotice)
+	wholeLines := linesAboutFiles.ReplaceAllString(start[:strings.LastIndex(start, "\n")+1], "")
+	isStart := strings.HasPrefix(expectedLog(job, a.Worker), strings.TrimRight(wholeLines, "\n")) && !strings.Contains(start, "\x00")
+	return hasNotice && isStart && slices.ContainsFunc(w.deaths, func(d death) bool {
+		d.from = d.from.Add(-spool.SyncInterval)
+		return d.powerCut && d.overlapsAttempt(a)
+	})
+}
