@@ -130,6 +130,7 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 	if err != nil {
 		return nil, err
 	}
+	req.ExplicitPriority = c.Flags().Changed("priority")
 	o.about.findAutomatic(c.Context(), c.Flags(), o.ci, o.files.tree)
 	if err := o.files.chooseDestination(false); err != nil {
 		return nil, err

@@ -81,6 +81,9 @@ func newPoolCreate(e *env) *cobra.Command {
 			return e.withClient(func(cl *client.Client) error {
 				create := func(hash []byte) (*pb.NewCapability, error) {
 					r, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: args[0], Config: &config, WorkerTokenSha256: hash})
+					if err == nil && isShareRuleIgnored(&config, r.Pool) {
+						e.printStatus("pool %s has OCluster's rule: upgrade all nodes, then run weir pool set %[1]s --shares load", args[0])
+					}
 					return r.GetWorker(), err
 				}
 				if noCap {
@@ -165,7 +168,10 @@ func newPoolSet(e *env) *cobra.Command {
 				return usageError("nothing to change; see `weir pool set --help`")
 			}
 			return e.withClient(func(cl *client.Client) error {
-				_, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
+				p, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
+				if err == nil && isShareRuleIgnored(&config, p) {
+					return fmt.Errorf("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
+				}
 				return e.reportSuccess(err, "changed pool %s", args[0])
 			})
 		},
@@ -175,6 +181,11 @@ func newPoolSet(e *env) *cobra.Command {
 	c.Flags().StringSliceVar(&reset, "reset", nil, "restore the defaults of these `settings`, named like the flags")
 	_ = c.RegisterFlagCompletionFunc("reset", cobra.FixedCompletions(poolFlagNames(), cobra.ShellCompDirectiveNoFileComp))
 	return c
+}
+
+// isShareRuleIgnored reports whether a leader of an older release has dropped the rule that was asked for.
+func isShareRuleIgnored(asked *pb.PoolConfig, got *pb.Pool) bool {
+	return asked.Shares == pb.ShareRule_SHARE_RULE_LOAD && got.GetEffective().GetShares() == pb.ShareRule_SHARE_RULE_UNSPECIFIED
 }
 
 func newPoolDelete(e *env) *cobra.Command {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -47,11 +48,19 @@ func (s setting) defaultsToUnlimited() bool { return s.Default == 0 && s.Default
 // isCacheSharing reports whether the setting is the switch that has a third value, all.
 func (s setting) isCacheSharing() bool { return s.Field == "share_caches" }
 
+// isShareRule reports whether the setting's values are those of shareRuleNames.
+func (s setting) isShareRule() bool { return s.Field == "shares" }
+
+// shareRuleNames are the words for the values of pb.ShareRule.
+var shareRuleNames = []string{pb.ShareRule_SHARE_RULE_LOAD: "load", pb.ShareRule_SHARE_RULE_OCLUSTER: "ocluster"}
+
 // formatValue formats a value in the flag's syntax.
 func (s setting) formatValue(n int64) string {
 	switch _, unit := s.cutUnit(); {
 	case s.isCacheSharing() && n == int64(pb.CacheSharing_CACHE_SHARING_ALL):
 		return "all"
+	case s.isShareRule() && n < int64(len(shareRuleNames)):
+		return shareRuleNames[n]
 	case s.IsSwitch():
 		return onOffWord(pb.Switch(n))
 	case unit == "_ms":
@@ -99,6 +108,8 @@ func (f settingFlag) Type() string {
 	switch _, unit := f.cutUnit(); {
 	case f.isCacheSharing():
 		return "on|off|all"
+	case f.isShareRule():
+		return "load|ocluster"
 	case f.IsSwitch():
 		return "on|off"
 	case unit == "_ms":
@@ -114,6 +125,11 @@ func (f settingFlag) Set(text string) (err error) {
 	switch _, unit := f.cutUnit(); {
 	case f.isCacheSharing() && strings.EqualFold(text, "all"):
 		n = int64(pb.CacheSharing_CACHE_SHARING_ALL)
+	case f.isShareRule():
+		n = int64(slices.Index(shareRuleNames, strings.ToLower(text)))
+		if n <= 0 {
+			err = errors.New("want load or ocluster")
+		}
 	case f.IsSwitch():
 		var s onOff
 		err = s.Set(text)
@@ -207,7 +223,8 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 			}
 			value = "none"
 		}
-		if s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial {
+		keepsOldRule := s.isShareRule() && s.Of(p.Effective) != s.Initial
+		if keepsOldRule || s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial {
 			set += " " + s.flagName() + "=" + value
 		} else {
 			defaults += " " + s.flagName() + "=" + value

@@ -62,13 +62,13 @@ func (s *State) recordAuditEntry(d *pb.Change, r Result) {
 func (s *State) describeChange(c *pb.Command) *pb.Change {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CreatePool:
-		return s.poolChange("pool.create", op.CreatePool.GetName(), configDiffText(nil, op.CreatePool.GetConfig()))
+		return s.poolChange("pool.create", op.CreatePool.GetName(), configDiffText(nil, s.configAtLevel(op.CreatePool.GetConfig())))
 	case *pb.Command_UpdatePool:
 		old, _ := s.Pool(op.UpdatePool.GetName())
 		if old == nil {
 			return nil
 		}
-		return s.poolChange("pool.set", old.Name, configDiffText(old.Config, op.UpdatePool.GetConfig()))
+		return s.poolChange("pool.set", old.Name, configDiffText(old.Config, s.configAtLevel(op.UpdatePool.GetConfig())))
 	case *pb.Command_DeletePool:
 		return s.poolChange("pool.delete", op.DeletePool.GetName(), "")
 	case *pb.Command_PausePool:

@@ -128,7 +128,7 @@ func (b *builder) addWorker(w *Worker) error {
 	if last, ok := b.s.workers.t.Max(); ok && !workerLess(last, w) {
 		return misplacedError(what)
 	}
-	w.Pool, w.Used, w.Leases = p.Name, 0, 0
+	w.Pool, w.Used, w.UsedInteractive, w.Leases = p.Name, 0, 0, 0
 	p.Workers++
 	b.s.workers.load(w)
 	if !b.s.wasGranted(w.Begun) {

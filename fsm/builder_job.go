@@ -53,8 +53,7 @@ func (b *builder) countAtWorker(j *Job) error {
 	if !ok || w.Key != *a.Key {
 		return fmt.Errorf("job %d is held by worker %s, which is not registered with that instance key", j.ID, a.Worker)
 	}
-	w.Leases++
-	w.Used += j.Slots
+	w.addLease(j)
 	return nil
 }
 

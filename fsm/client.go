@@ -57,7 +57,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 	return Result{}
 }
 
-// setClientRate changes a client's rate for later jobs.
+// setClientRate changes a client's rate.
 func (s *State) setClientRate(c *pb.SetClientRate) Result {
 	old, ok := s.Client(c.GetName())
 	if !ok {

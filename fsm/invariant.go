@@ -78,7 +78,7 @@ func (s *State) compareIndexes(f *State) error {
 		{"counts of pools", sameItems(s.pools.values(), f.pools.values(), equalTo[Pool])},
 		{"counts of shares", sameItems(s.shares.all(), f.shares.all(), equalTo[Share])},
 		{"counts of workers", sameItems(s.workers.all(), f.workers.all(), func(a, b *Worker) bool {
-			return a.Used == b.Used && a.Leases == b.Leases
+			return a.Used == b.Used && a.UsedInteractive == b.UsedInteractive && a.Leases == b.Leases
 		})},
 		{"backlog", sameItems(s.backlog.all(), f.backlog.all(), isIdentical)},
 		{"back-off", sameItems(s.backoff.all(), f.backoff.all(), isIdentical)},

@@ -81,7 +81,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 			Slots: max(c.GetSlots(), 1), WaitLimit: c.GetWaitLimitMs(),
 			Terms: Terms{
 				Labels: labelsOf(c.GetLabels()), Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
-				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(),
+				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),
 			},
 		},
 	}, nil

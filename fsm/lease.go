@@ -34,8 +34,8 @@ func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64) (*Worker
 	if r := s.checkNotPaused(w); r != nil {
 		return nil, r
 	}
-	if w.Free() < j.Slots {
-		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(j.Slots, "slot"), w.Name, w.Free(), w.Slots)
+	if w.freeFor(j) < j.Slots {
+		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(j.Slots, "slot"), w.Name, w.freeFor(j), w.Slots)
 	}
 	for _, l := range j.Labels {
 		if !slices.Contains(w.Labels, l) {
@@ -71,7 +71,7 @@ func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64) Resul
 	j.Attempts = append(slices.Clip(kept), a) // a new array, since records never change
 	s.leases.set(a.Lease, j.ID)
 	s.storeJob(old, j)
-	s.adjustUsedSlots(w.Pool, w.Name, j.Slots, +1)
+	s.changeWorker(w.Pool, w.Name).addLease(j)
 	s.emitEvent(Event{
 		Kind: LeaseGranted, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: w.Name,
 		Client: j.Client,
@@ -142,7 +142,7 @@ func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)
 	s.holdConcurrencyKey(next, a)
-	s.adjustUsedSlots(j.Pool, a.Worker, j.Slots, -1)
+	s.changeWorker(j.Pool, a.Worker).removeLease(j)
 	s.emitEvent(Event{
 		Kind: AttemptEnded, Job: j.ID, Attempt: a.No, Lease: a.Lease, Pool: j.Pool, Worker: a.Worker,
 		Client: j.Client, Outcome: out.GetKind(),

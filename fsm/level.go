@@ -1,7 +1,7 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 13
+const FeatureLevel = 14
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
@@ -63,6 +63,9 @@ const (
 	ClearCacheLevel      = 13 // one cache can be cleared by itself
 	CorrectChargeLevel   = 13 // a client whose jobs were shorter than estimated gets the difference back
 	TerminalsLevel       = 13 // a pool can forbid terminals
+
+	ShareRuleLevel   = 14 // a pool can share its slots by load
+	InteractiveLevel = 14 // interactive jobs go first, and workers have extra slots for them
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

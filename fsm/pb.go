@@ -31,6 +31,7 @@ func fillJob(m *pb.Job, j *Job) {
 	m.CancelRequested = j.Cancel != nil
 	m.CacheHint, m.Urgent, m.Slots = j.Hint, j.Urgent, j.Slots
 	m.Concurrency, m.Priority, m.Artifacts = concurrencyPB(j), j.Priority, j.Artifacts()
+	m.Interactive, m.GoesFirst = j.Interactive, j.GoesFirst
 	m.About, m.UploadDetails, m.Attempts = j.About, j.UploadDetails, nil
 	for i := range j.Attempts {
 		m.Attempts = append(m.Attempts, attemptPB(&j.Attempts[i]))
@@ -57,7 +58,7 @@ func PoolPB(p *Pool) *pb.Pool {
 func WorkerPB(w *Worker) *pb.Worker {
 	return &pb.Worker{
 		Pool: w.Pool, Name: w.Name, Slots: w.Slots, Labels: labelsPB(w.Labels), Version: w.Version,
-		FirstSeenMs: w.FirstSeen, Pause: pausePB(w.Pause), Running: uint32(w.Leases),
+		FirstSeenMs: w.FirstSeen, Pause: pausePB(w.Pause), Running: uint32(w.Leases), ExtraSlots: w.ExtraSlots,
 	}
 }
 

@@ -32,7 +32,8 @@ func (s *State) createPool(c *pb.CreatePool) Result {
 	if err := ValidateName("pool", c.GetName()); err != nil {
 		return refuse(Invalid, "create pool: %v", err)
 	}
-	if err := ValidatePoolConfig(c.GetConfig()); err != nil {
+	config := s.configAtLevel(c.GetConfig())
+	if err := ValidatePoolConfig(config); err != nil {
 		return refuse(Invalid, "create pool %s: %v", c.GetName(), err)
 	}
 	p := Pool{Name: c.GetName()}
@@ -45,7 +46,7 @@ func (s *State) createPool(c *pb.CreatePool) Result {
 	} else if s.pools.len() >= MaxPools {
 		return refuse(Full, "the cluster has reached its limit of %d pools; delete unused ones with weir pool delete", s.pools.len())
 	}
-	p.setConfig(configOf(c.GetConfig()))
+	p.setConfig(config)
 	p.Created = s.now
 	s.setPool(&p)
 	return Result{}
@@ -56,10 +57,10 @@ func (s *State) updatePool(c *pb.UpdatePool) Result {
 	if !ok {
 		return Result{Refusal: noPool(c.GetName())}
 	}
-	if err := ValidatePoolConfig(c.GetConfig()); err != nil {
+	config := s.configAtLevel(c.GetConfig())
+	if err := ValidatePoolConfig(config); err != nil {
 		return refuse(Invalid, "update pool %s: %v", old.Name, err)
 	}
-	config := configOf(c.GetConfig())
 	if proto.Equal(config, old.Config) {
 		return Result{Repeat: true}
 	}

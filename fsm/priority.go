@@ -4,6 +4,15 @@ package fsm
 // places with the first of them. The client's positions in the queue stay the same, so it never
 // gets more than its share.
 
+// Rank orders the waiting jobs of one client, the highest first. A job that goes first stands between
+// those of its own priority and the next.
+func Rank(priority uint32, goesFirst bool) uint32 {
+	if goesFirst {
+		return 2*priority + 1
+	}
+	return 2 * priority
+}
+
 // tradePlaces swaps the queue positions of next, a copy of j that is about to start, and another
 // job of its client. It does nothing if the planner's decision is outdated.
 func (s *State) tradePlaces(j, next *Job, with JobID) {
@@ -21,5 +30,5 @@ func (s *State) tradePlaces(j, next *Job, with JobID) {
 
 func canTradePlaces(j, other *Job) bool {
 	return other.State == j.State && other.Pool == j.Pool && other.Client == j.Client && other.Urgent == j.Urgent &&
-		other.Priority < j.Priority && queueLess(other, j)
+		Rank(other.Priority, other.GoesFirst) < Rank(j.Priority, j.GoesFirst) && queueLess(other, j)
 }

@@ -74,6 +74,8 @@ type Terms struct {
 	AtMost      uint32  // how many jobs with the concurrency key may run at once
 	Concurrency string  // concurrency key; empty: none
 	RetryExits  []int32 // exit codes after which it is tried again; sorted
+	Interactive bool    // a person waits for it, so it may use extra slots
+	GoesFirst   bool    // before its client's jobs that have no priority
 }
 
 // Label is a property of a worker that a job may require.
@@ -176,18 +178,27 @@ type Worker struct {
 	FirstSeen int64
 	Pause     *Pause // nil: it may get new jobs
 
+	ExtraSlots      uint32 // further slots, only for interactive jobs
+	UsedInteractive uint32 // the part of Used that interactive jobs hold; they fill the extra slots first
+
 	Capability string  // id of the one that it last used; empty: unknown
 	Begun      LeaseID // the highest lease that it is known to have started
 
 	batch uint64 // see Pool
 }
 
-// Free returns the number of unused slots.
+// Free returns the number of unused slots, without the extra ones.
 func (w *Worker) Free() uint32 {
-	if w.Used >= w.Slots {
-		return 0
+	used := w.Used - min(w.UsedInteractive, w.ExtraSlots)
+	return w.Slots - min(used, w.Slots)
+}
+
+// freeFor returns the number of unused slots that a job may take.
+func (w *Worker) freeFor(j *Job) uint32 {
+	if !j.Interactive {
+		return w.Free()
 	}
-	return w.Slots - w.Used
+	return w.Free() + w.ExtraSlots - min(w.UsedInteractive, w.ExtraSlots)
 }
 
 // Client submits jobs.

@@ -226,7 +226,7 @@ func (d *decoder) addWorker(m *pb.WorkerRecord) error {
 	return d.b.addWorker(&Worker{
 		Pool: w.GetPool(), Name: w.GetName(), Key: key, key: &key, Slots: w.GetSlots(), Labels: labelsOf(w.GetLabels()),
 		Version: w.GetVersion(), FirstSeen: w.GetFirstSeenMs(), Capability: m.GetCapability(),
-		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()),
+		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()), ExtraSlots: w.GetExtraSlots(),
 	})
 }
 
@@ -271,7 +271,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 			Slots: v.GetSlots(), Submitted: v.GetSubmittedMs(), WaitLimit: m.GetWaitLimitMs(),
 			Terms: Terms{
 				Labels: labelsOf(m.GetLabels()), Concurrency: v.GetConcurrency().GetKey(), AtMost: v.GetConcurrency().GetMost(),
-				Priority: v.GetPriority(), RetryExits: m.GetRetryExitCodes(),
+				Priority: v.GetPriority(), RetryExits: m.GetRetryExitCodes(), Interactive: v.GetInteractive(), GoesFirst: v.GetGoesFirst(),
 			},
 		},
 	}

@@ -20,7 +20,7 @@ type Setting struct {
 	// old commands are replayed with it.
 	Default int64
 	// Initial is what the API stores instead of 0; 0: nothing. A new default for new pools goes
-	// here.
+	// here. If the setting's level is gated, existing pools keep Default until it is set or reset.
 	Initial int64
 	// DefaultIs describes the default if another setting or the node decides it.
 	DefaultIs string
@@ -55,6 +55,11 @@ var Settings = []Setting{
 	{
 		Field: "max_urgent_per_hour_total", Section: "The queue", Max: MaxQueued, Level: AllowanceLevel,
 		Help: "most urgent `jobs` of all clients in an hour",
+	},
+	{
+		Field: "shares", Section: "The queue", Level: ShareRuleLevel, Max: int64(pb.ShareRule_SHARE_RULE_OCLUSTER),
+		Default: int64(pb.ShareRule_SHARE_RULE_OCLUSTER), Initial: int64(pb.ShareRule_SHARE_RULE_LOAD),
+		Help: "divide slots among clients by their load, or by estimated job times as OCluster does",
 	},
 	{
 		Field: "time_limit_ms", Section: "Limits of a job", Default: 3600 * 1000, Max: MaxDuration,
@@ -191,6 +196,16 @@ func configOf(c *pb.PoolConfig) *pb.PoolConfig {
 	known := &pb.PoolConfig{}
 	proto.Merge(known, c)
 	known.ProtoReflect().SetUnknown(nil)
+	return known
+}
+
+// configAtLevel is configOf without the settings that the cluster's level lacks. A leader of an older
+// release passes on fields that it does not know, and all nodes must ignore them as it does.
+func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
+	known := configOf(c)
+	if s.level < ShareRuleLevel {
+		known.Shares = pb.ShareRule_SHARE_RULE_UNSPECIFIED
+	}
 	return known
 }
 

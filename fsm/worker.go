@@ -55,7 +55,7 @@ func newWorker(c *pb.RegisterWorker) (*Worker, error) {
 	}
 	w := &Worker{
 		Pool: c.GetPool(), Name: c.GetName(), Key: key, key: &key, Slots: max(c.GetSlots(), 1),
-		Labels: labelsOf(c.GetLabels()), Version: c.GetVersion(), Capability: c.GetCapability(),
+		Labels: labelsOf(c.GetLabels()), Version: c.GetVersion(), Capability: c.GetCapability(), ExtraSlots: c.GetExtraSlots(),
 	}
 	return w, w.validateRegistration()
 }
@@ -65,6 +65,7 @@ func (w *Worker) validateRegistration() error {
 		return fmt.Errorf("%d slots are out of range: 1 to %d", w.Slots, MaxSlots)
 	}
 	return cmp.Or(
+		validateSize("extra slots", int(w.ExtraSlots), MaxSlots),
 		ValidateName("worker", w.Name),
 		ValidateLabels(labelsPB(w.Labels)),
 		validateValue("version", w.Version),
@@ -96,6 +97,7 @@ func (s *State) updateWorker(old, w *Worker) Result {
 	}
 	next := *old
 	next.Slots, next.Labels, next.Version, next.Capability = w.Slots, w.Labels, w.Version, w.Capability
+	next.ExtraSlots = w.ExtraSlots
 	s.workers.set(&next)
 	s.emitEvent(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 	return r
@@ -103,7 +105,7 @@ func (s *State) updateWorker(old, w *Worker) Result {
 
 // hasSameOffer reports whether registering w would change nothing.
 func (old *Worker) hasSameOffer(w *Worker) bool {
-	return old.Slots == w.Slots && old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
+	return old.Slots == w.Slots && old.ExtraSlots == w.ExtraSlots && old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
 }
 
 // forgetWorker removes a worker and its cache hints, which frees its name.
@@ -126,13 +128,19 @@ func (s *State) dropWorker(w *Worker) {
 	s.emitEvent(Event{Kind: WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
-// adjustUsedSlots adds (+1) or removes (-1) a lease and its slots in a worker's counts.
-func (s *State) adjustUsedSlots(pool, name string, slots uint32, delta int) {
-	w := s.changeWorker(pool, name)
-	w.Leases += delta
-	if delta > 0 {
-		w.Used += slots
-	} else {
-		w.Used -= slots
+// addLease counts a job's lease and its slots.
+func (w *Worker) addLease(j *Job) {
+	w.Leases++
+	w.Used += j.Slots
+	if j.Interactive {
+		w.UsedInteractive += j.Slots
+	}
+}
+
+func (w *Worker) removeLease(j *Job) {
+	w.Leases--
+	w.Used -= j.Slots
+	if j.Interactive {
+		w.UsedInteractive -= j.Slots
 	}
 }

@@ -176,6 +176,9 @@ func (g *Generator) submitJob(*fsm.State) *pb.Command {
 			c.LeashMs = int64(g.r.IntN(3)) * 1000
 		}
 		c.SlidingHour = !g.oneIn(5)
+		if g.oneIn(3) {
+			c.Interactive, c.GoesFirst = true, !g.oneIn(4)
+		}
 		if g.oneIn(2) {
 			c.Priority = uint32(g.r.IntN(3))
 		}

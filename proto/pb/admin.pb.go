@@ -2036,7 +2036,10 @@ type ShareView struct {
 	Rate          float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // 0: the client is removed
 	Waiting       int64                  `protobuf:"varint,3,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	Running       int64                  `protobuf:"varint,4,opt,name=running,proto3" json:"running,omitempty"`
-	AheadMs       int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"` // how far the fair start time of its next job lies in the future
+	AheadMs       int64                  `protobuf:"varint,5,opt,name=ahead_ms,json=aheadMs,proto3" json:"ahead_ms,omitempty"`              // how far the fair start time of its next job lies in the future; 0 under SHARE_RULE_LOAD
+	ShareSlots    float64                `protobuf:"fixed64,6,opt,name=share_slots,json=shareSlots,proto3" json:"share_slots,omitempty"`    // its part of the slots, by the rates of the clients that have jobs; 0: it has none
+	HeldSlots     int64                  `protobuf:"varint,7,opt,name=held_slots,json=heldSlots,proto3" json:"held_slots,omitempty"`        // slots of its running jobs
+	RecentSlots   float64                `protobuf:"fixed64,8,opt,name=recent_slots,json=recentSlots,proto3" json:"recent_slots,omitempty"` // the average of held_slots, with a half-life of five minutes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2102,6 +2105,27 @@ func (x *ShareView) GetRunning() int64 {
 func (x *ShareView) GetAheadMs() int64 {
 	if x != nil {
 		return x.AheadMs
+	}
+	return 0
+}
+
+func (x *ShareView) GetShareSlots() float64 {
+	if x != nil {
+		return x.ShareSlots
+	}
+	return 0
+}
+
+func (x *ShareView) GetHeldSlots() int64 {
+	if x != nil {
+		return x.HeldSlots
+	}
+	return 0
+}
+
+func (x *ShareView) GetRecentSlots() float64 {
+	if x != nil {
+		return x.RecentSlots
 	}
 	return 0
 }
@@ -2876,13 +2900,18 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\breserved\x18\x03 \x03(\v2\x10.weir.v1.JobViewR\breserved\x12\x1f\n" +
 	"\vworkload_ms\x18\x04 \x01(\x03R\n" +
 	"workloadMs\x12#\n" +
-	"\rreserved_jobs\x18\x05 \x01(\rR\freservedJobs\"\x86\x01\n" +
+	"\rreserved_jobs\x18\x05 \x01(\rR\freservedJobs\"\xe9\x01\n" +
 	"\tShareView\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x18\n" +
 	"\awaiting\x18\x03 \x01(\x03R\awaiting\x12\x18\n" +
 	"\arunning\x18\x04 \x01(\x03R\arunning\x12\x19\n" +
-	"\bahead_ms\x18\x05 \x01(\x03R\aaheadMs\"Q\n" +
+	"\bahead_ms\x18\x05 \x01(\x03R\aaheadMs\x12\x1f\n" +
+	"\vshare_slots\x18\x06 \x01(\x01R\n" +
+	"shareSlots\x12\x1d\n" +
+	"\n" +
+	"held_slots\x18\a \x01(\x03R\theldSlots\x12!\n" +
+	"\frecent_slots\x18\b \x01(\x01R\vrecentSlots\"Q\n" +
 	"\x11ShowWorkerRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

@@ -65,7 +65,7 @@ type AdminServiceClient interface {
 	ListPools(ctx context.Context, in *ListPoolsRequest, opts ...grpc.CallOption) (*ListPoolsReply, error)
 	GetPool(ctx context.Context, in *GetPoolRequest, opts ...grpc.CallOption) (*Pool, error)
 	// ShowPool returns the jobs that wait in a pool and why, what its workers are doing, and
-	// how far its clients are ahead of their shares.
+	// its clients' shares.
 	ShowPool(ctx context.Context, in *ShowPoolRequest, opts ...grpc.CallOption) (*PoolView, error)
 	// PausePool stops jobs from starting in a pool, or lets them start again.
 	PausePool(ctx context.Context, in *PausePoolRequest, opts ...grpc.CallOption) (*Pool, error)
@@ -415,7 +415,7 @@ type AdminServiceServer interface {
 	ListPools(context.Context, *ListPoolsRequest) (*ListPoolsReply, error)
 	GetPool(context.Context, *GetPoolRequest) (*Pool, error)
 	// ShowPool returns the jobs that wait in a pool and why, what its workers are doing, and
-	// how far its clients are ahead of their shares.
+	// its clients' shares.
 	ShowPool(context.Context, *ShowPoolRequest) (*PoolView, error)
 	// PausePool stops jobs from starting in a pool, or lets them start again.
 	PausePool(context.Context, *PausePoolRequest) (*Pool, error)

@@ -34,8 +34,11 @@ type SubmitRequest struct {
 	// The digest of a second upload, which holds the UploadDetails of spec.upload. It is no part of the
 	// spec, so that equal files make an equal job. From level 13.
 	UploadDetails string `protobuf:"bytes,7,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// spec.priority applies even if it is 0. Otherwise a job with streams and no priority goes before its
+	// client's other jobs without one. From level 14.
+	ExplicitPriority bool `protobuf:"varint,8,opt,name=explicit_priority,json=explicitPriority,proto3" json:"explicit_priority,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *SubmitRequest) Reset() {
@@ -115,6 +118,13 @@ func (x *SubmitRequest) GetUploadDetails() string {
 		return x.UploadDetails
 	}
 	return ""
+}
+
+func (x *SubmitRequest) GetExplicitPriority() bool {
+	if x != nil {
+		return x.ExplicitPriority
+	}
+	return false
 }
 
 type SubmitReply struct {
@@ -584,7 +594,7 @@ func (x *ExplainRequest) GetId() uint64 {
 type ExplainReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           *Job                   `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of it in the backlog
+	Ahead         uint64                 `protobuf:"varint,2,opt,name=ahead,proto3" json:"ahead,omitempty"` // jobs ahead of it in the backlog; under SHARE_RULE_LOAD, only those of its client
 	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`      // one line, for people
 	Details       []string               `protobuf:"bytes,4,rep,name=details,proto3" json:"details,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1132,7 +1142,7 @@ var File_weir_v1_client_proto protoreflect.FileDescriptor
 
 const file_weir_v1_client_proto_rawDesc = "" +
 	"\n" +
-	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\"\xea\x01\n" +
+	"\x14weir/v1/client.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\x1a\x15weir/v1/command.proto\x1a\x13weir/v1/event.proto\"\x97\x02\n" +
 	"\rSubmitRequest\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12$\n" +
@@ -1140,7 +1150,8 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x03key\x18\x04 \x01(\v2\x13.weir.v1.RequestKeyR\x03key\x12\x16\n" +
 	"\x06client\x18\x05 \x01(\tR\x06client\x12'\n" +
 	"\x05about\x18\x06 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12%\n" +
-	"\x0eupload_details\x18\a \x01(\tR\ruploadDetails\"\xa3\x01\n" +
+	"\x0eupload_details\x18\a \x01(\tR\ruploadDetails\x12+\n" +
+	"\x11explicit_priority\x18\b \x01(\bR\x10explicitPriority\"\xa3\x01\n" +
 	"\vSubmitReply\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x16\n" +

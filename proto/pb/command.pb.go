@@ -995,6 +995,8 @@ type SubmitJob struct {
 	About          *JobAbout    `protobuf:"bytes,20,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
 	UploadDetails  string       `protobuf:"bytes,21,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest; from level 13
 	MoreLayers     []string     `protobuf:"bytes,23,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`          // of a spec with layers, upload is the first, and these are the others; from level 13
+	Interactive    bool         `protobuf:"varint,24,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // this and the next as in Job; from level 14
+	GoesFirst      bool         `protobuf:"varint,25,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1181,6 +1183,20 @@ func (x *SubmitJob) GetMoreLayers() []string {
 		return x.MoreLayers
 	}
 	return nil
+}
+
+func (x *SubmitJob) GetInteractive() bool {
+	if x != nil {
+		return x.Interactive
+	}
+	return false
+}
+
+func (x *SubmitJob) GetGoesFirst() bool {
+	if x != nil {
+		return x.GoesFirst
+	}
+	return false
 }
 
 type GrantLease struct {
@@ -1770,8 +1786,9 @@ type RegisterWorker struct {
 	Slots         uint32                 `protobuf:"varint,4,opt,name=slots,proto3" json:"slots,omitempty"`
 	Labels        []*Label               `protobuf:"bytes,5,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`      // take over the name: its old worker has been silent for a TTL and has no leases
-	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"` // id of the capability that the worker used
+	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`                         // take over the name: its old worker has been silent for a TTL and has no leases
+	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"`                    // id of the capability that the worker used
+	ExtraSlots    uint32                 `protobuf:"varint,9,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // from level 14
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1860,6 +1877,13 @@ func (x *RegisterWorker) GetCapability() string {
 		return x.Capability
 	}
 	return ""
+}
+
+func (x *RegisterWorker) GetExtraSlots() uint32 {
+	if x != nil {
+		return x.ExtraSlots
+	}
+	return 0
 }
 
 type ForgetWorker struct {
@@ -3732,7 +3756,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xbc\x05\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xfd\x05\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3759,7 +3783,10 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x05about\x18\x14 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12%\n" +
 	"\x0eupload_details\x18\x15 \x01(\tR\ruploadDetails\x12\x1f\n" +
 	"\vmore_layers\x18\x17 \x03(\tR\n" +
-	"moreLayers\"q\n" +
+	"moreLayers\x12 \n" +
+	"\vinteractive\x18\x18 \x01(\bR\vinteractive\x12\x1d\n" +
+	"\n" +
+	"goes_first\x18\x19 \x01(\bR\tgoesFirst\"q\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
@@ -3798,7 +3825,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1a\n" +
 	"\x04Trim\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\"\x06\n" +
-	"\x04Tick\"\xe9\x01\n" +
+	"\x04Tick\"\x8a\x02\n" +
 	"\x0eRegisterWorker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -3810,7 +3837,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\areplace\x18\a \x01(\bR\areplace\x12\x1e\n" +
 	"\n" +
 	"capability\x18\b \x01(\tR\n" +
-	"capability\"6\n" +
+	"capability\x12\x1f\n" +
+	"\vextra_slots\x18\t \x01(\rR\n" +
+	"extraSlots\"6\n" +
 	"\fForgetWorker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x80\x01\n" +

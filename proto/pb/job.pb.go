@@ -153,6 +153,56 @@ func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
 }
 
+// ShareRule is how a pool divides its slots among clients.
+type ShareRule int32
+
+const (
+	ShareRule_SHARE_RULE_UNSPECIFIED ShareRule = 0
+	ShareRule_SHARE_RULE_LOAD        ShareRule = 1 // a free slot goes to the client that uses the fewest for its rate
+	ShareRule_SHARE_RULE_OCLUSTER    ShareRule = 2 // a job's place is fixed at the submit, from its estimated duration
+)
+
+// Enum value maps for ShareRule.
+var (
+	ShareRule_name = map[int32]string{
+		0: "SHARE_RULE_UNSPECIFIED",
+		1: "SHARE_RULE_LOAD",
+		2: "SHARE_RULE_OCLUSTER",
+	}
+	ShareRule_value = map[string]int32{
+		"SHARE_RULE_UNSPECIFIED": 0,
+		"SHARE_RULE_LOAD":        1,
+		"SHARE_RULE_OCLUSTER":    2,
+	}
+)
+
+func (x ShareRule) Enum() *ShareRule {
+	p := new(ShareRule)
+	*p = x
+	return p
+}
+
+func (x ShareRule) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ShareRule) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+}
+
+func (ShareRule) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[2]
+}
+
+func (x ShareRule) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ShareRule.Descriptor instead.
+func (ShareRule) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
 type Switch int32
 
 const (
@@ -186,11 +236,11 @@ func (x Switch) String() string {
 }
 
 func (Switch) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
 }
 
 func (Switch) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[2]
+	return &file_weir_v1_job_proto_enumTypes[3]
 }
 
 func (x Switch) Number() protoreflect.EnumNumber {
@@ -199,7 +249,7 @@ func (x Switch) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Switch.Descriptor instead.
 func (Switch) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
 type CapabilityKind int32
@@ -247,11 +297,11 @@ func (x CapabilityKind) String() string {
 }
 
 func (CapabilityKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
 }
 
 func (CapabilityKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[3]
+	return &file_weir_v1_job_proto_enumTypes[4]
 }
 
 func (x CapabilityKind) Number() protoreflect.EnumNumber {
@@ -260,7 +310,7 @@ func (x CapabilityKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CapabilityKind.Descriptor instead.
 func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 // JobSpec describes what to build. It never changes after the submit. Nodes and workers
@@ -2332,13 +2382,15 @@ type Job struct {
 	CacheHint       string                 `protobuf:"bytes,12,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
 	Urgent          bool                   `protobuf:"varint,13,opt,name=urgent,proto3" json:"urgent,omitempty"`
 	Slots           uint32                 `protobuf:"varint,14,opt,name=slots,proto3" json:"slots,omitempty"`
-	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // orders the backlog, after urgency
+	FairStartMs     int64                  `protobuf:"varint,15,opt,name=fair_start_ms,json=fairStartMs,proto3" json:"fair_start_ms,omitempty"` // under SHARE_RULE_OCLUSTER, it orders the backlog, after urgency
 	Concurrency     *Concurrency           `protobuf:"bytes,16,opt,name=concurrency,proto3" json:"concurrency,omitempty"`
 	Priority        uint32                 `protobuf:"varint,17,opt,name=priority,proto3" json:"priority,omitempty"`
 	Artifacts       *Artifacts             `protobuf:"bytes,18,opt,name=artifacts,proto3" json:"artifacts,omitempty"`                              // absent: it has none, or no result yet
 	About           *JobAbout              `protobuf:"bytes,19,opt,name=about,proto3" json:"about,omitempty"`                                      // from level 12
 	Summary         *JobSummary            `protobuf:"bytes,20,opt,name=summary,proto3" json:"summary,omitempty"`                                  // only set in replies
 	UploadDetails   string                 `protobuf:"bytes,22,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest
+	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // it has streams, and may use extra slots; from level 14
+	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // it goes before its client's jobs that have no priority; from level 14
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2518,6 +2570,20 @@ func (x *Job) GetUploadDetails() string {
 		return x.UploadDetails
 	}
 	return ""
+}
+
+func (x *Job) GetInteractive() bool {
+	if x != nil {
+		return x.Interactive
+	}
+	return false
+}
+
+func (x *Job) GetGoesFirst() bool {
+	if x != nil {
+		return x.GoesFirst
+	}
+	return false
 }
 
 // Pool is a named group of workers that share a queue.
@@ -2701,6 +2767,7 @@ type PoolConfig struct {
 	KeepFilesForMs          int64                  `protobuf:"varint,25,opt,name=keep_files_for_ms,json=keepFilesForMs,proto3" json:"keep_files_for_ms,omitempty"`                              // how long artifacts and unused caches are kept; default 14 days
 	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
 	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
+	Shares                  ShareRule              `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`                                                 // default for new pools from level 14: load; in the stored configuration, 0 is ocluster
 	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
@@ -2918,6 +2985,13 @@ func (x *PoolConfig) GetTerminals() Switch {
 	return Switch_SWITCH_UNSPECIFIED
 }
 
+func (x *PoolConfig) GetShares() ShareRule {
+	if x != nil {
+		return x.Shares
+	}
+	return ShareRule_SHARE_RULE_UNSPECIFIED
+}
+
 func (x *PoolConfig) GetRecipient() string {
 	if x != nil {
 		return x.Recipient
@@ -2986,7 +3060,8 @@ type Worker struct {
 	Labels      []*Label               `protobuf:"bytes,4,rep,name=labels,proto3" json:"labels,omitempty"`
 	Version     string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	FirstSeenMs int64                  `protobuf:"varint,6,opt,name=first_seen_ms,json=firstSeenMs,proto3" json:"first_seen_ms,omitempty"`
-	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"` // present while the worker is paused: it gets no new jobs
+	Pause       *Pause                 `protobuf:"bytes,7,opt,name=pause,proto3" json:"pause,omitempty"`                              // present while the worker is paused: it gets no new jobs
+	ExtraSlots  uint32                 `protobuf:"varint,8,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for interactive jobs; from level 14
 	// Known to the leader only, set in replies.
 	Connected       bool              `protobuf:"varint,10,opt,name=connected,proto3" json:"connected,omitempty"`
 	State           string            `protobuf:"bytes,11,opt,name=state,proto3" json:"state,omitempty"` // ready, paused, draining, not ready, silent, awaited (after an election), disconnected
@@ -3083,6 +3158,13 @@ func (x *Worker) GetPause() *Pause {
 		return x.Pause
 	}
 	return nil
+}
+
+func (x *Worker) GetExtraSlots() uint32 {
+	if x != nil {
+		return x.ExtraSlots
+	}
+	return 0
 }
 
 func (x *Worker) GetConnected() bool {
@@ -3390,7 +3472,7 @@ func (x *Revision) GetCommittedMs() int64 {
 type Client struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Name             string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // jobs it expects to run at once: its weight in fair sharing; default 1
+	Rate             float64                `protobuf:"fixed64,2,opt,name=rate,proto3" json:"rate,omitempty"` // its weight in fair sharing; default 1
 	CreatedMs        int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	MaxRunning       int64                  `protobuf:"varint,4,opt,name=max_running,json=maxRunning,proto3" json:"max_running,omitempty"`                       // running jobs in each pool; 0: the pool's limit
 	MaxQueued        int64                  `protobuf:"varint,5,opt,name=max_queued,json=maxQueued,proto3" json:"max_queued,omitempty"`                          // waiting jobs in each pool; 0: the pool's limit
@@ -3916,7 +3998,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
-	"\x05times\x18\x05 \x01(\fR\x05times\"\xf1\x05\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\"\xb2\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -3941,7 +4023,10 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\tartifacts\x18\x12 \x01(\v2\x12.weir.v1.ArtifactsR\tartifacts\x12'\n" +
 	"\x05about\x18\x13 \x01(\v2\x11.weir.v1.JobAboutR\x05about\x12-\n" +
 	"\asummary\x18\x14 \x01(\v2\x13.weir.v1.JobSummaryR\asummary\x12%\n" +
-	"\x0eupload_details\x18\x16 \x01(\tR\ruploadDetails\"\xd5\x03\n" +
+	"\x0eupload_details\x18\x16 \x01(\tR\ruploadDetails\x12 \n" +
+	"\vinteractive\x18\x17 \x01(\bR\vinteractive\x12\x1d\n" +
+	"\n" +
+	"goes_first\x18\x18 \x01(\bR\tgoesFirst\"\xd5\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -3961,7 +4046,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"unrunnable\x18\x12 \x01(\x03R\n" +
 	"unrunnable\x12!\n" +
-	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\"\xd3\b\n" +
+	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\"\xff\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -3994,11 +4079,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x1bmax_stored_per_client_bytes\x18\x18 \x01(\x03R\x17maxStoredPerClientBytes\x12)\n" +
 	"\x11keep_files_for_ms\x18\x19 \x01(\x03R\x0ekeepFilesForMs\x128\n" +
 	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12-\n" +
-	"\tterminals\x18\x1b \x01(\x0e2\x0f.weir.v1.SwitchR\tterminals\x12\x1c\n" +
+	"\tterminals\x18\x1b \x01(\x0e2\x0f.weir.v1.SwitchR\tterminals\x12*\n" +
+	"\x06shares\x18\x1c \x01(\x0e2\x12.weir.v1.ShareRuleR\x06shares\x12\x1c\n" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb2\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd3\x05\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -4006,7 +4092,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06labels\x18\x04 \x03(\v2\x0e.weir.v1.LabelR\x06labels\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12\"\n" +
 	"\rfirst_seen_ms\x18\x06 \x01(\x03R\vfirstSeenMs\x12$\n" +
-	"\x05pause\x18\a \x01(\v2\x0e.weir.v1.PauseR\x05pause\x12\x1c\n" +
+	"\x05pause\x18\a \x01(\v2\x0e.weir.v1.PauseR\x05pause\x12\x1f\n" +
+	"\vextra_slots\x18\b \x01(\rR\n" +
+	"extraSlots\x12\x1c\n" +
 	"\tconnected\x18\n" +
 	" \x01(\bR\tconnected\x12\x14\n" +
 	"\x05state\x18\v \x01(\tR\x05state\x12\x18\n" +
@@ -4093,7 +4181,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x16OUTCOME_WORKER_REVOKED\x10\b\x12\x10\n" +
 	"\fOUTCOME_LOST\x10\t\x12\x13\n" +
 	"\x0fOUTCOME_EVICTED\x10\n" +
-	"*?\n" +
+	"*U\n" +
+	"\tShareRule\x12\x1a\n" +
+	"\x16SHARE_RULE_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fSHARE_RULE_LOAD\x10\x01\x12\x17\n" +
+	"\x13SHARE_RULE_OCLUSTER\x10\x02*?\n" +
 	"\x06Switch\x12\x16\n" +
 	"\x12SWITCH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSWITCH_ON\x10\x01\x12\x0e\n" +
@@ -4120,106 +4212,108 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 	return file_weir_v1_job_proto_rawDescData
 }
 
-var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
 var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
-	(Switch)(0),             // 2: weir.v1.Switch
-	(CapabilityKind)(0),     // 3: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 4: weir.v1.JobSpec
-	(*Terminal)(nil),        // 5: weir.v1.Terminal
-	(*WindowSize)(nil),      // 6: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 7: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 8: weir.v1.Workspace
-	(*Service)(nil),         // 9: weir.v1.Service
-	(*ServiceFile)(nil),     // 10: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 11: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 12: weir.v1.JobSummary
-	(*Limits)(nil),          // 13: weir.v1.Limits
-	(*Concurrency)(nil),     // 14: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 15: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 16: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 17: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 18: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 19: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 20: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 21: weir.v1.EnvVar
-	(*Label)(nil),           // 22: weir.v1.Label
-	(*GitContext)(nil),      // 23: weir.v1.GitContext
-	(*Outcome)(nil),         // 24: weir.v1.Outcome
-	(*Phase)(nil),           // 25: weir.v1.Phase
-	(*Attempt)(nil),         // 26: weir.v1.Attempt
-	(*LogInfo)(nil),         // 27: weir.v1.LogInfo
-	(*Job)(nil),             // 28: weir.v1.Job
-	(*Pool)(nil),            // 29: weir.v1.Pool
-	(*PoolConfig)(nil),      // 30: weir.v1.PoolConfig
-	(*Pause)(nil),           // 31: weir.v1.Pause
-	(*Worker)(nil),          // 32: weir.v1.Worker
-	(*ClientIsolation)(nil), // 33: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 34: weir.v1.MissingFeature
-	(*Disk)(nil),            // 35: weir.v1.Disk
-	(*Revision)(nil),        // 36: weir.v1.Revision
-	(*Client)(nil),          // 37: weir.v1.Client
-	(*ClientInPool)(nil),    // 38: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 39: weir.v1.PrunedHint
-	(*Capability)(nil),      // 40: weir.v1.Capability
-	(*Artifacts)(nil),       // 41: weir.v1.Artifacts
-	(CacheSharing)(0),       // 42: weir.v1.CacheSharing
+	(ShareRule)(0),          // 2: weir.v1.ShareRule
+	(Switch)(0),             // 3: weir.v1.Switch
+	(CapabilityKind)(0),     // 4: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 5: weir.v1.JobSpec
+	(*Terminal)(nil),        // 6: weir.v1.Terminal
+	(*WindowSize)(nil),      // 7: weir.v1.WindowSize
+	(*UploadLayers)(nil),    // 8: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 9: weir.v1.Workspace
+	(*Service)(nil),         // 10: weir.v1.Service
+	(*ServiceFile)(nil),     // 11: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 12: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 13: weir.v1.JobSummary
+	(*Limits)(nil),          // 14: weir.v1.Limits
+	(*Concurrency)(nil),     // 15: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 16: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 17: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 18: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 19: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 20: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 21: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 22: weir.v1.EnvVar
+	(*Label)(nil),           // 23: weir.v1.Label
+	(*GitContext)(nil),      // 24: weir.v1.GitContext
+	(*Outcome)(nil),         // 25: weir.v1.Outcome
+	(*Phase)(nil),           // 26: weir.v1.Phase
+	(*Attempt)(nil),         // 27: weir.v1.Attempt
+	(*LogInfo)(nil),         // 28: weir.v1.LogInfo
+	(*Job)(nil),             // 29: weir.v1.Job
+	(*Pool)(nil),            // 30: weir.v1.Pool
+	(*PoolConfig)(nil),      // 31: weir.v1.PoolConfig
+	(*Pause)(nil),           // 32: weir.v1.Pause
+	(*Worker)(nil),          // 33: weir.v1.Worker
+	(*ClientIsolation)(nil), // 34: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 35: weir.v1.MissingFeature
+	(*Disk)(nil),            // 36: weir.v1.Disk
+	(*Revision)(nil),        // 37: weir.v1.Revision
+	(*Client)(nil),          // 38: weir.v1.Client
+	(*ClientInPool)(nil),    // 39: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 40: weir.v1.PrunedHint
+	(*Capability)(nil),      // 41: weir.v1.Capability
+	(*Artifacts)(nil),       // 42: weir.v1.Artifacts
+	(CacheSharing)(0),       // 43: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	16, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	17, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	18, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	19, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	20, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	23, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	22, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	15, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	14, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	13, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	9,  // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	7,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	8,  // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	5,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	6,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	21, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	10, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	21, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	16, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	21, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	17, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	18, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	19, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	20, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	21, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	24, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	23, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	16, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	15, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	14, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	10, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	8,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	9,  // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	6,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	7,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	22, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	11, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	22, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	17, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	22, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	25, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	24, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	27, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	4,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	26, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	25, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	28, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	5,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
 	0,  // 25: weir.v1.Job.state:type_name -> weir.v1.JobState
-	24, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	26, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	14, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	41, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	11, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	12, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	30, // 32: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	31, // 33: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	30, // 34: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	2,  // 35: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	2,  // 36: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	42, // 37: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	2,  // 38: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	22, // 39: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	31, // 40: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	36, // 41: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	35, // 42: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	34, // 43: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	33, // 44: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	38, // 45: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	3,  // 46: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	25, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	27, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	15, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	42, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	12, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	13, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	31, // 32: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	32, // 33: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	31, // 34: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	3,  // 35: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	3,  // 36: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	43, // 37: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	3,  // 38: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	2,  // 39: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	23, // 40: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	32, // 41: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	37, // 42: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	36, // 43: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	35, // 44: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	34, // 45: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	39, // 46: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	4,  // 47: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4245,7 +4339,7 @@ func file_weir_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
-			NumEnums:      4,
+			NumEnums:      5,
 			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,

@@ -206,6 +206,7 @@ type WorkerHello struct {
 	Features        []string          `protobuf:"bytes,18,rep,name=features,proto3" json:"features,omitempty"`                          // the features of jobs that it supports, see proto/jobkind
 	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
+	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for jobs with streams
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -378,6 +379,13 @@ func (x *WorkerHello) GetClientIsolation() *ClientIsolation {
 		return x.ClientIsolation
 	}
 	return nil
+}
+
+func (x *WorkerHello) GetExtraSlots() uint32 {
+	if x != nil {
+		return x.ExtraSlots
+	}
+	return 0
 }
 
 type RunningAttempt struct {
@@ -2160,7 +2168,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\xb5\x05\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\xd6\x05\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2182,7 +2190,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\brevision\x18\x11 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12\x1a\n" +
 	"\bfeatures\x18\x12 \x03(\tR\bfeatures\x121\n" +
 	"\amissing\x18\x13 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
-	"\x10client_isolation\x18\x14 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\"C\n" +
+	"\x10client_isolation\x18\x14 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x12\x1f\n" +
+	"\vextra_slots\x18\x15 \x01(\rR\n" +
+	"extraSlots\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +

@@ -60,7 +60,7 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 
 func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	w := &fsm.Worker{Pool: c.GetPool(), Name: c.GetName(), Key: fsm.Digest(c.GetKeySha256()), Slots: max(c.GetSlots(), 1), Version: c.GetVersion(), FirstSeen: m.now,
-		Capability: c.GetCapability()}
+		Capability: c.GetCapability(), ExtraSlots: c.GetExtraSlots()}
 	for _, l := range c.GetLabels() {
 		w.Labels = append(w.Labels, fsm.Label{Name: l.GetName(), Value: l.GetValue()})
 	}
@@ -70,7 +70,7 @@ func (m *Model) registerWorker(c *pb.RegisterWorker) fsm.Result {
 	id := [2]string{w.Pool, w.Name}
 	if old := m.workers[id]; old != nil && old.Key == w.Key {
 		w.FirstSeen, w.Pause, w.Begun = old.FirstSeen, old.Pause, old.Begun
-		if w.Slots == old.Slots && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
+		if w.Slots == old.Slots && w.ExtraSlots == old.ExtraSlots && w.Capability == old.Capability && slices.Equal(w.Labels, old.Labels) {
 			return fsm.Result{Worker: w.Name, Repeat: true}
 		}
 	} else if old != nil {
@@ -107,6 +107,15 @@ func (m *Model) dropWorker(w *fsm.Worker) {
 	m.emitEvent(fsm.Event{Kind: fsm.WorkerForgotten, Pool: w.Pool, Worker: w.Name})
 }
 
+func (m *Model) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
+	if c == nil || m.level >= fsm.ShareRuleLevel {
+		return c
+	}
+	c = proto.CloneOf(c)
+	c.Shares = pb.ShareRule_SHARE_RULE_UNSPECIFIED
+	return c
+}
+
 func (m *Model) createPool(c *pb.CreatePool) fsm.Result {
 	if fsm.ValidatePoolConfig(c.GetConfig()) != nil {
 		return refuse(fsm.Invalid)
@@ -114,7 +123,7 @@ func (m *Model) createPool(c *pb.CreatePool) fsm.Result {
 	if _, ok := m.livePool(c.GetName()); ok {
 		return refuse(fsm.Conflict)
 	}
-	m.pools[c.GetName()] = &pool{config: c.GetConfig(), created: m.now}
+	m.pools[c.GetName()] = &pool{config: m.configAtLevel(c.GetConfig()), created: m.now}
 	m.emitEvent(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
 	return fsm.Result{}
 }
@@ -126,12 +135,12 @@ func (m *Model) updatePool(c *pb.UpdatePool) fsm.Result {
 		return refuse(fsm.NotFound)
 	case fsm.ValidatePoolConfig(c.GetConfig()) != nil:
 		return refuse(fsm.Invalid)
-	case proto.Equal(p.config, c.GetConfig()):
+	case proto.Equal(p.config, m.configAtLevel(c.GetConfig())):
 		return fsm.Result{Repeat: true}
 	case c.Base != nil && !proto.Equal(p.config, c.Base):
 		return refuse(fsm.Conflict)
 	}
-	p.config = c.GetConfig()
+	p.config = m.configAtLevel(c.GetConfig())
 	m.emitEvent(fsm.Event{Kind: fsm.PoolChanged, Pool: c.GetName()})
 	return fsm.Result{}
 }

@@ -66,7 +66,10 @@ func (m *Model) freeConcurrencyKey(c *pb.FreePermit) fsm.Result {
 // tradePlaces swaps the fair start times of two jobs when one is granted in place of the other.
 func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	o, kind := m.findJob(with)
-	if kind != "" || o.State != queued || o.Pool != j.Pool || o.Client != j.Client || o.Urgent != j.Urgent || o.Priority >= j.Priority {
+	if kind != "" || o.State != queued || o.Pool != j.Pool || o.Client != j.Client || o.Urgent != j.Urgent || o.Priority > j.Priority {
+		return
+	}
+	if o.Priority == j.Priority && (o.GoesFirst || !j.GoesFirst) {
 		return
 	}
 	if o.FairStart > j.FairStart || o.FairStart == j.FairStart && o.ID > j.ID {

@@ -77,7 +77,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(), About: c.GetAbout(),
 			Terms: fsm.Terms{
 				Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
-				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(),
+				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),
 			},
 		},
 	}
@@ -132,9 +132,17 @@ func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64) 
 	if j.State != queued || w == nil || w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
-	used := j.Slots
+	used, extra := uint32(0), w.ExtraSlots
 	for _, o := range m.jobsRunningOn(w) {
 		used += o.Slots
+		if o.Interactive {
+			inExtra := min(o.Slots, extra)
+			used, extra = used-inExtra, extra-inExtra
+		}
+	}
+	used = min(used, w.Slots) + j.Slots
+	if j.Interactive {
+		used -= min(j.Slots, extra)
 	}
 	lacks := func(l fsm.Label) bool { return !slices.Contains(w.Labels, l) }
 	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.canStart(j, renewalTimeout) {

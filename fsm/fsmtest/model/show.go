@@ -52,6 +52,9 @@ func (m *Model) showWorkers() string {
 		for _, j := range m.jobsRunningOn(w) {
 			counted.Leases++
 			counted.Used += j.Slots
+			if j.Interactive {
+				counted.UsedInteractive += j.Slots
+			}
 		}
 		return showWorker(&counted)
 	})

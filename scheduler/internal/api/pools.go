@@ -1,8 +1,10 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -68,6 +70,9 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 		if err != nil {
 			return nil, err
 		}
+		if req.Config.GetShares() != 0 || slices.Contains(req.ToDefault, "shares") {
+			config.Shares = s.chooseShareRule(ctx, config.Shares)
+		}
 		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: withExplicitDefaults(config), Base: old.Config}}
 		_, err = s.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
 		switch {
@@ -119,11 +124,23 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 	spelled := &pb.PoolConfig{}
 	proto.Merge(spelled, config)
 	for _, s := range fsm.Settings {
-		if s.Initial != 0 && s.Of(spelled) == 0 {
+		if s.Initial != 0 && s.Level < fsm.FirstGatedLevel && s.Of(spelled) == 0 {
 			s.Set(spelled, s.Initial)
 		}
 	}
 	return spelled
+}
+
+// chooseShareRule returns the rule to store for a pool that is created, or whose rule is set or reset.
+// Until all nodes are upgraded there is only OCluster's rule, which is then left unnamed.
+func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.ShareRule {
+	if s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) == nil {
+		return cmp.Or(asked, pb.ShareRule_SHARE_RULE_LOAD)
+	}
+	if asked == pb.ShareRule_SHARE_RULE_OCLUSTER {
+		return pb.ShareRule_SHARE_RULE_UNSPECIFIED
+	}
+	return asked
 }
 
 // resetFields clears the settings that the request resets. Zero means the default.

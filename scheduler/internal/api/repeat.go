@@ -32,8 +32,9 @@ func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate f
 // createPool creates a pool, or finds the one that an earlier try created.
 func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
 	config := withExplicitDefaults(req.Config)
+	config.Shares = s.chooseShareRule(ctx, config.Shares)
 	create := &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: req.Name, Config: config}}
-	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: createLevel(req.Config), Op: create})
+	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: createLevel(config), Op: create})
 	if s.isFromEarlierTry(err, req.WorkerTokenSha256, func(st *fsm.State) (created int64, asAsked bool) {
 		if p, ok := st.Pool(req.Name); ok {
 			return p.Created, proto.Equal(p.Config, config)

@@ -87,6 +87,10 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if req.UploadDetails != "" {
 		level = max(level, fsm.UploadDetailsLevel)
 	}
+	isInteractive := req.Spec.Streams && s.hasLevel(fsm.InteractiveLevel)
+	if isInteractive {
+		level = max(level, fsm.InteractiveLevel)
+	}
 	if req.Spec.Workspace != nil && id.Kind != auth.Submit {
 		return submission{}, invalidError("a workspace is private to its client: use the client's own capability instead of --client, or weir run")
 	}
@@ -108,8 +112,15 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
 			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
 			About: about, UploadDetails: req.UploadDetails,
+			Interactive: isInteractive, GoesFirst: isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
 		}}},
 	}, nil
+}
+
+// hasLevel reports whether the cluster uses a feature level.
+func (s *Server) hasLevel(level uint32) (has bool) {
+	s.Store.View(func(st *fsm.State) { has = st.FeatureLevel() >= level })
+	return has
 }
 
 // checkMaySeeInputs refuses inputs whose artifacts the caller may not read. An input that has been

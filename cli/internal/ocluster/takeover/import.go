@@ -79,7 +79,8 @@ func (m *Import) importPool(ctx context.Context, name string) error {
 			return err
 		}
 		recipient = key.Recipient()
-		if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: &pb.PoolConfig{Recipient: recipient}}); err != nil {
+		config := &pb.PoolConfig{Recipient: recipient, Shares: pb.ShareRule_SHARE_RULE_OCLUSTER}
+		if _, err := m.Cluster.Admin().CreatePool(ctx, &pb.CreatePoolRequest{Name: name, Config: config}); err != nil {
 			return err
 		}
 	}
