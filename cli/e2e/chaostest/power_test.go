@@ -99,7 +99,22 @@ func (s injection) cutPower(hosts ...string) {
 		s.deaths = append(s.deaths, death{worker: host, from: from, to: time.Now(), powerCut: true})
 	}
 	s.waitUntilBack(hosts)
+	if len(hosts) > 1 {
+		s.blackouts = append(s.blackouts, blackout{from, time.Now()})
+	}
 	s.holdFault() // so that the next cut finds builds running
+}
+
+// blackout is a period in which a power cut has left the cluster without a majority.
+type blackout struct{ from, to time.Time }
+
+// isStoppedByBlackout reports whether a worker had to stop an attempt with a concurrency key, because a busy
+// machine took that long to start the nodes again. Its last renewal may be some seconds older than the cut.
+func (w *world) isStoppedByBlackout(a *pb.Attempt) bool {
+	timeout, ended := time.Duration(a.LeashMs)*time.Millisecond, time.UnixMilli(a.EndedMs)
+	return timeout > 0 && strings.Contains(a.Outcome.GetMessage(), "lost contact with the cluster") && slices.ContainsFunc(w.blackouts, func(b blackout) bool {
+		return b.to.Sub(b.from) > timeout/2 && ended.After(b.from) && time.UnixMilli(a.StartedMs).Before(b.to)
+	})
 }
 
 // waitUntilBack is waitUntilHealthy, but gives up at once if one of the hosts has refused to start.

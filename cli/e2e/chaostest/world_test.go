@@ -56,6 +56,7 @@ type world struct {
 
 	// Events that the verdict must allow for.
 	deaths     []death
+	blackouts  []blackout
 	stopped    map[uint64]bool // jobs whose first attempt ran during a restore
 	forgotten  map[uint64]bool // jobs submitted between a snapshot and its restore
 	restoredAt time.Time       // of the last restore
