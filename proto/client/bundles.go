@@ -1,7 +1,9 @@
 package client
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -21,6 +23,8 @@ const (
 	// maxUploadRounds limits how often pieces are sent. A round is repeated when a node that had
 	// taken pieces is lost before the commit.
 	maxUploadRounds = 8
+	// smallUploadBytes is the size up to which the pieces travel with the request that begins the upload.
+	smallUploadBytes = 64 << 10
 )
 
 // Files returns the gRPC service for bundles and saved caches. UploadBundle and OpenBundle use it
@@ -33,12 +37,7 @@ func (c *Client) Files() pb.FileServiceClient { return pb.NewFileServiceClient(c
 //
 // progress may be nil. It gets the compressed bytes that the cluster has so far, one call at a time.
 func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed, progress func(sent, total int64)) (*pb.Bundle, error) {
-	if err := c.checkStoresFiles(ctx, req.GetProof()); err != nil {
-		return nil, err
-	}
-	req = proto.CloneOf(req)
-	req.Manifest = packed.Manifest
-	begun, err := c.Files().BeginUpload(ctx, req)
+	begun, err := c.beginUpload(ctx, req, packed)
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +58,26 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		}
 	}
 	return nil, fmt.Errorf("the cluster still lacks %d pieces of the upload after they were sent %d times; check the nodes' logs", len(missing), maxUploadRounds)
+}
+
+// beginUpload asks for the cluster's feature level only after a refusal, which saves a round trip.
+func (c *Client) beginUpload(ctx context.Context, req *pb.BeginUploadRequest, packed *bundle.Packed) (*pb.BeginUploadReply, error) {
+	req = proto.CloneOf(req)
+	req.Manifest = packed.Manifest
+	if req.Kind != pb.BundleKind_BUNDLE_CACHE && bundle.StoredBytes(packed.Manifest) <= smallUploadBytes {
+		for i := range packed.Manifest.Pieces {
+			data, err := packed.ReadPiece(ctx, i)
+			if err != nil {
+				return nil, fmt.Errorf("read the packed files: %w", err)
+			}
+			req.Pieces = append(req.Pieces, data)
+		}
+	}
+	begun, err := c.Files().BeginUpload(ctx, req)
+	if _, isDown := errors.AsType[*UnavailableError](err); err != nil && !isDown {
+		return nil, cmp.Or(c.checkStoresFiles(ctx, req.Proof), err)
+	}
+	return begun, err
 }
 
 func (c *Client) sendPieces(ctx context.Context, record *pb.Bundle, proof *pb.LeaseProof, packed *bundle.Packed, missing []uint32, progress func(sent, total int64)) error {
@@ -91,12 +110,19 @@ func (c *Client) OpenBundle(ctx context.Context, req *pb.FindBundleRequest) (*bu
 	if err := c.checkStoresFiles(ctx, req.GetProof()); err != nil {
 		return nil, nil, err
 	}
+	req = proto.CloneOf(req)
+	req.WithPieces = req.GetCacheName() == "" // a cache is often looked up and not read
 	record, err := c.Files().FindBundle(ctx, req)
 	if err != nil {
 		return nil, nil, err
 	}
+	small := record.SmallPieces
+	record.SmallPieces = nil
 	id, proof, inBucket, pieces := record.GetId(), req.GetProof(), record.GetInBucket(), record.GetManifest().GetPieces()
 	reader, err := bundle.NewReader(record.GetManifest(), func(ctx context.Context, i int) ([]byte, error) {
+		if i < len(small) && len(small[i]) > 0 {
+			return small[i], nil
+		}
 		data := make([]byte, pieces[i].StoredBytes)
 		return data, c.getPiece(ctx, &pb.PieceRef{Bundle: id, Piece: uint32(i), Proof: proof}, inBucket, data, pieces[i].Sha256)
 	})

@@ -262,22 +262,24 @@ func (x *Piece) GetPlainBytes() int64 {
 
 // Bundle is the cluster's record of a bundle. Its pieces are stored outside Raft.
 type Bundle struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 32 random hexadecimal digits; never used again
-	Kind          BundleKind             `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
-	Pool          string                 `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
-	Client        string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"` // whose quota it counts against
-	Manifest      *Manifest              `protobuf:"bytes,5,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	Committed     bool                   `protobuf:"varint,6,opt,name=committed,proto3" json:"committed,omitempty"`               // its pieces are durable, and it may be read
-	InBucket      bool                   `protobuf:"varint,7,opt,name=in_bucket,json=inBucket,proto3" json:"in_bucket,omitempty"` // its pieces are in the S3 bucket, not on the nodes
-	CreatedMs     int64                  `protobuf:"varint,8,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	UsedMs        int64                  `protobuf:"varint,9,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
-	Job           uint64                 `protobuf:"varint,10,opt,name=job,proto3" json:"job,omitempty"`                                // artifacts and caches: the job that made it
-	Lease         uint64                 `protobuf:"varint,11,opt,name=lease,proto3" json:"lease,omitempty"`                            // and the lease of that attempt
-	CacheScope    string                 `protobuf:"bytes,12,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // caches: as in Grant
-	CacheName     string                 `protobuf:"bytes,13,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"`    // caches: chosen by the worker, such as "linux/amd64 /go/pkg/mod"
-	Replaced      bool                   `protobuf:"varint,14,opt,name=replaced,proto3" json:"replaced,omitempty"`                      // caches: there is a newer one; this one stays a while for those who are reading it
-	Submitted     bool                   `protobuf:"varint,15,opt,name=submitted,proto3" json:"submitted,omitempty"`                    // sources: a job has been submitted with it since it was last uploaded; from level 13
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 32 random hexadecimal digits; never used again
+	Kind       BundleKind             `protobuf:"varint,2,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
+	Pool       string                 `protobuf:"bytes,3,opt,name=pool,proto3" json:"pool,omitempty"`
+	Client     string                 `protobuf:"bytes,4,opt,name=client,proto3" json:"client,omitempty"` // whose quota it counts against
+	Manifest   *Manifest              `protobuf:"bytes,5,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	Committed  bool                   `protobuf:"varint,6,opt,name=committed,proto3" json:"committed,omitempty"`               // its pieces are durable, and it may be read
+	InBucket   bool                   `protobuf:"varint,7,opt,name=in_bucket,json=inBucket,proto3" json:"in_bucket,omitempty"` // its pieces are in the S3 bucket, not on the nodes
+	CreatedMs  int64                  `protobuf:"varint,8,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	UsedMs     int64                  `protobuf:"varint,9,opt,name=used_ms,json=usedMs,proto3" json:"used_ms,omitempty"`
+	Job        uint64                 `protobuf:"varint,10,opt,name=job,proto3" json:"job,omitempty"`                                // artifacts and caches: the job that made it
+	Lease      uint64                 `protobuf:"varint,11,opt,name=lease,proto3" json:"lease,omitempty"`                            // and the lease of that attempt
+	CacheScope string                 `protobuf:"bytes,12,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // caches: as in Grant
+	CacheName  string                 `protobuf:"bytes,13,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"`    // caches: chosen by the worker, such as "linux/amd64 /go/pkg/mod"
+	Replaced   bool                   `protobuf:"varint,14,opt,name=replaced,proto3" json:"replaced,omitempty"`                      // caches: there is a newer one; this one stays a while for those who are reading it
+	Submitted  bool                   `protobuf:"varint,15,opt,name=submitted,proto3" json:"submitted,omitempty"`                    // sources: a job has been submitted with it since it was last uploaded; from level 13
+	// Only in the reply to FindBundle, and never stored: the content of some pieces, by their positions. The others are empty or left out.
+	SmallPieces   [][]byte `protobuf:"bytes,16,rep,name=small_pieces,json=smallPieces,proto3" json:"small_pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,6 +417,13 @@ func (x *Bundle) GetSubmitted() bool {
 		return x.Submitted
 	}
 	return false
+}
+
+func (x *Bundle) GetSmallPieces() [][]byte {
+	if x != nil {
+		return x.SmallPieces
+	}
+	return nil
 }
 
 // UploadDetails is what the digest of an uploaded directory leaves out. It is the only file of a second upload.
@@ -660,7 +669,7 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12!\n" +
 	"\fstored_bytes\x18\x02 \x01(\x03R\vstoredBytes\x12\x1f\n" +
 	"\vplain_bytes\x18\x03 \x01(\x03R\n" +
-	"plainBytes\"\xb1\x03\n" +
+	"plainBytes\"\xd4\x03\n" +
 	"\x06Bundle\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12'\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x13.weir.v1.BundleKindR\x04kind\x12\x12\n" +
@@ -680,7 +689,8 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\n" +
 	"cache_name\x18\r \x01(\tR\tcacheName\x12\x1a\n" +
 	"\breplaced\x18\x0e \x01(\bR\breplaced\x12\x1c\n" +
-	"\tsubmitted\x18\x0f \x01(\bR\tsubmitted\"H\n" +
+	"\tsubmitted\x18\x0f \x01(\bR\tsubmitted\x12!\n" +
+	"\fsmall_pieces\x18\x10 \x03(\fR\vsmallPieces\"H\n" +
 	"\rUploadDetails\x12\x1d\n" +
 	"\n" +
 	"time_steps\x18\x01 \x03(\x12R\ttimeSteps\x12\x18\n" +

@@ -101,13 +101,15 @@ func (x *LeaseProof) GetInstanceKey() []byte {
 }
 
 type BeginUploadRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          BundleKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
-	Manifest      *Manifest              `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	Proof         *LeaseProof            `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`                          // artifacts and caches
-	Pool          string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`                            // sources: the pool of the jobs that will use it
-	Client        string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`                        // sources: as in SubmitRequest
-	CacheName     string                 `protobuf:"bytes,6,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"` // caches
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      BundleKind             `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.BundleKind" json:"kind,omitempty"`
+	Manifest  *Manifest              `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
+	Proof     *LeaseProof            `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`                          // artifacts and caches
+	Pool      string                 `protobuf:"bytes,4,opt,name=pool,proto3" json:"pool,omitempty"`                            // sources: the pool of the jobs that will use it
+	Client    string                 `protobuf:"bytes,5,opt,name=client,proto3" json:"client,omitempty"`                        // sources: as in SubmitRequest
+	CacheName string                 `protobuf:"bytes,6,opt,name=cache_name,json=cacheName,proto3" json:"cache_name,omitempty"` // caches
+	// All pieces of a small bundle, or none. The node may store and commit them at once; the reply tells.
+	Pieces        [][]byte `protobuf:"bytes,7,rep,name=pieces,proto3" json:"pieces,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -182,6 +184,13 @@ func (x *BeginUploadRequest) GetCacheName() string {
 		return x.CacheName
 	}
 	return ""
+}
+
+func (x *BeginUploadRequest) GetPieces() [][]byte {
+	if x != nil {
+		return x.Pieces
+	}
+	return nil
 }
 
 type BeginUploadReply struct {
@@ -299,9 +308,10 @@ func (x *PieceRef) GetProof() *LeaseProof {
 
 type PutPieceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`      // in the first message only
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`    // at most 1 MiB
-	Local         bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"` // between nodes, in the first message: store it on this node only
+	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`       // in the first message only
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`     // at most 1 MiB
+	Local         bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`  // between nodes, in the first message: store it on this node only
+	Record        *Bundle                `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"` // between nodes, in the first message: the piece's bundle, which this node may not know yet
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -355,6 +365,13 @@ func (x *PutPieceRequest) GetLocal() bool {
 		return x.Local
 	}
 	return false
+}
+
+func (x *PutPieceRequest) GetRecord() *Bundle {
+	if x != nil {
+		return x.Record
+	}
+	return nil
 }
 
 type PutPieceReply struct {
@@ -506,7 +523,8 @@ type FindBundleRequest struct {
 	//	*FindBundleRequest_CacheName
 	By            isFindBundleRequest_By `protobuf_oneof:"by"`
 	Proof         *LeaseProof            `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
-	CacheScope    string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // one of the grant's two scopes
+	CacheScope    string                 `protobuf:"bytes,5,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`  // one of the grant's two scopes
+	WithPieces    bool                   `protobuf:"varint,6,opt,name=with_pieces,json=withPieces,proto3" json:"with_pieces,omitempty"` // the node may fill in Bundle.small_pieces
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -587,6 +605,13 @@ func (x *FindBundleRequest) GetCacheScope() string {
 		return x.CacheScope
 	}
 	return ""
+}
+
+func (x *FindBundleRequest) GetWithPieces() bool {
+	if x != nil {
+		return x.WithPieces
+	}
+	return false
 }
 
 type isFindBundleRequest_By interface {
@@ -1296,7 +1321,7 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x12\n" +
 	"\x04pool\x18\x03 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x04 \x01(\tR\x06worker\x12!\n" +
-	"\finstance_key\x18\x05 \x01(\fR\vinstanceKey\"\xe2\x01\n" +
+	"\finstance_key\x18\x05 \x01(\fR\vinstanceKey\"\xfa\x01\n" +
 	"\x12BeginUploadRequest\x12'\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x13.weir.v1.BundleKindR\x04kind\x12-\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x11.weir.v1.ManifestR\bmanifest\x12)\n" +
@@ -1304,25 +1329,27 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\x04pool\x18\x04 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06client\x18\x05 \x01(\tR\x06client\x12\x1d\n" +
 	"\n" +
-	"cache_name\x18\x06 \x01(\tR\tcacheName\"U\n" +
+	"cache_name\x18\x06 \x01(\tR\tcacheName\x12\x16\n" +
+	"\x06pieces\x18\a \x03(\fR\x06pieces\"U\n" +
 	"\x10BeginUploadReply\x12'\n" +
 	"\x06bundle\x18\x01 \x01(\v2\x0f.weir.v1.BundleR\x06bundle\x12\x18\n" +
 	"\amissing\x18\x02 \x03(\rR\amissing\"c\n" +
 	"\bPieceRef\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05piece\x18\x02 \x01(\rR\x05piece\x12)\n" +
-	"\x05proof\x18\x03 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"`\n" +
+	"\x05proof\x18\x03 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"\x89\x01\n" +
 	"\x0fPutPieceRequest\x12#\n" +
 	"\x03ref\x18\x01 \x01(\v2\x11.weir.v1.PieceRefR\x03ref\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
-	"\x05local\x18\x03 \x01(\bR\x05local\"\x0f\n" +
+	"\x05local\x18\x03 \x01(\bR\x05local\x12'\n" +
+	"\x06record\x18\x04 \x01(\v2\x0f.weir.v1.BundleR\x06record\"\x0f\n" +
 	"\rPutPieceReply\"X\n" +
 	"\x13CommitUploadRequest\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12)\n" +
 	"\x05proof\x18\x02 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"V\n" +
 	"\x11CommitUploadReply\x12'\n" +
 	"\x06bundle\x18\x01 \x01(\v2\x0f.weir.v1.BundleR\x06bundle\x12\x18\n" +
-	"\amissing\x18\x02 \x03(\rR\amissing\"\xbd\x01\n" +
+	"\amissing\x18\x02 \x03(\rR\amissing\"\xde\x01\n" +
 	"\x11FindBundleRequest\x12#\n" +
 	"\fartifacts_of\x18\x01 \x01(\x04H\x00R\vartifactsOf\x12\x10\n" +
 	"\x02id\x18\x02 \x01(\tH\x00R\x02id\x12\x1f\n" +
@@ -1330,7 +1357,9 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"cache_name\x18\x03 \x01(\tH\x00R\tcacheName\x12)\n" +
 	"\x05proof\x18\x04 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\x12\x1f\n" +
 	"\vcache_scope\x18\x05 \x01(\tR\n" +
-	"cacheScopeB\x04\n" +
+	"cacheScope\x12\x1f\n" +
+	"\vwith_pieces\x18\x06 \x01(\bR\n" +
+	"withPiecesB\x04\n" +
 	"\x02by\"L\n" +
 	"\x0fGetPieceRequest\x12#\n" +
 	"\x03ref\x18\x01 \x01(\v2\x11.weir.v1.PieceRefR\x03ref\x12\x14\n" +
@@ -1436,36 +1465,37 @@ var file_weir_v1_files_proto_depIdxs = []int32{
 	23, // 3: weir.v1.BeginUploadReply.bundle:type_name -> weir.v1.Bundle
 	0,  // 4: weir.v1.PieceRef.proof:type_name -> weir.v1.LeaseProof
 	3,  // 5: weir.v1.PutPieceRequest.ref:type_name -> weir.v1.PieceRef
-	0,  // 6: weir.v1.CommitUploadRequest.proof:type_name -> weir.v1.LeaseProof
-	23, // 7: weir.v1.CommitUploadReply.bundle:type_name -> weir.v1.Bundle
-	0,  // 8: weir.v1.FindBundleRequest.proof:type_name -> weir.v1.LeaseProof
-	3,  // 9: weir.v1.GetPieceRequest.ref:type_name -> weir.v1.PieceRef
-	3,  // 10: weir.v1.SignPieceRequest.ref:type_name -> weir.v1.PieceRef
-	13, // 11: weir.v1.SignedRequest.headers:type_name -> weir.v1.HttpHeader
-	16, // 12: weir.v1.ListCachesReply.caches:type_name -> weir.v1.SavedCache
-	1,  // 13: weir.v1.FileService.BeginUpload:input_type -> weir.v1.BeginUploadRequest
-	4,  // 14: weir.v1.FileService.PutPiece:input_type -> weir.v1.PutPieceRequest
-	6,  // 15: weir.v1.FileService.CommitUpload:input_type -> weir.v1.CommitUploadRequest
-	8,  // 16: weir.v1.FileService.FindBundle:input_type -> weir.v1.FindBundleRequest
-	9,  // 17: weir.v1.FileService.GetPiece:input_type -> weir.v1.GetPieceRequest
-	11, // 18: weir.v1.FileService.SignPiece:input_type -> weir.v1.SignPieceRequest
-	14, // 19: weir.v1.FileService.ListCaches:input_type -> weir.v1.ListCachesRequest
-	17, // 20: weir.v1.FileService.ClearCaches:input_type -> weir.v1.ClearCachesRequest
-	19, // 21: weir.v1.FileService.DeleteArtifacts:input_type -> weir.v1.DeleteArtifactsRequest
-	2,  // 22: weir.v1.FileService.BeginUpload:output_type -> weir.v1.BeginUploadReply
-	5,  // 23: weir.v1.FileService.PutPiece:output_type -> weir.v1.PutPieceReply
-	7,  // 24: weir.v1.FileService.CommitUpload:output_type -> weir.v1.CommitUploadReply
-	23, // 25: weir.v1.FileService.FindBundle:output_type -> weir.v1.Bundle
-	10, // 26: weir.v1.FileService.GetPiece:output_type -> weir.v1.PieceData
-	12, // 27: weir.v1.FileService.SignPiece:output_type -> weir.v1.SignedRequest
-	15, // 28: weir.v1.FileService.ListCaches:output_type -> weir.v1.ListCachesReply
-	18, // 29: weir.v1.FileService.ClearCaches:output_type -> weir.v1.ClearCachesReply
-	20, // 30: weir.v1.FileService.DeleteArtifacts:output_type -> weir.v1.DeleteArtifactsReply
-	22, // [22:31] is the sub-list for method output_type
-	13, // [13:22] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	23, // 6: weir.v1.PutPieceRequest.record:type_name -> weir.v1.Bundle
+	0,  // 7: weir.v1.CommitUploadRequest.proof:type_name -> weir.v1.LeaseProof
+	23, // 8: weir.v1.CommitUploadReply.bundle:type_name -> weir.v1.Bundle
+	0,  // 9: weir.v1.FindBundleRequest.proof:type_name -> weir.v1.LeaseProof
+	3,  // 10: weir.v1.GetPieceRequest.ref:type_name -> weir.v1.PieceRef
+	3,  // 11: weir.v1.SignPieceRequest.ref:type_name -> weir.v1.PieceRef
+	13, // 12: weir.v1.SignedRequest.headers:type_name -> weir.v1.HttpHeader
+	16, // 13: weir.v1.ListCachesReply.caches:type_name -> weir.v1.SavedCache
+	1,  // 14: weir.v1.FileService.BeginUpload:input_type -> weir.v1.BeginUploadRequest
+	4,  // 15: weir.v1.FileService.PutPiece:input_type -> weir.v1.PutPieceRequest
+	6,  // 16: weir.v1.FileService.CommitUpload:input_type -> weir.v1.CommitUploadRequest
+	8,  // 17: weir.v1.FileService.FindBundle:input_type -> weir.v1.FindBundleRequest
+	9,  // 18: weir.v1.FileService.GetPiece:input_type -> weir.v1.GetPieceRequest
+	11, // 19: weir.v1.FileService.SignPiece:input_type -> weir.v1.SignPieceRequest
+	14, // 20: weir.v1.FileService.ListCaches:input_type -> weir.v1.ListCachesRequest
+	17, // 21: weir.v1.FileService.ClearCaches:input_type -> weir.v1.ClearCachesRequest
+	19, // 22: weir.v1.FileService.DeleteArtifacts:input_type -> weir.v1.DeleteArtifactsRequest
+	2,  // 23: weir.v1.FileService.BeginUpload:output_type -> weir.v1.BeginUploadReply
+	5,  // 24: weir.v1.FileService.PutPiece:output_type -> weir.v1.PutPieceReply
+	7,  // 25: weir.v1.FileService.CommitUpload:output_type -> weir.v1.CommitUploadReply
+	23, // 26: weir.v1.FileService.FindBundle:output_type -> weir.v1.Bundle
+	10, // 27: weir.v1.FileService.GetPiece:output_type -> weir.v1.PieceData
+	12, // 28: weir.v1.FileService.SignPiece:output_type -> weir.v1.SignedRequest
+	15, // 29: weir.v1.FileService.ListCaches:output_type -> weir.v1.ListCachesReply
+	18, // 30: weir.v1.FileService.ClearCaches:output_type -> weir.v1.ClearCachesReply
+	20, // 31: weir.v1.FileService.DeleteArtifacts:output_type -> weir.v1.DeleteArtifactsReply
+	23, // [23:32] is the sub-list for method output_type
+	14, // [14:23] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_files_proto_init() }

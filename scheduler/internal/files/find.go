@@ -31,6 +31,9 @@ func (s *Service) FindBundle(ctx context.Context, req *pb.FindBundleRequest) (*p
 		use := &pb.Command{MinLevel: fsm.BundleLevel, Op: &pb.Command_UseBundle{UseBundle: &pb.UseBundle{Id: b.Id}}}
 		s.Store.ProposeAsync(use, func(fsm.Result, error) {}) // if it fails, the next use is recorded
 	}
+	if req.WithPieces {
+		return s.addSmallPieces(ctx, b), nil
+	}
 	return b.Bundle, nil
 }
 

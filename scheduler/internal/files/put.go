@@ -48,7 +48,7 @@ func (s *Service) PutPiece(stream pb.FileService_PutPieceServer) error {
 	if err != nil {
 		return err
 	}
-	p, err := s.awaitPiece(ctx, first.Ref, c.mayWrite)
+	p, err := s.findPieceToStore(ctx, c, first)
 	if err != nil {
 		return err
 	}
@@ -203,7 +203,7 @@ func (s *Service) pushSpool(ctx context.Context, sp *spool, to raftnode.NodeID) 
 	if err != nil {
 		return err
 	}
-	if err = stream.Send(&pb.PutPieceRequest{Ref: sp.piece.ref(), Local: true}); err == nil {
+	if err = stream.Send(&pb.PutPieceRequest{Ref: sp.piece.ref(), Local: true, Record: selectSmallRecord(sp.piece.bundle)}); err == nil {
 		err = sendChunks(sp.newReader(), func(data []byte) error {
 			s.metrics.sent.Add(float64(len(data)))
 			return stream.Send(&pb.PutPieceRequest{Data: data})

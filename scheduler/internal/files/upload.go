@@ -35,6 +35,10 @@ func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (
 	if err := s.health.currentBucket().probeErr; err != nil && b.InBucket && !b.Committed {
 		return nil, s.bucketRefusal(err) // transfers could take minutes to find that out
 	}
+	if !b.Committed && s.storeSmallPieces(ctx, b, req.Pieces) {
+		record, err := s.commitBundle(ctx, c, b)
+		return &pb.BeginUploadReply{Bundle: record}, err
+	}
 	if !result.Repeat {
 		return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: selectPieces(b, func(pieceID) bool { return true })}, nil
 	}
@@ -82,14 +86,24 @@ func (s *Service) CommitUpload(ctx context.Context, req *pb.CommitUploadRequest)
 	if err != nil || len(missing) > 0 {
 		return &pb.CommitUploadReply{Bundle: b.Bundle, Missing: missing}, err
 	}
+	record, err := s.commitBundle(ctx, c, b)
+	if err != nil {
+		return nil, err
+	}
+	return &pb.CommitUploadReply{Bundle: record}, nil
+}
+
+// commitBundle makes a bundle readable whose pieces are durable, and returns its new record.
+func (s *Service) commitBundle(ctx context.Context, c caller, b *fsm.Bundle) (*pb.Bundle, error) {
 	if _, err := s.propose(ctx, &pb.Command{Op: &pb.Command_CommitBundle{CommitBundle: &pb.CommitBundle{Id: b.Id, Holder: c.holder()}}}); err != nil {
 		return nil, err
 	}
-	if b, err = s.viewBundle(b.Id, c.mayWrite); err != nil {
+	b, err := s.viewBundle(b.Id, c.mayWrite)
+	if err != nil {
 		return nil, err
 	}
 	s.health.changeBucket(func(h *bucketHealth) { h.forgetLoss(b.Id) })
-	return &pb.CommitUploadReply{Bundle: b.Bundle}, nil
+	return b.Bundle, nil
 }
 
 func (s *Service) viewBundle(id string, check rightsCheck) (b *fsm.Bundle, err error) {

@@ -1,0 +1,121 @@
+package files
+
+import (
+	"context"
+	"io"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// Small pieces travel inside BeginUpload and FindBundle. That saves calls, a connection, and the wait for a
+// follower, which learns of a commit only with the next entry or after Raft's CommitTimeout. It is only a short cut:
+// whatever fails here is left to PutPiece and GetPiece, which explain it.
+
+const (
+	maxSmallPieces   = 16
+	smallBundleBytes = 256 << 10
+	smallIndexBytes  = 1 << 20
+	// smallPiecesTimeout is well below the time after which a client asks another node.
+	smallPiecesTimeout = time.Second
+)
+
+// storeSmallPieces reports whether it has made all pieces of a bundle durable.
+func (s *Service) storeSmallPieces(ctx context.Context, b *fsm.Bundle, pieces [][]byte) bool {
+	isSmall := len(pieces) <= maxSmallPieces && b.Stored <= smallBundleBytes
+	if !isSmall || len(pieces) != len(b.Manifest.Pieces) || b.InBucket {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, smallPiecesTimeout)
+	defer cancel()
+	result := make(chan error, 1)
+	s.stragglers.Go(func() { // a disk that hangs does not notice the end of ctx
+		var stores errgroup.Group
+		for i, data := range pieces {
+			stores.Go(func() error { return s.storeSmallPiece(ctx, pieceID{b, uint32(i)}, data) })
+		}
+		result <- stores.Wait()
+	})
+	select {
+	case err := <-result:
+		return err == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func (s *Service) storeSmallPiece(ctx context.Context, p pieceID, data []byte) error {
+	s.metrics.received.Add(float64(len(data)))
+	sp, err := s.spoolPiece(ctx, p, false, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return s.storeSpool(ctx, sp, false)
+}
+
+// selectSmallRecord returns the record to send along with a copy of a piece, or nil if that is too large to repeat.
+func selectSmallRecord(b *fsm.Bundle) *pb.Bundle {
+	if len(b.Manifest.Pieces) > maxSmallPieces {
+		return nil
+	}
+	return b.Bundle
+}
+
+// findPieceToStore takes another node's word for the record of a bundle. If the state never gets that record, a sweep
+// removes the piece.
+func (s *Service) findPieceToStore(ctx context.Context, c caller, first *pb.PutPieceRequest) (pieceID, error) {
+	record, number := first.Record, first.Ref.GetPiece()
+	isUsable := c.Kind == auth.Node && record != nil && !record.InBucket &&
+		fsm.ValidateBundleID(record.Id) == nil && bundle.CheckManifest(record.Manifest) == nil
+	if !isUsable || int64(number) >= int64(len(record.Manifest.Pieces)) {
+		return s.awaitPiece(ctx, first.Ref, c.mayWrite)
+	}
+	return pieceID{&fsm.Bundle{Bundle: record, Stored: bundle.StoredBytes(record.Manifest)}, number}, nil
+}
+
+// addSmallPieces returns a bundle's record with the pieces that this node has: all of a small bundle, or else
+// those of a small index.
+func (s *Service) addSmallPieces(ctx context.Context, b *fsm.Bundle) *pb.Bundle {
+	if b.InBucket || len(b.Manifest.Pieces) > maxSmallPieces || s.disk.recentFailure() != nil {
+		return b.Bundle
+	}
+	ctx, cancel := context.WithTimeout(ctx, smallPiecesTimeout)
+	defer cancel()
+	record := proto.CloneOf(b.Bundle)
+	record.SmallPieces = make([][]byte, len(b.Manifest.Pieces))
+	firstIndexPiece := len(b.Manifest.Pieces) - int(b.Manifest.IndexPieces)
+	room := int64(smallIndexBytes)
+	for i, piece := range slices.Backward(b.Manifest.Pieces) {
+		room -= piece.StoredBytes
+		isWanted := i >= firstIndexPiece || b.Stored <= smallBundleBytes
+		if isWanted && room >= 0 {
+			record.SmallPieces[i] = s.readSmallPiece(ctx, pieceID{b, uint32(i)})
+		}
+	}
+	return record
+}
+
+// readSmallPiece returns nil if this node cannot read the piece.
+func (s *Service) readSmallPiece(ctx context.Context, p pieceID) []byte {
+	f, err := s.openStoredPiece(ctx, p)
+	if err != nil {
+		return nil
+	}
+	defer f.close()
+	data := make([]byte, p.record().StoredBytes)
+	if _, err := f.ReadAt(data, 0); err != nil {
+		return nil
+	}
+	s.metrics.sent.Add(float64(len(data)))
+	return data
+}
