@@ -56,3 +56,6 @@ func OwnerOf(info fs.FileInfo) (uid, gid int, ok bool) {
 	stat := info.Sys().(*syscall.Stat_t)
 	return int(stat.Uid), int(stat.Gid), true
 }
+
+// CountLinks returns the number of a file's hard links, or 0 on Windows.
+func CountLinks(info fs.FileInfo) uint64 { return uint64(info.Sys().(*syscall.Stat_t).Nlink) }

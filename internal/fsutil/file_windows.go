@@ -97,3 +97,6 @@ func tryLock(f *os.File, how int) error {
 
 // OwnerOf returns the user and the group of a file. ok is false on Windows.
 func OwnerOf(fs.FileInfo) (uid, gid int, ok bool) { return 0, 0, false }
+
+// CountLinks returns the number of a file's hard links, or 0 on Windows.
+func CountLinks(fs.FileInfo) uint64 { return 0 }

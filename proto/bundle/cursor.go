@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 var errNotDirectory = errors.New("not a directory")
@@ -51,7 +52,7 @@ func (c *cursor) enterParent(name string) (*os.Root, string, error) {
 
 // leaveUntil closes the directories that are not on the way to name.
 func (c *cursor) leaveUntil(name string) {
-	for top := len(c.stack) - 1; !isWithin(name, c.stack[top].name); top-- {
+	for top := len(c.stack) - 1; !tree.IsWithin(name, c.stack[top].name); top-- {
 		_ = c.stack[top].root.Close()
 		c.stack = c.stack[:top]
 	}
@@ -94,37 +95,4 @@ func describeError(action, name string, err error) error {
 		err = e.Err
 	}
 	return fmt.Errorf("%s %q: %w", action, name, err)
-}
-
-// maxPathBytes is the length of a name that every system accepts below a usual directory.
-const maxPathBytes = 512
-
-// pathStatter describes names in their order, with one system call for each. Like a cursor it follows no link, but
-// somebody could put one on the way meanwhile. That does for a user's own tree: Pack looks again with a cursor.
-type pathStatter struct {
-	top  string
-	dirs []statedDir // on the way to the last name
-}
-
-type statedDir struct {
-	name string
-	info fs.FileInfo
-}
-
-func (p *pathStatter) statName(name string) (fs.FileInfo, error) {
-	if i := slices.IndexFunc(p.dirs, func(d statedDir) bool { return d.name == name }); i >= 0 {
-		return p.dirs[i].info, nil
-	}
-	if parent, _ := splitName(name); parent != "" {
-		if info, err := p.statName(parent); err != nil {
-			return nil, err
-		} else if !info.IsDir() {
-			return nil, errNotDirectory
-		}
-	}
-	info, err := os.Lstat(p.top + "/" + name)
-	if err == nil && info.IsDir() {
-		p.dirs = append(slices.DeleteFunc(p.dirs, func(d statedDir) bool { return !isWithin(name, d.name) }), statedDir{name, info})
-	}
-	return info, err
 }

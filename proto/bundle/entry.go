@@ -2,11 +2,12 @@ package bundle
 
 import (
 	"archive/tar"
-	"cmp"
 	"io/fs"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // Type is the type of an entry. Its values are those of tar.
@@ -87,20 +88,7 @@ func decodeMode(bits int64) fs.FileMode {
 func CompareNames(a, b string) int { return compareNames(a, b) }
 
 // compareNames orders names component by component, so that "a/b" comes before "a.txt".
-func compareNames(a, b string) int {
-	for i := range min(len(a), len(b)) {
-		switch {
-		case a[i] == b[i]:
-		case a[i] == '/':
-			return -1
-		case b[i] == '/':
-			return 1
-		default:
-			return cmp.Compare(a[i], b[i])
-		}
-	}
-	return cmp.Compare(len(a), len(b))
-}
+func compareNames(a, b string) int { return tree.CompareNames(a, b) }
 
 func findEntry(entries []Entry, name string) (int, bool) {
 	return slices.BinarySearchFunc(entries, name, func(e Entry, name string) int { return compareNames(e.Name, name) })
@@ -117,11 +105,6 @@ func joinName(dir, base string) string {
 		return base
 	}
 	return dir + "/" + base
-}
-
-// isWithin reports whether name is dir or lies below it.
-func isWithin(name, dir string) bool {
-	return dir == "" || strings.HasPrefix(name, dir) && (len(name) == len(dir) || name[len(dir)] == '/')
 }
 
 func isValidName(name string) bool {

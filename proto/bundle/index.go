@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -113,7 +114,7 @@ func checkEntry(e *Entry, earlier []Entry) error {
 	if compareNames(last.Name, e.Name) >= 0 {
 		return errors.New("is out of order or listed twice")
 	}
-	if dir, _ := splitName(e.Name); dir != "" && (!isWithin(last.Name, dir) || last.Name == dir && last.Type != Dir) {
+	if dir, _ := splitName(e.Name); dir != "" && (!tree.IsWithin(last.Name, dir) || last.Name == dir && last.Type != Dir) {
 		return errors.New("is not in a directory of the bundle")
 	}
 	valid := false

@@ -1,15 +1,15 @@
 package bundle
 
 import (
-	"crypto/rand"
 	"fmt"
 	"os"
 	"runtime"
 	"slices"
 	"strings"
-	"unicode"
 
 	"golang.org/x/text/unicode/norm"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // NameError says that entries cannot have their names on this system. Nothing was unpacked.
@@ -27,7 +27,7 @@ func (e *NameError) Error() string {
 
 // CheckNames returns a *NameError if Unpack would refuse to write all of the entries into root.
 func CheckNames(root *os.Root, entries []Entry) error {
-	u := &unpacker{root: root, entries: entries, selected: slices.Repeat([]bool{true}, len(entries)), tempName: newTempName()}
+	u := &unpacker{root: root, entries: entries, selected: slices.Repeat([]bool{true}, len(entries)), tempName: tree.NewTempName()}
 	return u.checkNames()
 }
 
@@ -35,8 +35,6 @@ func CheckNames(root *os.Root, entries []Entry) error {
 func IsSafeName(name string) bool {
 	return isValidName(name) && !slices.ContainsFunc(strings.Split(name, "/"), func(base string) bool { return !isLocalName(base) || IsGitName(base) })
 }
-
-func newTempName() string { return ".weir-" + rand.Text()[:12] + ".tmp" }
 
 // checkNames refuses the selected names that are dangerous, impossible, or would replace each other.
 func (u *unpacker) checkNames() error {
@@ -46,7 +44,7 @@ func (u *unpacker) checkNames() error {
 			return fmt.Errorf("refusing to unpack %q: files in .git can make git run commands", e.Name)
 		}
 	}
-	if u.findBadNames(foldFully) == nil {
+	if u.findBadNames(tree.FoldName) == nil {
 		return nil // as nearly always, so the file system needs no test
 	}
 	return u.findBadNames(probeFolding(u.root, u.tempName))
@@ -58,7 +56,7 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 	seen := map[string]*Entry{}
 	for i := range u.entries {
 		e := &u.entries[i]
-		if !u.selected[i] || len(bad.Names) > 0 && isWithin(e.Name, bad.Names[len(bad.Names)-1]) {
+		if !u.selected[i] || len(bad.Names) > 0 && tree.IsWithin(e.Name, bad.Names[len(bad.Names)-1]) {
 			continue
 		}
 		_, base := splitName(e.Name)
@@ -80,13 +78,6 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 	return &bad
 }
 
-func foldCase(name string) string {
-	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, name)
-}
-
-// foldFully also ignores how accents are encoded, as macOS does.
-func foldFully(name string) string { return foldCase(norm.NFC.String(name)) }
-
 // probeFolding returns a function that makes names equal if root's file system takes them for the same.
 func probeFolding(root *os.Root, tempName string) func(string) string {
 	ignoresCase, ignoresForm := runtime.GOOS == "windows" || runtime.GOOS == "darwin", runtime.GOOS == "darwin"
@@ -101,34 +92,8 @@ func probeFolding(root *os.Root, tempName string) func(string) string {
 			name = norm.NFC.String(name)
 		}
 		if ignoresCase {
-			name = foldCase(name)
+			name = tree.FoldCase(name)
 		}
 		return name
 	}
-}
-
-// findTwins maps each name that some file system takes for another of the names to that other one.
-func findTwins(names []string) map[string]string {
-	first, twins := map[string]string{}, map[string]string{}
-	for _, name := range names {
-		folded := foldFully(name)
-		if other, seen := first[folded]; !seen {
-			first[folded] = name
-		} else if other != name {
-			twins[name], twins[other] = other, name
-		}
-	}
-	return twins
-}
-
-// hasOtherSpelling reports whether an existing name is spelled differently on disk.
-func (s *selector) hasOtherSpelling(name string) bool {
-	for name != "" {
-		dir, base := splitName(name)
-		if bases, err := s.listDir(dir); err == nil && !slices.Contains(bases, base) {
-			return true
-		}
-		name = dir
-	}
-	return false
 }

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 func TestNamesThatFoldAlike(t *testing.T) {
@@ -15,7 +17,7 @@ func TestNamesThatFoldAlike(t *testing.T) {
 	selection, err := All(makeTree(t, script), Limits{})
 	check(t, err)
 	u := &unpacker{entries: selection.Entries, selected: slices.Repeat([]bool{true}, len(selection.Entries))}
-	bad, ok := errors.AsType[*NameError](u.findBadNames(foldFully))
+	bad, ok := errors.AsType[*NameError](u.findBadNames(tree.FoldName))
 	if !ok || bad.Twin != "A/x" || strings.Join(bad.Names, " ") != "a/X b makefile \u00e9" {
 		t.Errorf("got %#v", bad)
 	}
@@ -34,15 +36,12 @@ chmod 666 d/run plain new sub/run; chmod 777 d sub`)
 	s := newSelector(root, Limits{})
 	defer s.cursor.close()
 	s.lacksModes = true
-	check(t, s.addRepository(t.Context(), root.Name(), ""))
+	check(t, s.addWorkingTree(t.Context(), root, TreeOptions{}))
 	var got string
 	for _, e := range s.selection.Entries {
 		got += fmt.Sprintf("%s=%o ", e.Name, e.Mode)
 	}
 	if got != "d=755 d/run=755 new=644 plain=644 sub=755 sub/run=755 " {
 		t.Errorf("got %s", got)
-	}
-	if names, err := listExecutables(t.Context(), t.TempDir()); err != nil || len(names) > 0 {
-		t.Errorf("outside a repository: %v, %v", names, err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -29,9 +30,13 @@ type PackOptions struct {
 	// CheckFile, if set, can refuse each regular file once it is open.
 	CheckFile func(fs.FileInfo) error
 	// Open, if set, is asked for the content of each file. If it returns nil, the file is read from the root.
+	// It may correct the entry's Size.
 	Open func(*Entry) (io.ReadCloser, error)
 	// Digested, if set, gets the SHA-256 of each file as it was packed.
 	Digested func(name string, sum [sha256.Size]byte)
+	// Grown, if set, lets a file be larger than it was selected, and grow while it is read, as a log does. It is packed
+	// as it was at one moment, and Grown gets its size then.
+	Grown func(name string, size int64)
 }
 
 // Packed is a bundle in a scratch file. It is valid while that file is open.
@@ -64,12 +69,14 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	defer pieces.close()
 	p := &packer{cursor: newCursor(root), tar: tar.NewWriter(pieces), copier: newCopier(options.Progress), added: selection.added, options: options}
 	defer p.cursor.close()
-	offsets := make([]int64, len(selection.Entries))
+	offsets, sizes := make([]int64, len(selection.Entries)), make([]int64, len(selection.Entries))
 	for i, e := range selection.Entries {
+		e = options.adjustEntry(e)
 		offsets[i] = pieces.written
-		if err := p.writeEntry(ctx, options.adjustEntry(e)); err != nil {
+		if err := p.writeEntry(ctx, &e); err != nil {
 			return nil, err
 		}
+		sizes[i] = e.Size
 	}
 	if err := p.tar.Close(); err != nil {
 		return nil, err
@@ -84,7 +91,7 @@ func Pack(ctx context.Context, root *os.Root, selection *Selection, file *os.Fil
 	}
 	for i, e := range selection.Entries {
 		e = options.adjustEntry(e)
-		e.offset = offsets[i]
+		e.offset, e.Size = offsets[i], sizes[i]
 		record = appendIndexEntry(record[:0], &e)
 		if _, err := pieces.Write(record); err != nil {
 			return nil, err
@@ -137,13 +144,14 @@ type packer struct {
 	added   map[string][]byte
 }
 
-func (p *packer) writeEntry(ctx context.Context, e Entry) error {
+func (p *packer) writeEntry(ctx context.Context, e *Entry) (err error) {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	err := p.tar.WriteHeader(e.tarHeader())
-	if err == nil && e.Type == File {
-		err = p.writeContent(ctx, &e)
+	if e.Type == File {
+		err = p.writeFile(ctx, e)
+	} else {
+		err = p.tar.WriteHeader(e.tarHeader())
 	}
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) || errors.Is(err, io.ErrUnexpectedEOF) {
 		err = ErrChanged
@@ -154,18 +162,31 @@ func (p *packer) writeEntry(ctx context.Context, e Entry) error {
 	return describeError("pack", e.Name, err)
 }
 
-func (p *packer) writeContent(ctx context.Context, e *Entry) error {
+func (p *packer) writeFile(ctx context.Context, e *Entry) error {
 	if content, isAdded := p.added[e.Name]; isAdded {
-		return p.copier.copyAndDigest(ctx, p.tar, bytes.NewReader(content), e, p.options.Digested)
+		return p.writeContent(ctx, e, bytes.NewReader(content), p.options.Digested)
 	}
 	if p.options.Open != nil {
-		if content, err := p.options.Open(e); err != nil {
+		content, err := p.options.Open(e)
+		if err != nil {
 			return err
-		} else if content != nil {
+		}
+		if content != nil {
 			defer content.Close()
-			return p.copier.copyAndDigest(ctx, p.tar, content, e, p.options.Digested)
+			return p.writeContent(ctx, e, content, p.options.Digested)
 		}
 	}
+	return p.writeFromDisk(ctx, e)
+}
+
+func (p *packer) writeContent(ctx context.Context, e *Entry, content io.Reader, digested func(string, [sha256.Size]byte)) error {
+	if err := p.tar.WriteHeader(e.tarHeader()); err != nil {
+		return err
+	}
+	return p.copier.copyAndDigest(ctx, p.tar, content, e, digested)
+}
+
+func (p *packer) writeFromDisk(ctx context.Context, e *Entry) error {
 	dir, base, err := p.cursor.enterParent(e.Name)
 	if err != nil {
 		return err
@@ -174,26 +195,53 @@ func (p *packer) writeContent(ctx context.Context, e *Entry) error {
 	if err != nil {
 		return err
 	}
-	if !before.Mode().IsRegular() || before.Size() != e.Size {
+	selectedSize := e.Size
+	if !before.Mode().IsRegular() || !p.allowsSize(selectedSize, before.Size()) {
 		return ErrChanged
 	}
+	e.Size = before.Size()
 	f, err := dir.OpenFile(base, os.O_RDONLY|openNonblocking, 0)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	if err := p.copier.copyAndDigest(ctx, p.tar, f, e, p.options.Digested); err != nil {
+	var packedSum [sha256.Size]byte
+	var digested func(string, [sha256.Size]byte)
+	if p.options.Digested != nil || p.options.Grown != nil {
+		digested = func(_ string, sum [sha256.Size]byte) { packedSum = sum }
+	}
+	if err := p.writeContent(ctx, e, f, digested); err != nil {
 		return err
 	}
 	// This also finds a link or pipe that took the file's place just before it was opened.
 	after, err := f.Stat()
-	if err == nil && (!os.SameFile(before, after) || !after.Mode().IsRegular() || after.Size() != e.Size) {
+	switch {
+	case err != nil:
+		return err
+	case !os.SameFile(before, after) || !after.Mode().IsRegular() || !p.allowsSize(e.Size, after.Size()):
 		return ErrChanged
+	case after.Size() > e.Size && !beginsWith(f, e.Size, packedSum): // it was rewritten, and not only extended
+		return ErrChanged
+	case after.Size() > selectedSize:
+		p.options.Grown(e.Name, e.Size)
 	}
-	if err == nil && p.options.CheckFile != nil {
+	if p.options.Digested != nil {
+		p.options.Digested(e.Name, packedSum)
+	}
+	if p.options.CheckFile != nil {
 		return p.options.CheckFile(after)
 	}
-	return err
+	return nil
+}
+
+func (p *packer) allowsSize(earlier, now int64) bool {
+	return now == earlier || now > earlier && p.options.Grown != nil
+}
+
+// beginsWith reports whether the first bytes of a file have a digest.
+func beginsWith(f *os.File, size int64, sum [sha256.Size]byte) bool {
+	digest, _, err := tree.DigestContent(io.NewSectionReader(f, 0, size))
+	return err == nil && digest == sum
 }
 
 // copier copies the content of files through one buffer, and reports its progress.

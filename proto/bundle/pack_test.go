@@ -164,6 +164,33 @@ func TestPackRefusesChangedFiles(t *testing.T) {
 	}
 }
 
+func TestPackTakesAGrowingFileAtOneMoment(t *testing.T) {
+	for during, want := range map[string]string{"echo 3 >> f": "1\n2\n", "echo rewritten > f": ""} {
+		root := makeTree(t, "echo 1 > f; : > g")
+		selection, err := All(root, Limits{})
+		check(t, err)
+		runShell(t, root.Name(), "echo 2 >> f")
+		var grown string
+		packed, err := Pack(t.Context(), root, selection, makeScratchFile(t), PackOptions{
+			Progress: func(int64) { runShell(t, root.Name(), during) },
+			Grown:    func(name string, size int64) { grown = fmt.Sprint(name, size) },
+		})
+		if want == "" {
+			if !errors.Is(err, ErrChanged) {
+				t.Errorf("%s: got %v", during, err)
+			}
+			continue
+		}
+		check(t, err)
+		target := makeTree(t, "")
+		_, err = openPacked(t, packed).Unpack(t.Context(), target, UnpackOptions{})
+		check(t, err)
+		if got := runShell(t, target.Name(), "cat f"); got != want || grown != "f4" {
+			t.Errorf("%s: packed %q, and reported %q", during, got, grown)
+		}
+	}
+}
+
 func TestReaderFetchesOnlyWhatItNeeds(t *testing.T) {
 	source := makeTree(t, "mkdir d z; echo small > z/small")
 	check(t, source.WriteFile("d/large", make([]byte, 7*usualPieceBytes), 0o644))

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // maxAlternatives bounds what the braces of a pattern expand to, as matching tries each.
@@ -59,7 +61,7 @@ func AdviseDepth(exclusion string) string {
 // matches reports whether p matches name or a directory above it. A pattern also matches the name
 // that it spells, so that "app/[id].js" needs no escapes.
 func (p *pattern) matches(name string) bool {
-	if p.glob == "." || isWithin(name, p.glob) {
+	if p.glob == "." || tree.IsWithin(name, p.glob) {
 		return true
 	}
 	for ; name != ""; name, _ = splitName(name) {
@@ -193,7 +195,7 @@ func markWithParents(entries []Entry, isSelected func(name string) bool) []bool 
 	var next string // the marked entry that follows
 	for i := len(entries) - 1; i >= 0; i-- {
 		name := entries[i].Name
-		if isSelected(name) || isWithin(next, name) {
+		if isSelected(name) || tree.IsWithin(next, name) {
 			marks[i], next = true, name
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // Selection lists what to pack. Making one reads no file's content.
@@ -130,9 +132,8 @@ type selector struct {
 	hardLinks map[fileID]int // the first entry of each file with several names; nil to ignore them
 	// lacksModes is set on Windows, whose files are only writable or not, and never executable.
 	lacksModes      bool
-	skipsUnreadable bool         // otherwise a selected file that cannot be read is an error
-	byPath          *pathStatter // if set, it describes names in place of the cursor
-	tree            TreeOptions
+	skipsUnreadable bool      // otherwise a selected file that cannot be read is an error
+	getsParents     bool      // the directories above each name have been added
 	stampsBefore    time.Time // files that have not changed since then get a stamp
 }
 
@@ -188,10 +189,6 @@ func (s *selector) listDir(name string) ([]string, error) {
 }
 
 func (s *selector) statName(name string) (fs.FileInfo, error) {
-	if s.byPath != nil && len(name) < maxPathBytes && isLocalName(name) {
-		info, err := s.byPath.statName(name)
-		return info, describeError("read", name, err)
-	}
 	dir, base, err := s.cursor.enterParent(name)
 	if err != nil {
 		return nil, err
@@ -258,7 +255,7 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 		s.skipName(name, "it is "+describeSpecialFile(mode))
 		return nil
 	}
-	if parent, _ := splitName(name); !isWithin(s.lastName(), parent) {
+	if parent, _ := splitName(name); !s.getsParents && !tree.IsWithin(s.lastName(), parent) {
 		if err := s.addParent(parent); err != nil {
 			return err
 		}

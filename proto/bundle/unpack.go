@@ -4,15 +4,14 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"slices"
 	"time"
-)
 
-var errDirectoryInTheWay = errors.New("a directory with that name exists and is not empty: move it away first")
+	"github.com/weirbuild/weir/internal/tree"
+)
 
 // UnpackOptions are the options of Unpack.
 type UnpackOptions struct {
@@ -31,6 +30,9 @@ type UnpackOptions struct {
 	// replaced file gains no permission, and no link gives way to a directory, nor a link to a directory to a file.
 	// Skip is then also asked about a file where a directory belongs, and again just before each replacement.
 	KeepLocal bool
+	// MakeBackupDir, if set, makes replacements safe. It returns an empty directory, which gets the old versions of the
+	// files whose content is replaced. After a power cut, each of those files is old or new, and its copy is whole.
+	MakeBackupDir func() (string, error)
 	// NewestTime, if set, is the latest modification time that a file gets.
 	NewestTime time.Time
 	// Digested, if set, gets the SHA-256 of each file that is written, but not of its further hard links.
@@ -58,7 +60,7 @@ type Unpacked struct {
 // Unpack writes the entries into root, and never anywhere else. Each file or link replaces what has
 // its name in one step, so after an error every file is either the old one or the complete new one.
 // An existing link is replaced, not followed. An existing directory keeps its mode and owner, and
-// is an error if it has content and stands where a file belongs. Nothing is synced to disk.
+// is an error if it has content and stands where a file belongs. Without MakeBackupDir, nothing is synced to disk.
 func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOptions) (*Unpacked, error) {
 	entries, err := r.Entries(ctx)
 	if err != nil {
@@ -66,9 +68,12 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 	}
 	u := &unpacker{
 		reader: r, root: root, cursor: newCursor(root), options: options, entries: entries,
-		tempName: newTempName(), standIns: map[int]string{}, skippedLate: map[string]bool{},
+		tempName: tree.NewTempName(), standIns: map[int]string{}, skippedLate: map[string]bool{},
 	}
 	defer u.cursor.close()
+	if options.MakeBackupDir != nil {
+		u.writer = &tree.Writer{Root: root, MakeBackupDir: options.MakeBackupDir, NoteLostCopy: u.noteLostCopy}
+	}
 	if err := u.applyPatterns(); err != nil {
 		return nil, err
 	}
@@ -86,6 +91,9 @@ func (r *Reader) Unpack(ctx context.Context, root *os.Root, options UnpackOption
 	}
 	if err == nil {
 		err = u.forEachSelected(ctx, Symlink, u.makeSymlink)
+	}
+	if u.writer != nil {
+		u.writer.Close()
 	}
 	if err := cmp.Or(err, u.finishDirectories()); err != nil {
 		return nil, err
@@ -107,6 +115,10 @@ type unpacker struct {
 	tempName    string
 	dirs        []unfinishedDir
 	result      Unpacked
+
+	writer       *tree.Writer   // nil: files are replaced without care
+	waiting      []*tree.Change // for the writer
+	waitingBytes int64
 }
 
 // unfinishedDir is a directory that gets its mode once its content is there.
@@ -132,21 +144,21 @@ func (u *unpacker) applyPatterns() error {
 	return nil
 }
 
-func (u *unpacker) forEachSelected(ctx context.Context, kind Type, unpack func(*Entry) error) error {
+func (u *unpacker) forEachSelected(ctx context.Context, kind Type, unpack func(context.Context, *Entry) error) error {
 	for i := range u.entries {
 		if e := &u.entries[i]; u.selected[i] && e.Type == kind {
 			if err := ctx.Err(); err != nil {
 				return err
 			}
-			if err := unpack(e); err != nil {
+			if err := unpack(ctx, e); err != nil {
 				return describeError("unpack", e.Name, err)
 			}
 		}
 	}
-	return nil
+	return u.applyWaiting(ctx)
 }
 
-func (u *unpacker) makeDirectory(e *Entry) error {
+func (u *unpacker) makeDirectory(ctx context.Context, e *Entry) error {
 	dir, base, err := u.cursor.enterParent(e.Name)
 	if err != nil {
 		return err
@@ -161,7 +173,7 @@ func (u *unpacker) makeDirectory(e *Entry) error {
 	}
 	if err == nil {
 		u.noteReplacedLink(dir, e.Name, Dir)
-		if err := dir.Remove(base); err != nil {
+		if err := u.removeFile(ctx, dir, e.Name); err != nil {
 			return err
 		}
 	}
@@ -233,7 +245,7 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 			continue
 		}
 		name := cmp.Or(u.standIns[i], e.Name)
-		err := u.replaceName(name, File, func(dir *os.Root) error {
+		err := u.replaceName(ctx, name, File, func(dir *os.Root) error {
 			f, err := dir.OpenFile(u.tempName, os.O_WRONLY|os.O_CREATE|os.O_EXCL|openNonblocking, 0o600)
 			if err != nil {
 				return err
@@ -247,12 +259,14 @@ func (u *unpacker) writeFiles(ctx context.Context) error {
 	}
 	u.result.Bytes = copier.copied
 	if everything {
-		return u.reader.readTrailer(pieces)
+		if err := u.reader.readTrailer(pieces); err != nil {
+			return err
+		}
 	}
-	return nil
+	return u.applyWaiting(ctx)
 }
 
-func (u *unpacker) makeHardLink(e *Entry) error {
+func (u *unpacker) makeHardLink(ctx context.Context, e *Entry) error {
 	file, _ := findEntry(u.entries, e.Link)
 	target := cmp.Or(u.standIns[file], e.Link)
 	if target == e.Name {
@@ -266,7 +280,7 @@ func (u *unpacker) makeHardLink(e *Entry) error {
 	temp := joinName(parent, u.tempName)
 	// If both names are already one file, renaming does nothing.
 	defer func() { _ = u.root.Remove(temp) }()
-	return u.replaceName(e.Name, HardLink, func(*os.Root) error {
+	return u.replaceName(ctx, e.Name, HardLink, func(*os.Root) error {
 		if u.options.KeepLocal && u.hasNarrowerMode(e.Name, target) { // two names of one file cannot differ in that
 			return u.copyFile(target, temp)
 		}
@@ -274,58 +288,19 @@ func (u *unpacker) makeHardLink(e *Entry) error {
 	})
 }
 
-func (u *unpacker) makeSymlink(e *Entry) error {
+func (u *unpacker) makeSymlink(ctx context.Context, e *Entry) error {
 	if !u.options.KeepOutsideLinks && !staysInside(e, u.lookUpName) {
 		reason := fmt.Sprintf("it is a link to %q, which does not lead to a place inside the directory", e.Link)
 		u.skipName(e.Name, reason)
 		return nil
 	}
-	return u.replaceName(e.Name, Symlink, func(dir *os.Root) error {
+	return u.replaceName(ctx, e.Name, Symlink, func(dir *os.Root) error {
 		err := dir.Symlink(e.Link, u.tempName)
 		if err == nil && !e.ModTime.IsZero() {
 			err = setLinkTime(dir, u.tempName, e.ModTime)
 		}
 		return cmp.Or(err, u.setOwner(dir, u.tempName))
 	})
-}
-
-// replaceName lets create make u.tempName in the directory of name, and renames that to name.
-func (u *unpacker) replaceName(name string, kind Type, create func(dir *os.Root) error) error {
-	dir, base, err := u.cursor.enterParent(name)
-	if err != nil {
-		return err
-	}
-	isKept := false
-	if err = create(dir); err == nil && u.options.KeepLocal {
-		isKept, err = u.respectLocal(dir, name)
-	}
-	if err == nil && !isKept {
-		u.noteReplacedLink(dir, name, kind)
-		err = renameOver(dir, u.tempName, base)
-	}
-	if err != nil || isKept {
-		_ = dir.Remove(u.tempName)
-		return err
-	}
-	u.result.Files++
-	return nil
-}
-
-// renameOver also replaces a directory, if that is empty.
-func renameOver(dir *os.Root, from, to string) error {
-	err := dir.Rename(from, to)
-	if err == nil {
-		return nil
-	}
-	if info, statErr := dir.Lstat(to); statErr != nil || !info.IsDir() {
-		return err
-	}
-	if err := dir.Remove(to); errors.Is(err, fs.ErrExist) {
-		return errDirectoryInTheWay
-	} else if err != nil {
-		return err
-	}
-	return dir.Rename(from, to)
 }
 
 func (u *unpacker) setOwner(dir *os.Root, base string) error {

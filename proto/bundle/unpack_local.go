@@ -1,9 +1,7 @@
 package bundle
 
 import (
-	"bytes"
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +10,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
 )
 
 // This file decides what happens to the files that are already where a bundle is unpacked.
@@ -29,7 +29,7 @@ func (u *unpacker) applySkip() {
 	skipped := ""
 	for i := range u.entries {
 		e := &u.entries[i]
-		if skipped != "" && isWithin(e.Name, skipped) {
+		if skipped != "" && tree.IsWithin(e.Name, skipped) {
 			u.selected[i] = false
 		}
 		if !u.selected[i] {
@@ -128,18 +128,17 @@ func hasEqualContent(dir *os.Root, a, b string) bool {
 	}
 	sumA, errA := digestFile(dir, a)
 	sumB, errB := digestFile(dir, b)
-	return errA == nil && errB == nil && bytes.Equal(sumA, sumB)
+	return errA == nil && errB == nil && sumA == sumB
 }
 
-func digestFile(dir *os.Root, base string) ([]byte, error) {
-	f, err := dir.OpenFile(base, os.O_RDONLY|openNonblocking, 0)
+func digestFile(dir *os.Root, base string) (tree.Digest, error) {
+	f, err := tree.Open(dir, base)
 	if err != nil {
-		return nil, err
+		return tree.Digest{}, err
 	}
 	defer f.Close()
-	sum := sha256.New()
-	_, err = io.Copy(sum, f)
-	return sum.Sum(nil), err
+	digest, _, err := tree.DigestContent(f)
+	return digest, err
 }
 
 // noteReplacedLink is called before an entry takes a name. One link to a file in place of another is no surprise.

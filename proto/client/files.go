@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -25,6 +26,9 @@ type UploadOptions struct {
 	Selected func(*bundle.Selection) error
 	Packing  func(bytes, total int64) // of the files
 	Sending  func(bytes, total int64) // compressed
+	// Digested and Grown are as in bundle.PackOptions. A file may grow also without Grown.
+	Digested func(name string, sum [sha256.Size]byte)
+	Grown    func(name string, size int64)
 }
 
 // UploadDir uploads a directory as the source of the job that req will submit: the files that git
@@ -83,9 +87,12 @@ func packDir(ctx context.Context, dir string, limits bundle.Limits, scratch *os.
 	if err != nil {
 		return nil, nil, err
 	}
-	options := bundle.PackOptions{NoTimes: true}
+	options := bundle.PackOptions{NoTimes: true, Digested: o.Digested, Grown: o.Grown}
+	if o.Grown == nil {
+		options.Grown = func(string, int64) {}
+	}
 	if o.Packing != nil {
-		options.Progress = func(bytes int64) { o.Packing(bytes, selection.Bytes) }
+		options.Progress = func(bytes int64) { o.Packing(min(bytes, selection.Bytes), selection.Bytes) }
 	}
 	packed, err := bundle.Pack(ctx, root, selection, scratch, options)
 	return packed, selection, err

@@ -1,0 +1,116 @@
+package tree
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"syscall"
+)
+
+// backUpFile gives the old file or link of a change a second name in the backup directory, or else copies it there.
+func (w *Writer) backUpFile(c *Change) (err error) {
+	oldType := TypeOf(c.Old.Mode)
+	if c.NoCopy || c.Old == (Stat{}) || oldType != Regular && oldType != Symlink {
+		return nil
+	}
+	if w.backupDir == "" {
+		if w.backupDir, err = w.MakeBackupDir(); err != nil {
+			return err
+		}
+	}
+	to := filepath.Join(w.backupDir, filepath.FromSlash(c.Name))
+	if err := os.MkdirAll(filepath.Dir(to), 0o700); err != nil {
+		return err
+	}
+	switch {
+	case oldType == Symlink:
+		err = w.copyLink(c.Name, to)
+	case c.Old.Links > 1 || !w.linkFile(c.Name, to): // an edit under its other name would change a linked backup
+		err = w.copyFile(c.Name, to, c.Old.Mode.Perm())
+	}
+	if err == nil {
+		c.backup = to
+	}
+	return err
+}
+
+// linkFile reports whether it has made a hard link, which needs no data to be written.
+func (w *Writer) linkFile(name, to string) bool {
+	if os.Link(filepath.Join(w.Root.Name(), filepath.FromSlash(name)), to) != nil {
+		return false
+	}
+	original, err := w.Root.Lstat(name)
+	linked, linkedErr := os.Lstat(to)
+	if err == nil && linkedErr == nil && os.SameFile(original, linked) {
+		return true
+	}
+	_ = os.Remove(to) // the root has moved; if the link stays, the copy fails
+	return false
+}
+
+func (w *Writer) copyLink(name, to string) error {
+	target, err := w.Root.Readlink(name)
+	if err != nil {
+		return err
+	}
+	return os.Symlink(target, to)
+}
+
+func (w *Writer) copyFile(name, to string, mode fs.FileMode) error {
+	from, err := Open(w.Root, name)
+	if err != nil {
+		return err
+	}
+	defer from.Close()
+	file, err := os.OpenFile(to, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, from)
+	if err = errors.Join(err, file.Close()); err != nil {
+		_ = os.Remove(to) // a part is no copy
+	}
+	return err
+}
+
+// listBackupPaths returns the backups of some changes, and the directories above them that may be new.
+func (w *Writer) listBackupPaths(changes []*Change) []string {
+	paths := map[string]bool{}
+	for _, c := range changes {
+		if c.backup == "" {
+			continue
+		}
+		for file := c.backup; len(file) >= len(w.backupDir); file = filepath.Dir(file) {
+			paths[file] = true
+		}
+		paths[filepath.Dir(w.backupDir)] = true
+	}
+	return slices.Collect(maps.Keys(paths))
+}
+
+// removeNeedlessBackups removes those of files that have stayed. As hard links, they would change with them.
+func removeNeedlessBackups(changes []*Change) {
+	for _, c := range changes {
+		if c.backup != "" && !c.IsDone {
+			_ = os.Remove(c.backup) // it expires anyway
+		}
+	}
+}
+
+// chooseSyncFlags says how to open something in order to sync it. Windows syncs only files, and only for writers.
+func chooseSyncFlags(mode fs.FileMode) (flags int, canSync bool) {
+	if runtime.GOOS == "windows" {
+		return os.O_RDWR, mode.IsRegular()
+	}
+	return os.O_RDONLY, mode.IsRegular() || mode.IsDir()
+}
+
+// cannotSync reports whether an error means that this file system or this user has no way to sync a file.
+func cannotSync(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, fs.ErrPermission)
+}

@@ -1,0 +1,301 @@
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"strings"
+	"syscall"
+)
+
+// WorkingTree is the one answer to which of a user's files belong to a job: those that git tracks or would add, also
+// in submodules and nested repositories. A directory that is in no repository, or that its repository ignores, is
+// treated like the top of a new one.
+type WorkingTree struct {
+	Root         *os.Root
+	ListsIgnored bool // fill in Ignored
+	AllDirs      bool // list every directory that git does not ignore, also if no file in it belongs
+	IndexModes   bool // ask git's index which files are executable, since the system cannot tell
+
+	// Visit gets each name, after the directories above it. They come in the order of CompareNames, except for
+	// those that only AllDirs adds. isExecutable is the answer for IndexModes.
+	Visit func(name string, info fs.FileInfo, isExecutable bool) error
+	// Skip gets each name that git lists, and that cannot be sent.
+	Skip func(name, reason string)
+
+	// List fills these in.
+	Repositories []string // the tops of repositories, each before those in it; "" is the root
+	Ignored      []string // a directory stands for all that is in it
+
+	countsSubdirs bool // see probeLinkCounts
+}
+
+// List visits the files. It removes the temporary files of a Writer whose process has died.
+func (t *WorkingTree) List(ctx context.Context) error {
+	if _, err := exec.LookPath("git"); err != nil {
+		return t.listWithoutGit(ctx)
+	}
+	t.countsSubdirs = t.AllDirs && t.probeLinkCounts()
+	return t.listRepository(ctx, "")
+}
+
+func (t *WorkingTree) makePath(name string) string {
+	return filepath.Join(t.Root.Name(), filepath.FromSlash(name))
+}
+
+// statName needs one system call where it can. The caller has seen that no link is on the way.
+func (t *WorkingTree) statName(name string) (fs.FileInfo, error) {
+	if len(name) >= maxPathBytes || runtime.GOOS == "windows" {
+		return t.Root.Lstat(path.Join(".", name))
+	}
+	return os.Lstat(t.Root.Name() + "/" + name)
+}
+
+// listRepository visits what git lists in a directory, which has been visited itself.
+func (t *WorkingTree) listRepository(ctx context.Context, top string) error {
+	git := &gitDir{dir: t.makePath(top)}
+	defer git.close()
+	names, isTop, err := git.listFiles(ctx)
+	if err != nil {
+		return err
+	}
+	if isTop {
+		t.Repositories = append(t.Repositories, top)
+	}
+	if t.ListsIgnored {
+		for _, name := range git.listIgnored(ctx) {
+			t.Ignored = append(t.Ignored, path.Join(top, name))
+		}
+	}
+	info, err := t.statName(top)
+	if err != nil {
+		return err
+	}
+	w := &repositoryWalk{WorkingTree: t, git: git, top: top, twins: findTwins(names)}
+	w.open = []*listedDir{{name: top, info: info, isVisited: true}}
+	if t.IndexModes {
+		if w.isExecutable, err = git.listExecutables(ctx); err != nil {
+			return err
+		}
+	}
+	for _, name := range names {
+		if err := w.visitListed(ctx, name); err != nil {
+			return err
+		}
+	}
+	for len(w.open) > 0 {
+		w.leaveDir()
+	}
+	return errors.Join(w.visitOtherDirs(ctx), ctx.Err())
+}
+
+// repositoryWalk compares git's list of one repository with the disk.
+type repositoryWalk struct {
+	*WorkingTree
+	git          *gitDir
+	top          string
+	twins        map[string]string
+	isExecutable map[string]bool
+
+	open       []*listedDir // on the way to the last name, from the top down
+	incomplete []*listedDir // those that may have further subdirectories
+	lastNested string       // the last repository in this one
+}
+
+type listedDir struct {
+	name      string
+	info      fs.FileInfo
+	isVisited bool
+	subdirs   []string // the last components of those that were visited
+}
+
+// visitListed takes a name as git has listed it.
+func (w *repositoryWalk) visitListed(ctx context.Context, listed string) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	name := joinName(w.top, listed)
+	isInNested := w.lastNested != "" && IsWithin(name, w.lastNested)
+	if isInNested || IsInGit(name) || !isPlainName(listed) {
+		return nil
+	}
+	info, err := w.enterAndStat(name)
+	if IsGone(err) { // it is tracked, but deleted
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("read %q: %w", name, errors.Unwrap(err))
+	}
+	if isTemp, isAbandoned := inspectTempName(name); isTemp {
+		if isAbandoned {
+			_ = w.Root.Remove(name) // the next listing tries again
+		}
+		return nil
+	}
+	if twin := w.twins[listed]; twin != "" && w.hasOtherSpelling(name) {
+		w.Skip(name, fmt.Sprintf("git also has %q, and this file system keeps only one file for both names", joinName(w.top, twin)))
+		return nil
+	}
+	isRepository := info.IsDir() && hasEntry(w.makePath(name), ".git")
+	if info.IsDir() {
+		w.open = append(w.open, &listedDir{name: name, info: info})
+	}
+	switch err := w.visitOpenDirs(); {
+	case err != nil:
+		return err
+	case isRepository:
+		w.open = w.open[:len(w.open)-1] // its own git knows its subdirectories
+		w.lastNested = name
+		return w.listRepository(ctx, name)
+	case info.IsDir():
+		return nil
+	}
+	return w.Visit(name, info, w.isExecutable[listed])
+}
+
+// enterAndStat opens the directories above a name, and describes it. It follows no link, but somebody could put
+// one on the way meanwhile. That does for a user's own tree, since whoever reads the file looks again.
+func (w *repositoryWalk) enterAndStat(name string) (fs.FileInfo, error) {
+	for !IsWithin(name, w.open[len(w.open)-1].name) {
+		w.leaveDir()
+	}
+	for {
+		start := len(w.open[len(w.open)-1].name) + 1
+		length := strings.IndexByte(name[start:], '/')
+		if length < 0 {
+			return w.statName(name)
+		}
+		dir := name[:start+length]
+		info, err := w.statName(dir)
+		if err != nil {
+			return nil, err
+		}
+		if !info.IsDir() {
+			return nil, syscall.ENOTDIR
+		}
+		w.open = append(w.open, &listedDir{name: dir, info: info})
+	}
+}
+
+func (w *repositoryWalk) visitOpenDirs() error {
+	for i, dir := range w.open {
+		if dir.isVisited {
+			continue
+		}
+		dir.isVisited = true
+		parent := w.open[i-1]
+		parent.subdirs = append(parent.subdirs, path.Base(dir.name))
+		if err := w.Visit(dir.name, dir.info, false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (w *repositoryWalk) leaveDir() {
+	last := len(w.open) - 1
+	dir := w.open[last]
+	w.open = w.open[:last]
+	isComplete := w.countsSubdirs && hasSubdirCount(dir.info, len(dir.subdirs))
+	if w.AllDirs && dir.isVisited && !isComplete {
+		dir.info = nil // there may be many
+		w.incomplete = append(w.incomplete, dir)
+	}
+}
+
+// listWithoutGit visits everything, unless there is a sign that some files should stay private.
+func (t *WorkingTree) listWithoutGit(ctx context.Context) error {
+	const advice = "found %s, but git is not installed: install it, so that weir can tell which files to ignore"
+	top, err := filepath.Abs(t.Root.Name())
+	if err != nil {
+		return err
+	}
+	for dir := top; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if hasEntry(dir, ".git") {
+			return fmt.Errorf(advice, filepath.Join(dir, ".git"))
+		}
+	}
+	var visitDir func(dir string) error
+	visitDir = func(dir string) error {
+		entries, err := os.ReadDir(t.makePath(dir))
+		if err != nil {
+			return err
+		}
+		for _, entry := range entries {
+			name := joinName(dir, entry.Name())
+			if entry.Name() == ".gitignore" || entry.Name() == ".git" {
+				return fmt.Errorf(advice, t.makePath(name))
+			}
+			info, err := t.statName(name)
+			if IsGone(err) {
+				continue
+			}
+			if err == nil {
+				err = t.Visit(name, info, false)
+			}
+			if err == nil && info.IsDir() {
+				err = visitDir(name)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		return ctx.Err()
+	}
+	return visitDir("")
+}
+
+func joinName(dir, name string) string {
+	if dir == "" {
+		return name
+	}
+	return dir + "/" + name
+}
+
+// isPlainName reports whether a name has no empty component, and neither "." nor "..".
+func isPlainName(name string) bool {
+	for part := range strings.SplitSeq(name, "/") {
+		if part == "" || part == "." || part == ".." {
+			return false
+		}
+	}
+	return true
+}
+
+func hasEntry(dir, base string) bool {
+	_, err := os.Lstat(filepath.Join(dir, base))
+	return err == nil
+}
+
+// findTwins maps each name that some file system takes for another of the names to that other one.
+func findTwins(names []string) map[string]string {
+	first, twins := make(map[string]string, len(names)), map[string]string{}
+	for _, name := range names {
+		folded := FoldName(name)
+		other, isSeen := first[folded]
+		if isSeen {
+			twins[name], twins[other] = other, name
+		} else {
+			first[folded] = name
+		}
+	}
+	return twins
+}
+
+// hasOtherSpelling reports whether an existing name is spelled differently on disk.
+func (t *WorkingTree) hasOtherSpelling(name string) bool {
+	for ; name != "."; name = path.Dir(name) {
+		entries, err := os.ReadDir(t.makePath(path.Dir(name)))
+		isSpelledSo := slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == path.Base(name) })
+		if err == nil && !isSpelledSo {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,98 @@
+package tree
+
+import (
+	"context"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/unicode/norm"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+// git lists only files. This finds the directories in which it has listed none.
+
+// visitOtherDirs asks git about one level of directories at a time, so that it never enters an ignored one.
+func (w *repositoryWalk) visitOtherDirs(ctx context.Context) error {
+	for parents := w.incomplete; len(parents) > 0; {
+		var candidates []string // relative to the repository
+		for _, parent := range parents {
+			for _, name := range w.listOtherSubdirs(parent) {
+				candidates = append(candidates, strings.TrimPrefix(name[len(w.top):], "/"))
+			}
+		}
+		isIgnored, err := w.git.findIgnored(ctx, candidates, "--no-index")
+		if err != nil {
+			return err
+		}
+		parents = nil
+		for _, candidate := range candidates {
+			name := joinName(w.top, candidate)
+			info, err := w.statName(name)
+			if isIgnored[candidate] || err != nil || !info.IsDir() {
+				continue
+			}
+			if err := w.Visit(name, info, false); err != nil {
+				return err
+			}
+			parents = append(parents, &listedDir{name: name})
+		}
+	}
+	return nil
+}
+
+// listOtherSubdirs returns the names of the subdirectories that were not visited.
+func (w *repositoryWalk) listOtherSubdirs(parent *listedDir) (names []string) {
+	entries, _ := os.ReadDir(w.makePath(parent.name)) // git has reported what cannot be read
+	var visited map[string]string                     // by their folded names
+	for _, entry := range entries {
+		_, isVisited := slices.BinarySearch(parent.subdirs, entry.Name())
+		if !entry.IsDir() || isVisited || entry.Name() == ".git" {
+			continue
+		}
+		if visited == nil {
+			visited = map[string]string{}
+			for _, base := range parent.subdirs {
+				visited[FoldName(base)] = joinName(parent.name, base)
+			}
+		}
+		name := joinName(parent.name, entry.Name())
+		twin := visited[FoldName(entry.Name())] // git may spell it otherwise
+		if twin == "" || !w.isSameFile(name, twin) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (t *WorkingTree) isSameFile(name, other string) bool {
+	info, err := t.statName(name)
+	otherInfo, otherErr := t.statName(other)
+	return err == nil && otherErr == nil && os.SameFile(info, otherInfo)
+}
+
+// probeLinkCounts reports whether the file system counts a directory's subdirectories in its links, as ext4 and
+// XFS do. Then, as in find, most directories need not be read.
+func (t *WorkingTree) probeLinkCounts() bool {
+	info, statErr := t.statName("")
+	entries, err := os.ReadDir(t.Root.Name())
+	subdirs := slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return !e.IsDir() })
+	return err == nil && statErr == nil && len(subdirs) > 0 && hasSubdirCount(info, len(subdirs))
+}
+
+func hasSubdirCount(dir fs.FileInfo, count int) bool {
+	const ownLinks = 2 // its name, and its "."
+	return fsutil.CountLinks(dir) == uint64(ownLinks+count)
+}
+
+// FoldCase returns the same text for names that differ only in case.
+func FoldCase(name string) string {
+	return strings.Map(func(r rune) rune { return unicode.ToLower(unicode.ToUpper(r)) }, name)
+}
+
+// FoldName returns the same text for names that some file system cannot tell apart. That of macOS also ignores
+// how accents are encoded.
+func FoldName(name string) string { return FoldCase(norm.NFC.String(name)) }

@@ -1,0 +1,174 @@
+package tree
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/weirbuild/weir/internal/gitcmd"
+)
+
+// gitDir asks git about a directory.
+type gitDir struct {
+	dir     string
+	scratch string // an empty repository, if the directory has none that lists it
+}
+
+func (g *gitDir) close() {
+	if g.scratch != "" {
+		_ = os.RemoveAll(g.scratch) // nothing depends on it
+	}
+}
+
+// listFiles returns the sorted names of the files, submodules and nested repositories, and whether the directory
+// is the top of a repository.
+func (g *gitDir) listFiles(ctx context.Context) (names []string, isTop bool, err error) {
+	var listErr error
+	var listing sync.WaitGroup
+	listing.Go(func() { names, listErr = g.runLsFiles(ctx, "--cached") })
+	place, err := g.runGit(ctx, "", "rev-parse", "--is-inside-work-tree", "--show-prefix")
+	listing.Wait()
+	// A .git that git cannot use is an error: the tracked files could not be told from ignored ones.
+	if err != nil && !isOutsideRepository(err) {
+		return nil, false, err
+	}
+	isTop = place == "true\n\n" // git passes over a directory .git that is no repository
+	if strings.HasPrefix(place, "true\n") {
+		isIgnored := slices.Equal(names, []string{"."}) // a submodule that is not checked out
+		if len(names) == 0 && !isTop {
+			_, err := g.runGit(ctx, "", "check-ignore", "--quiet", ".")
+			isIgnored = err == nil
+		}
+		if listErr != nil || !isIgnored {
+			return names, isTop, listErr
+		}
+	}
+	if err := g.makeScratchRepository(ctx); err != nil {
+		return nil, false, err
+	}
+	names, err = g.runLsFiles(ctx, "--cached")
+	return names, false, err
+}
+
+func (g *gitDir) makeScratchRepository(ctx context.Context) error {
+	temp, err := filepath.Abs(os.TempDir())
+	if err != nil {
+		return err
+	}
+	if g.scratch, err = os.MkdirTemp(temp, "weir-git-"); err != nil {
+		return err
+	}
+	_, err = (&gitDir{dir: g.scratch}).runGit(ctx, "", "init", "--quiet", "--bare", "--template=")
+	return err
+}
+
+func isOutsideRepository(err error) bool {
+	return strings.Contains(err.Error(), "not a git repository (or any")
+}
+
+// listIgnored returns what git ignores, without the content of directories that it ignores whole. The list is only
+// for a note, so there is no error.
+func (g *gitDir) listIgnored(ctx context.Context) (ignored []string) {
+	names, err := g.runLsFiles(ctx, "--ignored", "--directory")
+	if err != nil || slices.Contains(names, ".") { // git cannot shorten the list inside an ignored directory
+		names, _ = g.runLsFiles(ctx, "--ignored")
+	}
+	for _, name := range names {
+		if len(ignored) == 0 || !IsWithin(name, ignored[len(ignored)-1]) {
+			ignored = append(ignored, name)
+		}
+	}
+	return ignored
+}
+
+// listExecutables returns the files that are executable in git's index.
+func (g *gitDir) listExecutables(ctx context.Context) (map[string]bool, error) {
+	out, err := g.runGit(ctx, "", "ls-files", "-z", "--stage")
+	names := map[string]bool{}
+	for line := range strings.SplitSeq(out, "\x00") {
+		about, name, _ := strings.Cut(line, "\t")
+		if strings.HasPrefix(about, "100755 ") {
+			names[name] = true
+		}
+	}
+	return names, err
+}
+
+// FindIgnored returns those of some names that the repository at dir neither tracks nor would add. None of
+// them may be behind a link.
+func FindIgnored(ctx context.Context, dir string, names []string) (map[string]bool, error) {
+	return (&gitDir{dir: dir}).findIgnored(ctx, names)
+}
+
+func (g *gitDir) findIgnored(ctx context.Context, names []string, options ...string) (map[string]bool, error) {
+	if len(names) == 0 {
+		return nil, nil
+	}
+	input := "./" + strings.Join(names, "\x00./") + "\x00" // so that a colon is no magic
+	out, err := g.runGit(ctx, input, append([]string{"check-ignore", "-z", "--stdin"}, options...)...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok && exit.ExitCode() == 1 { // there is none
+		return nil, nil
+	}
+	isIgnored := map[string]bool{}
+	for name := range strings.SplitSeq(out, "\x00") {
+		isIgnored[strings.TrimPrefix(name, "./")] = true
+	}
+	return isIgnored, err
+}
+
+func (g *gitDir) runLsFiles(ctx context.Context, options ...string) ([]string, error) {
+	out, err := g.runGit(ctx, "", append([]string{"ls-files", "-z", "--others", "--exclude-standard"}, options...)...)
+	var names []string
+	for name := range strings.SplitSeq(out, "\x00") {
+		if name != "" {
+			names = append(names, strings.TrimSuffix(name, "/"))
+		}
+	}
+	slices.SortFunc(names, CompareNames)
+	return slices.Compact(names), err // a file with a merge conflict is listed several times
+}
+
+func (g *gitDir) runGit(ctx context.Context, input string, args ...string) (string, error) {
+	if g.scratch != "" {
+		args = append([]string{"--git-dir=" + g.scratch, "--work-tree=."}, args...)
+	}
+	var out, errs strings.Builder
+	cmd := gitcmd.New(ctx, g.dir, args...)
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	if input != "" {
+		cmd.Stdin = strings.NewReader(input)
+	}
+	err := cmd.Run()
+	message := strings.TrimSpace(errs.String())
+	// git only warns of a directory or .gitignore that it cannot read. The list would be wrong.
+	isIncomplete := strings.Contains(message, "could not open directory") || strings.Contains(message, ".gitignore': Permission denied")
+	switch {
+	case ctx.Err() != nil:
+		return "", ctx.Err()
+	case isIncomplete:
+		return "", fmt.Errorf("list the files in %s: git: %s", g.dir, message)
+	case err != nil:
+		return "", &gitError{dir: g.dir, message: message, err: err}
+	}
+	return out.String(), nil
+}
+
+type gitError struct {
+	dir, message string
+	err          error
+}
+
+func (e *gitError) Error() string {
+	if e.message == "" {
+		return fmt.Sprintf("list the files in %s: git: %v", e.dir, e.err)
+	}
+	return fmt.Sprintf("list the files in %s: git: %s", e.dir, e.message)
+}
+
+func (e *gitError) Unwrap() error { return e.err }

@@ -1,0 +1,121 @@
+package bundle
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+
+	"github.com/weirbuild/weir/internal/tree"
+)
+
+// Replacements are synced together. These limit the room that the old and the new files take meanwhile.
+const (
+	maxWaitingFiles = 1000
+	maxWaitingBytes = 256 << 20
+)
+
+var errDirectoryInTheWay = errors.New("a directory with that name exists and is not empty: move it away first")
+
+// replaceName lets create make u.tempName in the directory of name, and gives that the name, now or in applyWaiting.
+func (u *unpacker) replaceName(ctx context.Context, name string, kind Type, create func(dir *os.Root) error) error {
+	dir, base, err := u.cursor.enterParent(name)
+	if err != nil {
+		return err
+	}
+	var old tree.Stat
+	isKept := false
+	if err = create(dir); err == nil && u.writer != nil {
+		old, err = u.writer.Stat(name)
+	}
+	if err == nil && u.options.KeepLocal {
+		isKept, err = u.respectLocal(dir, name)
+	}
+	if err == nil && !isKept {
+		u.noteReplacedLink(dir, name, kind)
+		if old == (tree.Stat{}) || old.Mode.IsDir() { // the writer would have nothing to protect
+			err = renameOver(dir, u.tempName, base)
+		} else {
+			err = u.addWaiting(dir, name, old)
+		}
+	}
+	if err != nil || isKept {
+		_ = dir.Remove(u.tempName)
+		return err
+	}
+	u.result.Files++
+	if len(u.waiting) >= maxWaitingFiles || u.waitingBytes >= maxWaitingBytes {
+		return u.applyWaiting(ctx)
+	}
+	return nil
+}
+
+// addWaiting hands u.tempName over to the writer.
+func (u *unpacker) addWaiting(dir *os.Root, name string, old tree.Stat) error {
+	_, base := splitName(name)
+	next, err := dir.Lstat(u.tempName)
+	if err != nil {
+		return err
+	}
+	isComparable := old.Mode.Type() == next.Mode().Type() && old.Size == next.Size()
+	change := &tree.Change{Name: name, Temp: u.writer.NewTemp(name), Old: old, NoCopy: isComparable && hasEqualContent(dir, base, u.tempName)}
+	_, temp := splitName(change.Temp)
+	if err := dir.Rename(u.tempName, temp); err != nil {
+		return err
+	}
+	u.waiting = append(u.waiting, change)
+	u.waitingBytes += next.Size()
+	return nil
+}
+
+func (u *unpacker) applyWaiting(ctx context.Context) error {
+	if len(u.waiting) == 0 {
+		return nil
+	}
+	if err := u.writer.Apply(ctx, u.waiting); err != nil {
+		return err
+	}
+	for _, change := range u.waiting {
+		if !change.IsDone {
+			u.result.Files--
+			u.skippedLate[change.Name] = true
+			u.skipName(change.Name, "you have changed it during the download")
+		}
+	}
+	u.waiting, u.waitingBytes = nil, 0
+	return nil
+}
+
+// removeFile removes a file or link in dir, whose place a directory takes.
+func (u *unpacker) removeFile(ctx context.Context, dir *os.Root, name string) error {
+	if u.writer == nil {
+		_, base := splitName(name)
+		return dir.Remove(base)
+	}
+	old, err := u.writer.Stat(name)
+	if err != nil {
+		return err
+	}
+	return u.writer.Apply(ctx, []*tree.Change{{Name: name, Old: old}})
+}
+
+func (u *unpacker) noteLostCopy(name string, err error) {
+	u.addNote("there is no copy of your %q, which is replaced: %v", name, err)
+}
+
+// renameOver also replaces a directory, if that is empty.
+func renameOver(dir *os.Root, from, to string) error {
+	err := dir.Rename(from, to)
+	if err == nil {
+		return nil
+	}
+	if info, statErr := dir.Lstat(to); statErr != nil || !info.IsDir() {
+		return err
+	}
+	if err := dir.Remove(to); errors.Is(err, fs.ErrExist) {
+		return errDirectoryInTheWay
+	} else if err != nil {
+		return err
+	}
+	return dir.Rename(from, to)
+}
