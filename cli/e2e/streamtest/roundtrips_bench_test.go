@@ -1,0 +1,109 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"math"
+	"net"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// BenchmarkRoundTrips counts how often a slow network delays the start of a command after an edit. The round trip is
+// so long that all other work disappears in the rounding.
+func BenchmarkRoundTrips(b *testing.B) {
+	const roundTrip = 250 * time.Millisecond // the client gives a connection one second
+	w := startWorld(b, 3, 2).inLargeTree(b, 100, 10)
+	measure := func(delay time.Duration) (call, start time.Duration) {
+		slow := w.behindDelay(delay)
+		call, start = time.Hour, time.Hour
+		for range 7 {
+			call = min(call, slow.timeFirstCall())
+			start = min(start, slow.timeCommandStart())
+		}
+		return call, start
+	}
+	quickCall, quickStart := measure(0)
+	slowCall, slowStart := measure(roundTrip / 2)
+	connecting := float64(slowCall-quickCall)/float64(roundTrip) - 1
+	trips := float64(slowStart-quickStart)/float64(roundTrip) - math.Round(connecting)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(connecting, "trips-to-connect")
+	b.ReportMetric(trips, "trips-to-start")
+	if trips > 4 {
+		b.Errorf("the command starts after %.1f round trips; the limit is 4", trips)
+	}
+}
+
+// timeFirstCall returns how long it takes to connect and to make one call.
+func (w *world) timeFirstCall() time.Duration {
+	cl, begun := w.dial(w.user), time.Now()
+	_, err := cl.Admin().GetPool(w.Context(), &pb.GetPoolRequest{Name: "p"})
+	w.must(err)
+	return time.Since(begun)
+}
+
+func (w *world) timeCommandStart() time.Duration {
+	begun := time.Now()
+	got := w.runScript(editLine + "weir exec -- date +%s%N")
+	started, err := strconv.ParseInt(strings.TrimSpace(got.out), 10, 64)
+	if err != nil {
+		w.must(fmt.Errorf("got %+v", got))
+	}
+	return time.Unix(0, started).Sub(begun)
+}
+
+// behindDelay returns the world of a user whose bytes take some time to and from the leader.
+func (w *world) behindDelay(delay time.Duration) *world {
+	leader, err := w.cluster.Leader(w.Context(), w.admin)
+	w.must(err)
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	w.must(err)
+	var copies sync.WaitGroup
+	w.Cleanup(func() {
+		w.must(listener.Close())
+		copies.Wait()
+	})
+	copies.Go(func() {
+		for user, err := listener.Accept(); err == nil; user, err = listener.Accept() {
+			if node, err := net.Dial("tcp", leader.Address); err == nil {
+				copies.Go(func() { copyLate(node, user, delay) })
+				copies.Go(func() { copyLate(user, node, delay) })
+			}
+		}
+	})
+	own := *w
+	own.useAddresses(listener.Addr().String())
+	return &own
+}
+
+// copyLate delays each byte, without limiting how many are under way.
+func copyLate(to, from net.Conn, delay time.Duration) {
+	type packet struct {
+		data []byte
+		due  <-chan time.Time
+	}
+	packets := make(chan packet, 1000)
+	go func() {
+		defer close(packets)
+		for {
+			data := make([]byte, 64<<10)
+			n, err := from.Read(data)
+			if err != nil {
+				return
+			}
+			packets <- packet{data[:n], time.After(delay)}
+		}
+	}()
+	for p := range packets {
+		<-p.due
+		_, _ = to.Write(p.data) // the other direction notices a closed connection
+	}
+	to.Close()
+}
