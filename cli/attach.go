@@ -34,7 +34,7 @@ func (o *consoleOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.BoolVarP(&o.forceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
 	f.BoolVarP(&o.noTerminal, "no-tty", "T", false, "never give the command a terminal")
-	f.BoolVar(&o.localPaths, "local-paths", false, "rewrite the worker's paths to your own also in output that goes to a pipe or file")
+	f.BoolVar(&o.localPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
 	c.MarkFlagsMutuallyExclusive("tty", "no-tty")
 	passExitCode(c)
 }

@@ -1,11 +1,17 @@
 package cli
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/weirbuild/weir/cli/internal/jobspec"
+	"github.com/weirbuild/weir/cli/internal/localpaths"
+	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 type execOptions struct {
@@ -111,7 +117,7 @@ func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 	if err := o.completeRequest(c.Context(), e, cl, run.request); err != nil {
 		return err
 	}
-	o.workspace.addToSpec(c.Context(), e, run.request.Spec, o.files.tree)
+	o.workspace.addToSpec(c.Context(), e, run.request.Spec, &o.files)
 	job, err := e.runAttached(c.Context(), cl, run)
 	e.adviseShell(run.request.Spec, job)
 	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run, job, err)
@@ -140,5 +146,31 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 		return nil, err
 	}
 	run := &attachedJob{request: req, secrets: secrets, sealWith: &o.secrets, console: o.console, localTop: o.files.tree.top}
-	return run, run.chooseStreams(e)
+	if err := run.chooseStreams(e); err != nil {
+		return nil, err
+	}
+	o.translatePaths(e, req.Spec)
+	return run, nil
+}
+
+// translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such
+// paths in the output too. Otherwise it says that they will not work.
+func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
+	translates := o.console.localPaths || spec.Terminal != nil || tty.File(e.stdout) != nil
+	argv, top := jobspec.CommandOf(spec).GetArgv(), o.files.tree.top
+	var note string
+	for i, argument := range argv {
+		relative := localpaths.MakeRelative(argument, top, o.files.tree.jobDir)
+		switch {
+		case relative != argument && translates:
+			argv[i] = relative
+		case relative != argument:
+			note = fmt.Sprintf("%s is a path on this machine; --local-paths translates it for the command", displayName(argument))
+		case note == "" && localpaths.Mentions(argument, top):
+			note = fmt.Sprintf("the command has your tree at another path than %s; --local-paths translates only whole arguments", displayName(top))
+		}
+	}
+	if note != "" {
+		e.printStatus("%s", note)
+	}
 }

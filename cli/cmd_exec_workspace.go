@@ -33,15 +33,16 @@ func (o *workspaceOptions) addFlags(f *pflag.FlagSet) {
 }
 
 // addToSpec names the workspace in the spec of a job that is about to be submitted.
-func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSpec, tree *workingTree) {
+func (o *workspaceOptions) addToSpec(ctx context.Context, e *env, spec *pb.JobSpec, files *fileOptions) {
 	upload.RemoveOldBackups()
-	o.state = upload.FindWorkspace(tree.top)
-	request, isAnother, err := o.state.BeginCommand(ctx, spec.GetSandbox())
+	o.state = upload.FindWorkspace(files.tree.top)
+	pool := fmt.Sprint(files.pool.Name, " ", files.pool.CreatedMs) // another cluster may have the same name
+	request, isAnother, err := o.state.BeginCommand(ctx, pool, spec.GetSandbox())
 	if err != nil {
 		e.printStatus("warning: each command starts with an empty workspace, since weir cannot remember it: %v", err)
 		o.state, request = nil, &pb.Workspace{Id: upload.NewWorkspaceID(), Command: 1}
 	} else if isAnother && !o.fresh {
-		e.printStatus("this starts an empty workspace, since the host and each --image and --user have their own")
+		e.printStatus("this starts an empty workspace, since each pool, --image and --user has its own")
 	}
 	request.Fresh, request.WriteBack, spec.Workspace = o.fresh, !o.noWriteBack, request
 }
@@ -92,7 +93,7 @@ func (o *fileOptions) writeBack(ctx context.Context, e *env, cl *client.Client, 
 			entries, err = reader.Entries(ctx)
 		}
 		if err == nil && slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangeList }) {
-			applied, err = o.sent.WriteBack(ctx, job, reader, o.tree.chooseArtifactTime())
+			applied, err = o.sent.WriteBack(ctx, job, reader, o.sent.ChooseNewestTime())
 			e.printApplied(applied)
 		}
 		return err
@@ -108,7 +109,7 @@ func (e *env) printApplied(a *upload.Applied) {
 		}
 	}
 	if a.BackupDir != "" {
-		parts = append(parts, "your versions stay for a day in "+ui.CommandLine([]string{a.BackupDir}))
+		parts = append(parts, describeBackups(a.BackupDir))
 	}
 	if len(parts) > 0 {
 		e.printStatus("%s", strings.Join(parts, "; "))

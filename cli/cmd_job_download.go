@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/scheduler/kinds"
@@ -71,6 +72,7 @@ func parsePatterns(args []string) (patterns []string, err error) {
 func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint64, to destination, patterns []string) error {
 	var got *bundle.Unpacked
 	var bad *bundle.NameError
+	var backupDir string
 	err := runTransfer(ctx, "the download was interrupted; each file is either complete or as it was", func(ctx context.Context) error {
 		reader, err := cl.OpenArtifacts(ctx, job)
 		if err != nil {
@@ -82,6 +84,10 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 			defer root.Close()
 			options := to.options
 			options.Patterns, options.RefuseGit, options.Progress = patterns, true, e.transferReporter("downloading")
+			options.MakeBackupDir = func() (dir string, err error) {
+				backupDir, err = upload.MakeBackupDir(ctx, job, to.uploaded)
+				return backupDir, err
+			}
 			got, err = reader.Unpack(ctx, root, options)
 		}
 		if err != nil {
@@ -90,6 +96,9 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 		}
 		return nil
 	})
+	if backupDir != "" {
+		defer e.printStatus("%s", describeBackups(backupDir))
+	}
 	if bad != nil {
 		command := slices.Concat([]string{"weir", "job", "download", formatJobID(job), to.String()}, patterns)
 		return &codedError{exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names))}
@@ -105,6 +114,10 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 	}
 	e.printStatus("downloaded %s, %s, to %s%s", ui.Count(int(got.Files+got.Unchanged), "file", "files"), ui.Size(got.Bytes), displayName(to.String()), unchanged)
 	return unmatchedError(job, got.Unmatched)
+}
+
+func describeBackups(dir string) string {
+	return "your versions stay for a day in " + ui.CommandLine([]string{dir})
 }
 
 // errBadNames marks a download that would fail again, unless it leaves some files out.
@@ -143,8 +156,9 @@ type destination struct {
 	dir string
 	// within is set if the user has not named dir. Then dir is relative to this working tree, and
 	// must be reached without a link or a .git, because the repository's author controls both.
-	within  string
-	options bundle.UnpackOptions // how to treat the files that are there
+	within   string
+	options  bundle.UnpackOptions // how to treat the files that are there
+	uploaded string               // the directory that the job was built from, where no backup may go; or ""
 }
 
 func (d destination) String() string { return filepath.Join(d.within, d.dir) }

@@ -7,12 +7,10 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -47,9 +45,6 @@ type workingTree struct {
 	top     string
 	current string
 	jobDir  string // the job's working directory
-
-	startedAt time.Time      // before the files were listed
-	uploaded  []bundle.Entry // the files as they were when they were uploaded
 }
 
 // findWorkingTree looks for the nearest .git, as git does.
@@ -66,7 +61,7 @@ func findWorkingTree() (*workingTree, error) {
 			if err := checkInTree(filepath.FromSlash(current)); err != nil {
 				return nil, usageError("cannot run a build in %s: %w", start, err)
 			}
-			return &workingTree{top: top, current: current, jobDir: ".", startedAt: time.Now()}, nil
+			return &workingTree{top: top, current: current, jobDir: "."}, nil
 		}
 		if top == filepath.Dir(top) {
 			return nil, usageError("%s is not in a git repository: to send this directory anyway, use `weir submit --upload .`", start)
@@ -125,7 +120,8 @@ func (t *workingTree) placeJob(spec *pb.JobSpec) error {
 		return nil
 	}
 	err := t.resolvePath("--dir", dir)
-	if t.jobDir = *dir; *dir == "." {
+	t.jobDir = *dir
+	if *dir == "." {
 		*dir = ""
 	}
 	return err

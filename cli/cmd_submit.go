@@ -209,11 +209,11 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 // completeRequest uploads the job's source. That changes the spec, so it comes before the key of a
 // CI step and the sealing of secrets, which both depend on the spec.
 func (o *submitOptions) completeRequest(ctx context.Context, e *env, cl *client.Client, req *pb.SubmitRequest) (err error) {
-	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
-		return err
-	}
 	warnOfFailedInputs(ctx, e, cl, req.Spec.Inputs)
 	if err := o.files.uploadSource(ctx, e, cl, req, o.requestKey != "" || o.ciStep != ""); err != nil {
+		return err
+	}
+	if err := o.about.addAutomatic(ctx, cl, req); err != nil {
 		return err
 	}
 	req.Key.CreatedMs = e.now().UnixMilli() // an upload can take longer than a key lasts

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"os"
-	"os/exec"
 	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
@@ -42,7 +42,7 @@ func (o *aboutOptions) explicitAbout() (*pb.JobAbout, error) {
 func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci string, tree *workingTree) {
 	found := aboutFromCI(ci, os.Getenv)
 	if found.Ref == "" && tree != nil && !f.Changed("ref") {
-		found.Ref = currentBranch(ctx, tree.top)
+		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.top), "refs/heads/")
 	}
 	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
 	if found.Link = strings.ReplaceAll(found.Link, " ", "%20"); fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
@@ -77,12 +77,6 @@ func fitAboutText(text string, limit int) string {
 		text = strings.ToValidUTF8(text[:limit-len("…")], "") + "…"
 	}
 	return text
-}
-
-// currentBranch returns "" if no branch is checked out, or git does not say.
-func currentBranch(ctx context.Context, dir string) string {
-	out, _ := exec.CommandContext(ctx, "git", "-C", dir, "symbolic-ref", "--quiet", "HEAD").Output()
-	return strings.TrimPrefix(strings.TrimSpace(string(out)), "refs/heads/")
 }
 
 // buildkiteEmoji matches the words of a label that Buildkite shows as pictures, such as :docker:.

@@ -33,7 +33,8 @@ type fileOptions struct {
 	includes         []string
 	includeGit       bool
 	forWorkspace     bool
-	sent             *upload.Result // nil: the upload has no layers
+	sent             *upload.Result // nil: nothing was uploaded
+	pool             *pb.Pool       // of the upload
 }
 
 func (o *fileOptions) addFlags(f *pflag.FlagSet) {
@@ -165,11 +166,13 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 		}
 		return result
 	}
-	if only := o.download.options.Only; o.tree != nil {
-		o.download.options = o.tree.protectWork(o.download.String())
-		if o.download.options.Only = only; o.forWorkspace {
-			o.download.options.Skip = o.tree.protectSources(o.download.String(), o.download.options.Skip)
-		}
+	if o.tree != nil {
+		only := o.download.options.Only
+		o.download.options = o.sent.GuardDownload(o.download.String(), o.forWorkspace)
+		o.download.options.Only = only
+	}
+	if o.upload != "" {
+		o.download.uploaded, _ = upload.ResolveDir(o.upload) // if it is gone, it cannot have the cache
 	}
 	err := e.downloadArtifacts(ctx, cl, job.Id, o.download, nil)
 	if err == nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"os"
@@ -9,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/status"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -28,33 +30,75 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 		return nil
 	}
 	defer e.endProgress()
+	isAnnounced := false
 	options := client.UploadOptions{
 		Include: o.listIncludes(),
 		Selected: func(s *bundle.Selection) error {
 			e.endProgress()
+			if isAnnounced { // the files have changed, perhaps by the announcement itself
+				return nil
+			}
+			isAnnounced = true
 			return o.announceUpload(e, s)
 		},
 		Packing: e.transferReporter("packing"),
 		Sending: e.transferReporter("sending"),
 	}
-	return runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
-		pool, err := cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: req.Pool})
-		if err != nil {
+	err := runTransfer(ctx, "the upload was interrupted; no job was submitted", func(ctx context.Context) error {
+		return o.sendSource(ctx, e, &layerStore{cl, req}, options, isKeyed)
+	})
+	if err == nil && len(o.sent.Grown) > 0 {
+		e.endProgress()
+		e.printStatus("sent what keeps growing as it was at one moment: %s", listNames(o.sent.Grown))
+	}
+	return err
+}
+
+func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
+	cl, req := store.cl, store.req
+	// A Dockerfile with --include-git has always run, and got no .git from an upload.
+	if o.includeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.upload) {
+		o.includeGit = false
+		e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
+	}
+	needsLayers := o.forWorkspace || o.includeGit && req.Spec.GetDocker() == nil
+	asking, stop := context.WithCancel(ctx)
+	asks := o.askAboutPool(asking, store, needsLayers)
+	defer func() {
+		stop()
+		_ = asks.Wait() // whoever needed the answer has seen its error
+	}()
+	if !o.forWorkspace { // weir exec sends its changes meanwhile, which saves a round trip
+		if err := asks.Wait(); err != nil {
 			return err
 		}
-		// A Dockerfile with --include-git has always run, and got no .git from an upload.
-		if o.includeGit && req.Spec.GetDocker() != nil && !upload.IsRepositoryTop(ctx, o.upload) {
-			o.includeGit = false
-			e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
-		}
-		if needsLayers := o.forWorkspace || o.includeGit && req.Spec.GetDocker() == nil; needsLayers || pool.TakesLayers {
-			return o.uploadLayers(ctx, e, &layerStore{cl, req}, pool, options, isKeyed)
-		}
-		if o.includeGit {
-			e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or has one of an older release", req.Pool)
-		}
-		return cl.UploadDir(ctx, req, o.upload, options)
+	}
+	if needsLayers || o.pool.TakesLayers {
+		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
+	}
+	if o.includeGit {
+		e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or has one of an older release", req.Pool)
+	}
+	var err error
+	o.sent, err = upload.SendWhole(ctx, cl, req, o.upload, options)
+	return err
+}
+
+// askAboutPool begins to ask for o.pool, and for the cluster's feature level, which the client then remembers.
+func (o *fileOptions) askAboutPool(ctx context.Context, store *layerStore, needsLayers bool) *errgroup.Group {
+	var asks errgroup.Group
+	asks.Go(func() (err error) {
+		o.pool, err = store.cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: store.req.Pool})
+		return err
 	})
+	asks.Go(func() error {
+		lacking, err := store.cl.Unsupported(ctx, jobkind.Layers)
+		if err == nil && lacking != 0 && needsLayers {
+			return refusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
+		}
+		return err
+	})
+	return &asks
 }
 
 // listIncludes returns the patterns of --include, as they match from the top of the uploaded directory.
@@ -72,22 +116,20 @@ func (o *fileOptions) listIncludes() (patterns []string) {
 	return patterns
 }
 
-func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStore, pool *pb.Pool, how client.UploadOptions, isKeyed bool) error {
-	spec := store.req.Spec
-	if !pool.TakesLayers {
-		if lacking, err := store.cl.Unsupported(ctx, jobkind.Layers); err != nil {
-			return err
-		} else if lacking != 0 {
-			return refusedError("the cluster supports neither weir exec nor --include-git with an upload: upgrade all of its nodes to a release with feature level %d", lacking.Level())
-		}
-	}
+func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStore, awaitPool func() error, how client.UploadOptions, isKeyed bool) error {
 	capability, err := e.loadCapability()
 	if err != nil {
 		return err
 	}
+	awaitLimits := func() (bundle.Limits, error) {
+		if err := awaitPool(); err != nil {
+			return bundle.Limits{}, err
+		}
+		return bundle.Limits{Files: o.pool.Effective.GetMaxUploadFiles(), Bytes: o.pool.Effective.GetMaxUploadBytes()}, nil
+	}
+	req := store.req
 	o.sent, err = upload.Send(ctx, store, upload.Options{
-		Dir: o.upload, Place: fmt.Sprintf("%s %d %s %s", pool.Name, pool.CreatedMs, store.req.Client, capability.Token().Hash()),
-		Limits:  bundle.Limits{Files: pool.Effective.GetMaxUploadFiles(), Bytes: pool.Effective.GetMaxUploadBytes()},
+		Dir: o.upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
 		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
@@ -95,9 +137,11 @@ func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStor
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err
 	} else if err != nil {
-		return client.ExplainUploadError(err, o.upload, pool.Name)
+		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.upload, req.Pool))
 	}
-	if spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers; spec.CacheHint == "" && len(spec.Caches) > 0 {
+	spec := req.Spec
+	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers
+	if spec.CacheHint == "" && len(spec.Caches) > 0 {
 		spec.CacheHint, spec.Layers.Project = client.IdentifyProject(ctx, o.upload)
 	}
 	return nil
@@ -147,9 +191,6 @@ func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
 	}) {
 		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
-	}
-	if o.tree != nil {
-		o.tree.rememberUpload(s)
 	}
 	if !o.quiet {
 		o.printUploadSize(e, s)

@@ -23,20 +23,20 @@ var isStateDir = owndir.Named(`[0-9a-f]{32}`)
 
 // claimStateDir locks and returns the directory with what a store is known to have of a tree. If it cannot, it makes a
 // temporary one, so that everything is sent.
-func claimStateDir(ctx context.Context, tree, place string) (dir string, release func(), err error) {
-	if dir, release, err = lockStateDir(ctx, tree, place); err == nil || ctx.Err() != nil {
+func claimStateDir(ctx context.Context, top, place string) (dir string, release func(), err error) {
+	if dir, release, err = lockStateDir(ctx, top, place); err == nil || ctx.Err() != nil {
 		return dir, release, err
 	}
 	dir, err = os.MkdirTemp("", "weir-upload-")
 	return dir, func() { _ = owndir.RemoveAll(dir) }, err // the system removes what stays
 }
 
-func lockStateDir(ctx context.Context, tree, place string) (dir string, unlock func(), err error) {
-	all, err := makeCacheDir(ctx, "uploads", tree)
+func lockStateDir(ctx context.Context, top, place string) (dir string, unlock func(), err error) {
+	all, err := makeCacheDir(ctx, "uploads", top)
 	if err != nil {
 		return "", nil, err
 	}
-	dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(tree+"\x00"+place))))
+	dir = filepath.Join(all, fmt.Sprintf("%.16x", sha256.Sum256([]byte(top+"\x00"+place))))
 	if os.Mkdir(dir, 0o700) == nil {
 		removeExpired(all, isStateDir, stateTimeout)
 	}
@@ -52,7 +52,7 @@ func lockStateDir(ctx context.Context, tree, place string) (dir string, unlock f
 }
 
 // makeCacheDir makes a directory in weir's part of the user's cache, unless it would be uploaded with a tree.
-func makeCacheDir(ctx context.Context, name, tree string) (string, error) {
+func makeCacheDir(ctx context.Context, name, top string) (string, error) {
 	cache, err := os.UserCacheDir()
 	if err == nil {
 		err = os.MkdirAll(filepath.Join(cache, "weir"), 0o700)
@@ -63,8 +63,8 @@ func makeCacheDir(ctx context.Context, name, tree string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if inTree, err := filepath.Rel(tree, cache); err == nil && filepath.IsLocal(inTree) {
-		if _, err := runGit(ctx, tree, nil, "check-ignore", "--quiet", cache); err != nil {
+	if inTree, err := filepath.Rel(top, cache); err == nil && filepath.IsLocal(inTree) {
+		if _, err := runGit(ctx, top, nil, "check-ignore", "--quiet", cache); err != nil {
 			return "", errors.New("the cache directory is among the uploaded files")
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/bootid"
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -45,7 +46,8 @@ func sendGit(ctx context.Context, s *stack, top string, repositories []repositor
 	for _, r := range repositories {
 		x := &export{
 			from: r.dir, to: filepath.Join(s.dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
-			noteFile: filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
+			hasExcludesFile: r.hasExcludesFile,
+			noteFile:        filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
 			if below, isBelow := strings.CutPrefix(other.prefix, r.prefix); isBelow && below != "" {
@@ -78,6 +80,8 @@ type export struct {
 	settings string   // see repository.formatSettings
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
+
+	hasExcludesFile bool
 }
 
 func (x *export) runGit(ctx context.Context, input []string, args ...string) (string, error) {
@@ -97,11 +101,13 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 	}
 	shallow, _ := os.ReadFile(x.refs.shallowFile) // most repositories have none
 	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, indexVersion, shallow)))
-	var lastVersion, lastState string
+	var lastVersion, lastState, lastBoot string
 	var lastFiles int
 	note, _ := os.ReadFile(x.noteFile)
-	if _, err := fmt.Sscan(string(note), &lastVersion, &lastState, &lastFiles); err != nil || lastFiles != x.countFiles() {
-		// An interrupted weir, or a program that cleans caches, has left only a part of the copy.
+	_, err = fmt.Sscan(string(note), &lastVersion, &lastState, &lastFiles, &lastBoot)
+	boot := fmt.Sprintf("%.8x", sha256.Sum256([]byte(bootid.Read())))
+	if err != nil || lastBoot != boot || lastFiles != x.countFiles() {
+		// A power cut, an interrupted weir, or a program that cleans caches may have left only a part of the copy.
 		if err := os.RemoveAll(x.to); err != nil {
 			return "", err
 		}
@@ -121,7 +127,7 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 			return "", err
 		}
 	}
-	return state, os.WriteFile(x.noteFile, fmt.Appendln(nil, version, state, x.countFiles()), 0o600)
+	return state, os.WriteFile(x.noteFile, fmt.Appendln(nil, version, state, x.countFiles(), boot), 0o600)
 }
 
 // countFiles counts the files and directories of the copy.
@@ -150,8 +156,12 @@ func readTail(file string, size int64) (tail [sha256.Size]byte) {
 
 // readExcludes returns the user's own ignore patterns, which decide what git status shows, and what comes back.
 func (x *export) readExcludes(ctx context.Context) string {
-	global, _ := x.runGit(ctx, nil, "config", "--type=path", "--get", "core.excludesFile") // it fails if that is not set
-	if global = strings.TrimSuffix(global, "\n"); global == "" {
+	var global string
+	if x.hasExcludesFile {
+		out, _ := x.runGit(ctx, nil, "config", "--type=path", "--get", "core.excludesFile") // the listing has reported a wrong one
+		global = strings.TrimSuffix(out, "\n")
+	}
+	if global == "" {
 		home, _ := os.UserHomeDir()
 		global = filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "git", "ignore")
 	}
@@ -333,7 +343,8 @@ func (x *export) removeOldPacks() error {
 	var largest, total int64
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {
-			if total += info.Size(); info.Size() > largest {
+			total += info.Size()
+			if info.Size() > largest {
 				keep, largest = strings.TrimSuffix(e.Name(), path.Ext(e.Name())), info.Size()
 			}
 		}

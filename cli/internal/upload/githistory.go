@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -31,7 +33,7 @@ type refs struct {
 type tag struct{ name, object, commit string }
 
 func (x *export) readRefs(ctx context.Context) (*refs, error) {
-	var about, branch, listed string
+	var about, listed string
 	var asks errgroup.Group
 	asks.Go(func() (err error) {
 		about, err = x.runGit(ctx, nil, "rev-parse", "--git-path", "index", "--git-path", "info/exclude", "--git-path", "shallow", "--show-object-format", "--short", "--revs-only", "HEAD")
@@ -39,10 +41,6 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 			return nil
 		}
 		return cmp.Or(err, fmt.Errorf("git rev-parse in %s has answered %q", x.from, about))
-	})
-	asks.Go(func() error {
-		branch, _ = x.runGit(ctx, nil, "symbolic-ref", "--quiet", "HEAD") // it fails if HEAD is detached
-		return nil
 	})
 	asks.Go(func() (err error) {
 		listed, err = x.runGit(ctx, nil, "for-each-ref", "--format=%(refname) %(objectname) %(*objectname) %(symref) %(upstream)", "refs/tags", "refs/heads", "refs/remotes/origin")
@@ -54,17 +52,35 @@ func (x *export) readRefs(ctx context.Context) (*refs, error) {
 	lines := strings.Split(about, "\n")
 	r := &refs{
 		indexFile: x.makeAbsolute(lines[0]), excludeFile: x.makeAbsolute(lines[1]), shallowFile: x.makeAbsolute(lines[2]), objectFormat: lines[3],
-		shortHead: lines[4], branch: strings.TrimSpace(branch),
+		shortHead: lines[4], branch: ReadBranch(ctx, x.from),
 	}
 	r.chooseRefs(listed)
-	if r.head = r.branches[r.branch]; r.head == "" && r.shortHead != "" {
+	r.head = r.branches[r.branch]
+	if r.head == "" && r.shortHead != "" {
 		out, err := x.runGit(ctx, nil, "rev-parse", "--verify", "HEAD")
-		if r.head = strings.TrimSpace(out); err != nil {
+		if err != nil {
 			return nil, err
 		}
+		r.head = strings.TrimSpace(out)
 	}
 	r.listing = fmt.Sprint(r.objectFormat, r.head, r.shortHead, r.branch, r.upstream, r.remoteHead, r.branches, r.tags)
 	return r, nil
+}
+
+// ReadBranch returns the full name of the branch that the working tree at top has checked out, or "".
+func ReadBranch(ctx context.Context, top string) string {
+	gitDir := findGitDir(top)
+	head, _ := os.ReadFile(filepath.Join(gitDir, "HEAD"))
+	branch, isBranch := strings.CutPrefix(strings.TrimSpace(string(head)), "ref: ")
+	if isBranch {
+		// The usual case needs no process: the branch is a file with a commit.
+		commit, err := os.ReadFile(filepath.Join(gitDir, filepath.FromSlash(branch)))
+		if err == nil && !strings.HasPrefix(string(commit), "ref:") {
+			return branch
+		}
+	}
+	out, _ := runGit(ctx, top, nil, "symbolic-ref", "--quiet", "HEAD") // it fails if HEAD is detached
+	return strings.TrimSpace(out)
 }
 
 // chooseRefs keeps the tags, the current branch, and the default branch: both the user's and that of origin.
@@ -79,7 +95,8 @@ func (r *refs) chooseRefs(listed string) {
 		case name == remote+"HEAD":
 			r.remoteHead = fields[3]
 		default:
-			if all[name] = fields[1]; name == r.branch {
+			all[name] = fields[1]
+			if name == r.branch {
 				r.upstream = fields[4]
 			}
 		}
@@ -134,7 +151,8 @@ func (x *export) selectHistory(ctx context.Context, alreadyShallow []string) (*h
 	slices.Sort(ends)
 	base, _ := x.runGit(ctx, nil, append([]string{"merge-base", "--octopus"}, slices.Compact(ends)...)...)
 	walk := tips
-	if base = strings.TrimSpace(base); base != "" {
+	base = strings.TrimSpace(base)
+	if base != "" {
 		walk = append(slices.Clone(tips), "^"+base)
 	}
 	out, err := x.runGit(ctx, walk, "rev-list", "--parents", "--stdin")
@@ -209,7 +227,8 @@ func (x *export) findNearestTags(ctx context.Context) (commits []string) {
 // addRefs adds the files that name commits, and a configuration of weir's own.
 func (x *export) addRefs(h *history) {
 	r := x.refs
-	if x.files["HEAD"] = []byte(r.head + "\n"); r.branch != "" {
+	x.files["HEAD"] = []byte(r.head + "\n")
+	if r.branch != "" {
 		x.files["HEAD"] = []byte("ref: " + r.branch + "\n")
 	}
 	for name, commit := range r.branches {
@@ -222,7 +241,8 @@ func (x *export) addRefs(h *history) {
 	for _, t := range h.tags {
 		tags = fmt.Appendf(tags, "%s %s\n", t.object, t.name)
 	}
-	if x.files["packed-refs"] = tags; len(h.shallow) > 0 {
+	x.files["packed-refs"] = tags
+	if len(h.shallow) > 0 {
 		x.files["shallow"] = []byte(strings.Join(h.shallow, "\n") + "\n")
 	}
 	config := fmt.Appendf(nil, "[core]\n\trepositoryformatversion = 0\n\tabbrev = %d\n%s[gc]\n\tauto = 0\n[maintenance]\n\tauto = false\n", cmp.Or(len(r.shortHead), 7), x.settings)

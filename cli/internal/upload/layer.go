@@ -22,7 +22,13 @@ import (
 
 // sendLayer adds a layer with the pending files, and if withListing with the pending times and removals.
 func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListing bool) error {
+	const smallLayerBytes = 1 << 20
 	selection := s.selectPending(entries)
+	if selection.Bytes+selection.Files()*entryCost > smallLayerBytes {
+		if err := s.checkLimits(); err != nil {
+			return err
+		}
+	}
 	var listing []byte
 	if withListing {
 		var err error
@@ -43,11 +49,10 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 		Open: func(e *bundle.Entry) (io.ReadCloser, error) {
 			if e.Name == layers.ListingName {
 				return io.NopCloser(bytes.NewReader(listing)), nil
-			} else if f := tree.Find(s.files, e.Name); f.Flags&isConverted != 0 {
-				return openFile(s.root, f)
 			}
-			return nil, nil
+			return s.openConverted(e)
 		},
+		Grown: s.noteGrowth,
 		Digested: func(name string, sum [sha256.Size]byte) { // what was packed counts, whatever the file is by now
 			if f := tree.Find(s.files, name); f != nil {
 				f.Digest = sum
@@ -77,6 +82,32 @@ func (s *stack) sendLayer(ctx context.Context, entries []bundle.Entry, withListi
 	return nil
 }
 
+// openConverted returns the content of a file whose line ends are converted, or nil for any other.
+func (s *stack) openConverted(e *bundle.Entry) (io.ReadCloser, error) {
+	if tree.Find(s.files, e.Name).Flags&isConverted == 0 {
+		return nil, nil
+	}
+	text, err := readConverted(s.root, e.Name)
+	size := int64(len(text))
+	switch {
+	case err != nil:
+		return nil, err
+	case size < e.Size:
+		return nil, bundle.ErrChanged
+	case size > e.Size:
+		e.Size = size
+		s.noteGrowth(e.Name, size)
+	}
+	return io.NopCloser(bytes.NewReader(text)), nil
+}
+
+func (s *stack) noteGrowth(name string, size int64) {
+	tree.Find(s.files, name).Size = size
+	if !slices.Contains(s.grown, name) {
+		s.grown = append(s.grown, name)
+	}
+}
+
 // selectPending returns the entries of the pending files, and of the directories above them.
 func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 	selection := &bundle.Selection{}
@@ -85,17 +116,24 @@ func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 		for len(files) > 0 && bundle.CompareNames(files[len(files)-1].Name, e.Name) > 0 {
 			files = files[:len(files)-1]
 		}
-		if last := len(files) - 1; last >= 0 && files[last].Name == e.Name && files[last].Layer == pending {
-			if e.Size, e.Mode = files[last].Size, e.Mode&^0o111; files[last].IsExecutable {
+		last := len(files) - 1
+		isPendingFile := last >= 0 && files[last].Name == e.Name && files[last].Layer == pending
+		if !isPendingFile && e.Name != parent {
+			continue
+		}
+		if isPendingFile {
+			e.Size = files[last].Size
+			e.Mode &^= 0o111
+			if files[last].IsExecutable {
 				e.Mode |= 0o111
 			}
-		} else if e.Name != parent {
-			continue
 		}
 		if e.Type == bundle.Symlink {
 			e.Mode = os.ModePerm
 		}
-		selection.Entries, selection.Bytes, parent = append(selection.Entries, e), selection.Bytes+e.Size, path.Dir(e.Name)
+		selection.Entries = append(selection.Entries, e)
+		selection.Bytes += e.Size
+		parent = path.Dir(e.Name)
 	}
 	slices.Reverse(selection.Entries)
 	return selection
@@ -104,12 +142,15 @@ func (s *stack) selectPending(entries []bundle.Entry) *bundle.Selection {
 func (s *stack) listPending() *pb.LayerListing {
 	listing, last := &pb.LayerListing{}, int64(0)
 	for i := range s.files {
-		switch f := &s.files[i]; {
+		f := &s.files[i]
+		switch {
 		case f.TimeLayer != pending:
-		case f.Type == 0:
+		case f.Type == tree.Absent:
 			listing.Removed = append(listing.Removed, []byte(f.Name))
 		case !s.isGit:
-			listing.Dated, listing.TimeSteps, last = append(listing.Dated, []byte(f.Name)), append(listing.TimeSteps, f.Time-last), f.Time
+			listing.Dated = append(listing.Dated, []byte(f.Name))
+			listing.TimeSteps = append(listing.TimeSteps, f.Time-last)
+			last = f.Time
 		}
 	}
 	return listing
@@ -128,9 +169,18 @@ func (s *stack) digestWhole(ctx context.Context, selection *bundle.Selection) (s
 	}
 	defer scratch.Close()
 	isSame := true
-	packed, err := bundle.Pack(ctx, root, selection, scratch, bundle.PackOptions{NoTimes: true, Digested: func(name string, sum [sha256.Size]byte) {
-		isSame = isSame && tree.Find(s.files, name).Digest == sum
-	}})
+	options := bundle.PackOptions{
+		NoTimes: true,
+		Open: func(e *bundle.Entry) (io.ReadCloser, error) { // of a file that has grown since, only what was sent
+			sent := tree.Find(s.files, e.Name)
+			e.Size = sent.Size
+			return openFile(root, sent)
+		},
+		Digested: func(name string, sum [sha256.Size]byte) {
+			isSame = isSame && tree.Find(s.files, name).Digest == sum
+		},
+	}
+	packed, err := bundle.Pack(ctx, root, selection, scratch, options)
 	if err != nil {
 		return "", err
 	}

@@ -4,140 +4,189 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path"
-	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )
 
-// These are the steps of a write-back that change single files.
+// These steps of a write-back decide about single names. tree.Writer changes them.
 
-// readLocal describes what has a name in the tree now, as it would be sent. Its type is 0 if there is nothing.
-func (w *writeBack) readLocal(name string) (f tree.File, mode fs.FileMode, err error) {
-	f.Name = name
-	info, err := w.root.Lstat(name)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return f, 0, nil
-	case err != nil:
-		return f, 0, err
-	case info.Mode().IsRegular():
-		f.Type, f.Size, f.IsExecutable = tree.Regular, info.Size(), info.Mode()&0o100 != 0
-		if sent := w.findSent(name); sent != nil {
-			if f.Flags = sent.Flags; ignoresModes(w.repositories, name) {
-				f.IsExecutable = sent.IsExecutable
+// stagedFile is the job's version of a file or link, under a temporary name.
+type stagedFile struct {
+	tree.File
+	temp string
+}
+
+// applyChanges deletes last, so that a moved file always has one of its names. Only what is in the way goes first.
+func (w *writeBack) applyChanges(ctx context.Context, artifacts *bundle.Reader, c changeList) error {
+	isInTheWay := findNamesInTheWay(c.written)
+	var early, late []*tree.Change
+	for _, name := range slices.Backward(c.removed) { // a directory after its files
+		if _, isReplaced := c.written[name]; isReplaced && !w.wasDir(name) {
+			continue
+		}
+		change, err := w.planRemoval(name)
+		switch {
+		case err != nil:
+			return fmt.Errorf("delete %q: %w", name, err)
+		case change == nil:
+		case isInTheWay(name):
+			early = append(early, change)
+		default:
+			late = append(late, change)
+		}
+	}
+	staged, err := w.stageFiles(ctx, artifacts, c.written)
+	if err != nil {
+		return err
+	}
+	if err := w.commitChanges(ctx, early, nil); err != nil {
+		return err
+	}
+	var writes []*tree.Change
+	for _, f := range staged {
+		change, err := w.planReplacement(f)
+		if err != nil {
+			return fmt.Errorf("write %q: %w", f.Name, err)
+		}
+		if change != nil {
+			writes = append(writes, change)
+		}
+	}
+	if len(early) > 0 { // an interruption must not leave it at that
+		ctx = context.WithoutCancel(ctx)
+	}
+	return w.commitChanges(ctx, append(writes, late...), c.written)
+}
+
+// findNamesInTheWay returns a function that reports whether a name is above or within a written one, in any spelling.
+func findNamesInTheWay(written map[string]bundle.Entry) func(name string) bool {
+	isWritten, isAbove := map[string]bool{}, map[string]bool{}
+	for name := range written {
+		name = tree.FoldName(name)
+		isWritten[name] = true
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+			isAbove[dir] = true
+		}
+	}
+	return func(name string) bool {
+		name = tree.FoldName(name)
+		for within := name; within != "."; within = path.Dir(within) {
+			if isWritten[within] {
+				return true
 			}
 		}
-		f.Digest, err = digestFile(w.root, &f)
-	case info.Mode().Type() == fs.ModeSymlink:
-		var target string
-		target, err = w.root.Readlink(name)
-		f.Type, f.Digest = tree.Symlink, sha256.Sum256([]byte(filepath.ToSlash(target)))
-	default:
-		f.Type = tree.Directory
+		return isAbove[name]
 	}
-	return f, info.Mode().Perm(), err
 }
 
-func (w *writeBack) removeFile(ctx context.Context, name string) error {
+const changedMeanwhile = "you have changed it meanwhile"
+
+// planRemoval returns nil if the name is gone already, or must stay.
+func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 	sent := w.findSent(name)
 	if sent == nil || w.findObstacle(name) != "" {
-		return nil // the job never had it from here
+		return nil, nil // the job never had it from here
 	}
-	local, mode, err := w.readLocal(name)
+	local, stat, err := w.readLocal(w.root, name)
 	switch {
-	case err != nil || local.Type == 0:
-		return err
+	case err != nil || local.Type == tree.Absent:
+		return nil, err
 	case !local.HasSameContent(sent):
-		w.skipName(name, "the command has deleted it, but you have changed it meanwhile")
-		return nil
+		w.skipName(name, "the command has deleted it, but "+changedMeanwhile)
+		return nil, nil
 	case local.Type == tree.Directory:
-		_ = w.root.Remove(name) // it stays while it has other files
-		return nil
 	case w.isIgnored[name]:
 		w.refuseName(name, "the command has deleted it, but git ignores it here")
-		return nil
+		return nil, nil
+	default:
+		w.removed[local.Digest] = removedFile{stat.Mode.Perm(), local.Flags}
 	}
-	if err := w.backUpFile(ctx, &local); err != nil {
-		return err
-	}
-	if err = w.root.Remove(name); err == nil {
-		w.Deleted, w.removed[local.Digest] = append(w.Deleted, name), removedFile{mode, local.Flags}
-	}
-	return err
+	return &tree.Change{Name: name, Old: stat}, nil
 }
 
-// writeFile replaces a file or link in one step, unless the user has changed it. content is nil for a link.
-func (w *writeBack) writeFile(ctx context.Context, e *bundle.Entry, content io.Reader) error {
-	name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
-	reason := w.findObstacle(name)
-	if w.isIgnored[name] {
-		reason = "git ignores it here" + w.adviseDownload()
-	}
-	if e.Type == bundle.Symlink && !leadsIntoTree(name, e.Link) {
-		reason = fmt.Sprintf("it is a link to %q, which may lead out of your working tree", e.Link)
-	}
-	if reason != "" {
-		w.refuseName(name, reason)
+// stageFiles prepares the files that the tree may get. Links come last, so that no file can be written through one.
+func (w *writeBack) stageFiles(ctx context.Context, artifacts *bundle.Reader, written map[string]bundle.Entry) (staged []*stagedFile, err error) {
+	stageEntry := func(e *bundle.Entry, content io.Reader) error {
+		name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
+		if reason := w.findReasonToRefuse(name, e); reason != "" {
+			w.refuseName(name, reason)
+			return nil
+		}
+		f := &stagedFile{File: layers.FileOf(e), temp: w.writer.NewTemp(name)}
+		f.Name = name
+		staged = append(staged, f)
+		if err := w.createFile(f, e, content); err != nil {
+			return fmt.Errorf("write %q: %w", name, err)
+		}
 		return nil
 	}
-	temp := newTempName(path.Dir(name))
-	defer func() { _ = w.root.Remove(temp) }() // it is gone after a success
-	next, err := w.createFile(temp, name, e, content)
-	if err == nil {
-		err = w.replaceFile(ctx, temp, &next)
+	isWanted := func(name string) bool { return written[strings.TrimPrefix(name, layers.ChangedFiles+"/")].Name == name }
+	err = artifacts.ReadFiles(ctx, isWanted, stageEntry)
+	for _, name := range slices.Sorted(maps.Keys(written)) {
+		e := written[name]
+		if err == nil && e.Type == bundle.Symlink {
+			err = stageEntry(&e, nil)
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("write %q: %w", name, err)
-	}
-	return nil
+	return staged, err
 }
 
-// createFile writes the job's version of a file under a temporary name, with the line ends that the user has.
-func (w *writeBack) createFile(temp, name string, e *bundle.Entry, content io.Reader) (tree.File, error) {
-	next := layers.FileOf(e)
-	next.Name = name
-	if err := w.root.MkdirAll(path.Dir(name), 0o777); err != nil {
-		return next, err
+// findReasonToRefuse says why the tree must not get an entry, whatever the write-back deletes, or returns "".
+func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
+	switch {
+	case e.Type == bundle.Symlink && !leadsIntoTree(name, e.Link):
+		return fmt.Sprintf("it is a link to %q, which may lead out of your working tree", e.Link)
+	case w.isIgnored[name]:
+		return "git ignores it here" + w.adviseDownload()
+	case !bundle.IsSafeName(name):
+		return w.findObstacle(name)
 	}
-	if e.Type == bundle.Symlink {
-		return next, w.root.Symlink(e.Link, temp)
+	return ""
+}
+
+// createFile writes a staged file, with the line ends that the user has. content is nil for a link.
+func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader) error {
+	if f.Type == tree.Symlink {
+		return w.root.Symlink(e.Link, f.temp)
 	}
-	sum, mode := sha256.New(), fs.FileMode(0o666)
-	if content = io.TeeReader(content, sum); next.IsExecutable {
+	mode := fs.FileMode(0o666)
+	if f.IsExecutable {
 		mode = 0o777
 	}
-	file, err := w.root.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
+	file, err := w.root.OpenFile(f.temp, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode&e.Mode|0o600)
 	if err != nil {
-		return next, err
+		return err
 	}
-	_, err = io.Copy(file, content)
+	sum := sha256.New()
+	_, err = io.Copy(file, io.TeeReader(content, sum))
 	if err = errors.Join(err, file.Close()); err != nil {
-		return next, err
+		return err
 	}
-	next.Digest = [sha256.Size]byte(sum.Sum(nil))
-	earlier, isRenamed := w.removed[next.Digest]
-	if sent := w.findSent(name); sent != nil {
+	f.Digest = tree.Digest(sum.Sum(nil))
+	earlier, isRenamed := w.removed[f.Digest]
+	wasExecutable := earlier.mode&0o100 != 0
+	if sent := w.findSent(f.Name); sent != nil {
 		earlier.flags = sent.Flags
-	} else if isRenamed && (earlier.mode&0o100 != 0) == next.IsExecutable {
-		err = w.root.Chmod(temp, earlier.mode|0o200)
+	} else if isRenamed && wasExecutable == f.IsExecutable {
+		err = w.root.Chmod(f.temp, earlier.mode|0o200)
 	}
 	if err == nil && earlier.flags&isConverted != 0 {
-		err = w.restoreLineEnds(temp)
+		err = w.restoreLineEnds(f.temp)
 	}
-	return next, cmp.Or(err, w.root.Chtimes(temp, time.Time{}, w.times[name]))
+	return cmp.Or(err, w.root.Chtimes(f.temp, time.Time{}, w.times[f.Name]))
 }
 
 func (w *writeBack) restoreLineEnds(name string) error {
@@ -148,56 +197,72 @@ func (w *writeBack) restoreLineEnds(name string) error {
 	return w.root.WriteFile(name, toCRLF(text), 0o600)
 }
 
-func (w *writeBack) replaceFile(ctx context.Context, temp string, next *tree.File) error {
+// planReplacement returns nil if the tree has the staged file already, or must keep its own.
+func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
 	name, sent := next.Name, w.findSent(next.Name)
-	local, mode, err := w.readLocal(name)
+	if reason := w.findObstacle(name); reason != "" {
+		w.refuseName(name, reason)
+		return nil, nil
+	}
+	local, stat, err := w.readLocal(w.root, name)
+	change := &tree.Change{Name: name, Temp: next.temp, Old: stat}
 	switch {
-	case err != nil || local.HasSameContent(next):
-		return err
-	case local.Type == 0 && (sent == nil || sent.Type == tree.Directory):
-		return w.moveIntoPlace(temp, next, &w.Made)
+	case err != nil || local.HasSameContent(&next.File):
+		return nil, err
+	case local.Type == tree.Absent && (sent == nil || sent.Type == tree.Directory):
+		return change, nil
 	case local.Type == tree.Directory:
 		w.refuseName(name, "it is a directory here, with files that the command did not get"+w.adviseDownload())
-		return nil
+		return nil, nil
 	case sent == nil || !local.HasSameContent(sent):
-		w.skipName(name, "you have changed it meanwhile"+w.adviseDownload())
-		return nil
+		w.skipName(name, changedMeanwhile+w.adviseDownload())
+		return nil, nil
+	case local.Type != tree.Regular || next.Type != tree.Regular:
+		return change, nil
 	}
-	if local.Type == tree.Regular && next.Type == tree.Regular {
-		if next.IsExecutable && !local.IsExecutable {
-			mode |= mode & 0o444 >> 2
-		} else if local.IsExecutable && !next.IsExecutable {
-			mode &^= 0o111
-		}
-		w.copyOwner(name, temp)
-		err = w.root.Chmod(temp, mode)
+	mode := stat.Mode.Perm()
+	if next.IsExecutable && !local.IsExecutable {
+		mode |= mode & 0o444 >> 2
+	} else if local.IsExecutable && !next.IsExecutable {
+		mode &^= 0o111
 	}
-	if err = cmp.Or(err, w.backUpFile(ctx, &local)); err != nil {
-		return err
+	if w.root.Lchown(next.temp, int(stat.UID), int(stat.GID)) != nil {
+		_ = w.root.Lchown(next.temp, -1, int(stat.GID)) // as far as this user may give files away
 	}
-	return w.moveIntoPlace(temp, next, &w.Changed)
+	return change, w.root.Chmod(next.temp, mode)
 }
 
-// copyOwner keeps a replaced file's owner and group, as far as this user may give files away.
-func (w *writeBack) copyOwner(from, to string) {
-	if info, err := w.root.Lstat(from); err == nil {
-		if uid, gid, ok := fsutil.OwnerOf(info); ok && w.root.Lchown(to, uid, gid) != nil {
-			_ = w.root.Lchown(to, -1, gid)
+// commitChanges makes changes, and notes what has become of each.
+func (w *writeBack) commitChanges(ctx context.Context, changes []*tree.Change, written map[string]bundle.Entry) error {
+	err := w.writer.Apply(ctx, changes)
+	for _, c := range changes {
+		switch {
+		case c.Old.Mode.IsDir(): // it stays while it has other files
+		case !c.IsDone && err == nil:
+			w.skipName(c.Name, changedMeanwhile)
+		case !c.IsDone:
+		case c.Temp == "":
+			w.Deleted = append(w.Deleted, c.Name)
+		case c.Old == tree.Stat{}:
+			w.Made = append(w.Made, c.Name)
+		default:
+			w.Changed = append(w.Changed, c.Name)
+		}
+		if c.IsDone && c.Temp != "" {
+			w.noteMode(c.Name, written[c.Name])
 		}
 	}
+	return err
 }
 
-// moveIntoPlace gives a temporary file its name, and adds that to a list.
-func (w *writeBack) moveIntoPlace(temp string, f *tree.File, list *[]string) error {
-	if err := w.root.Rename(temp, f.Name); err != nil {
-		return err
+// noteMode remembers a new mode that git would not see.
+func (w *writeBack) noteMode(name string, e bundle.Entry) {
+	sent := w.findSent(name)
+	wasExecutable := sent != nil && sent.IsExecutable
+	isExecutable := layers.FileOf(&e).IsExecutable
+	if isExecutable != wasExecutable && ignoresModes(w.repositories, name) {
+		w.isExecutable[name] = isExecutable
 	}
-	*list = append(*list, f.Name)
-	sent := w.findSent(f.Name)
-	if wasExecutable := sent != nil && sent.IsExecutable; f.IsExecutable != wasExecutable && ignoresModes(w.repositories, f.Name) {
-		w.isExecutable[f.Name] = f.IsExecutable
-	}
-	return nil
 }
 
 // leadsIntoTree reports whether a link's target is in the tree, and not in a .git.
@@ -207,5 +272,3 @@ func leadsIntoTree(name, target string) bool {
 	inTree := path.Join(path.Dir(name), target)
 	return !path.IsAbs(target) && !climbsLate && (inTree == "." || bundle.IsSafeName(inTree))
 }
-
-func newTempName(dir string) string { return path.Join(dir, ".weir-"+rand.Text()[:12]+".tmp") }

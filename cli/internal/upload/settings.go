@@ -4,16 +4,13 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"os"
-	"path"
 	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
 
-	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
 )
@@ -26,14 +23,18 @@ type repository struct {
 	convertsLineEnds bool   // core.autocrlf
 	ignoresModes     bool   // core.fileMode=false, or Windows
 	ignoresCase      bool   // core.ignoreCase
+	hasExcludesFile  bool   // core.excludesFile
 }
 
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
 		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
-		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode|ignorecase)$`) // it fails if none is set
+		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode|ignorecase|excludesfile)$`) // it fails if none is set
 		for line := range strings.Lines(out) {
-			switch key, value, _ := strings.Cut(strings.TrimSpace(line), " "); key {
+			key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+			switch key {
+			case "core.excludesfile":
+				r.hasExcludesFile = true
 			case "core.autocrlf":
 				r.convertsLineEnds = value != "false"
 			case "core.filemode":
@@ -115,24 +116,6 @@ func (s *stack) undoSettings(all []repository) {
 	}
 }
 
-// saltStamps makes all files count as unknown when a .gitattributes changes, if that decides about their line ends.
-func (s *stack) saltStamps(files []tree.File) {
-	if !slices.ContainsFunc(s.repositories, func(r repository) bool { return r.convertsLineEnds }) {
-		return
-	}
-	var salt uint64
-	for _, f := range files {
-		if path.Base(f.Name) == ".gitattributes" {
-			salt = fsutil.Stamp(f.Size, f.Time, 0, salt)
-		}
-	}
-	for i := range files {
-		if files[i].Stamp != 0 {
-			files[i].Stamp ^= salt
-		}
-	}
-}
-
 // ignoresModes reports whether git does not look at a file's mode on disk.
 func ignoresModes(all []repository, name string) bool {
 	r := findRepository(all, name)
@@ -206,13 +189,9 @@ func isCommittedWithLF(about []string) bool {
 }
 
 func markConverted(root *os.Root, f *tree.File) error {
+	text, err := readConverted(root, f.Name)
 	f.Flags |= isConverted
-	content, err := openFile(root, f)
-	if err != nil {
-		return err
-	}
-	defer content.Close()
-	f.Size, err = io.Copy(io.Discard, content)
+	f.Size = int64(len(text))
 	return err
 }
 

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -8,10 +9,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -35,10 +36,11 @@ type Store interface {
 
 // Options say what to upload.
 type Options struct {
-	Dir     string
-	Place   string // names the store: its cluster, pool and client
-	Limits  bundle.Limits
-	Include []string // patterns of ignored files to send too
+	Dir   string
+	Place string // names the store: its cluster, pool and client
+	// AwaitLimits, if set, returns the limits of the pool. A small change is sent without waiting for them.
+	AwaitLimits func() (bundle.Limits, error)
+	Include     []string // patterns of ignored files to send too
 	// WithGit adds what git needs to describe the tree. Dir must be the top of a repository.
 	WithGit bool
 	// AsCommitted undoes what core.autocrlf and core.fileMode have made of the files.
@@ -52,16 +54,6 @@ type Options struct {
 	Packing, Sending func(bytes, total int64)      // may be nil
 }
 
-// Result describes an upload.
-type Result struct {
-	ID     string // for pb.JobSpec.Upload
-	Layers *pb.UploadLayers
-
-	dir          string
-	files        []tree.File // as they were sent
-	repositories []repository
-}
-
 // Send uploads what the store lacks of a directory.
 func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	var err error
@@ -73,33 +65,43 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 		return nil, fmt.Errorf("make a scratch directory: %w", err)
 	}
 	defer release()
+	startedAt := time.Now()
 	for try := 1; ; try++ {
-		r, err := sendOnce(ctx, store, o, stateDir)
+		r := &Result{dir: o.Dir, startedAt: startedAt, Layers: &pb.UploadLayers{}}
+		err := r.sendOnce(ctx, store, o, stateDir)
+		if err == nil {
+			return r, nil
+		}
 		if !errors.Is(err, bundle.ErrChanged) || try == maxTries {
-			return r, err
+			return nil, err
 		}
 	}
 }
 
-func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Result, error) {
-	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, o.Limits, bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true})
+func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir string) error {
+	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
 	if err == nil && o.Selected != nil {
 		err = o.Selected(selection)
 	}
-	if err != nil {
-		return nil, err
+	if err == nil && (o.AsCommitted || o.WithGit) {
+		r.repositories, err = readRepositories(ctx, o.Dir, selection.Repositories)
 	}
-	r := &Result{dir: o.Dir, Layers: &pb.UploadLayers{}}
-	files := &stack{store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers, packing: o.Packing, sending: o.Sending}
-	if o.AsCommitted || o.WithGit {
-		if r.repositories, err = readRepositories(ctx, o.Dir, selection.Repositories); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		return err
+	}
+	checkLimits := func() error { return o.checkLimits(selection) }
+	files := &stack{
+		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers,
+		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending,
 	}
 	if o.AsCommitted {
 		files.undoSettings(r.repositories)
 	}
-	git := &stack{store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers, isGit: true}
+	git := &stack{
+		store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers,
+		checkLimits: checkLimits, isGit: true,
+	}
 	var gitState string
 	sends, sendCtx := errgroup.WithContext(ctx)
 	sends.Go(func() error { return files.sendChanges(sendCtx, selection.Entries) })
@@ -109,20 +111,35 @@ func sendOnce(ctx context.Context, store Store, o Options, stateDir string) (*Re
 			return err
 		})
 	}
-	if err := sends.Wait(); err != nil {
-		return nil, err
+	sendErr := sends.Wait()
+	if err := cmp.Or(checkLimits(), sendErr); err != nil {
+		return err
 	}
-	r.files, r.Layers.Files, r.Layers.Git = files.files, files.listDigests(), git.listDigests()
+	r.files, r.Grown = files.files, files.grown
+	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Tree = layers.Digest(files.files, git.files)
-	switch r.ID = r.Layers.Tree; {
+	switch {
 	case files.isWhole() && !o.WithGit:
 		r.ID = r.Layers.Files[0]
 	case o.NeedsStableID && o.WithGit: // which packs git's objects are in says nothing
 		r.ID = fmt.Sprintf("%x", sha256.Sum256([]byte(layers.Digest(files.files)+gitState)))
 	case o.NeedsStableID:
 		r.ID, err = files.digestWhole(ctx, selection)
+	default:
+		r.ID = r.Layers.Tree
 	}
-	return r, err
+	return err
+}
+
+func (o *Options) checkLimits(selection *bundle.Selection) error {
+	if o.AwaitLimits == nil {
+		return nil
+	}
+	limits, err := o.AwaitLimits()
+	if err != nil {
+		return err
+	}
+	return limits.Check(selection.Files(), selection.Bytes)
 }
 
 // ResolveDir returns the absolute path, without links, of a directory that exists. filepath.Abs would not do: it applies

@@ -1,6 +1,7 @@
 package upload
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -20,13 +21,15 @@ import (
 // new clone in the same place gets new workspaces.
 type Workspace struct {
 	file, top string
-	place     string // of the command that has begun: its image and user
+	place     string // of the command that has begun: its pool, image and user
 }
 
 type workspaceState struct {
 	ID     string                 `json:"id"`
 	Top    string                 `json:"top"`    // a digest of the tree's path: a copy of the tree has the same file
-	Places map[string]*placeState `json:"places"` // the host, and each image and user, has a workspace of its own
+	Places map[string]*placeState `json:"places"` // each pool, image and user has a workspace of its own
+	// FirstPool is the pool whose places do not have it in their names. Those of release 0.4.0 never do.
+	FirstPool string `json:"first_pool,omitempty"`
 	// IsExecutable has the modes that commands have given to files, where neither git nor perhaps the disk would keep them.
 	IsExecutable map[string]bool `json:"executable,omitempty"`
 }
@@ -50,13 +53,20 @@ func (s *workspaceState) findPlace(name string) *placeState {
 
 // FindWorkspace returns the workspace of the working tree at top.
 func FindWorkspace(top string) *Workspace {
+	return &Workspace{file: filepath.Join(findGitDir(top), "weir-workspace"), top: top}
+}
+
+func findGitDir(top string) string {
 	gitDir := filepath.Join(top, ".git")
-	if link, err := os.ReadFile(gitDir); err == nil { // a submodule, or one of several working trees
-		if gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")); !filepath.IsAbs(gitDir) {
-			gitDir = filepath.Join(top, gitDir)
-		}
+	link, err := os.ReadFile(gitDir)
+	if err != nil {
+		return gitDir
 	}
-	return &Workspace{file: filepath.Join(gitDir, "weir-workspace"), top: top}
+	gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")) // of a submodule, or one of several working trees
+	if filepath.IsAbs(gitDir) {
+		return gitDir
+	}
+	return filepath.Join(top, gitDir)
 }
 
 // NewWorkspaceID returns a random pb.Workspace.Id.
@@ -66,13 +76,18 @@ func NewWorkspaceID() string {
 	return fmt.Sprintf("%x", id)
 }
 
-// BeginCommand counts a command, and returns the part of its spec that names the workspace. container is nil for the
-// host. isAnother means that the tree's earlier commands all had other workspaces.
-func (w *Workspace) BeginCommand(ctx context.Context, container *pb.SandboxJob) (request *pb.Workspace, isAnother bool, err error) {
-	w.place = strings.TrimSpace(container.GetImage() + " " + container.GetUser())
+// BeginCommand counts a command, and returns the part of its spec that names the workspace. pool tells the pool from
+// all others, and container is nil for the host. isAnother means that the tree's earlier commands all had other workspaces.
+func (w *Workspace) BeginCommand(ctx context.Context, pool string, container *pb.SandboxJob) (request *pb.Workspace, isAnother bool, err error) {
+	top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top)))
 	err = w.changeState(ctx, func(s *workspaceState) {
-		if top := fmt.Sprintf("%.8x", sha256.Sum256([]byte(w.top))); s.Top != top {
+		if s.Top != top {
 			s.ID, s.Top, s.Places = NewWorkspaceID(), top, nil
+		}
+		s.FirstPool = cmp.Or(s.FirstPool, pool)
+		w.place = strings.TrimSpace(container.GetImage() + " " + container.GetUser())
+		if pool != s.FirstPool {
+			w.place += " in pool " + pool
 		}
 		p := s.findPlace(w.place)
 		p.Commands++
@@ -99,10 +114,13 @@ func (w *Workspace) UndoCommand(ctx context.Context, request *pb.Workspace) erro
 func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worker string, applied *Applied) error {
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
-		if p.Worker = worker; applied != nil {
-			if p.WrittenBackNs = applied.newest.UnixNano(); !applied.isPartial {
-				p.WrittenBack = request.Command
-			}
+		p.Worker = worker
+		if applied == nil {
+			return
+		}
+		p.WrittenBackNs = applied.newest.UnixNano()
+		if !applied.isPartial {
+			p.WrittenBack = request.Command
 		}
 	})
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-func TestEachImageCountsItsOwnCommands(t *testing.T) {
+func TestEachPoolAndImageCountsItsOwnCommands(t *testing.T) {
 	top := t.TempDir()
 	testenv.Must(t, os.Mkdir(top+"/.git", 0o755))
 	for i, c := range []struct {
 		container           *pb.SandboxJob
+		pool                string
 		command             uint64
 		isAnother, isUndone bool
 	}{
@@ -22,9 +23,12 @@ func TestEachImageCountsItsOwnCommands(t *testing.T) {
 		{command: 2},
 		{container: &pb.SandboxJob{Image: "a", User: "1"}, command: 1, isAnother: true},
 		{container: &pb.SandboxJob{Image: "a"}, command: 2},
+		{pool: "2", command: 1, isAnother: true},
+		{command: 3},
+		{pool: "2", command: 2},
 	} {
 		w := FindWorkspace(top)
-		request, isAnother, err := w.BeginCommand(t.Context(), c.container)
+		request, isAnother, err := w.BeginCommand(t.Context(), "p"+c.pool, c.container)
 		if testenv.Must(t, err); request.Command != c.command || request.WrittenBack != c.command-1 || isAnother != c.isAnother {
 			t.Errorf("step %d: got %v and %v, want %+v", i, request, isAnother, c)
 		}

@@ -3,14 +3,12 @@ package upload
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"maps"
 	"os"
-	"os/exec"
 	"path"
 	"slices"
 	"strings"
@@ -39,54 +37,79 @@ type Applied struct {
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
-	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[[sha256.Size]byte]removedFile{}, isExecutable: map[string]bool{}}
-	written, removed, err := readChanges(ctx, artifacts)
-	if err != nil || len(written)+len(removed) == 0 {
+	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{}}
+	changes, err := readChanges(ctx, artifacts)
+	if err != nil || len(changes.written)+len(changes.removed) == 0 {
 		return w.Applied, err
 	}
 	if w.root, err = os.OpenRoot(r.dir); err != nil {
 		return w.Applied, err
 	}
 	defer w.root.Close()
+	w.writer = &tree.Writer{Root: w.root, MakeBackupDir: func() (dir string, err error) {
+		w.BackupDir, err = MakeBackupDir(ctx, job, r.dir)
+		return w.BackupDir, err
+	}}
+	defer w.writer.Close()
 	if err := w.findBareSubmodules(ctx); err != nil {
 		return w.Applied, err
 	}
-	names := append(slices.Sorted(maps.Keys(written)), removed...)
-	if err := w.findIgnored(ctx, names); err != nil {
-		return w.Applied, err
-	}
-	if err := w.checkWritable(names); err != nil {
-		return w.Applied, err
-	}
-	for _, name := range slices.Backward(removed) { // first, since a file may take the place of a directory
-		if _, isReplaced := written[name]; !isReplaced || w.wasDir(name) {
-			if err := w.removeFile(ctx, name); err != nil {
-				return w.Applied, fmt.Errorf("delete %q: %w", name, err)
-			}
-		}
-	}
-	slices.Reverse(w.Deleted)
-	w.chooseTimes(written)
-	isWanted := func(name string) bool { return written[strings.TrimPrefix(name, layers.ChangedFiles+"/")].Name == name }
-	err = artifacts.ReadFiles(ctx, isWanted, func(e *bundle.Entry, content io.Reader) error { return w.writeFile(ctx, e, content) })
-	for _, name := range slices.Sorted(maps.Keys(written)) { // links come last, so that no file can be written through one
-		if e := written[name]; err == nil && e.Type == bundle.Symlink {
-			err = w.writeFile(ctx, &e, nil)
-		}
-	}
+	w.chooseTimes(changes.written)
+	err = w.applyByRules(ctx, artifacts, changes)
+	slices.SortFunc(w.Deleted, tree.CompareNames)
 	return w.Applied, cmp.Or(err, FindWorkspace(r.dir).rememberModes(ctx, w.isExecutable))
 }
 
-// readChanges returns the entries of the written files by their names in the tree, and the removed names.
-func readChanges(ctx context.Context, artifacts *bundle.Reader) (written map[string]bundle.Entry, removed []string, err error) {
+// applyByRules refuses the names that git ignores both before and after the other changes, which may include a .gitignore.
+func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, changes changeList) error {
+	names := changes.listNames()
+	if err := w.findIgnored(ctx, names); err != nil {
+		return err
+	}
+	if err := w.checkWritable(names); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(names, func(name string) bool { return path.Base(name) == ".gitignore" }) {
+		return w.applyChanges(ctx, artifacts, changes)
+	}
+	ignored := changes.selectNames(func(name string) bool { return w.isIgnored[name] })
+	others := changes.selectNames(func(name string) bool { return !w.isIgnored[name] })
+	if err := w.applyChanges(ctx, artifacts, others); err != nil {
+		return err
+	}
+	if err := w.findIgnored(ctx, ignored.listNames()); err != nil {
+		return err
+	}
+	return w.applyChanges(ctx, artifacts, ignored)
+}
+
+// changeList is what a job has changed.
+type changeList struct {
+	written map[string]bundle.Entry // by their names in the tree
+	removed []string
+}
+
+func (c changeList) listNames() []string {
+	return append(slices.Sorted(maps.Keys(c.written)), c.removed...)
+}
+
+func (c changeList) selectNames(isWanted func(name string) bool) changeList {
+	part := changeList{written: maps.Clone(c.written), removed: slices.Clone(c.removed)}
+	maps.DeleteFunc(part.written, func(name string, _ bundle.Entry) bool { return !isWanted(name) })
+	part.removed = slices.DeleteFunc(part.removed, func(name string) bool { return !isWanted(name) })
+	return part
+}
+
+func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, error) {
+	c := changeList{written: map[string]bundle.Entry{}}
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
-		return nil, nil, err
+		return c, err
 	}
-	written = map[string]bundle.Entry{}
 	for _, e := range entries {
-		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange && (e.Type == bundle.File || e.Type == bundle.Symlink) {
-			written[name] = e
+		name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/")
+		if isChange && (e.Type == bundle.File || e.Type == bundle.Symlink) {
+			c.written[name] = e
 		}
 	}
 	list := &pb.WorkspaceChanges{}
@@ -95,9 +118,9 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (written map[str
 		return cmp.Or(err, proto.Unmarshal(data, list))
 	})
 	for _, name := range list.Removed {
-		removed = append(removed, string(name))
+		c.removed = append(c.removed, string(name))
 	}
-	return written, removed, err
+	return c, err
 }
 
 type writeBack struct {
@@ -105,9 +128,10 @@ type writeBack struct {
 	*Applied
 	job             uint64
 	root            *os.Root
+	writer          *tree.Writer
 	times           map[string]time.Time
 	isBareSubmodule map[string]bool
-	removed         map[[sha256.Size]byte]removedFile
+	removed         map[tree.Digest]removedFile
 	isIgnored       map[string]bool
 	isExecutable    map[string]bool // of the files with a new mode that git ignores
 }
@@ -130,14 +154,6 @@ func (w *writeBack) adviseDownload() string {
 
 func (w *writeBack) skipName(name, reason string) {
 	w.Skipped = append(w.Skipped, bundle.Skipped{Name: name, Reason: reason})
-}
-
-// findSent returns a file as it was uploaded, or nil.
-func (w *writeBack) findSent(name string) *tree.File {
-	if f := tree.Find(w.files, name); f != nil && f.Type != 0 {
-		return f
-	}
-	return nil
 }
 
 func (w *writeBack) wasDir(name string) bool {
@@ -182,18 +198,19 @@ func (w *writeBack) findIgnored(ctx context.Context, names []string) error {
 	asked := map[*repository][]string{}
 	for _, name := range names {
 		// git refuses to look behind a link. One that the job has replaced with a directory was not ignored.
-		if r := findRepository(w.repositories, name); r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
-			asked[r] = append(asked[r], "./"+name[len(r.prefix):]) // so that a colon is no magic
+		r := findRepository(w.repositories, name)
+		if r != nil && w.findObstacle(name) == "" && !w.wasDir(name) {
+			asked[r] = append(asked[r], name[len(r.prefix):])
 		}
 	}
 	w.isIgnored = map[string]bool{}
-	for r, input := range asked {
-		out, err := runGit(ctx, r.dir, input, "check-ignore", "-z", "--stdin")
-		if exit, ok := errors.AsType[*exec.ExitError](err); err != nil && (!ok || exit.ExitCode() != 1) { // 1: there is none
+	for r, names := range asked {
+		isIgnored, err := tree.FindIgnored(ctx, r.dir, names)
+		if err != nil {
 			return err
 		}
-		for name := range strings.SplitSeq(out, "\x00") {
-			w.isIgnored[r.prefix+strings.TrimPrefix(name, "./")] = true
+		for name := range isIgnored {
+			w.isIgnored[r.prefix+name] = true
 		}
 	}
 	return nil
@@ -209,7 +226,7 @@ func (w *writeBack) checkWritable(names []string) error {
 		}
 		for dir := path.Dir(name); !isChecked[dir]; dir = path.Dir(dir) { // up to one that exists
 			isChecked[dir] = true
-			probe := newTempName(dir)
+			probe := path.Join(dir, tree.NewTempName())
 			err := w.root.Mkdir(probe, 0o700)
 			if errors.Is(err, fs.ErrPermission) {
 				return fmt.Errorf("nothing was changed, since you may not write to the directory %q", dir)

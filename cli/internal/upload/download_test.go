@@ -1,6 +1,6 @@
 //go:build linux
 
-package cli
+package upload
 
 import (
 	"errors"
@@ -10,31 +10,31 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/bundle"
 )
 
-// uploadTree returns a tree as weir run knows it after uploading main.c. The file "ignored" was there too.
-func uploadTree(t *testing.T) *workingTree {
+// enterUploadedTree uploads main.c. The file "ignored" was there too.
+func enterUploadedTree(t *testing.T) *Result {
 	t.Helper()
-	enterTree(t)
+	store, dir := newStore(t), t.TempDir()
+	t.Chdir(dir)
+	writeFiles(t, dir, "ignored", ".gitignore", "main.c", "ignored")
 	old := time.Now().Add(-time.Hour)
-	testenv.Must(t, errors.Join(os.WriteFile("main.c", nil, 0o644), os.Chtimes("main.c", old, old), os.WriteFile("ignored", nil, 0o644)))
-	tree, err := findWorkingTree()
+	testenv.Must(t, os.Chtimes("main.c", old, old))
+	r, err := Send(t.Context(), store, Options{Dir: dir})
 	testenv.Must(t, err)
-	tree.rememberUpload(&bundle.Selection{Entries: []bundle.Entry{{Name: "main.c", Type: bundle.File, ModTime: old}}})
 	probe := filepath.Join(t.TempDir(), "probe")
 	testenv.WaitUntil(t, "the file system's coarser clock to pass the start", func() bool {
 		testenv.Must(t, os.WriteFile(probe, []byte("x"), 0o644))
 		info, err := os.Stat(probe)
-		return err == nil && info.ModTime().After(tree.startedAt)
+		return err == nil && info.ModTime().After(r.startedAt)
 	})
-	return tree
+	return r
 }
 
-func TestRunKeepsFilesThatWereCreatedMeanwhile(t *testing.T) {
-	tree := uploadTree(t)
+func TestDownloadKeepsFilesThatWereCreatedMeanwhile(t *testing.T) {
+	r := enterUploadedTree(t)
 	testenv.Must(t, errors.Join(os.WriteFile("copied", nil, 0o644), os.Chtimes("copied", time.Unix(1, 0), time.Unix(1, 0))))
-	skip := tree.protectWork(".").Skip
+	skip := r.GuardDownload(".", false).Skip
 	for name, isKept := range map[string]bool{"main.c": false, "ignored": false, "missing": false, "copied": true} {
 		if reason := skip(name); (reason != "") != isKept {
 			t.Errorf("%s: the reason to keep it is %q", name, reason)
@@ -42,33 +42,42 @@ func TestRunKeepsFilesThatWereCreatedMeanwhile(t *testing.T) {
 	}
 }
 
-func TestRunDatesArtifactsBeforeEdits(t *testing.T) {
-	tree := uploadTree(t)
-	if newest := tree.protectWork(".").NewestTime; !newest.After(tree.startedAt) {
+func TestDownloadKeepsAnEditWithTheSameSizeAndTime(t *testing.T) {
+	r := enterUploadedTree(t)
+	sent := time.Unix(0, r.findSent("main.c").Time)
+	testenv.Must(t, errors.Join(os.WriteFile("main.c", []byte("changed"), 0o644), os.Chtimes("main.c", sent, sent)))
+	if r.GuardDownload(".", false).Skip("main.c") == "" {
+		t.Error("the edit may be replaced")
+	}
+}
+
+func TestDownloadDatesArtifactsBeforeEdits(t *testing.T) {
+	r := enterUploadedTree(t)
+	if newest := r.ChooseNewestTime(); !newest.After(r.startedAt) {
 		t.Errorf("without an edit, artifacts are dated back to %v", newest)
 	}
 	for _, edited := range []time.Time{time.Now(), time.Now().Add(-time.Minute)} { // the second was moved into place
 		testenv.Must(t, os.Chtimes("main.c", edited, edited))
-		if options := tree.protectWork("."); !options.NewestTime.Before(edited) || options.Skip("main.c") == "" {
-			t.Errorf("after an edit at %v, artifacts may have the time %v, or replace it", edited, options.NewestTime)
+		if newest := r.GuardDownload(".", false).NewestTime; !newest.Before(edited) {
+			t.Errorf("after an edit at %v, artifacts may have the time %v", edited, newest)
 		}
 	}
 }
 
 // Cargo links its programs to a second name. Replacing one name changes the other's change time.
-func TestRunReplacesAllNamesOfAFile(t *testing.T) {
-	tree := uploadTree(t)
+func TestDownloadReplacesAllNamesOfAFile(t *testing.T) {
+	r := enterUploadedTree(t)
 	testenv.Must(t, os.Link("ignored", "second"))
 	info, err := os.Lstat("second")
 	testenv.Must(t, err)
-	tree.startedAt = readChangeTime("second", info)
-	skip := tree.protectWork(".").Skip
+	r.startedAt = readChangeTime("second", info)
+	skip := r.GuardDownload(".", false).Skip
 	if reason := skip("ignored") + skip("second"); reason != "" {
 		t.Fatal(reason)
 	}
 	testenv.WaitUntil(t, "a later change time", func() bool {
 		testenv.Must(t, errors.Join(os.Link("second", "third"), os.Remove("third")))
-		return readChangeTime("second", info).After(tree.startedAt)
+		return readChangeTime("second", info).After(r.startedAt)
 	})
 	if reason := skip("second"); reason != "" {
 		t.Errorf("the second name is kept: %s", reason)

@@ -1,4 +1,4 @@
-package cli
+package upload
 
 import (
 	"io/fs"

@@ -1,0 +1,76 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+func TestOrdinaryHabits(t *testing.T) {
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"a log in the tree": func(w *world) {
+			w.inNewTree("echo 1 >a").expect(`weir run -- cat a >build.log 2>&1 && grep -c -e ^1$ -e 'at one moment: build.log' build.log`, result{out: "2\n"})
+		},
+		"a log that keeps growing": func(w *world) {
+			w = w.inNewTree("true")
+			w.expect(`i=0; while echo $((++i)); do sleep 0.001; done >log & trap "kill $!" EXIT; until [ -s log ]; do :; done
+				check='seq $(wc -l <log) | cmp - log'
+				{ weir exec -- sh -c "$check" && weir run --request-key growing -- sh -c "$check"; } >/dev/null 2>&1`, result{})
+		},
+		"a directory in place of a file": func(w *world) {
+			w.inNewTree("echo 1 >a"+commitAll).expect(`rm a && mkdir a && echo 2 >a/b && weir exec -- cat a/b`, result{out: "2\n"})
+		},
+		"a file that is no longer ignored": func(w *world) {
+			w = w.inNewTree("echo lock >.gitignore" + commitAll)
+			w.expect(`weir exec -- sh -c ': >.gitignore; echo 1 >lock' && cat lock`, result{out: "1\n", err: "changed .gitignore; made lock"})
+		},
+		"absolute paths as arguments": func(w *world) {
+			w = w.inNewTree("mkdir sub && echo 1 >a")
+			w.expect(`cd sub && weir exec --local-paths -- cat "$OLDPWD/a"`, result{out: "1\n"})
+			w.expect(`test "$(weir exec -- echo "$PWD/a")" = "$PWD/a"`, result{err: "--local-paths"})
+		},
+		"downloads keep a copy": func(w *world) {
+			w = w.inNewTree("echo sent >notes")
+			w.expect(`weir run --artifact notes -- sh -c 'echo built >notes' >/dev/null; cat notes ~/.cache/weir/replaced/*/notes; rm -r ~/.cache/weir/replaced`,
+				result{out: "built\nsent\n", err: "your versions stay"})
+			download := fmt.Sprint("weir job download ", w.findLastJob().Id, " .")
+			w.expect(download+` 2>&1 | grep -c 'your versions'`, result{out: "0\n", code: 1})
+			w.expect(`echo mine >notes; `+download+`; cat notes ~/.cache/weir/replaced/*/notes`, result{out: "built\nmine\n", err: "your versions stay"})
+		},
+	})
+}
+
+// A copy of a mounted disk is what a power cut would leave. Another file's sync first commits the journal, as
+// its timer would: names are then on disk, and unsynced data is not.
+func TestPowerCutOnTheClient(t *testing.T) {
+	testenv.NeedRoot(t)
+	testenv.Need(t, "mkfs.ext4", "e2fsprogs")
+	w := startWorld(t, 1, 1)
+	const script = `
+cd $SHARED; mkdir disk; truncate -s 32M before; mkfs.ext4 -q before
+mount -o loop,noauto_da_alloc before disk || exit 77
+export XDG_CACHE_HOME=$SHARED/disk/cache
+git init -q disk/tree; cd disk/tree
+for name in changed moved deleted artifact edited; do echo old >$name; done
+weir exec -- true; git add .; sync -f .
+
+echo new 1<>edited; sleep 2.1 # from then on, weir trusts the stamp
+weir exec -- sh -c 'echo new >changed; mv moved there; rm deleted' 2>/dev/null
+weir run --artifact artifact -- sh -c 'echo new >artifact' >/dev/null 2>&1
+touch ../other; sync ../other; cp $SHARED/before $SHARED/after
+
+cd $SHARED; umount disk; mount -o loop after disk
+echo another >boot; mount --bind boot /proc/sys/kernel/random/boot_id
+cd disk/tree; cat changed there artifact; cat ../cache/weir/replaced/*/{changed,moved,deleted,artifact}
+weir exec -- sh -c 'git ls-files | wc -l; cat edited' 2>/dev/null | diff - <(echo 5; cat edited)`
+	got := w.run(w.command("unshare", "--mount", "--propagation", "private", "bash", "-ec", script))
+	if got.code == 77 {
+		testenv.Missing(t, "a loop device")
+	}
+	if want := (result{out: "new\nold\nnew\n" + "old\nold\nold\nold\n"}); got != want {
+		t.Errorf(" got %+v\nwant %+v", got, want)
+	}
+}

@@ -1,0 +1,79 @@
+package upload
+
+import (
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Result describes an upload. What comes back from the job may replace a file only if that is still as it was sent.
+type Result struct {
+	ID     string           // for pb.JobSpec.Upload
+	Layers *pb.UploadLayers // nil: it is a single bundle
+	Grown  []string         // the files that have grown while they were sent
+
+	dir          string
+	startedAt    time.Time   // before the files were listed
+	files        []tree.File // as they were sent
+	repositories []repository
+}
+
+// findSent returns a file as it was uploaded, or nil.
+func (r *Result) findSent(name string) *tree.File {
+	f := tree.Find(r.files, name)
+	if f == nil || f.Type == tree.Absent {
+		return nil
+	}
+	return f
+}
+
+// readLocal describes what has a name in the tree now, as it would be sent.
+func (r *Result) readLocal(root *os.Root, name string) (tree.File, tree.Stat, error) {
+	cursor := tree.NewCursor(root)
+	defer cursor.Close()
+	f, stat, err := cursor.Describe(name)
+	if f.Type == tree.Absent && stat != (tree.Stat{}) {
+		f.Type = tree.Directory // like that, a socket or pipe is never replaced
+	}
+	sent := r.findSent(name)
+	if err != nil || f.Type != tree.Regular || sent == nil {
+		return f, stat, err
+	}
+	if runtime.GOOS == "windows" || ignoresModes(r.repositories, name) {
+		f.IsExecutable = sent.IsExecutable
+	}
+	f.Flags = sent.Flags
+	if f.Flags&isConverted != 0 {
+		f.Digest, err = digestFile(root, &f)
+	}
+	return f, stat, err
+}
+
+// ChooseNewestTime returns the latest time that a file from the job may have. It is before every edit that the
+// job has not seen, so that a local make does not take such a file for up to date.
+func (r *Result) ChooseNewestTime() time.Time {
+	newest := time.Now()
+	keepBefore := func(edit time.Time) {
+		newest = slices.MinFunc([]time.Time{newest, r.startedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
+	}
+	if top, err := os.Stat(r.dir); err == nil && top.ModTime().After(r.startedAt) { // it has a new file, or one less
+		keepBefore(top.ModTime())
+	}
+	for i := range r.files {
+		sent := &r.files[i]
+		now, err := os.Lstat(filepath.Join(r.dir, filepath.FromSlash(sent.Name)))
+		if err != nil || sent.Type == tree.Absent { // a deleted file shows in the time of its directory
+			continue
+		}
+		hasOtherSize := sent.Type == tree.Regular && sent.Flags&isConverted == 0 && now.Size() != sent.Size
+		if hasOtherSize || now.ModTime().UnixNano() != sent.Time {
+			keepBefore(now.ModTime())
+		}
+	}
+	return newest
+}

@@ -1,0 +1,17 @@
+package bootid
+
+import (
+	"fmt"
+
+	"golang.org/x/sys/windows/registry"
+)
+
+func askSystem() (string, error) {
+	key, err := registry.OpenKey(registry.LOCAL_MACHINE, `SYSTEM\CurrentControlSet\Control\Session Manager\Memory Management\PrefetchParameters`, registry.QUERY_VALUE)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = key.Close() }() // it was only read
+	count, _, err := key.GetIntegerValue("BootId")
+	return fmt.Sprint(count), err
+}
