@@ -46,7 +46,7 @@ demo: build ## three nodes, two workers, a build, and the leader's death
 
 # The report prints what go test would, and then what was skipped and why.
 REPORT := $(GO) run ./internal/testenv/report
-test race test-release: SHELL := bash
+test race: SHELL := bash
 # The tests that make test has skipped or shrunk.
 REST := bin/rest-of-tests
 
@@ -61,8 +61,7 @@ test-release: bin/vet ## as root, before a release: weir builds and installs its
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
-	set -o pipefail; WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(GO) test -json -vet=off -count=1 -p 1 -timeout 30m \
-	  -run 'BuildsItself|InstalledFromAGitURL|EveryBenchSection|TwoMinutesAway' ./cli/e2e/streamtest ./cli/e2e/selftest ./cli/release ./cli/e2e/processtest | $(REPORT)
+	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 30m
 
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
 	@.ci/deps

@@ -27,7 +27,8 @@ func IsPackageShrunk() bool {
 	return testing.Short()
 }
 
-// ReleaseOnly skips a long test of something that changes rarely break. The target test-release of the Makefile must name it.
+// ReleaseOnly skips a long test of something that changes rarely break. make test-release finds the tests that call it,
+// so only a function named Test may.
 func ReleaseOnly(t testing.TB) {
 	t.Helper()
 	if os.Getenv("WEIR_TEST_RELEASE") == "" {

@@ -5,6 +5,7 @@
 //
 // With -save-rest FILE, it lists there the tests that a run with -short has skipped or shrunk. With -run-rest FILE and a
 // go test -json command as arguments, it runs that command for these tests, and fails if one of them does not run.
+// -run-release does the same for the tests that call testenv.ReleaseOnly.
 package main
 
 import (
@@ -26,12 +27,15 @@ func main() {
 	saveTo := flag.String("save-rest", "", "list the tests that were skipped or shrunk in this `file`")
 	runFrom := flag.String("run-rest", "", "run the tests in this `file` with the command in the arguments")
 	first := flag.String("first", "", "with -run-rest, start these `packages` first, such as './a ./b'")
+	release := flag.Bool("run-release", false, "run the tests that are marked for releases with the command in the arguments")
 	flag.Parse()
 	r := newReport(os.Stdout)
 	var err error
 	switch {
 	case *runFrom != "":
 		err = r.runRest(*runFrom, strings.Fields(*first), flag.Args())
+	case *release:
+		err = r.runReleaseTests(flag.Args())
 	case *saveTo != "":
 		err = r.readAndSaveRest(os.Stdin, *saveTo)
 	default:

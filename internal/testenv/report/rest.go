@@ -103,7 +103,12 @@ func (r *report) runRest(file string, first, goTest []string) error {
 	if len(goTest) == 0 || len(rest) == 0 {
 		return fmt.Errorf("-run-rest needs a command, and tests in %s", file)
 	}
-	cmd := exec.Command(goTest[0], slices.Concat(goTest[1:], selectTests(rest, first))...)
+	return r.runTests(rest, first, goTest)
+}
+
+// runTests runs and reports tests, by package, and fails if one of them does not run.
+func (r *report) runTests(tests map[string][]string, first, goTest []string) error {
+	cmd := exec.Command(goTest[0], slices.Concat(goTest[1:], selectTests(tests, first))...)
 	cmd.Stderr = os.Stderr
 	events, err := cmd.StdoutPipe()
 	if err != nil {
@@ -114,7 +119,7 @@ func (r *report) runRest(file string, first, goTest []string) error {
 	}
 	err = r.readEvents(events)
 	_ = events.Close() // in case it was not read to its end
-	return cmp.Or(err, cmd.Wait(), r.ran.checkHasRun(rest))
+	return cmp.Or(err, cmd.Wait(), r.ran.checkHasRun(tests))
 }
 
 // selectTests returns the arguments of go test. It takes one pattern for all packages, so a quick test runs again
