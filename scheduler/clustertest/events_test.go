@@ -31,7 +31,7 @@ type recording struct {
 
 // recordEvents follows events from where req says.
 func (c *Cluster) recordEvents(with capability.Capability, req *pb.WatchEventsRequest, nodes ...*Node) *recording {
-	ctx, cancel := context.WithCancel(c.Context())
+	ctx, cancel := context.WithCancel(c.t.Context())
 	r := &recording{cluster: c, cancel: cancel}
 	cl := c.Client(with, nodes...).RetryFor(Timeout)
 	r.done.Go(func() {
@@ -79,14 +79,15 @@ func eventPosition(e *pb.Event) string {
 // An event reader moves between nodes while leaders die, and receives every event once, in the order that
 // all nodes share.
 func TestEventsSurviveFailover(t *testing.T) {
-	c := Start(t, Options{})
+	t.Parallel()
+	c := Start(t, Options{Change: Steady})
 	recorded := c.recordEvents(c.Admin, &pb.WatchEventsRequest{From: 1})
 	ledger := runWorkload(t, c, 200, func() {
-		for i := range 2 {
-			leader := c.Leader()
+		for range 2 {
+			leader, changes := c.Leader(), recorded.countEvents("leader-changed")
 			leader.Crash()
 			// A leader that dies before its election is reported is never reported.
-			c.Wait("the new leader to be told of", func() bool { return recorded.countEvents("leader-changed") > i })
+			c.Wait("the new leader to be told of", func() bool { return recorded.countEvents("leader-changed") > changes })
 			leader.Start()
 		}
 	})

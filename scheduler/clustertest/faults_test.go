@@ -32,9 +32,8 @@ func runWorkload(t *testing.T, c *Cluster, jobs int, during func()) *Ledger {
 	c.StartWorker(worker, "p", "w2", 4, builds)
 	cap := c.NewClient("ci")
 	ledger := c.NewLedger(builds)
-	ctx := c.Context()
 	const callers = 4
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := errgroup.WithContext(t.Context()) // each submit has a time limit, the whole load has none
 	half := make(chan struct{})
 	for i := range callers {
 		cl := c.Client(cap)
@@ -75,9 +74,11 @@ func (l *Ledger) onlyAttempts() {
 
 // onEachStore runs a test on clusters with either store of the Raft log.
 func onEachStore(t *testing.T, test func(*testing.T, *Cluster)) {
+	t.Parallel()
 	for _, store := range []string{raftnode.Bolt, raftnode.WAL} {
 		t.Run(store, func(t *testing.T) {
-			c := Start(t, Options{Change: func(c *scheduler.Config) { c.LogStore = store }})
+			t.Parallel()
+			c := Start(t, Options{Change: func(c *scheduler.Config) { Steady(c); c.LogStore = store }})
 			if !strings.Contains(c.Log(), "store="+store) {
 				t.Fatalf("the nodes do not use %s", store)
 			}

@@ -5,6 +5,7 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 
@@ -83,24 +84,21 @@ func (l *Ledger) Verify(with capability.Capability) {
 }
 
 // awaitFinishedJobs returns the acknowledged jobs once all have finished and their logs are complete.
-func (l *Ledger) awaitFinishedJobs() []*fsm.Job {
+// It waits for one after the other, so a slow machine only has to make progress.
+func (l *Ledger) awaitFinishedJobs() (jobs []*fsm.Job) {
 	c := l.cluster
-	var jobs []*fsm.Job
-	c.Wait("every job finished and every log complete", func() bool {
-		jobs = jobs[:0]
-		done := true
-		c.Leader().Server.Store().View(func(st *fsm.State) {
-			for _, id := range l.Jobs() {
-				job, err := st.Job(fsm.JobID(id))
-				if err != nil {
-					c.t.Fatalf("job %d was acknowledged and is lost: %v", id, err)
-				}
-				jobs = append(jobs, job)
-				done = done && job.State == pb.JobState_JOB_STATE_SETTLED && (job.Last() == nil || job.Last().Log != nil)
+	for _, id := range slices.Sorted(slices.Values(l.Jobs())) {
+		var job *fsm.Job
+		c.Wait(fmt.Sprintf("job %d to finish with a complete log", id), func() bool {
+			var err error
+			c.Leader().Server.Store().View(func(st *fsm.State) { job, err = st.Job(fsm.JobID(id)) })
+			if err != nil {
+				c.t.Fatalf("job %d was acknowledged and is lost: %v", id, err)
 			}
+			return job.State == pb.JobState_JOB_STATE_SETTLED && (job.Last() == nil || job.Last().Log != nil)
 		})
-		return done
-	})
+		jobs = append(jobs, job)
+	}
 	return jobs
 }
 
