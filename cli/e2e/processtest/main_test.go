@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -52,9 +53,7 @@ func run(m *testing.M) int {
 	}
 	if err == nil {
 		binary = filepath.Join(dir, "weir")
-		build := exec.Command("go", "build", "-ldflags=-s -w", "-o", binary, "github.com/weirbuild/weir/cli/weir")
-		build.Env, build.Stderr = append(os.Environ(), "GOARCH="+*emulatedArch), os.Stderr
-		err = build.Run()
+		err = buildProgram(binary, "github.com/weirbuild/weir/cli/weir")
 	}
 	if err == nil {
 		err = errors.Join(os.Unsetenv("WEIR_CAPABILITY"), os.Unsetenv(privateEnv))
@@ -65,4 +64,23 @@ func run(m *testing.M) int {
 	}
 	defer printRepeats()
 	return m.Run()
+}
+
+func buildProgram(file, pkg string) error {
+	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", file, pkg)
+	build.Env, build.Stderr = append(os.Environ(), "GOARCH="+*emulatedArch), os.Stderr
+	return build.Run()
+}
+
+var buildShiftedNode = sync.OnceValues(func() (string, error) {
+	file := filepath.Join(filepath.Dir(binary), "shiftednode")
+	return file, buildProgram(file, "./testdata/shiftednode")
+})
+
+// shiftedNodeProgram returns a program that takes the arguments of weir server, and --clock-shift.
+func shiftedNodeProgram(t *testing.T) string {
+	t.Helper()
+	file, err := buildShiftedNode()
+	testenv.Must(t, err)
+	return file
 }

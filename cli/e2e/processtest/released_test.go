@@ -6,12 +6,15 @@ import (
 	"archive/tar"
 	"bytes"
 	"crypto/md5"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -24,7 +27,7 @@ import (
 )
 
 // TestReleasedData starts a node and its worker on what each release had stored, with either
-// log store: all of it is there, and the jobs that waited run.
+// log store: all of it is there, and the jobs that waited run. The node's clock shows the day of the recording, so nothing expires.
 func TestReleasedData(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
@@ -35,6 +38,8 @@ func TestReleasedData(t *testing.T) {
 		{"4460b48", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"5 linux ci queued", "4 linux ci cancelled"},
 			[]string{"ci 20 web", "nightly 2"}, "attempts=5", false},
 		{"0915aba4", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
+			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
+		{"c9380d14", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
 			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
 	} {
 		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
@@ -48,10 +53,6 @@ func TestReleasedData(t *testing.T) {
 	}
 }
 
-// oldJobsExpire is a day before a node rightly removes the finished jobs of those archives whose pools keep them
-// for the default 30 days.
-var oldJobsExpire = time.Date(2027, time.January, 19, 0, 0, 0, 0, time.UTC)
-
 // releasedData is what differs between the archives of the releases.
 type releasedData struct {
 	commit    string
@@ -64,10 +65,11 @@ type releasedData struct {
 
 func (r releasedData) start(w *world, store, address, dir string) {
 	at := func(name string) string { return filepath.Join(dir, name) }
+	recorded := w.renewCA(at("tls"))
 	w.must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
-	node := w.startWeir("", "server", "--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address,
-		"--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
+	node := w.withProgram(shiftedNodeProgram(w.t)).startWeir("", "--clock-shift", time.Until(recorded.Add(time.Hour)).String(),
+		"--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address, "--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
 	defer func() {
 		node.signal(syscall.SIGTERM)
 		if a := node.wait(); w.t.Failed() {
@@ -78,10 +80,6 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	w.waitUntil("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
 
 	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)
-	keepsJobs := strings.Contains(r.settings, "keep-for=") || time.Now().Before(oldJobsExpire)
-	if !keepsJobs {
-		jobs = slices.DeleteFunc(jobs, func(line string) bool { return !strings.HasSuffix(line, "queued") })
-	}
 	for _, c := range []struct {
 		args  string
 		lines []string // each with parts that must be in one line
@@ -103,7 +101,7 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
 		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
 	}
-	if log := w.weir(admin, "logs", "1"); keepsJobs && fmt.Sprintf("%x", md5.Sum([]byte(log.out))) != r.logMD5 {
+	if log := w.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.out))) != r.logMD5 {
 		w.t.Errorf("the log of job 1 is another one:\n%s%s", log.out, log.err)
 	}
 
@@ -114,6 +112,19 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	if r.hasFiles {
 		w.checkReleasedFiles(dir, store == "wal")
 	}
+}
+
+// renewCA makes the CA in a directory valid today, and returns when it was made. It keeps its key, which the capabilities pin.
+func (w *world) renewCA(dir string) (made time.Time) {
+	file := filepath.Join(dir, "ca.pem")
+	ca, err := tls.LoadX509KeyPair(file, filepath.Join(dir, "ca-key.pem"))
+	w.must(err)
+	renewed := *ca.Leaf
+	renewed.NotBefore, renewed.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(10, 0, 0)
+	signed, err := x509.CreateCertificate(rand.Reader, &renewed, &renewed, renewed.PublicKey, ca.PrivateKey)
+	w.must(err)
+	w.must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o644))
+	return ca.Leaf.NotBefore
 }
 
 // checkReleasedFiles downloads the artifacts of job 6, and runs job 7, which needs these, its upload and
@@ -127,7 +138,7 @@ func (w *world) checkReleasedFiles(dir string, loseCopy bool) {
 	if got, err := os.ReadFile(at("download/out/link")); !bytes.Equal(got, want) {
 		w.t.Errorf("the artifact of job 6 has %d of %d bytes: %v", len(got), len(want), err)
 	}
-	if list := w.ok(admin, "cache", "list"); !hasLine(list, []string{"files", "group/web", "./kept"}) {
+	if list := w.ok(admin, "cache", "list"); !hasLine(list, []string{"files", "group/web", "/kept"}) {
 		w.t.Errorf("the saved cache is missing:\n%s", list)
 	}
 	if loseCopy {
