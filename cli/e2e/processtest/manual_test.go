@@ -17,60 +17,57 @@ import (
 	"github.com/weirbuild/weir/cli/internal/local"
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/internal/testenv"
-	"github.com/weirbuild/weir/proto/gossipkey"
+	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
-// TestManual runs every weir command of the operator's manual, on one cluster. Other tests check
-// the same tasks in depth, and under load.
+// TestManual follows the operator's manual on an old cluster, and runs each of its weir commands. After every
+// procedure, the cluster still has its old jobs and builds new ones. Other tests check the same tasks in depth, and under load.
 func TestManual(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	r := startManual(t)
-	r.run("weir pool create --worker-cap worker.cap linux", "worker.cap")
-	r.createClient("ci")
-	worker := r.worker("linux", "w1", r.path("worker.cap"), 1, "--update-command", "/bin/true")
-	r.runBuild()
-	r.runReadOnlyCommands()
-	r.run("weir worker update linux", "w1 is back")
-	r.rotateGossipKey()
-	r.usesBalancerAndSync()
-	r.backUp()
-	r.restoreBackup()
-	r.repairNodes()
-	r.changeNodes()
-	r.rotateCA(worker)
-	r.runBuild()
+	for _, store := range []string{"bolt", "wal"} {
+		t.Run(store, func(t *testing.T) {
+			t.Parallel()
+			followManual(startOldCluster(t, store))
+		})
+	}
+}
+
+func followManual(r *runbook) {
+	r.typed = map[string]bool{} // the previous release has run these
+	r.startLinuxWorker()
+	for _, procedure := range []func(){
+		r.runReadOnlyCommands, r.maintainWorker, r.replaceAdminCapability, r.rotateGossipKey, r.usesBalancerAndSync,
+		r.backUp, r.restoreAndUndo, r.resetDamagedNode, r.recoverLostMajority, r.moveAllNodes,
+		func() { r.replaceNode(r.cluster.Nodes[0]) }, r.changeNodes, r.shutOutStolenKey, r.setZonesAndBucket, r.restoreIntoNewNodes,
+	} {
+		procedure()
+		r.checkNothingLost()
+		r.runBuild()
+	}
+	r.runWaitingJobs()
 	r.run("weir worker pause linux w1", "paused 1 worker")
-	r.must(worker.Stop())
+	r.must(r.linuxWorker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
 	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir raft may-stop", "weir server reset",
 		"weir snapshot agent", "weir tls cert create")
 }
 
-// startManual starts three nodes that gossip, with their CA in the directory tls.
-func startManual(t *testing.T) *runbook {
-	dir := publicDir(t)
-	key := filepath.Join(dir, "tls", "gossip.key")
-	gossip, err := freeport.Find("127.0.0.1")
-	if err := errors.Join(err, os.Mkdir(filepath.Dir(key), 0o700), gossipkey.Create(key)); err != nil {
-		t.Fatal(err)
-	}
-	c := local.Config{Dir: dir, Profile: "default", NodeFlags: map[string][]string{}}
-	for i := range 5 {
-		host := fmt.Sprint("127.0.0.", i+1)
-		c.Hosts = append(c.Hosts, host)
-		c.NodeFlags[fmt.Sprint("n", i+1)] = []string{"--gossip-key-file", key, "--gossip-listen", strings.Replace(gossip, "127.0.0.1", host, 1)}
-	}
-	r := newRunbook(start(t, c))
-	r.must(r.cluster.CA.Save(r.path("tls/ca.pem"), r.path("tls/ca-key.pem")))
-	for i := range r.cluster.Nodes {
-		r.issueCertificate(i)
-	}
-	r.here["n1.example.org:7000"] = r.cluster.Nodes[0].Address
+func (r *runbook) startLinuxWorker() {
+	r.linuxWorker = r.worker("linux", "w1", r.path("worker.cap"), 1, "--update-command", "/bin/true")
+}
+
+func (r *runbook) maintainWorker() {
+	r.run("weir pool create --worker-cap spare.cap spare", "spare.cap")
+	r.run("weir worker drain linux w1 --reason maintenance", "")
+	r.run("weir worker unpause linux w1", "")
+	r.run("weir worker update linux", "w1 is back")
+}
+
+func (r *runbook) replaceAdminCapability() {
 	r.run("weir admin init --tls-dir tls/n1 --node n1.example.org:7000 --again --file second.cap", "second.cap")
-	r.run("weir raft autopilot set --stable-after 1s", "1s")
-	return r
+	r.run("weir cap list --connect second.cap", "admin")
 }
 
 // issueCertificate creates a node's certificate and copies it.
@@ -131,6 +128,7 @@ func (r *runbook) rotateGossipKey() {
 	r.here["OLD-ID"] = lastWord(r.run("weir gossip keys use NEW-ID", "next: weir gossip keys remove"))
 	r.run("weir gossip keys remove OLD-ID", "removed")
 	r.run("weir gossip keys list", r.here["NEW-ID"])
+	r.must(os.Remove(r.path("new.key")))
 }
 
 func (r *runbook) backUp() {
@@ -203,56 +201,42 @@ func (r *runbook) startS3() (bucket string) {
 	return bucket
 }
 
-// restoreBackup goes back to the snapshot, then puts it into new nodes, with the build logs of the old ones.
-func (r *runbook) restoreBackup() {
-	r.run("weir snapshot restore weir.snap", "restored the state")
-	for _, n := range r.cluster.Nodes {
-		r.killNode(n)
-		old := n.DataDir() + ".old"
-		r.must(errors.Join(os.Rename(n.DataDir(), old), os.Mkdir(n.DataDir(), 0o700)))
-		r.must(exec.Command("cp", "-a", filepath.Join(old, "logs"), n.DataDir()).Run())
+// replaceNode starts a node again with an empty data directory.
+func (r *runbook) replaceNode(n *local.Node) {
+	r.run("weir raft may-stop "+n.Name+" --wait 10m", "may be stopped")
+	r.must(n.Process.Stop())
+	r.must(os.RemoveAll(n.DataDir()))
+	r.restartNode(n)
+	r.allReady()
+	for _, other := range r.cluster.Nodes {
+		r.run("weir raft may-stop "+other.Name+" --wait 10m", "may be stopped")
+	}
+}
+
+// moveAllNodes gives all nodes new addresses at once.
+func (r *runbook) moveAllNodes() {
+	r.must(r.linuxWorker.Stop())
+	r.stopNodes()
+	for i, n := range r.cluster.Nodes {
+		var err error
+		n.Address, err = freeport.Find(r.cluster.Hosts[i])
+		r.must(err)
 	}
 	for i := range r.cluster.Nodes {
 		r.must(r.cluster.StartNode(i))
 	}
-	r.run("weir snapshot restore weir.snap --other-cluster --tls-dir tls/n1 --node n1.example.org:7000", "restored the state")
-	r.run("weir logs 1", "built\n")
-	r.run("weir raft autopilot set --stable-after 1s", "1s")
+	r.here["n1.example.org:7000"], r.here["n1.new.example.org:7000"] = r.cluster.Nodes[0].Address, r.cluster.Nodes[0].Address
+	for _, file := range capabilityFiles {
+		r.waitUntil(file+" to name the new addresses", func() bool {
+			r.run("weir cap refresh "+file+" --node n1.new.example.org:7000", file)
+			c, err := capability.Load(r.path(file))
+			r.must(err)
+			return slices.Equal(slices.Sorted(slices.Values(c.Addrs())), r.cluster.Addresses())
+		})
+	}
+	r.reloadAdmin()
 	r.allReady()
-}
-
-// useNodeConfig makes the manual's configuration file that of a node.
-func (r *runbook) useNodeConfig(n *local.Node) {
-	file := filepath.Join(n.Dir, "node.yaml")
-	others := slices.DeleteFunc(r.cluster.Addresses(), func(a string) bool { return a == n.Address })
-	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\njoin:\n  - %s\n",
-		n.Name, n.DataDir(), n.TLSDir(), strings.Join(others, "\n  - ")), 0o600))
-	r.here["/etc/weir/node.yaml"] = file
-}
-
-// repairNodes recovers n1 and n2, and resets n3.
-func (r *runbook) repairNodes() {
-	nodes := r.cluster.Nodes
-	r.run("weir job show 1 --stale --connect "+filepath.Base(r.capabilityFor(r.adminAt, nodes[0])), "succeeded") // n1 has the restored state
-	r.killNode(nodes[1])
-	r.createClient("later") // needs n1, whose log is then newer than that of n2
-	r.killNode(nodes[0])
-	r.killNode(nodes[2])
-	r.useNodeConfig(nodes[0])
-	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:") // the other nodes' logs will be lost
-	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)                     // still a member
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
-	r.must(r.cluster.StartNode(0))
-	r.waitUntil("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
-	r.useNodeConfig(nodes[1])
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
-	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
-	r.useNodeConfig(nodes[2])
-	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
-	r.must(errors.Join(r.cluster.StartNode(1), r.cluster.StartNode(2)))
-	r.allReady()
+	r.startLinuxWorker()
 }
 
 // changeNodes goes from three nodes to five, and removes one.
@@ -278,8 +262,6 @@ func (r *runbook) changeNodes() {
 	r.run("weir raft promote n2", "n2 votes")
 	r.removeNode("weir raft remove n5", n5)
 	r.killNode(n5)
-	r.here["n1.new.example.org:7000"] = r.cluster.Nodes[0].Address
-	r.run("weir cap refresh ci.cap --node n1.new.example.org:7000", "ci.cap now names")
 }
 
 // removeNode checks the member list, because a removal whose response was lost cannot be repeated.
@@ -291,25 +273,57 @@ func (r *runbook) removeNode(line string, n *local.Node) {
 	r.must(os.RemoveAll(r.path("tls/" + n.Name)))
 }
 
-// rotateCA takes the steps for a stolen key of n2.
-func (r *runbook) rotateCA(worker *local.Process) {
-	copyCA := func() {
-		for _, n := range r.cluster.Nodes {
-			r.must(mtls.CopyTrust(r.path("tls/ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
-		}
+// setZonesAndBucket changes the configuration of one node after the other: its zone, its profile, and where new files go.
+func (r *runbook) setZonesAndBucket() {
+	bucket := r.startS3()
+	for _, n := range r.cluster.Nodes {
+		r.cluster.NodesBy[n.Name] = append([]string{"env"}, r.env...)
+		r.cluster.NodeFlags[n.Name] = append(r.cluster.NodeFlags[n.Name], "--zone", "zone-"+n.Name, "--profile", "wan",
+			"--files-bucket", "s3://backups/files", "--s3-endpoint", r.here["https://s3.example.org"])
+		r.run("weir raft may-stop "+n.Name+" --votes-only --wait 10m", "build logs were not counted")
+		r.must(n.Process.Stop())
+		r.restartNode(n)
 	}
+	r.run("weir raft autopilot set --leader-zone zone-n3", "zone-n3")
+	r.waitUntil("n3 to lead", func() bool { leader, _ := r.leader(); return leader.Name == "n3" })
+	r.ok(r.path("ci.cap"), "submit", "--pool", "linux", "--artifact", "out", "--", "sh", "-c", "echo new >out")
+	if objects, _ := filepath.Glob(filepath.Join(bucket, "files", "*", "[^.]*")); len(objects) == 0 {
+		r.t.Error("the new artifact is not in the bucket")
+	}
+}
+
+// capabilityFiles are the capabilities that the operator refreshes.
+var capabilityFiles = []string{"admin.cap", "ci.cap", "worker.cap", "queue.cap"}
+
+// shutOutStolenKey takes the steps for a stolen key of n2.
+func (r *runbook) shutOutStolenKey() {
+	r.killNode(r.cluster.Nodes[1])
+	r.run("weir tls cert revoke tls/n2/node.pem", "certificate")
+	r.copyCA()
+	r.removeNode("weir raft remove n2 --force", r.cluster.Nodes[1])
+	r.rotateCA()
+	r.cluster.Nodes = slices.DeleteFunc(r.cluster.Nodes, func(n *local.Node) bool { return n.Process == nil })
+	r.run("weir audit", "member.remove")
+	r.run("weir cap list", "admin")
+}
+
+func (r *runbook) copyCA() {
+	for _, n := range r.cluster.Nodes {
+		r.must(mtls.CopyTrust(r.path("tls/ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
+	}
+}
+
+func (r *runbook) rotateCA() {
 	refresh := func(says string) {
-		for _, file := range []string{"admin.cap", "ci.cap", "worker.cap"} {
+		for _, file := range capabilityFiles {
 			r.run("weir cap refresh "+file, says)
 		}
-		r.must(worker.Signal(syscall.SIGHUP))
+		if r.linuxWorker != nil {
+			r.must(r.linuxWorker.Signal(syscall.SIGHUP))
+		}
 	}
-	r.killNode(r.cluster.Nodes[1])
-	r.run("weir tls cert revoke tls/n2/node.pem", "revoked 1 certificate of n2")
-	copyCA()
-	r.removeNode("weir raft remove n2 --force", r.cluster.Nodes[1])
 	r.run("weir tls ca rotate", "has the new CA")
-	copyCA()
+	r.copyCA()
 	refresh("trusts 2 CAs")
 	for i, n := range r.cluster.Nodes {
 		if n.Process != nil {
@@ -317,8 +331,7 @@ func (r *runbook) rotateCA(worker *local.Process) {
 		}
 	}
 	r.run("weir tls ca retire", "only the new CA")
-	copyCA()
+	r.copyCA()
 	refresh("trusts 1 CA")
-	r.run("weir audit", "member.remove")
-	r.run("weir cap list", "admin")
+	r.reloadAdmin()
 }

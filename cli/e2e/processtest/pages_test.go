@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/local"
 )
 
 // overviews are the pages that describe commands with no steps to follow, and the one on installing,
@@ -25,6 +27,8 @@ type runbook struct {
 	typed map[string]bool
 	here  map[string]string // what replaces a host, path or id of the manual
 	env   []string
+
+	linuxWorker *local.Process // nil until it is started
 }
 
 func newRunbook(w *world) *runbook {
@@ -64,7 +68,7 @@ func (r *runbook) startCommand(line string) *command {
 			r.t.Fatalf("%s: the test has nothing in place of %s", line, word)
 		}
 	}
-	cmd := exec.Command(binary, args...)
+	cmd := exec.Command(r.program, args...)
 	cmd.Dir, cmd.Env, cmd.Stdin = r.cluster.Dir, append(os.Environ(), r.env...), strings.NewReader("yes\n")
 	return r.launch(cmd, r.adminAt)
 }

@@ -20,6 +20,9 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
+// previousRelease is the newest release that .ci/released builds.
+const previousRelease = "0.4.0"
+
 // TestUpgrade starts a cluster of the released weir and replaces its programs by this build's
 // one by one, in both orders, while clients of the release submit and follow builds: no command
 // fails, no build runs twice, and no log lacks a byte.

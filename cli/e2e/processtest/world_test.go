@@ -48,7 +48,7 @@ type world struct {
 // start starts a cluster; the test's end stops it.
 func start(t *testing.T, c local.Config) *world {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	w := &world{t: t, ctx: ctx, program: binary}
 	if c.Binary == "" {
 		c.Binary = binary

@@ -1,0 +1,104 @@
+//go:build linux
+
+package processtest
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+)
+
+// useNodeConfig makes the manual's configuration file that of a node.
+func (r *runbook) useNodeConfig(n *local.Node) {
+	file := filepath.Join(n.Dir, "node.yaml")
+	others := slices.DeleteFunc(r.cluster.Addresses(), func(a string) bool { return a == n.Address })
+	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\nlog-store: %s\njoin:\n  - %s\n",
+		n.Name, n.DataDir(), n.TLSDir(), r.cluster.LogStore, strings.Join(others, "\n  - ")), 0o600))
+	r.here["/etc/weir/node.yaml"] = file
+}
+
+// resetDamagedNode damages the log of a node that has crashed.
+func (r *runbook) resetDamagedNode() {
+	n := r.cluster.Nodes[1]
+	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
+	r.killNode(n)
+	overwriteBytes(map[string]string{"bolt": "log.db", "wal": "log/*.wal"}[r.cluster.LogStore], 8192, 1<<20)(r.t, n.DataDir())
+	r.must(r.cluster.StartNode(1))
+	if code := r.waitForExit(n.Process); code == 0 || !strings.Contains(nodeLog(n), "it is damaged") {
+		r.t.Fatalf("the damaged node has ended with exit code %d", code)
+	}
+	r.useNodeConfig(n)
+	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
+	r.restartNode(n)
+	r.allReady()
+}
+
+// recoverLostMajority recovers n1 and n2, and resets n3.
+func (r *runbook) recoverLostMajority() {
+	nodes := r.cluster.Nodes
+	r.run("weir raft may-stop n3 --wait 10m", "yes, n3 may be stopped")
+	r.killNode(nodes[1])
+	r.createClient("later") // needs n1, whose log is then newer than that of n2
+	r.killNode(nodes[0])
+	r.killNode(nodes[2])
+	r.useNodeConfig(nodes[2])
+	r.checkRefused(r.startCommand("weir server reset --config /etc/weir/node.yaml").wait(), 4, "may be the only copy")
+	r.run("weir server reset --config /etc/weir/node.yaml --force", "jobs, and the cluster's pools")
+
+	r.useNodeConfig(nodes[0])
+	r.run("weir server recover --config /etc/weir/node.yaml", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:") // the other nodes' logs will be lost
+	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)                     // still a member
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
+	r.must(r.cluster.StartNode(0))
+	r.waitUntil("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
+	r.useNodeConfig(nodes[1])
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
+	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
+	r.must(errors.Join(r.cluster.StartNode(1), r.cluster.StartNode(2)))
+	r.allReady()
+	r.run("weir client list", "later")
+}
+
+// restoreAndUndo goes back to the snapshot, and forward again.
+func (r *runbook) restoreAndUndo() {
+	r.run("weir submit --connect ci.cap --pool linux --name younger -- true", "")
+	said := r.run("weir snapshot restore weir.snap", "restored the state")
+	r.checkNothingLost()
+	if list := r.run("weir jobs", ""); strings.Contains(list, "younger") {
+		r.t.Errorf("after the restore, the jobs are\n%s", list)
+	}
+	undo := regexp.MustCompile(`(?m)^ +weir snapshot restore (\S+)(.*)$`).FindStringSubmatch(said)
+	if undo == nil {
+		r.t.Fatalf("no command undoes the restore:\n%s", said)
+	}
+	r.here["UNDO"] = undo[1]
+	r.run("weir snapshot restore UNDO"+undo[2], "restored the state")
+	r.run("weir jobs", "younger")
+}
+
+// restoreIntoNewNodes puts a snapshot into empty nodes, with the build logs of the old ones and the files of one.
+func (r *runbook) restoreIntoNewNodes() {
+	r.run("weir snapshot save weir.snap", "saved")
+	for _, n := range r.cluster.Nodes {
+		r.killNode(n)
+		old := n.DataDir() + ".old"
+		r.must(errors.Join(os.Rename(n.DataDir(), old), os.Mkdir(n.DataDir(), 0o700)))
+		r.must(exec.Command("cp", "-a", filepath.Join(old, "logs"), n.DataDir()).Run())
+		r.cluster.NodeFlags[n.Name] = append(r.cluster.NodeFlags[n.Name], "--bootstrap-expect", fmt.Sprint(len(r.cluster.Nodes)))
+	}
+	for i := range r.cluster.Nodes {
+		r.must(r.cluster.StartNode(i))
+	}
+	r.run("weir snapshot restore weir.snap --other-cluster --tls-dir tls/n1 --node n1.example.org:7000", "restored the state")
+	r.allReady()
+	first := r.cluster.Nodes[0].DataDir()
+	r.must(os.CopyFS(filepath.Join(first, "files"), os.DirFS(filepath.Join(first+".old", "files"))))
+}
