@@ -74,7 +74,8 @@ type load struct {
 type followResult struct {
 	job         *pb.Job
 	logComplete bool
-	warned      bool // that the log is incomplete
+	warned      bool   // that the log is incomplete
+	logEnd      string // for messages
 }
 
 func (w *world) startLoad() *load {
@@ -192,7 +193,7 @@ func (l *load) follow(cl *client.Client, id uint64) {
 	defer l.mu.Unlock()
 	last := lastAttempt(j)
 	log := logs[last.GetNumber()]
-	l.followed[id] = followResult{j, isExpectedLog(log, id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker)}
+	l.followed[id] = followResult{j, isExpectedLog(log, id, last.GetWorker()), strings.HasSuffix(log, incompleteMarker), strings.Clone(log[max(0, len(log)-300):])}
 	if j.Artifacts != nil {
 		l.lastWithArtifacts.Store(j)
 	}
@@ -242,7 +243,7 @@ func (follower) Event(*pb.JobEvent) error { return nil }
 func (f follower) Log(d *pb.LogData) error {
 	f[d.Attempt] += string(d.Data)
 	if d.IncompleteWhy != "" {
-		f[d.Attempt] += incompleteMarker
+		f[d.Attempt] += d.IncompleteWhy + incompleteMarker
 	}
 	return nil
 }

@@ -206,7 +206,7 @@ func (v *verdict) checkLog(j *pb.Job) {
 		return
 	}
 	if f, ok := v.load.followed[j.Id]; ok && !f.logComplete && !(f.warned && v.workerDied(a)) {
-		v.recordViolation(logIncomplete, "for the client that followed job %d: %v", j.Id, a)
+		v.recordViolation(logIncomplete, "for the client that followed job %d, it ended with %q: %v", j.Id, f.logEnd, a)
 	}
 	if err != nil || !isExpectedLog(logs[a.Number], j.Id, a.Worker) {
 		v.recordViolation(logIncomplete, "job %d has %d bytes, %v: %v", j.Id, len(logs[a.Number]), err, a)
