@@ -27,11 +27,12 @@ func (a *Attempt) listTrackedFiles() error {
 		return fmt.Errorf("read git's index of the checkout: %w", err)
 	}
 	for _, x := range a.indexes {
-		if err = errors.Join(err, x.addSources(&a.sources)); a.Task.Files.HasCaches() {
+		x.addSources(&a.sources)
+		if a.Task.Files.HasCaches() {
 			x.addRefs(root, &a.sources)
 		}
 	}
-	return err
+	return nil
 }
 
 // dateSources gives the sources their times, once the caches are in place. The checkout stays clean for git.
@@ -55,7 +56,8 @@ func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 	for _, x := range a.indexes {
 		err = errors.Join(err, x.refreshEntries(root, &a.sources))
 	}
-	if a.indexes = nil; err != nil {
+	a.indexes = nil
+	if err != nil {
 		return fmt.Errorf("set the times of the job's files: %w", err)
 	}
 	if changes.Why != "" {
