@@ -130,7 +130,7 @@ func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStor
 	req := store.req
 	o.sent, err = upload.Send(ctx, store, upload.Options{
 		Dir: o.upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
-		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace,
+		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace, WithReport: o.forWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})

@@ -30,6 +30,11 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c 'cat kept ~/kept'; ls`, result{out: "1\n2\n"})
 			w.expect(`weir exec --fresh -- sh -c 'ls . ~ | grep -c kept'`, result{out: "0\n", code: 1})
 		},
+		"has the name of the user's directory, if that is free": func(w *world) {
+			w = w.inNewTree("git init -q 'my app' && git init -q home")
+			const showName = `weir exec -- sh -c 'basename "$PWD"; test "$PWD" = "$WEIR_CHECKOUT"'`
+			w.expect(`cd 'my app' && `+showName+` && `+showName+` && cd ../home && `+showName, result{out: "my app\nmy app\ncheckout\n"})
+		},
 		"goes with cache clear": func(w *world) {
 			w = w.inNewTree("echo kept >.gitignore && weir exec -- touch kept")
 			w.expect(`weir cache clear >/dev/null 2>&1; weir exec -- ls`, result{err: "starts with an empty workspace"})
@@ -60,7 +65,8 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`printf 'build\n.env\n' >.gitignore && mkdir build && echo 1 >.env`)
 			w.expect(`cd build && weir exec --include ../.env -- cat ../.env`, result{out: "1\n"})
 			w.expect(`weir exec --include .env -- sh -c 'echo 2 >.env' && cat .env`, result{out: "1\n", err: "git ignores it"})
-			w.expect(`weir exec -- test -e .env`, result{code: 1, err: "are undone"})
+			w.expect(`weir exec --include .env -- cat .env`, result{out: "2\n", err: "keeps a command's version"})
+			w.expect(`weir exec -- test -e .env`, result{code: 1})
 			w.expect(`weir exec --include .typo -- true`, result{code: 255, err: "matches no file"})
 		},
 		"writes back, and keeps what it replaces": func(w *world) {
@@ -113,7 +119,7 @@ func TestWorkspace(t *testing.T) {
 		},
 		"undoes what a command's own ignore rules have hidden": func(w *world) {
 			w = w.inNewTree("echo '*.o' >.gitignore")
-			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`, result{out: "a.o\n", err: "are undone"})
+			w.expect(`weir exec --no-write-back -- sh -c 'touch a.o new.c; echo new.c >>.gitignore' && weir exec -- ls && ls`, result{err: "empty workspace, since the last command has changed"})
 		},
 		"keeps outputs whose ignore rule has come back and gone": func(w *world) {
 			w = w.inNewTree("echo stamp >.gitignore" + commitAll + " && weir exec -- sh -c 'touch stamp gen; echo gen >>.gitignore' 2>/dev/null")
@@ -130,7 +136,7 @@ func TestWorkspace(t *testing.T) {
 		},
 		"returns no outputs of a directory that was renamed": func(w *world) {
 			w = w.inNewTree("mkdir old && echo out >old/.gitignore && echo '*.o' >.gitignore && weir exec -- sh -c 'mkdir old/out; touch old/out/a old/b.o'")
-			w.expect(`mv old new && weir exec -- ls old && ls`, result{out: "b.o\nnew\n"})
+			w.expect(`mv old new && weir exec -- ls && ls`, result{out: "new\nnew\n", err: `the ignored files in "old"`})
 		},
 		"follows ignore rules that a command adds, in any case": func(w *world) {
 			w = w.inNewTree("git config core.ignoreCase true && weir exec -- touch a 2>/dev/null")
@@ -152,7 +158,7 @@ func TestWorkspace(t *testing.T) {
 			w.expect(`weir exec -- sh -c 'mkdir -p build/gen; touch build/gen/new' &&
 				weir exec -- sh -c 'rm -r gen; mv build/gen .; mv lib pkg; git init -q pkg; mkdir dist; touch dist/app dist/other; mv key moved; git gc -q 2>&-; true'; stat -c %a moved`,
 				result{out: "600\n", err: "made dist/app gen/new moved pkg/a; deleted gen/old key lib/a"})
-			w.expect(`weir exec -- test -d pkg/.git && rm -r pkg && weir exec -- test ! -e pkg`, result{})
+			w.expect(`weir exec -- test -d pkg/.git && rm -r pkg && weir exec -- test ! -e pkg`, result{err: `the ignored files in "pkg"`})
 		},
 		"has the user's empty directories": func(w *world) {
 			w = w.inNewTree("echo skipped >.gitignore && mkdir -p a/b/c a/skipped/d && touch a/f")
@@ -162,7 +168,7 @@ func TestWorkspace(t *testing.T) {
 		"says when a change was left out, and lets no artifact replace a source": func(w *world) {
 			w = w.inNewTree("echo 1 >a && mkdir sub && git update-index --add --cacheinfo 160000,$(git hash-object a),sub")
 			w.expect(`weir exec -- sh -c 'touch sub/f b'; ls b sub`, result{out: "b\n\nsub:\n", err: "is not checked out here"})
-			w.expect(`weir exec -- ls sub`, result{err: "are undone"})
+			w.expect(`weir exec -- ls sub`, result{out: "f\n"})
 			w.expect(`weir exec --no-write-back --artifact a -- sh -c 'echo 2 >a'; cat a`, result{out: "1\n", err: "one of your sources"})
 		},
 		"protects an edit from a download through a link": func(w *world) {

@@ -28,8 +28,8 @@ import (
 // of the upload, from git's answers alone, and is brought up to date when those change.
 
 // sendGit exports the repositories of a tree, and sends what has changed. It returns a text that is the same
-// for equal states of the repositories.
-func sendGit(ctx context.Context, s *stack, top string, repositories []repository) (state string, err error) {
+// for equal states of the repositories. report is that of makeReport, or nil.
+func sendGit(ctx context.Context, s *stack, top string, repositories []repository, report []byte) (state string, err error) {
 	if len(repositories) == 0 || repositories[0].prefix != "" {
 		return "", fmt.Errorf("%s is not the top of a git repository: upload that, or leave out --include-git", top)
 	}
@@ -48,6 +48,9 @@ func sendGit(ctx context.Context, s *stack, top string, repositories []repositor
 			from: r.dir, to: filepath.Join(s.dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
 			hasExcludesFile: r.hasExcludesFile,
 			noteFile:        filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
+		}
+		if r.prefix == "" {
+			x.report = report
 		}
 		for _, other := range repositories {
 			if below, isBelow := strings.CutPrefix(other.prefix, r.prefix); isBelow && below != "" {
@@ -78,6 +81,7 @@ type export struct {
 	noteFile string   // says what the copy was made from
 	nested   []string // the repositories in it
 	settings string   // see repository.formatSettings
+	report   []byte   // nil: it has none
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
 
@@ -100,7 +104,7 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 		indexVersion = fmt.Sprint(info.Size(), info.ModTime().UnixNano(), readTail(x.refs.indexFile, info.Size()))
 	}
 	shallow, _ := os.ReadFile(x.refs.shallowFile) // most repositories have none
-	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, indexVersion, shallow)))
+	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, indexVersion, shallow, string(x.report))))
 	var lastVersion, lastState, lastBoot string
 	var lastFiles int
 	note, _ := os.ReadFile(x.noteFile)
@@ -119,9 +123,12 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 	if err != nil {
 		return "", err
 	}
-	state = fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, index, shallow)))
+	state = fmt.Sprintf("%x", sha256.Sum256(append(fmt.Append(nil, x.refs.listing, x.settings, excludes, index, shallow), x.report...)))
 	if state != lastState {
 		x.files = map[string][]byte{"info/exclude": []byte(excludes)}
+		if x.report != nil {
+			x.files[path.Base(layers.ReportName)] = x.report
+		}
 		x.addIndex(index)
 		if err := cmp.Or(removeIfThere(x.noteFile), x.writeExport(ctx, index, strings.Fields(string(shallow)))); err != nil {
 			return "", err

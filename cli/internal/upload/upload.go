@@ -43,6 +43,8 @@ type Options struct {
 	Include     []string // patterns of ignored files to send too
 	// WithGit adds what git needs to describe the tree. Dir must be the top of a repository.
 	WithGit bool
+	// WithReport adds a layers.Report to that, for a workspace.
+	WithReport bool
 	// AsCommitted undoes what core.autocrlf and core.fileMode have made of the files.
 	AsCommitted bool
 	// NeedsStableID makes Result.ID the same as that of an upload without layers, which may cost time.
@@ -102,12 +104,18 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		store: store, dir: filepath.Join(stateDir, "export"), file: filepath.Join(stateDir, "git"), most: maxGitLayers,
 		checkLimits: checkLimits, isGit: true,
 	}
+	var report []byte
+	if o.WithReport {
+		if report, err = makeReport(o.Dir, selection.Entries); err != nil {
+			return err
+		}
+	}
 	var gitState string
 	sends, sendCtx := errgroup.WithContext(ctx)
 	sends.Go(func() error { return files.sendChanges(sendCtx, selection.Entries) })
 	if o.WithGit {
 		sends.Go(func() (err error) {
-			gitState, err = sendGit(sendCtx, git, o.Dir, r.repositories)
+			gitState, err = sendGit(sendCtx, git, o.Dir, r.repositories, report)
 			return err
 		})
 	}

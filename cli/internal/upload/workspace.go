@@ -14,6 +14,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/fsutil"
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -32,6 +33,8 @@ type workspaceState struct {
 	FirstPool string `json:"first_pool,omitempty"`
 	// IsExecutable has the modes that commands have given to files, where neither git nor perhaps the disk would keep them.
 	IsExecutable map[string]bool `json:"executable,omitempty"`
+	// Written has what the latest commands have written, the latest first.
+	Written []writtenFile `json:"written,omitempty"`
 }
 
 type placeState struct {
@@ -39,6 +42,8 @@ type placeState struct {
 	Worker        string `json:"worker"`
 	WrittenBack   uint64 `json:"written_back"`
 	WrittenBackNs int64  `json:"written_back_ns"`
+
+	Receipt *layers.Receipt `json:"receipt,omitempty"` // of the last command, if the tree has refused some of its changes
 }
 
 func (s *workspaceState) findPlace(name string) *placeState {
@@ -115,6 +120,7 @@ func (w *Workspace) EndCommand(ctx context.Context, request *pb.Workspace, worke
 	return w.changeState(ctx, func(s *workspaceState) {
 		p := s.findPlace(w.place)
 		p.Worker = worker
+		s.rememberWriteBack(p, applied)
 		if applied == nil {
 			return
 		}

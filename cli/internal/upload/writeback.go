@@ -30,6 +30,7 @@ type Applied struct {
 	Skipped                []bundle.Skipped
 	BackupDir              string // has what was replaced or deleted; "": nothing was
 
+	receipt   layers.Receipt
 	newest    time.Time
 	isPartial bool // a change was left out, and not in favour of the user's own
 }
@@ -37,7 +38,7 @@ type Applied struct {
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
-	w := &writeBack{Result: r, Applied: &Applied{newest: newest}, job: job, removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{}}
+	w := &writeBack{Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job, removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{}}
 	changes, err := readChanges(ctx, artifacts)
 	if err != nil || len(changes.written)+len(changes.removed) == 0 {
 		return w.Applied, err
@@ -145,6 +146,7 @@ type removedFile struct {
 // refuseName leaves out a change that the tree must not get.
 func (w *writeBack) refuseName(name, reason string) {
 	w.isPartial = true
+	w.receipt.AddRefusal(name, w.findSent(name))
 	w.skipName(name, reason)
 }
 

@@ -30,13 +30,14 @@ type Attempt struct {
 	User      *supervise.User
 	SecretDir string // after WriteSecrets: a directory in memory
 
-	area       *Area
-	tree       jobfiles.Tree // the working directory, after Prepare
-	seenAs     string        // see Contents
-	scratch    []string
-	caches     *jobfiles.Caches
-	hasStarted bool
-	graceEnd   atomic.Pointer[time.Time] // nil: nobody has asked the program to stop
+	area         *Area
+	tree         jobfiles.Tree // the working directory, after Prepare
+	seenAs       string        // see Contents
+	checkoutName string        // of a workspace
+	scratch      []string
+	caches       *jobfiles.Caches
+	hasStarted   bool
+	graceEnd     atomic.Pointer[time.Time] // nil: nobody has asked the program to stop
 
 	sources     filetimes.Sources // those whose times weir sets
 	indexes     []gitIndex        // until they are dated
@@ -105,8 +106,10 @@ func (a *Area) beginAttempt(t executor.Task) (*Attempt, error) {
 	return attempt, nil
 }
 
-// Checkout is the directory of the job's source. It exists after Prepare.
-func (a *Attempt) Checkout() string { return filepath.Join(a.Dir, "checkout") }
+// Checkout is the directory of the job's source. It exists after Prepare, which may give it another name.
+func (a *Attempt) Checkout() string {
+	return filepath.Join(a.Dir, cmp.Or(a.checkoutName, jobfiles.CheckoutName))
+}
 
 // WorkingDir is the real path of the directory that Prepare was given.
 func (a *Attempt) WorkingDir() string { return filepath.Join(a.tree.Root, a.tree.Dir) }

@@ -22,7 +22,7 @@ func (a *Area) reclaimKeptPath(t executor.Task) string {
 }
 
 func (a *Attempt) keptPlace() jobfiles.KeptPlace {
-	return jobfiles.KeptPlace{Dir: a.Dir, SeenAs: a.seenAs, Owner: a.owner()}
+	return jobfiles.KeptPlace{Dir: a.Dir, Checkout: filepath.Base(a.Checkout()), SeenAs: a.seenAs, Owner: a.owner()}
 }
 
 // openKept gives the attempt the directory that a failed job has left, and reports whether there is one.

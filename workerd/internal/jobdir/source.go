@@ -63,8 +63,13 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 func (a *Attempt) openWorkspace(ctx context.Context, c Contents, out io.Writer) error {
 	owner := a.owner()
 	place := jobfiles.WorkspacePlace{Dir: a.Dir, SeenAs: c.SeenAs, WorkingDir: filepath.ToSlash(c.Dir), Owner: owner, Notice: a.Task.Console.ShowNotice}
-	if err := a.Task.Files.OpenWorkspace(ctx, place, &a.sources, out); err != nil || owner == nil {
+	name, err := a.Task.Files.OpenWorkspace(ctx, place, &a.sources, out)
+	if err != nil {
 		return err
+	}
+	a.checkoutName = name
+	if owner == nil {
+		return nil
 	}
 	return errors.Join(os.Lchown(a.Tmp(), owner.UID, owner.GID), os.Lchown(a.Dir, owner.UID, owner.GID))
 }

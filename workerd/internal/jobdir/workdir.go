@@ -36,7 +36,9 @@ var (
 
 	hasAttemptName = owndir.Named(`attempt-\d+`)
 	hasAreaName    = owndir.Named(`docker|obuilder|sandbox`)
-	attemptLayout  = owndir.Layout{Holds: owndir.Named(`checkout|home|tmp|scratch-[a-z]+`)}
+	// isWorkspaceAttempt knows the numbers of makeAttemptDir. The checkout of such an attempt may have any name.
+	isWorkspaceAttempt = owndir.Named(`attempt-[4-8]\d{9}`)
+	attemptLayout      = owndir.Layout{Holds: owndir.Named(`checkout|home|tmp|scratch-[a-z]+`)}
 )
 
 // ClaimWorkDir makes and marks a worker's work directory. It refuses one that is somebody else's.
@@ -97,7 +99,8 @@ func isAttempt(path string) bool {
 		return false
 	}
 	foreign, err := attemptLayout.Foreign(path)
-	return err == nil && len(foreign) == 0 || isDir(filepath.Join(path, "checkout")) && isDir(filepath.Join(path, "home"))
+	hasCheckout := isDir(filepath.Join(path, jobfiles.CheckoutName)) || isWorkspaceAttempt(path)
+	return err == nil && len(foreign) == 0 || hasCheckout && isDir(filepath.Join(path, "home"))
 }
 
 // isArea reports whether path is an Area with nothing but attempts.

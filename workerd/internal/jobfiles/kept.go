@@ -19,21 +19,20 @@ import (
 // The directory of a job that has failed with --keep-failed is, like a workspace, a copy in the store of
 // caches, but one that expires. Its Project is the checkout's path for the job.
 
-// keptDirs are the parts of an attempt's directory that are kept. A container has only the first.
-var keptDirs = []string{"checkout", "home", "tmp"}
-
 // KeptPlace says where an attempt has its files.
 type KeptPlace struct {
-	Dir    string        // the attempt's
-	SeenAs string        // the checkout's path for the job; "": it runs in a container
-	Owner  *bundle.Owner // nil: the worker's user
+	Dir      string        // the attempt's
+	Checkout string        // its name in Dir
+	SeenAs   string        // the checkout's path for the job; "": it runs in a container
+	Owner    *bundle.Owner // nil: the worker's user
 }
 
-func (p KeptPlace) listDirs() []string {
+// listDirs returns the parts of an attempt's directory that are kept, as moveIn takes them.
+func (p KeptPlace) listDirs() map[string]string {
 	if p.SeenAs == "" {
-		return keptDirs[:1]
+		return map[string]string{CheckoutName: p.Checkout}
 	}
-	return keptDirs
+	return map[string]string{CheckoutName: p.Checkout, "home": "home", "tmp": "tmp"}
 }
 
 // keptKey returns the key of a job's directory. Only the same client finds it, and only for the same kind of
@@ -110,19 +109,18 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 func (a *Attempt) putKept(kept *cacheCopy, p KeptPlace) error {
 	store := a.manager.store
 	err := cmp.Or(os.MkdirAll(kept.treeDir(), 0o700), allowChanges(p.Dir))
-	for _, name := range p.listDirs() {
-		from, to := filepath.Join(p.Dir, name), filepath.Join(kept.treeDir(), name)
-		switch {
-		case err != nil:
-		case name != "checkout" && !isDir(from): // the job has removed it
-			err = makeDir(to, p.Owner)
-		default:
-			if err = os.Rename(from, to); err == nil && !isDir(to) {
-				err = fmt.Errorf("%s is %w", name, errNotDirectory)
-			}
+	dirs := p.listDirs()
+	for name := range dirs {
+		if err == nil && name != CheckoutName && !isDir(filepath.Join(p.Dir, name)) { // the job has removed it
+			delete(dirs, name)
+			err = makeDir(filepath.Join(kept.treeDir(), name), p.Owner)
 		}
 	}
-	if kept.Contents = nil; err == nil { // see measureKept
+	if err == nil {
+		err = kept.moveIn(p.Dir, dirs)
+	}
+	kept.Contents = nil // see measureKept
+	if err == nil {
 		err = store.putCopy(kept)
 	}
 	if err != nil {
@@ -156,13 +154,9 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 		tellUser("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), job, why)
 		return false, nil
 	}
-	for _, name := range p.listDirs() {
-		from, to := filepath.Join(kept.treeDir(), name), filepath.Join(p.Dir, name)
-		_, reownErr := reownTree(from, p.Owner)
-		if err = cmp.Or(reownErr, os.RemoveAll(to), os.Rename(from, to)); err != nil {
-			store.discardCopies(kept)
-			return false, fmt.Errorf("open the directory of job %d: %w", job, err)
-		}
+	if _, err := kept.moveOut(p.Dir, p.listDirs(), p.Owner); err != nil {
+		store.discardCopies(kept)
+		return false, fmt.Errorf("open the directory of job %d: %w", job, err)
 	}
 	state := "as the failure left it; its processes are gone"
 	if kept.UsedBy != 0 {

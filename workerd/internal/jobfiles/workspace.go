@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -20,9 +22,11 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// A workspace is a copy in the store of caches. Its tree has these directories, which a job has in its own
-// directory instead, and those of workspacemounts.go.
-var workspaceDirs = []string{"checkout", "home"}
+// A workspace is a copy in the store of caches. Its tree has the checkout and the home, which a job has in its own
+// directory instead, and the directories of workspacemounts.go.
+
+// CheckoutName is the name of the checkout in an attempt's directory, unless a workspace has another.
+const CheckoutName = "checkout"
 
 // WorkspacePlace says where a job uses its workspace.
 type WorkspacePlace struct {
@@ -39,6 +43,7 @@ type openWorkspace struct {
 	request    *pb.Workspace
 	key        cacheKey
 	copy       *cacheCopy
+	dirName    string // of the checkout, in Dir
 	isReowned  bool
 	changes    *workspace.Changes // after the job; nil: none are stored
 	isWithheld bool               // they are stored only for the user to look at
@@ -47,44 +52,50 @@ type openWorkspace struct {
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
 func (a *Attempt) HasWorkspace() bool { return a != nil && a.grant.Spec.GetWorkspace() != nil }
 
+// listDirs returns the names that the workspace's directories have in the attempt's, by their names in the store.
+func (w *openWorkspace) listDirs() map[string]string {
+	return map[string]string{CheckoutName: w.dirName, "home": "home"}
+}
+
 // OpenWorkspace makes the job's checkout and home: from the kept ones if there are any. Of a new checkout, it adds
-// the files to sources. After a success the caller must call CloseWorkspace.
-func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *filetimes.Sources, log io.Writer) error {
+// the files to sources. It returns the checkout's name. After a success the caller must call CloseWorkspace.
+func (a *Attempt) OpenWorkspace(ctx context.Context, p WorkspacePlace, sources *filetimes.Sources, log io.Writer) (dirName string, _ error) {
 	spec := a.grant.Spec
 	// Clients in a cache group have one scope.
 	name := fmt.Sprintf("workspace %s of %s in %q as %q", spec.Workspace.Id, a.grant.Client, spec.GetSandbox().GetImage(), spec.GetSandbox().GetUser())
-	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: a.ownKey(name)}
+	w := &openWorkspace{WorkspacePlace: p, request: spec.Workspace, key: a.ownKey(name), dirName: CheckoutName}
 	var why string // it is cold
-	err := a.readLayers(ctx, log, func(ctx context.Context, tree *layers.Tree) (err error) {
+	err := a.readLayers(ctx, log, func(ctx context.Context, upload *layers.Tree) error {
 		var last *workspace.Record
 		if w.copy == nil {
-			last, why = a.takeWorkspace(w, tree)
+			last, why = a.takeWorkspace(w, upload)
 		}
 		if last != nil {
-			if err = a.updateWorkspace(ctx, w, last, tree); err == nil {
-				return nil
-			}
-			if why = "its own could not be updated"; ctx.Err() != nil || isFromCluster(err) {
+			err := a.updateWorkspace(ctx, w, last, upload)
+			why = "its own could not be updated"
+			if err == nil || ctx.Err() != nil || isFromCluster(err) {
 				return err
 			}
-			a.manager.cfg.Log.Warn("dropped a workspace that could not be updated", "job", a.grant.Proof.GetJob(), "error", err)
+			if doubt, ok := errors.AsType[*workspace.DoubtError](err); ok {
+				why = doubt.Why
+			} else {
+				a.manager.cfg.Log.Warn("dropped a workspace that could not be updated", "job", a.grant.Proof.GetJob(), "error", err)
+			}
 		}
-		if err := a.emptyWorkspace(w); err != nil {
-			return err
-		}
-		return a.updateWorkspace(ctx, w, &workspace.Record{}, tree)
+		return a.startEmptyWorkspace(ctx, w, upload)
 	})
 	if err != nil {
 		if w.copy != nil {
 			a.dropWorkspace(w, "the last command was stopped while it was updated")
 		}
-		return err
+		return "", err
 	}
-	if a.workspace = w; a.update.IsCold() {
+	a.workspace = w
+	if a.update.IsCold() {
 		a.update.AddSources(sources)
 	}
 	a.describeStart(w, why, log)
-	return nil
+	return w.dirName, nil
 }
 
 // takeWorkspace moves the kept workspace into the attempt's directory. Otherwise it says why there is none.
@@ -98,26 +109,28 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 		w.copy, idle = idle[0], idle[1:]
 	}
 	store.discardCopies(idle...)
-	if note := store.takeNote(w.key); w.copy == nil {
+	note := store.takeNote(w.key)
+	if w.copy == nil {
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
 	last, err := workspace.ReadRecord(w.copy.sourcesFile(), next.Files)
-	if err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home"))); err != nil || refreshRecord(last, w.copy) != nil {
-		return nil, "its own is damaged"
+	err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
+	if err == nil {
+		err = refreshRecord(last, w.copy)
 	}
-	for _, name := range workspaceDirs {
-		kept := filepath.Join(w.copy.treeDir(), name)
-		isReowned, err := reownTree(kept, w.Owner)
-		if w.isReowned = w.isReowned || isReowned; cmp.Or(err, os.Rename(kept, filepath.Join(w.Dir, name))) != nil {
-			return nil, "its own is damaged"
-		}
+	if err == nil {
+		w.dirName = cmp.Or(last.DirName, CheckoutName)
+		w.isReowned, err = w.copy.moveOut(w.Dir, w.listDirs(), w.Owner)
+	}
+	if err != nil {
+		return nil, "its own is damaged"
 	}
 	return last, ""
 }
 
 // refreshRecord must come before the files get another owner, which changes all their stamps.
 func refreshRecord(last *workspace.Record, kept *cacheCopy) error {
-	root, err := openRoot(kept.treeDir(), "checkout")
+	root, err := openRoot(kept.treeDir(), CheckoutName)
 	if err != nil {
 		return err
 	}
@@ -137,8 +150,12 @@ func (a *Attempt) explainMissingWorkspace(w *openWorkspace, note string) string 
 	return "it has none for this working tree; an earlier one may have expired or been cleared"
 }
 
-// emptyWorkspace gives the attempt a new workspace in place of any that it has.
-func (a *Attempt) emptyWorkspace(w *openWorkspace) (err error) {
+// startEmptyWorkspace gives the attempt a new workspace in place of any that it has.
+func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upload *layers.Tree) error {
+	report, err := workspace.ReadReport(ctx, upload)
+	if err != nil {
+		return err
+	}
 	store := a.manager.store
 	if w.copy != nil {
 		store.discardCopies(w.copy)
@@ -146,24 +163,47 @@ func (a *Attempt) emptyWorkspace(w *openWorkspace) (err error) {
 	if w.copy, err = store.newCopy(w.key, 0); err != nil {
 		return err
 	}
-	if w.copy.Project, w.isReowned = w.SeenAs, false; w.request.GetFresh() {
+	w.copy.Project = w.SeenAs
+	w.isReowned = false
+	if w.request.GetFresh() {
 		w.copy.Filled = a.grant.Proof.GetLease()
 	}
-	checkout, home := filepath.Join(w.Dir, "checkout"), filepath.Join(w.Dir, "home")
-	return errors.Join(os.Mkdir(w.copy.treeDir(), 0o700), owndir.RemoveAll(checkout), owndir.RemoveAll(home),
+	if err := owndir.RemoveAll(filepath.Join(w.Dir, w.dirName)); err != nil {
+		return err
+	}
+	w.dirName = w.chooseDirName(string(report.DirName))
+	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
+	err = errors.Join(os.Mkdir(w.copy.treeDir(), 0o700), owndir.RemoveAll(home),
 		makeDir(checkout, w.Owner), os.Chmod(checkout, 0o755), makeDir(home, w.Owner), os.Chmod(home, 0o700))
+	if err != nil {
+		return err
+	}
+	return a.updateWorkspace(ctx, w, &workspace.Record{State: workspace.State{DirName: w.dirName}}, upload)
 }
 
-func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *workspace.Record, tree *layers.Tree) error {
-	root, err := openRoot(w.Dir, "checkout")
+// chooseDirName returns the name of a new checkout. It is that of the user's directory where possible, since tools
+// name things after it. A container has its checkout at a fixed path anyway.
+func (w *openWorkspace) chooseDirName(users string) string {
+	const maxNameBytes = 100
+	folded := strings.ToLower(users)
+	isTaken := folded == "home" || folded == "tmp" || strings.HasPrefix(folded, "scratch-")
+	isPlain := bundle.IsSafeName(users) && !strings.Contains(users, "/") && utf8.ValidString(users) && !strings.ContainsFunc(users, unicode.IsControl)
+	if w.SeenAs == "" || isTaken || !isPlain || len(users) > maxNameBytes {
+		return CheckoutName
+	}
+	return users
+}
+
+func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *workspace.Record, upload *layers.Tree) error {
+	root, err := openRoot(w.Dir, w.dirName)
 	if err != nil {
 		return err
 	}
 	defer root.Close()
-	if a.update, err = workspace.Apply(ctx, root, last, tree, w.request, w.Owner); err != nil {
+	if a.update, err = workspace.Apply(ctx, root, last, upload, w.request, w.Owner); err != nil {
 		return err
 	}
-	if dir, err := holdDir(w.Dir, path.Join("checkout", w.WorkingDir), &Place{Owner: w.Owner}); err == nil { // a later check reports what else it is
+	if dir, err := holdDir(w.Dir, path.Join(w.dirName, w.WorkingDir), &Place{Owner: w.Owner}); err == nil { // a later check reports what else it is
 		dir.close()
 	}
 	if a.update.IsCold() {
@@ -180,14 +220,11 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 	} else {
 		writeLine(log, "Workspace: kept on this worker; wrote %s", describeSize(u.Written, u.Bytes))
 	}
-	switch command := w.request.Command; {
-	case u.IsCold() && command > 1 && !w.request.Fresh:
+	if u.IsCold() && w.request.Command > 1 && !w.request.Fresh {
 		w.tellUser(log, "%s starts with an empty workspace, since %s", worker, whyCold)
-	case u.IsCold():
-	case command != u.Command && command != u.Command+1:
-		w.tellUser(log, "the workspace on %s has missed a command of this working tree, so ignored files may be out of date; --fresh starts again", worker)
-	case u.HasLostChanges():
-		w.tellUser(log, "changes of the last command did not reach your tree, so they are undone, and all sources count as changed")
+	}
+	for _, note := range u.Notes {
+		w.tellUser(log, "%s", note)
 	}
 }
 
@@ -211,12 +248,14 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	}
 	w, log := a.workspace, &afterOutput{to: log}
 	a.update.Command = w.request.Command
+	a.update.Job = a.grant.Proof.GetJob()
 	changes, err := a.endUpdate(w)
 	kind := end.Outcome.GetKind()
 	hasEnded := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
 	switch {
 	case err != nil:
-		if a.dropWorkspace(w, "the last command left files that the worker could not read"); hasEnded && w.request.WriteBack {
+		a.dropWorkspace(w, "the last command left files that the worker could not read")
+		if hasEnded && w.request.WriteBack {
 			return newFailure("could not find out which files the command has changed: %v", err)
 		}
 	case changes.IsEmpty() || !w.request.WriteBack:
@@ -242,7 +281,7 @@ func (a *Attempt) withholdChanges(changes *workspace.Changes, kind pb.OutcomeKin
 }
 
 func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
-	root, err := openRoot(w.Dir, "checkout")
+	root, err := openRoot(w.Dir, w.dirName)
 	if err != nil {
 		return nil, err
 	}
@@ -280,18 +319,16 @@ func (a *Attempt) CloseWorkspace(ctx context.Context, end WorkspaceEnd) {
 func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarted bool) (err error) {
 	store := a.manager.store
 	if !hasStarted {
-		err = a.FinishSource(context.WithoutCancel(ctx), Tree{Root: w.Dir, Dir: "checkout"}, w.Owner)
+		err = a.FinishSource(context.WithoutCancel(ctx), Tree{Root: w.Dir, Dir: w.dirName}, w.Owner)
 		if err == nil {
 			_, err = a.endUpdate(w)
 		}
 	}
-	for _, name := range workspaceDirs {
-		kept := filepath.Join(w.copy.treeDir(), name)
-		if err = cmp.Or(err, allowChanges(w.Dir), os.Rename(filepath.Join(w.Dir, name), kept)); err == nil && !isDir(kept) {
-			err = fmt.Errorf("%s is %w", name, errNotDirectory)
-		}
+	if err == nil {
+		err = w.copy.moveIn(w.Dir, w.listDirs())
 	}
-	if w.copy.Contents = nil; err == nil && store.limit > 0 {
+	w.copy.Contents = nil
+	if err == nil && store.limit > 0 {
 		w.copy.Contents, err = scanContents(w.copy.treeDir(), cachePath{}, nil)
 	}
 	if err = cmp.Or(err, a.update.Write(w.copy.sourcesFile())); err != nil {

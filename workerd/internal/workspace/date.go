@@ -1,11 +1,13 @@
 package workspace
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"math"
 	"os"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
@@ -24,7 +26,8 @@ func describeSource(f *tree.File) filetimes.Source {
 	s := filetimes.Source{Name: f.Name, Mode: 0o644, Digest: f.Digest[:], Origin: filetimes.Upload, Order: f.Time}
 	switch {
 	case f.Type == tree.Directory:
-		s.Mode, s.Digest = fs.ModeDir, nil
+		s.Mode = fs.ModeDir
+		s.Digest = nil
 	case f.Type == tree.Symlink:
 		s.Mode = fs.ModeSymlink
 	case f.IsExecutable:
@@ -36,38 +39,152 @@ func describeSource(f *tree.File) filetimes.Source {
 	return s
 }
 
-// HasLostChanges reports whether the last command has changed sources here, but not in the user's tree. A stamp
-// among the ignored files may then say that a generator has run, whose work is undone now.
-func (u *Update) HasLostChanges() bool {
-	return u.last.HasChanges && u.request.GetWrittenBack() != u.last.Command
+// arrival is a file or link that needs a time, since it was written or the user has touched it.
+type arrival struct {
+	name          string
+	isReplacement bool // of other content, from which outputs may have been built
 }
 
-// DateChanges makes the files that the user has changed newer than all that the last job has left.
+// isComparedByMake reports whether the order of a file's time matters.
+func isComparedByMake(f *tree.File) bool {
+	return f.Type == tree.Regular && f.Flags&onlyHere == 0 && !tree.IsInGit(f.Name)
+}
+
+// DateChanges gives the arrivals in a kept directory their times, by rule 3: sources have the order that they
+// have for the user, and other content is newer than all outputs.
 func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string) error {
-	// A file may come with an old time. Those that are newer for the user stay so: it may be made from them.
-	oldest := int64(math.MaxInt64)
-	isChanged := func(f *tree.File) bool { return f.Type != tree.Directory && (u.written[f.Name] || u.touched[f.Name]) }
-	for i := range u.files {
-		if f := &u.files[i]; isChanged(f) && !tree.IsInGit(f.Name) {
-			oldest = min(oldest, f.Time+int64(time.Second)) // a checkout writes its files in no useful order
+	isRenewed := map[*tree.File]bool{}
+	var movable []*tree.File // those that may be older than the outputs
+	for _, a := range u.arrivals {
+		f := tree.Find(u.files, a.name)
+		f.Flags &^= hasOldTime
+		isRenewed[f] = true
+		if !a.isReplacement && isComparedByMake(f) {
+			movable = append(movable, f)
 		}
 	}
-	var sources filetimes.Sources
-	renewsAll := u.HasLostChanges()
-	for i := range u.files {
-		f := &u.files[i]
-		isLater := renewsAll || f.Time > oldest && f.Flags&isOutput == 0
-		if isChanged(f) || isLater && f.Type != tree.Directory && !tree.IsInGit(f.Name) {
-			f.Stamp, u.redated = 0, append(u.redated, f)
-			sources.Add(describeSource(f))
+	if u.hasLostChanges {
+		for i := range u.files {
+			if f := &u.files[i]; f.Type != tree.Directory && !tree.IsInGit(f.Name) && f.Flags&onlyHere == 0 {
+				isRenewed[f] = true
+			}
 		}
+	} else {
+		if err := u.placeOldFiles(root, movable, isRenewed); err != nil {
+			return err
+		}
+		u.addFollowers(isRenewed)
+	}
+	return u.renewFiles(ctx, root, clockDir, isRenewed)
+}
+
+// placeOldFiles gives each movable file that is older than an unchanged source its place among those, and takes
+// it out of isRenewed.
+func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed map[*tree.File]bool) error {
+	if len(movable) == 0 {
+		return nil
+	}
+	// A source that is dated in the future does not show that a file is old.
+	var unchanged []*tree.File
+	newest := int64(math.MinInt64)
+	for i := range u.files {
+		if f := &u.files[i]; isComparedByMake(f) && !isRenewed[f] && f.Flags&hasOldTime == 0 && f.Time <= u.Ended {
+			unchanged = append(unchanged, f)
+			newest = max(newest, f.Time)
+		}
+	}
+	// What is newer than a replacement must be renewed with it.
+	for _, a := range u.arrivals {
+		if f := tree.Find(u.files, a.name); a.isReplacement && isComparedByMake(f) {
+			newest = min(newest, f.Time)
+		}
+	}
+	movable = slices.DeleteFunc(movable, func(f *tree.File) bool { return f.Time >= newest })
+	if len(movable) == 0 {
+		return nil
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	marks := make([]filetimes.Mark, len(unchanged))
+	for i, f := range unchanged {
+		stat, err := disk.Stat(f.Name)
+		if err != nil {
+			return err
+		}
+		marks[i] = filetimes.Mark{Order: f.Time, Time: stat.Modified}
+	}
+	orders := make([]int64, len(movable))
+	for i, f := range movable {
+		orders[i] = f.Time
+	}
+	times := filetimes.FindPlaces(marks, orders)
+	for _, f := range movable {
+		t, hasPlace := times[f.Time]
+		if !hasPlace {
+			continue
+		}
+		if err := disk.SetTime(f.Name, t); err != nil {
+			return err
+		}
+		delete(isRenewed, f)
+		u.noteRedated(f)
+	}
+	return nil
+}
+
+// addFollowers keeps the user's order when an old file has to be renewed: it may be generated, and would otherwise
+// look newer than what it is made from.
+func (u *Update) addFollowers(isRenewed map[*tree.File]bool) {
+	var oldest *tree.File
+	for f := range isRenewed {
+		if isComparedByMake(f) && (oldest == nil || compareTimes(f, oldest) < 0) {
+			oldest = f
+		}
+	}
+	if oldest == nil {
+		return
+	}
+	const checkoutSpan = int64(time.Second) // a checkout writes its files in no useful order
+	var followers []*tree.File
+	for i := range u.files {
+		if f := &u.files[i]; f.Time > oldest.Time+checkoutSpan && isComparedByMake(f) && !isRenewed[f] {
+			followers = append(followers, f)
+		}
+	}
+	// What a command has moved only looks new to the user.
+	if !slices.ContainsFunc(followers, func(f *tree.File) bool { return f.Flags&hasOldTime == 0 }) {
+		return
+	}
+	for _, f := range followers {
+		isRenewed[f] = true
+	}
+	u.addNote("%q has changed but has an old time, so the sources that are newer count as changed too: %s",
+		oldest.Name, describeNames(followers[0].Name, len(followers)))
+}
+
+func compareTimes(a, b *tree.File) int {
+	return cmp.Or(cmp.Compare(a.Time, b.Time), tree.CompareNames(a.Name, b.Name))
+}
+
+// renewFiles makes files newer than all that the last job has left, in the user's order.
+func (u *Update) renewFiles(ctx context.Context, root *os.Root, clockDir string, isRenewed map[*tree.File]bool) error {
+	var sources filetimes.Sources
+	for f := range isRenewed {
+		f.Flags &^= hasOldTime
+		u.noteRedated(f)
+		sources.Add(describeSource(f))
 	}
 	sources.LeaveDirs(".")
 	// Python sees only the size and the second of a source, and the make of macOS only seconds.
-	outputs := filetimes.Cache{Newest: u.last.Ended, NewestOutput: min(u.overwritten, u.last.Ended)}
+	outputs := filetimes.Cache{Newest: u.Ended, NewestOutput: min(u.overwritten, u.Ended)}
 	if runtime.GOOS == "darwin" {
-		outputs.NewestOutput = u.last.Ended
+		outputs.NewestOutput = u.Ended
 	}
 	_, err := sources.Date(ctx, root, []filetimes.Cache{outputs}, filetimes.Options{ClockDir: clockDir})
 	return err
+}
+
+func (u *Update) noteRedated(f *tree.File) {
+	f.Stamp = 0
+	u.redated = append(u.redated, f)
 }

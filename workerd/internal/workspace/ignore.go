@@ -2,18 +2,14 @@ package workspace
 
 import (
 	"bytes"
-	"os"
 	"path"
 	"slices"
 	"strings"
 
 	"github.com/bmatcuk/doublestar/v4"
-
-	"github.com/weirbuild/weir/internal/tree"
 )
 
-// ignoreRules are the patterns of one .gitignore, see gitignore(5). The worker cannot ask git: the job may have
-// configured it to run any program. The client has the last word about what comes back.
+// ignoreRules are the patterns of one .gitignore, see gitignore(5).
 type ignoreRules struct {
 	prefix      string // of the names in its directory
 	patterns    []ignorePattern
@@ -33,18 +29,8 @@ var toDoublestar = strings.NewReplacer(`\\`, `\\`, `\{`, `\{`, `\}`, `\}`, "{", 
 	"[:digit:]", "0-9", "[:alpha:]", "a-zA-Z", "[:alnum:]", "a-zA-Z0-9", "[:lower:]", "a-z", "[:upper:]", "A-Z", "[:xdigit:]", "0-9a-fA-F",
 	"[:blank:]", " \t", "[:space:]", " \t\r\n")
 
-// readRepositoryRules returns the rules with which the repository at a prefix begins.
-func readRepositoryRules(root *os.Root, prefix string) *ignoreRules {
-	config, _ := readSmallFile(root, prefix+".git/config") // the job may have removed it
-	return readIgnoreRules(root, prefix+".git/info/exclude", prefix, &ignoreRules{ignoresCase: bytes.Contains(config, []byte("ignorecase = true"))})
-}
-
-// readIgnoreRules returns outer if the file cannot be read.
-func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ignoreRules {
-	text, err := readSmallFile(root, file)
-	if err != nil {
-		return outer
-	}
+// parseIgnoreRules returns the rules of the directory with a prefix. outer may be nil.
+func parseIgnoreRules(text []byte, prefix string, outer *ignoreRules) *ignoreRules {
 	rules := &ignoreRules{prefix: prefix, outer: outer, ignoresCase: outer != nil && outer.ignoresCase}
 	if rules.ignoresCase {
 		text = bytes.ToLower(text)
@@ -61,10 +47,12 @@ func readIgnoreRules(root *os.Root, file, prefix string, outer *ignoreRules) *ig
 		var p ignorePattern
 		glob, p.isNegated = strings.CutPrefix(glob, "!")
 		glob, p.isForDirs = strings.CutSuffix(glob, "/")
-		if p.isAnchored = strings.Contains(glob, "/"); strings.HasSuffix(glob, "/**") {
+		p.isAnchored = strings.Contains(glob, "/")
+		if strings.HasSuffix(glob, "/**") {
 			glob += "/*" // not the directory itself
 		}
-		if p.glob = toDoublestar.Replace(strings.TrimPrefix(glob, "/")); doublestar.ValidatePattern(p.glob) {
+		p.glob = toDoublestar.Replace(strings.TrimPrefix(glob, "/"))
+		if doublestar.ValidatePattern(p.glob) {
 			rules.patterns = append(rules.patterns, p)
 		}
 	}
@@ -102,27 +90,4 @@ func (r *ignoreRules) isExcluded(name string, isDir bool) bool {
 		}
 	}
 	return false
-}
-
-// ruleFinder finds the rules of single directories.
-type ruleFinder struct {
-	root  *os.Root
-	files []tree.File
-	byDir map[string]*ignoreRules
-}
-
-func (f ruleFinder) findRules(dir string) *ignoreRules {
-	rules, isKnown := f.byDir[dir]
-	if isKnown {
-		return rules
-	}
-	prefix := ""
-	if dir != "." {
-		prefix, rules = dir+"/", f.findRules(path.Dir(dir))
-	}
-	if tree.Find(f.files, prefix+".git") != nil {
-		rules = readRepositoryRules(f.root, prefix)
-	}
-	f.byDir[dir] = readIgnoreRules(f.root, prefix+".gitignore", prefix, rules)
-	return f.byDir[dir]
 }

@@ -43,7 +43,7 @@ func TestIgnoreRulesAgreeWithGit(t *testing.T) {
 				texts[i] += pick("", "", "!") + pick("", "", "/") + pick(parts...) + pick("", "", "/"+pick(parts...), "/**/"+pick(parts...)) + pick("", "", "/") + pick("\n", "\r\n")
 			}
 			testenv.Must(t, root.WriteFile(prefix+".gitignore", []byte(texts[i]), fs.ModePerm))
-			rules[i] = readIgnoreRules(root, prefix+".gitignore", prefix, rules[0])
+			rules[i] = parseIgnoreRules([]byte(texts[i]), prefix, rules[0])
 		}
 		listed := strings.Split(runGit("ls-files", "-z", "--others", "--exclude-standard"), "\x00")
 		for _, name := range names {

@@ -1,0 +1,109 @@
+package workspace
+
+import (
+	"bytes"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+)
+
+// readFunc returns the content of a small file, such as a .gitignore or a part of git's index.
+type readFunc func(name string) ([]byte, error)
+
+const maxSmallFileBytes = 16 << 20
+
+func readFromDisk(root *os.Root) readFunc {
+	return func(name string) ([]byte, error) { return tree.ReadFile(root, name, maxSmallFileBytes) }
+}
+
+// gitView is the worker's one answer to which files belong to a working tree: those that git tracks or would add.
+// The worker cannot ask git, since a job may have configured it to run any program. If the user's git
+// disagrees, the client's report says so.
+type gitView struct {
+	files   []tree.File // which say where the repositories are
+	read    readFunc
+	rules   map[string]*ignoreRules // by directory
+	tracked []string                // sorted; nil until it is needed
+}
+
+func newGitView(files []tree.File, read readFunc) *gitView {
+	return &gitView{files: files, read: read, rules: map[string]*ignoreRules{}}
+}
+
+// belongs reports whether a name belongs to the tree. All that is in the .git of an uploaded repository does, so
+// that the next update undoes what a job has added there.
+func (v *gitView) belongs(name string, t tree.Type) bool {
+	switch {
+	case path.Base(name) == ".git": // a repository that a job has made does not come back
+		return name == ".git" || tree.Find(v.files, name) != nil
+	case tree.IsInGit(name):
+		return t != tree.Regular || !strings.HasSuffix("/"+name, "/.git/index") // which the worker writes
+	}
+	isDir := t == tree.Directory
+	return !v.findRules(path.Dir(name)).isIgnored(name, isDir) || v.isTracked(name, isDir)
+}
+
+func (v *gitView) findRules(dir string) *ignoreRules {
+	rules, isKnown := v.rules[dir]
+	if isKnown {
+		return rules
+	}
+	prefix := ""
+	if dir != "." {
+		prefix = dir + "/"
+		rules = v.findRules(path.Dir(dir))
+	}
+	// Any of these files may be missing.
+	if tree.Find(v.files, prefix+".git") != nil {
+		config, _ := v.read(prefix + ".git/config")
+		excludes, _ := v.read(prefix + ".git/info/exclude")
+		rules = parseIgnoreRules(excludes, prefix, &ignoreRules{ignoresCase: bytes.Contains(config, []byte("ignorecase = true"))})
+	}
+	if text, err := v.read(prefix + ".gitignore"); err == nil {
+		rules = parseIgnoreRules(text, prefix, rules)
+	}
+	v.rules[dir] = rules
+	return rules
+}
+
+// isTracked reports whether git's index has a file, or something in a directory.
+func (v *gitView) isTracked(name string, isDir bool) bool {
+	if v.tracked == nil {
+		v.tracked = listTracked(v.files, v.read)
+	}
+	if _, found := slices.BinarySearch(v.tracked, name); found || !isDir {
+		return found
+	}
+	i, _ := slices.BinarySearch(v.tracked, name+"/")
+	return i < len(v.tracked) && strings.HasPrefix(v.tracked[i], name+"/")
+}
+
+func listTracked(files []tree.File, read readFunc) []string {
+	names := []string{}
+	for _, prefix := range listRepositories(files) {
+		index, err := readSentIndex(files, prefix, read)
+		if err != nil { // the job has removed it
+			continue
+		}
+		for i := range index.Entries {
+			if e := &index.Entries[i]; !e.IsSparse() {
+				names = append(names, prefix+e.Name)
+			}
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// isIgnoreFile reports whether a name is that of a file with ignore rules.
+func isIgnoreFile(name string) bool {
+	return path.Base(name) == ".gitignore" || strings.HasSuffix("/"+name, "/.git/info/exclude")
+}
+
+// isGitSetting reports whether a name is that of a small file in .git that a gitView reads.
+func isGitSetting(name string) bool {
+	return strings.HasSuffix("/"+name, "/.git/info/exclude") || strings.HasSuffix("/"+name, "/.git/config")
+}

@@ -1,0 +1,185 @@
+package workspace
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"os"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// Changes are what a job has done to the files that git tracks or would add.
+type Changes struct {
+	Written []bundle.Entry // files and links, in order
+	Removed []string       // in order, with directories
+	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
+	// belong to another state of the repository than the user's.
+	HasMovedHead bool
+}
+
+// IsEmpty reports whether no file has changed.
+func (c *Changes) IsEmpty() bool { return len(c.Written)+len(c.Removed) == 0 }
+
+// EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
+func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	files, err := scanFiles(root, u.files, func(name string) ([]byte, error) {
+		if text, isSetting := u.gitSettings[name]; isSetting {
+			return text, nil
+		}
+		return readFromDisk(root)(name)
+	})
+	if err != nil {
+		return nil, err
+	}
+	changes := &Changes{}
+	u.IsIndexStale = hasTouchedIndex(disk, u.files, u.startedAt)
+	for old, f := range tree.Diff(u.files, files) {
+		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
+			u.IsIndexStale = true
+			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
+			continue
+		}
+		if old != nil && (f == nil || f.Type != old.Type) {
+			changes.Removed = append(changes.Removed, old.Name)
+		}
+		if f == nil || f.Type == tree.Directory {
+			continue
+		}
+		f.Flags |= byCommand | byLastCommand
+		if f.Time < u.startedAt {
+			f.Flags |= hasOldTime
+		}
+		entry, err := describeChange(disk, f)
+		if err != nil {
+			return nil, err
+		}
+		changes.Written = append(changes.Written, entry)
+	}
+	u.files = files
+	u.HasChanges = !changes.IsEmpty()
+	u.Ended, err = filetimes.Now(clockDir)
+	return changes, err
+}
+
+func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
+	stat, err := disk.Stat(f.Name)
+	e := bundle.Entry{Name: f.Name, Type: bundle.Type(f.Type), Mode: stat.Mode.Perm(), Size: f.Size, ModTime: time.Unix(0, f.Time)}
+	if f.IsExecutable && e.Mode&0o100 == 0 { // on Windows
+		e.Mode |= 0o111
+	}
+	if err == nil && f.Type == tree.Symlink {
+		e.Link, err = disk.Readlink(f.Name)
+	}
+	return e, err
+}
+
+// Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
+// disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
+func (r *Record) Refresh(root *os.Root) error {
+	files, err := scanFiles(root, r.files, readFromDisk(root))
+	if err != nil {
+		return err
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	r.IsIndexStale = r.IsIndexStale || hasTouchedIndex(disk, r.files, r.Ended+1)
+	for old, f := range tree.Pair(r.files, files) {
+		name := cmp.Or(old, f).Name
+		isSame := old != nil && f != nil && f.HasSameContent(old)
+		if !isSame && isIgnoreFile(name) {
+			return fmt.Errorf("%s has changed, so outputs cannot be told from strays", name)
+		}
+		if !isSame || f.Type != tree.Directory && f.Stamp != old.Stamp {
+			r.IsIndexStale = true
+		}
+	}
+	r.files = files
+	return nil
+}
+
+// scanFiles returns the record of a directory as it is now.
+func scanFiles(root *os.Root, previous []tree.File, read readFunc) ([]tree.File, error) {
+	files, err := tree.Scan(root, previous, newGitView(previous, read).belongs)
+	if err != nil {
+		return nil, err
+	}
+	for old, f := range tree.Diff(previous, files) {
+		if f == nil {
+			continue
+		}
+		f.Layer = noLayer
+		isOverFile := old != nil && old.Type != tree.Directory && f.Type != tree.Directory
+		if isOverFile && (old.Layer != noLayer || old.Flags&replacesSent != 0) {
+			f.Flags = replacesSent
+		}
+	}
+	return dropEmptyDirs(files), nil
+}
+
+// dropEmptyDirs takes out the directories that a job has made and that have no recorded file. git knows nothing of
+// them, so they are outputs.
+func dropEmptyDirs(files []tree.File) []tree.File {
+	next := "" // the name after f that stays
+	for i := range slices.Backward(files) {
+		f := &files[i]
+		isMadeDir := f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
+		if !isMadeDir || tree.IsWithin(next, f.Name) {
+			next = f.Name
+			continue
+		}
+		f.Type = tree.Absent
+		if parent := tree.Find(files, path.Dir(f.Name)); parent != nil {
+			parent.Stamp = 0
+		}
+	}
+	return slices.DeleteFunc(files, func(f tree.File) bool { return f.Type == tree.Absent })
+}
+
+// hasTouchedIndex reports whether the index of a repository was written or removed since a time.
+func hasTouchedIndex(disk *tree.Cursor, files []tree.File, since int64) bool {
+	return slices.ContainsFunc(listRepositories(files), func(prefix string) bool {
+		stat, err := disk.Stat(prefix + ".git/index")
+		return err != nil || !stat.Mode.IsRegular() || stat.Changed >= since
+	})
+}
+
+// isMoveOfHead reports whether the change of a name in a .git is one of HEAD, of the branch that it names, or of the stash.
+func isMoveOfHead(root *os.Root, sent []tree.File, name string) bool {
+	top, inGit, _ := strings.Cut("/"+name, "/.git/")
+	gitDir := strings.TrimPrefix(top+"/.git/", "/")
+	if tree.Find(sent, gitDir+"HEAD") == nil {
+		return false
+	}
+	if inGit == "HEAD" || inGit == "refs/stash" || inGit == "logs/refs/stash" {
+		return true
+	}
+	if !strings.HasPrefix(inGit, "refs/") {
+		return false
+	}
+	head, _ := readFromDisk(root)(gitDir + "HEAD") // without it, HEAD counts as changed anyway
+	return string(head) == "ref: "+inGit+"\n" && !isPackedUnchanged(root, sent, gitDir, inGit)
+}
+
+// isPackedUnchanged reports whether git gc has moved a branch from its own file into packed-refs.
+func isPackedUnchanged(root *os.Root, sent []tree.File, gitDir, branch string) bool {
+	ref := tree.Find(sent, gitDir+branch)
+	if _, err := root.Lstat(gitDir + branch); err == nil || ref == nil {
+		return false
+	}
+	packed, _ := readFromDisk(root)(gitDir + "packed-refs") // without it, the branch is gone
+	for line := range strings.Lines(string(packed)) {
+		if commit, isBranch := strings.CutSuffix(line, " "+branch+"\n"); isBranch {
+			return sha256.Sum256([]byte(commit+"\n")) == ref.Digest
+		}
+	}
+	return false
+}

@@ -1,0 +1,61 @@
+package workspace
+
+import (
+	"bytes"
+	"io"
+	"path"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// OpenFunc is bundle.PackOptions.Open.
+type OpenFunc = func(*bundle.Entry) (io.ReadCloser, error)
+
+// AddToArtifacts returns a selection with a job's artifacts and its changes, and the function with which
+// bundle.Pack finds the latter. openChanged opens a file by its name in the checkout. Without forWriteBack, the
+// changes are only there for the user to look at.
+func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool, openChanged func(name string) (io.ReadCloser, error)) (*bundle.Selection, OpenFunc, error) {
+	list := &pb.WorkspaceChanges{}
+	for _, name := range c.Removed {
+		list.Removed = append(list.Removed, []byte(name))
+	}
+	text, err := proto.Marshal(list)
+	if err != nil {
+		return nil, nil, err
+	}
+	all := &bundle.Selection{Bytes: artifacts.Bytes}
+	all.Entries = slices.DeleteFunc(artifacts.Entries, func(e bundle.Entry) bool { return tree.IsWithin(e.Name, layers.ChangesDir) })
+	if forWriteBack {
+		all.Entries = append(all.Entries, bundle.Entry{Name: layers.ChangeList, Type: bundle.File, Mode: 0o644, Size: int64(len(text))})
+	}
+	dirs := map[string]bool{layers.ChangesDir: true}
+	for _, e := range c.Written {
+		e.Name = layers.ChangedFiles + "/" + e.Name
+		all.Entries = append(all.Entries, e)
+		all.Bytes += e.Size
+		for dir := path.Dir(e.Name); !dirs[dir]; dir = path.Dir(dir) {
+			dirs[dir] = true
+		}
+	}
+	for dir := range dirs {
+		all.Entries = append(all.Entries, bundle.Entry{Name: dir, Type: bundle.Dir, Mode: 0o755})
+	}
+	slices.SortFunc(all.Entries, func(a, b bundle.Entry) int { return tree.CompareNames(a.Name, b.Name) })
+	open := func(e *bundle.Entry) (io.ReadCloser, error) {
+		if e.Name == layers.ChangeList {
+			return io.NopCloser(bytes.NewReader(text)), nil
+		}
+		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange {
+			return openChanged(name)
+		}
+		return nil, nil
+	}
+	return all, open, nil
+}

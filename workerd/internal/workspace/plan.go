@@ -1,0 +1,302 @@
+package workspace
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// DoubtError means that the worker cannot know which files a command would find in the user's own directory. By
+// rule 6, the command then needs an empty workspace.
+type DoubtError struct {
+	Why string // it follows "since"
+}
+
+func (e *DoubtError) Error() string { return e.Why }
+
+// plan is how a directory gets from its record to an upload. Making it changes nothing on disk.
+type plan struct {
+	written []*tree.File // of the upload
+	touched []*tree.File // of the upload: as they are on disk, but the user has given them another time
+	removed []string     // with all that is in them
+	emptied []string     // directories that go unless something stays in them
+	staying []tree.File  // recorded files that stay in place of the upload's, or beside them
+
+	overrides      []layers.Refusal
+	clearedDirs    []string // those of removed that have outputs
+	hasLostChanges bool     // see Update.HasLostChanges
+}
+
+// planner has what the decisions depend on.
+type planner struct {
+	plan
+	last    *Record
+	upload  *layers.Tree
+	request *pb.Workspace
+
+	hasArrived bool              // the last command's changes have reached the user's tree
+	refused    map[string]string // the version of the upload that each refused change was made to
+	isIgnored  map[string]bool   // see layers.Report.Ignored
+	before     *gitView          // of the directory as it is
+	after      *gitView          // of the upload
+}
+
+// makePlan also copies what is known of the unchanged files into the upload's list.
+func makePlan(ctx context.Context, disk readFunc, last *Record, upload *layers.Tree, request *pb.Workspace) (*plan, error) {
+	p := &planner{last: last, upload: upload, request: request}
+	if err := digestDoubtful(ctx, last, upload); err != nil {
+		return nil, err
+	}
+	hasLeavers := false
+	for _, f := range tree.Diff(last.files, upload.Files) {
+		hasLeavers = hasLeavers || f == nil
+	}
+	if err := p.readReport(ctx, hasLeavers); err != nil {
+		return nil, err
+	}
+	leaving, err := p.compareFiles()
+	if err == nil && len(leaving) > 0 {
+		err = p.openViews(ctx, disk)
+	}
+	if err == nil {
+		err = p.planLeaving(leaving)
+	}
+	return &p.plan, err
+}
+
+// readReport finds out what has become of the last command's changes. Most commands need not fetch the report.
+func (p *planner) readReport(ctx context.Context, hasLeavers bool) error {
+	p.hasArrived = !p.last.HasChanges || p.request.GetWrittenBack() == p.last.Command
+	p.refused = map[string]string{}
+	p.isIgnored = map[string]bool{}
+	p.addRefusals(p.last.Overrides)
+	if p.hasArrived && !hasLeavers {
+		return nil
+	}
+	report, err := ReadReport(ctx, p.upload)
+	if err != nil {
+		return err
+	}
+	for _, receipt := range report.Receipts {
+		if receipt.Job == p.last.Job && p.last.HasChanges {
+			p.hasArrived = true
+			p.addRefusals(receipt.Refused)
+		}
+	}
+	for _, name := range report.Ignored {
+		p.isIgnored[string(name)] = true
+	}
+	p.hasLostChanges = !p.hasArrived
+	return nil
+}
+
+func (p *planner) addRefusals(refusals []layers.Refusal) {
+	for _, r := range refusals {
+		p.refused[string(r.Name)] = r.Sent
+	}
+}
+
+// isLost reports whether a recorded file is a change that has not reached the user's tree, nor was refused by it.
+func (p *planner) isLost(old *tree.File) bool { return old.Flags&byLastCommand != 0 && !p.hasArrived }
+
+// isRefused reports whether a recorded file stays by rule 4. sent is what the upload has in its place, or nil.
+func (p *planner) isRefused(old, sent *tree.File) bool {
+	if old.Flags&(byLastCommand|onlyHere) == 0 || p.isLost(old) {
+		return false
+	}
+	version, isListed := p.refused[old.Name]
+	return (isListed || old.Flags&onlyHere != 0) && version == layers.IdentifyVersion(sent)
+}
+
+// compareFiles plans for the names of the upload. It returns the recorded files that it lacks, or has with another type.
+func (p *planner) compareFiles() (leaving []*tree.File, err error) {
+	for old, f := range tree.Pair(p.last.files, p.upload.Files) {
+		switch {
+		case old == nil:
+			p.written = append(p.written, f)
+		case f != nil && f.HasSameContent(old):
+			p.keepUnchanged(old, f)
+		case p.isLost(old) && isIgnoreFile(old.Name): // what those rules have hidden would pass for the next command's work
+			return nil, &DoubtError{fmt.Sprintf("the last command has changed %q, and that did not reach your tree", old.Name)}
+		case f == nil:
+			leaving = append(leaving, old)
+		case f.Type != tree.Directory && p.isRefused(old, f):
+			p.keepOnlyHere(old, replacesSent)
+			p.overrides = append(p.overrides, layers.Refusal{Name: []byte(f.Name), Sent: layers.IdentifyVersion(f)})
+		case f.Type != old.Type:
+			leaving = append(leaving, old)
+			p.written = append(p.written, f)
+		default:
+			p.written = append(p.written, f)
+		}
+	}
+	return leaving, nil
+}
+
+func (p *planner) keepUnchanged(old, f *tree.File) {
+	f.Stamp = old.Stamp
+	f.GitID = old.GitID
+	f.Flags = old.Flags & (byCommand | hasOldTime)
+	hasTimeOfWriteBack := old.Flags&byLastCommand != 0 && layers.IsTimeOfWriteBack(f.Time, p.request.GetWrittenBackNs())
+	if f.Type == tree.Regular && f.Time != old.Time && !hasTimeOfWriteBack && !tree.IsInGit(f.Name) {
+		p.touched = append(p.touched, f)
+	}
+}
+
+func (p *planner) keepOnlyHere(old *tree.File, flags uint8) {
+	f := *old
+	f.Layer = noLayer
+	f.Flags = byCommand | onlyHere | flags
+	p.staying = append(p.staying, f)
+}
+
+// openViews prepares for questions about what git ignores, before and after the update.
+func (p *planner) openViews(ctx context.Context, disk readFunc) error {
+	var needed []*tree.File
+	for _, f := range p.written {
+		if f.Type == tree.Regular && (isIgnoreFile(f.Name) || isGitSetting(f.Name) || isIndexPart(f.Name)) {
+			needed = append(needed, f)
+		}
+	}
+	texts, err := readSmallFiles(ctx, p.upload, needed)
+	p.before = newGitView(p.last.files, disk)
+	p.after = newGitView(p.upload.Files, func(name string) ([]byte, error) {
+		if text, isNew := texts[name]; isNew {
+			return text, nil
+		}
+		old, f := tree.Find(p.last.files, name), tree.Find(p.upload.Files, name)
+		isLeaving := old != nil && (f == nil || f.Type != old.Type)
+		if isLeaving && !p.isRefused(old, f) && !p.isIgnored[name] {
+			return nil, fs.ErrNotExist
+		}
+		return disk(name)
+	})
+	return err
+}
+
+// fate is what becomes of a recorded name that has left the upload.
+type fate int
+
+const (
+	remove       fate = iota // with all that is in it
+	becomeOutput             // it stays, unrecorded
+	stayOnlyHere             // it stays in the record
+	lookInside               // it is a directory whose files have fates of their own
+	unknown
+)
+
+func (p *planner) planLeaving(leaving []*tree.File) error {
+	removedDir := ""
+	for _, old := range leaving {
+		if removedDir != "" && tree.IsWithin(old.Name, removedDir) {
+			continue
+		}
+		switch p.chooseFate(old) {
+		case remove:
+			removedDir = old.Name
+			p.planRemoval(old)
+		case becomeOutput:
+			p.markIncomplete(path.Dir(old.Name))
+		case stayOnlyHere:
+			p.keepOnlyHere(old, 0)
+			p.markIncomplete(path.Dir(old.Name))
+		case lookInside:
+			p.emptied = append(p.emptied, old.Name)
+			p.markIncomplete(path.Dir(old.Name))
+		case unknown:
+			return &DoubtError{fmt.Sprintf("git now ignores %q, and the worker cannot tell whether you have deleted it", old.Name)}
+		}
+	}
+	return nil
+}
+
+// chooseFate decides by rules 2, 4 and 6. A name leaves the upload when the user deletes it or git begins to
+// ignore it, or it has never reached the user's tree.
+func (p *planner) chooseFate(old *tree.File) fate {
+	if tree.IsInGit(old.Name) || tree.Find(p.upload.Files, old.Name) != nil {
+		return remove
+	}
+	belongs := p.after.belongs(old.Name, old.Type)
+	if old.Type == tree.Directory {
+		return p.chooseDirectoryFate(old, belongs)
+	}
+	isVouchedFor := old.Flags&byCommand != 0 && p.isIgnored[old.Name] && !p.isLost(old)
+	mayStay := isVouchedFor || p.isRefused(old, nil)
+	wasIncluded := p.refused[old.Name] != "" && !p.before.belongs(old.Name, old.Type)
+	switch {
+	case wasIncluded: // by --include, which this command lacks
+		return remove
+	case belongs && mayStay:
+		return stayOnlyHere
+	case belongs:
+		return remove
+	case mayStay || !p.wasInUsersTree(old):
+		return becomeOutput
+	case old.Flags&byCommand == 0 || p.isLost(old): // the user's own ignored files are never here
+		return remove
+	}
+	return unknown
+}
+
+func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
+	below := tree.Below(p.last.files, dir.Name)
+	wasInUsersTree := dir.Layer != noLayer || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
+	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
+	switch {
+	case !wasInUsersTree || p.isIgnored[dir.Name]:
+		return lookInside
+	case belongs || !hasCommandsWork:
+		return remove
+	case !p.before.belongs(dir.Name, dir.Type): // it was sent only for a file of --include
+		return lookInside
+	}
+	return unknown
+}
+
+// wasInUsersTree reports whether a recorded name has come from the user's tree, or has reached it.
+func (p *planner) wasInUsersTree(old *tree.File) bool {
+	if old.Layer != noLayer || old.Flags&replacesSent != 0 {
+		return true
+	}
+	_, isRefused := p.refused[old.Name]
+	return old.Flags&byLastCommand != 0 && p.hasArrived && !isRefused
+}
+
+// hasOutputs reports whether a recorded directory has files that the user's tree has never had.
+func (p *planner) hasOutputs(dir *tree.File) bool {
+	isOrHasOutput := func(f tree.File) bool {
+		_, isRefused := p.refused[f.Name]
+		hasUnrecorded := f.Type == tree.Directory && f.Stamp == 0 && !tree.IsInGit(f.Name)
+		return isRefused || f.Flags&onlyHere != 0 || hasUnrecorded
+	}
+	return isOrHasOutput(*dir) || slices.ContainsFunc(tree.Below(p.last.files, dir.Name), isOrHasOutput)
+}
+
+func (p *planner) planRemoval(old *tree.File) {
+	p.removed = append(p.removed, old.Name)
+	if old.Type == tree.Directory && p.hasOutputs(old) {
+		p.clearedDirs = append(p.clearedDirs, old.Name)
+	}
+	sent := tree.Find(p.upload.Files, old.Name)
+	if old.Layer != noLayer || sent == nil || old.Type != tree.Directory && sent.Type != tree.Directory {
+		return
+	}
+	// A refused change cannot stay where the upload has a directory, or a file above it. Then it is lost.
+	for _, f := range slices.Concat([]tree.File{*old}, tree.Below(p.last.files, old.Name)) {
+		_, isRefused := p.refused[f.Name]
+		p.hasLostChanges = p.hasLostChanges || isRefused && f.Flags&byLastCommand != 0
+	}
+}
+
+// markIncomplete makes the next scan list a directory, see tree.Scan.
+func (p *planner) markIncomplete(dir string) {
+	if f := tree.Find(p.upload.Files, dir); f != nil {
+		f.Stamp = 0
+	}
+}
