@@ -64,6 +64,8 @@ func newDesk(t *testing.T, s setting) *desk {
 		testenv.Must(t, os.Mkdir(tree.dir, 0o755))
 	}
 	d.runInBoth(`git init -q && printf '/build/*\n!/build/notes.txt\n/result\n' >.gitignore`)
+	d.runInBoth(makeOldFiles)
+	d.mustRun(d.localCommand(&d.twin, "mkdir -p .git/info && echo /absolute >>.git/info/exclude"))
 	d.setRevision(firstRevision)
 	d.commitBranch()
 	t.Cleanup(func() {
@@ -123,7 +125,7 @@ func (d *desk) switchBranch(n int) {
 func (d *desk) playStep() {
 	const build = "sh build.sh"
 	digit := 1 + d.random.IntN(3)
-	switch n := d.random.IntN(20); {
+	switch n := d.random.IntN(28); {
 	case n < 7:
 		d.setRevision(d.revision.withEdit(d.random))
 	case n < 8:
@@ -150,9 +152,29 @@ func (d *desk) playStep() {
 		d.workers[victim].Kill()
 		testenv.Must(d.t, os.RemoveAll(d.workers[victim].ownDir))
 		d.startWorker(victim, false)
+	case n < 22:
+		d.runInBoth(d.pickTreeStep())
+	case n < 25:
+		d.compareCommand(d.pickTreeStep())
+	case n < 27: // the user's tree refuses the link, and its twin must not list it
+		d.compareCommand(fmt.Sprintf("ln -sfn $PWD/build/%d absolute", digit))
 	}
 	d.compareCommand(build)
 }
+
+// treeSteps change the shape of the tree. The build reads none of these files, so it must compile nothing for them.
+var treeSteps = []string{
+	"if [ -e LICENSE ]; then mv LICENSE COPYING; else mv COPYING LICENSE; fi",
+	"if [ -d api ]; then rm -rf protocol; mv api protocol; else mv protocol api; fi",
+	"if [ -d shape ]; then rm -r shape; echo >shape; else rm -f shape; mkdir shape; echo >shape/file; fi",
+	"if [ -L shape ]; then rm shape; else rm -rf shape; ln -s src shape; fi",
+	"if [ -x tool ]; then chmod -x tool; else chmod +x tool; fi",
+	"if [ -e notes/.gitignore ]; then rm notes/.gitignore; else echo '*.log' >notes/.gitignore; fi",
+}
+
+const makeOldFiles = `mkdir api notes && for f in LICENSE api/schema tool notes/first; do echo $f >$f; touch -d 2020-01-01 $f; done`
+
+func (d *desk) pickTreeStep() string { return treeSteps[d.random.IntN(len(treeSteps))] }
 
 // interruptCommand runs a script remotely, then calls meanwhile, and then presses Ctrl-C.
 func (d *desk) interruptCommand(script string, meanwhile func()) {
@@ -175,14 +197,14 @@ func (d *desk) interruptCommand(script string, meanwhile func()) {
 var (
 	printedResult = regexp.MustCompile(`(?m)^result: .*`)
 	// coldLine is how weir says that a command does more than it would locally.
-	coldLine = regexp.MustCompile(`empty workspace|has missed a command|all sources count as changed`)
+	coldLine = regexp.MustCompile(`empty workspace|has missed a command|count as changed`)
 )
 
 // compareCommand runs a script in both trees. It must have the same result, and leave the same files.
 func (d *desk) compareCommand(script string) {
 	d.t.Helper()
 	d.noteStep("run: %s", script)
-	const report = "; code=$?; git status --short --untracked-files=all | sed s/^/status:/; exit $code"
+	const report = "; code=$?; git status --short --untracked-files=all | sed '/absolute/d; s/^/status:/'; exit $code"
 	local, remote := d.localCommand(&d.twin, script+report), d.remoteCommand(script+report)
 	want, _ := local.CombinedOutput() // the exit codes are compared
 	got, _ := remote.CombinedOutput()

@@ -1,0 +1,105 @@
+// Package workspacetest runs the worker's code for workspaces without a worker, so that a test can join it with the
+// client's in one process.
+package workspacetest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// Workspace is a kept directory. Like a worker, it reads its record from disk for each command.
+type Workspace struct {
+	Dir string // private; it must exist
+
+	update *workspace.Update
+}
+
+// Checkout returns the directory in which commands run.
+func (w *Workspace) Checkout() string { return filepath.Join(w.Dir, "checkout") }
+
+func (w *Workspace) recordFile() string { return filepath.Join(w.Dir, "record") }
+
+// Begin makes the checkout ready for a command, and returns what the user would be told.
+func (w *Workspace) Begin(ctx context.Context, upload *layers.Tree, request *pb.Workspace) (notes []string, err error) {
+	last, err := workspace.ReadRecord(w.recordFile(), upload.Files)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, w.beginEmpty(ctx, upload, request)
+	}
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	if err := last.Refresh(root); err != nil {
+		return nil, err
+	}
+	w.update, err = workspace.Apply(ctx, root, last, upload, request, nil)
+	if doubt, ok := errors.AsType[*workspace.DoubtError](err); ok {
+		return []string{"an empty workspace, since " + doubt.Why}, w.beginEmpty(ctx, upload, request)
+	}
+	if err == nil {
+		err = w.update.DateChanges(ctx, root, w.Dir)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return w.update.Notes, w.update.BeginJob(ctx, root, w.Dir, nil, false)
+}
+
+func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request *pb.Workspace) error {
+	if err := cmp.Or(os.RemoveAll(w.Checkout()), os.Mkdir(w.Checkout(), 0o755)); err != nil {
+		return err
+	}
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	if w.update, err = workspace.Apply(ctx, root, &workspace.Record{}, upload, request, nil); err != nil {
+		return err
+	}
+	var sources filetimes.Sources
+	w.update.AddSources(&sources)
+	if _, err := sources.Date(ctx, root, nil, filetimes.Options{ClockDir: w.Dir}); err != nil {
+		return err
+	}
+	return w.update.BeginJob(ctx, root, w.Dir, nil, false)
+}
+
+// End ends a command. It packs its changes into scratch, or returns nil if there are none.
+func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, scratch *os.File) (*bundle.Packed, error) {
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	w.update.Command = request.Command
+	w.update.Job = job
+	changes, err := w.update.EndJob(root, w.Dir)
+	if err == nil {
+		err = w.update.Write(w.recordFile())
+	}
+	if err != nil || changes.IsEmpty() {
+		return nil, err
+	}
+	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) { return tree.Open(root, name) })
+	if err != nil {
+		return nil, err
+	}
+	return bundle.Pack(ctx, root, selection, scratch, bundle.PackOptions{Open: open})
+}
