@@ -61,14 +61,16 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 	var fresh []*source
 	for _, f := range all {
 		if f.isNew {
-			if fresh = append(fresh, f); !f.Mode.IsDir() { // most jobs touch some directory, and need not wait for that
+			fresh = append(fresh, f)
+			if !f.Mode.IsDir() { // most jobs touch some directory, and need not wait for that
 				earliest = max(earliest, wholeSecond)
 			}
 		} else {
 			earliest = max(earliest, f.time+minStep)
 		}
 		if !f.Mode.IsDir() && !tree.IsWithin(f.Name, ".git") {
-			if changes.All++; f.isNew || f.isMoved {
+			changes.All++
+			if f.isNew || f.isMoved {
 				changes.New++
 			}
 		}
@@ -149,7 +151,8 @@ func nextSecond(t int64) int64 { return (t/second + 1) * second }
 func restoreTimes(all []*source, caches []Cache) (earliest, wholeSecond int64) {
 	var deciding []Cache
 	for _, c := range caches {
-		if earliest = max(earliest, c.Newest+minStep); c.NewestOutput != 0 {
+		earliest = max(earliest, c.Newest+minStep)
+		if c.NewestOutput != 0 {
 			c.NewestOutput = nextSecond(max(c.NewestOutput, c.Record.Newest()))
 			deciding, wholeSecond = append(deciding, c), max(wholeSecond, c.NewestOutput)
 		}
@@ -189,7 +192,8 @@ func (s *Sources) followNewLinks(root *os.Root, all []*source) {
 		if target := s.byName[resolveLinks(root, links[i].Name)]; target != nil {
 			s.visitTree(target, func(f *source) {
 				wasNew := f.isNew
-				if f.isNew = true; !wasNew && isNewLink(f) {
+				f.isNew = true
+				if !wasNew && isNewLink(f) {
 					links = append(links, f)
 				}
 			})
@@ -204,11 +208,13 @@ func resolveLinks(root *os.Root, name string) string {
 	for links := 0; len(rest) > 0; {
 		next := path.Join(resolved, rest[0])
 		target, err := root.Readlink(next)
-		if rest = rest[1:]; err != nil {
+		rest = rest[1:]
+		if err != nil {
 			resolved = next
 			continue
 		}
-		if links++; links > maxLinks || path.IsAbs(target) {
+		links++
+		if links > maxLinks || path.IsAbs(target) {
 			return ""
 		}
 		rest = append(strings.Split(filepath.ToSlash(target), "/"), rest...)
@@ -231,18 +237,26 @@ func keepUploadOrder(all []*source) {
 		if f.Origin != Upload || f.Mode.IsDir() {
 			continue
 		}
-		if last != nil && (f.Order-last.Order > burstGap || isAfterRewritten && f.Order > last.Order) {
-			floor = newest
+		if last != nil {
+			beginsBurst := f.Order-last.Order > burstGap
+			followsRewritten := isAfterRewritten && f.Order > last.Order
+			if beginsBurst || followsRewritten {
+				floor = newest
+			}
 		}
-		switch last = f; {
+		last = f
+		switch {
 		case floor == allNew:
 			f.isNew = true
 		case !f.isNew:
-			if f.isMoved, f.time = f.time <= floor, max(f.time, floor+minStep); f.lastFate != displaced {
+			f.isMoved = f.time <= floor
+			f.time = max(f.time, floor+minStep)
+			if f.lastFate != displaced {
 				newest = max(newest, f.time)
 			}
 		case f.lastFate != touched: // the last job has shown that its content is up to date
-			newest, isAfterRewritten = allNew, isAfterRewritten || f.lastFate >= removed
+			newest = allNew
+			isAfterRewritten = isAfterRewritten || f.lastFate >= removed
 		}
 	}
 }

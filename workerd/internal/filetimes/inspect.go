@@ -9,7 +9,6 @@ import (
 	"os"
 	"strings"
 	"sync"
-	"syscall"
 
 	"github.com/weirbuild/weir/internal/tree"
 )
@@ -32,7 +31,8 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 			if err != nil {
 				return nil
 			}
-			if f.fate = f.findFate(root, now); f.fate < touched {
+			f.fate = f.findFate(root, now)
+			if f.fate < touched {
 				return nil
 			}
 			mu.Lock()
@@ -50,7 +50,8 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 	}
 	entries := make([]recordEntry, 0, len(s.byName))
 	for _, f := range s.byName {
-		if entries = append(entries, recordEntry{id: f.id, time: f.time, fate: f.fate}); f.Origin == Input || f.Mode.IsDir() {
+		entries = append(entries, recordEntry{id: f.id, time: f.time, fate: f.fate})
+		if f.Origin == Input || f.Mode.IsDir() {
 			entries = append(entries, recordEntry{id: f.pathID(), time: f.time, fate: f.fate})
 		}
 	}
@@ -81,17 +82,15 @@ func isUntouched(before, now tree.Stat) bool {
 
 // hasDigest reports whether a file of the right size still has its content.
 func hasDigest(root *os.Root, f *source) bool {
-	file, err := root.OpenFile(f.Name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // the job may have left a pipe there
+	file, err := tree.Open(root, f.Name)
 	if err != nil {
 		return false
 	}
 	defer file.Close()
-	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() {
-		return false
-	}
 	sum, header := sha256.New(), ""
 	if f.Origin == Checkout {
-		if header = fmt.Sprintf("blob %d\x00", f.stat.Size); len(f.Digest) == sha1.Size {
+		header = fmt.Sprintf("blob %d\x00", f.stat.Size)
+		if len(f.Digest) == sha1.Size {
 			sum = sha1.New()
 		}
 	}

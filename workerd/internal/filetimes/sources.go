@@ -65,7 +65,8 @@ func (s *Sources) Add(added Source) {
 	}
 	s.byName[added.Name] = &source{Source: added}
 	for dir := added.Name; dir != "."; {
-		if dir = path.Dir(dir); s.byName[dir] != nil {
+		dir = path.Dir(dir)
+		if s.byName[dir] != nil {
 			break
 		}
 		s.byName[dir] = &source{Source: Source{Name: dir, Mode: fs.ModeDir, Origin: added.Origin, Order: added.Order}}
@@ -120,7 +121,8 @@ func (s *Sources) computeIDs() {
 	var text []byte
 	for name, f := range s.byName {
 		text = binary.BigEndian.AppendUint32(append(append(text[:0], name...), 0), uint32(f.Mode&(fs.ModeType|0o100)))
-		if text = append(append(text, f.Digest...), f.Salt...); f.Mode.IsDir() {
+		text = append(append(text, f.Digest...), f.Salt...)
+		if f.Mode.IsDir() {
 			entries := s.inDirs[name]
 			slices.SortFunc(entries, func(a, b *source) int { return strings.Compare(a.Name, b.Name) })
 			for _, e := range entries {

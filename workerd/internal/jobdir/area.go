@@ -68,7 +68,8 @@ func Open(s Settings, use Use) (a *Area, err error) {
 	if err := s.JobUser.CheckAccess(s.WorkDir); err != nil {
 		return nil, misconfig.Errorf("work directory %s (--work-dir): %w", s.WorkDir, err)
 	}
-	if s.Hide = append([]string{s.WorkDir}, s.Hide...); use == Host && s.Secrets != nil {
+	s.Hide = append([]string{s.WorkDir}, s.Hide...)
+	if use == Host && s.Secrets != nil {
 		s.Hide = append(s.Hide, s.Secrets.Dir())
 	}
 	return &Area{Settings: s, Passed: LookUpPassed(s.PassEnv), use: use}, errors.Join(RemoveAttempts(s.WorkDir), s.Trash.Resume(s.WorkDir))

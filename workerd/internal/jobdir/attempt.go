@@ -179,7 +179,8 @@ func (a *Attempt) Start(ctx context.Context, view View, out io.Writer) (mounts [
 			return nil, fmt.Errorf("give the checkout to the container's user: %w", err)
 		}
 	}
-	if a.caches, err = a.Task.Files.OpenCaches(ctx, place, out); err != nil {
+	a.caches, err = a.Task.Files.OpenCaches(ctx, place, out)
+	if err != nil {
 		return nil, err
 	}
 	if err := a.finishSource(ctx, place.Owner, out); err != nil {

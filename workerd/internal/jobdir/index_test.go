@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
@@ -35,7 +36,7 @@ func TestDatingLeavesCheckoutClean(t *testing.T) {
 			git add .; git commit -qm one; chown -h 65534:65534 d/file caf* changed link d/lib/f
 			git update-index --refresh; git -C d/lib update-index --refresh; echo 22 >changed`)
 		a := &Attempt{Dir: filepath.Dir(checkout), area: &Area{use: Container}, tree: jobfiles.Tree{Root: filepath.Dir(checkout), Dir: "checkout"}}
-		must(t, chownTree(checkout, 0, 0))
+		must(t, tree.Reown(checkout, 0, 0, nil))
 		must(t, a.listTrackedFiles())
 		must(t, a.dateSources(t.Context(), io.Discard))
 		shell(`[ "$(stat -c %Y d/file)" -lt "$(stat -c %Y .git/index)" ]`) // or git would compare its content

@@ -27,7 +27,8 @@ func (a *Attempt) keptPlace() jobfiles.KeptPlace {
 
 // openKept gives the attempt the directory that a failed job has left, and reports whether there is one.
 func (a *Attempt) openKept(c Contents, out io.Writer) (isOpen bool, err error) {
-	if isOpen, err = a.Task.Files.OpenKept(a.keptPlace(), a.Task.Console.ShowNotice, out); !isOpen {
+	isOpen, err = a.Task.Files.OpenKept(a.keptPlace(), a.Task.Console.ShowNotice, out)
+	if !isOpen {
 		return false, err
 	}
 	if err := checkWorkingDir(a.Checkout(), c); err != nil {

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
@@ -53,7 +54,8 @@ func (a *Attempt) Prepare(ctx context.Context, c Contents, out io.Writer) (err e
 	if err != nil {
 		return err
 	}
-	if a.newestInput, err = a.Task.Files.UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out); err != nil || a.area.use != BuildContext {
+	a.newestInput, err = a.Task.Files.UnpackInputs(ctx, a.tree, a.owner(), &a.sources, out)
+	if err != nil || a.area.use != BuildContext {
 		return err
 	}
 	return a.finishSource(ctx, nil, out) // no Start follows
@@ -133,7 +135,7 @@ func (a *Attempt) checkOutRepository(ctx context.Context, seesGit bool, out io.W
 	case !seesGit:
 		return removeGitDirs(a.Checkout())
 	case use == Container:
-		if err := chownTree(a.Checkout(), os.Getuid(), os.Getgid()); err != nil {
+		if err := tree.Reown(a.Checkout(), os.Getuid(), os.Getgid(), nil); err != nil {
 			return fmt.Errorf("take checkout over: %w", err)
 		}
 	case !a.Task.Files.HasCaches():
@@ -175,29 +177,15 @@ func checkWorkingDir(checkout string, c Contents) error {
 	return jobfault.Failed("%s %q %s", cmp.Or(c.DirTitle, "the working directory"), c.Dir, why)
 }
 
-// handOver gives a directory and its files to a user, unless that is nil. The directory itself comes last, so
-// that nobody can change files during the walk. The worker follows no link in it afterwards.
+// handOver gives a directory and its files to a user, unless that is nil. The worker follows no link in it afterwards.
 func handOver(dir string, user *supervise.User) error {
 	if user == nil {
 		return nil
 	}
-	if err := chownTree(dir, int(user.UID), int(user.GID)); err != nil {
+	if err := tree.Reown(dir, int(user.UID), int(user.GID), nil); err != nil {
 		return fmt.Errorf("hand work directory to job user %q: %w", user.Name, err)
 	}
 	return nil
-}
-
-func chownTree(dir string, uid, gid int) error {
-	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || path == dir {
-			return err
-		}
-		return os.Lchown(path, uid, gid)
-	})
-	if err != nil {
-		return err
-	}
-	return os.Lchown(dir, uid, gid)
 }
 
 // removeGitDirs removes .git, and its files in submodules.

@@ -23,7 +23,8 @@ func (a *Attempt) listTrackedFiles() error {
 		return err
 	}
 	defer root.Close()
-	if a.indexes, err = readIndexes(root, ".", 0); err != nil {
+	a.indexes, err = readIndexes(root, ".", 0)
+	if err != nil {
 		return fmt.Errorf("read git's index of the checkout: %w", err)
 	}
 	for _, x := range a.indexes {

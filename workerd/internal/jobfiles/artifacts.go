@@ -149,11 +149,11 @@ func (x *Artifacts) packTogether(ctx context.Context, parts []selected) error {
 		return err
 	}
 	store := x.attempt.manager.store
-	dir, err := store.makeScratchDir()
+	dir, err := store.MakeScratchDir()
 	if err != nil {
 		return err
 	}
-	defer store.discardDir(dir)
+	defer store.DiscardDir(dir)
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return err
@@ -195,7 +195,7 @@ func checkNamesDiffer(parts []selected) error {
 
 // packToScratch packs a selection into a file without a name, which the caller closes.
 func (m *Manager) packToScratch(ctx context.Context, s selected) (*os.File, *bundle.Packed, error) {
-	file, err := m.store.makeScratchFile()
+	file, err := m.store.MakeScratchFile()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -238,7 +238,8 @@ func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 			}
 			return newFailure("the artifacts were not stored: %s", client.Message(err))
 		case !isOutage(err):
-			if faults++; faults == maxUploadFaults || client.Refused(err) && why != reason.Expired {
+			faults++
+			if faults == maxUploadFaults || client.Refused(err) && why != reason.Expired {
 				return fmt.Errorf("store the artifacts: %s", client.Message(err))
 			}
 		case !hasTold:

@@ -152,7 +152,8 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 			absolute = path.Join("/", p.Home, inHome)
 		}
 		var isInCheckout bool
-		if inCheckout, isInCheckout = cutDir(absolute, p.Checkout); isInCheckout {
+		inCheckout, isInCheckout = cutDir(absolute, p.Checkout)
+		if isInCheckout {
 			break
 		}
 		for _, dir := range reservedDirs {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -33,7 +34,7 @@ type openCache struct {
 	cachePath
 	owner *bundle.Owner // of files that have none; nil: the worker's user
 
-	copy    *cacheCopy
+	copy    *copies.Copy
 	sources filetimes.Record // from which the copy was built
 	origin  string           // of the copy, for the log
 	label   string           // the same, for metrics
@@ -44,7 +45,7 @@ type openCache struct {
 	isOld     bool // the copy had the name that release 0.3.0 gave it
 	isChanged bool // since it was last offered for saving
 
-	before *contents // after the job: what the copy had at its start
+	before *copies.Contents // after the job: what the copy had at its start
 }
 
 // unusableError says why a job runs without one of its caches.
@@ -96,7 +97,7 @@ func (c *Caches) openAll(ctx context.Context, paths []cachePath, log io.Writer) 
 	err := c.placeAll(ctx, log)
 	if err != nil {
 		for _, o := range c.open {
-			a.manager.store.discardCopies(o.copy)
+			a.manager.store.DiscardCopies(o.copy)
 		}
 	}
 	return err
@@ -169,7 +170,7 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		err := place(o)
 		if unusable, ok := errors.AsType[unusableError](err); ok {
 			writeLine(log, "Cache %s: not used: %v", o.text, unusable)
-			m.store.discardCopies(o.copy)
+			m.store.DiscardCopies(o.copy)
 			c.open = slices.DeleteFunc(c.open, func(other *openCache) bool { return other == o })
 			continue
 		} else if err != nil {
@@ -177,7 +178,7 @@ func (c *Caches) placeAll(ctx context.Context, log io.Writer) error {
 		}
 		m.metrics.cacheStarts.WithLabelValues(o.label).Inc()
 		for _, name := range o.names {
-			o.origin += m.store.takeNote(c.attempt.ownKey(name))
+			o.origin += m.store.TakeNote(c.attempt.ownKey(name))
 		}
 		writeLine(log, "Cache %s: %s%s", o.text, o.origin, c.explainMissingRecord(o))
 	}
@@ -193,11 +194,11 @@ func (c *Caches) moveIntoPlace(o *openCache) error {
 	base := path.Base(o.path)
 	if exists {
 		err = o.layOver(func(aside string) error {
-			return errors.Join(allowChanges(parent.path()+"/"+base), parent.moveOut(base, aside))
+			return errors.Join(copies.AllowChanges(parent.path()+"/"+base), parent.moveOut(base, aside))
 		})
 	}
 	if err == nil {
-		if err = parent.moveIn(o.copy.treeDir(), base); err != nil && !exists {
+		if err = parent.moveIn(o.copy.TreeDir(), base); err != nil && !exists {
 			err = unusableError{err}
 		}
 	}

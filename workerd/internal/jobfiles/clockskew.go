@@ -30,7 +30,7 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 	var times []int64
 	for _, o := range c.open {
 		times = slices.AppendSeq(times, o.sources.Times())
-		err = errors.Join(err, walkCache(o.copy.treeDir(), o.cachePath, func(_ tree.Dir, _ string, s tree.Stat, isOutput bool) error {
+		err = errors.Join(err, walkCache(o.copy.TreeDir(), o.cachePath, func(_ tree.Dir, _ string, s tree.Stat, isOutput bool) error {
 			if isOutput {
 				times = append(times, s.Modified)
 			}
@@ -49,7 +49,7 @@ func (c *Caches) moveTimesBack(log io.Writer) error {
 }
 
 func moveOutputsBack(o *openCache, moveBack func(int64) int64, now int64) error {
-	top, moved := o.copy.treeDir(), map[uint64]bool{}
+	top, moved := o.copy.TreeDir(), map[uint64]bool{}
 	var ninjaLogs []string
 	err := walkCache(top, o.cachePath, func(dir tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if !isOutput || moveBack(s.Modified) == s.Modified || moved[s.Inode] {

@@ -12,22 +12,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
-
-// contents sums up the files of a cache.
-type contents struct {
-	Files int64 `json:"files"` // with directories
-	Bytes int64 `json:"bytes"`
-	// Fingerprint changes with any file. It means nothing on another worker.
-	Fingerprint string `json:"fingerprint"`
-	Newest      int64  `json:"newest"` // in nanoseconds; without times that were set ahead on purpose
-
-	// The same for outputs: the files whose times a tool may compare with those of sources.
-	OutputFingerprint string `json:"output_fingerprint"`
-	NewestOutput      int64  `json:"newest_output"` // 0: there is none
-
-	firstWrite int64 // the earliest time of an output file after those of the last scan; 0: there is none
-}
 
 // emptyCacheTime is the time of a cache's directory until a job writes to it. It is older than all sources,
 // so that make does not take an empty node_modules for up to date.
@@ -77,16 +63,18 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 }
 
 // scanContents reads the names and times of a copy's files, but none of their content. last may be nil.
-func scanContents(dir string, p cachePath, last *contents) (*contents, error) {
-	c, all, outputs := &contents{Files: -1}, sha256.New(), sha256.New()
+func scanContents(dir string, p cachePath, last *copies.Contents) (*copies.Contents, error) {
+	c, all, outputs := &copies.Contents{Files: -1}, sha256.New(), sha256.New()
 	now, linked := time.Now().UnixNano(), map[uint64]bool{}
 	var line []byte
 	err := walkCache(dir, p, func(_ tree.Dir, name string, s tree.Stat, isOutput bool) error {
 		if s.Mode.IsDir() { // these change when it is moved, or when the job's own files are laid into it
 			s.Size, s.Changed = 0, 0
 		}
-		if c.Files++; s.Mode.IsRegular() && !linked[s.Inode] {
-			if c.Bytes += s.Size; s.Links > 1 {
+		c.Files++
+		if s.Mode.IsRegular() && !linked[s.Inode] {
+			c.Bytes += s.Size
+			if s.Links > 1 {
 				linked[s.Inode] = true
 			}
 		}
@@ -94,14 +82,15 @@ func scanContents(dir string, p cachePath, last *contents) (*contents, error) {
 		for _, n := range [...]int64{int64(s.Mode), int64(s.UID), int64(s.GID), s.Size, s.Modified, s.Changed} {
 			line = binary.AppendVarint(line, n)
 		}
-		if all.Write(line); s.Modified <= now || isOutput {
+		all.Write(line)
+		if s.Modified <= now || isOutput {
 			c.Newest = max(c.Newest, s.Modified)
 		}
 		if isOutput {
 			outputs.Write(line)
 			c.NewestOutput = max(c.NewestOutput, s.Modified, 1)
 			if last != nil && !s.Mode.IsDir() && s.Modified > last.NewestOutput {
-				c.firstWrite = min(cmp.Or(c.firstWrite, s.Modified), s.Modified)
+				c.FirstWrite = min(cmp.Or(c.FirstWrite, s.Modified), s.Modified)
 			}
 		}
 		return nil

@@ -64,7 +64,8 @@ func (a *Attempt) UnpackSource(ctx context.Context, dir string, sources *filetim
 	if err != nil || !a.HasCaches() && len(details.TimeSteps) == 0 {
 		return err
 	}
-	if a.project = details.Project; len(details.TimeSteps) != 0 && len(details.TimeSteps) != len(entries) {
+	a.project = details.Project
+	if len(details.TimeSteps) != 0 && len(details.TimeSteps) != len(entries) {
 		return newFailure("the job has the times of %d files, but its uploaded directory has %d: upload it again", len(details.TimeSteps), len(entries))
 	}
 	var order int64

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -71,17 +70,14 @@ func describeNames(names []string) string {
 }
 
 func isUnchanged(root *os.Root, name string, since int64) bool {
-	dir, err := tree.OpenDir(root, path.Dir(name))
-	if err != nil {
-		return false
-	}
-	defer dir.Close()
-	stat, err := dir.Stat(path.Base(name))
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	stat, err := disk.Stat(name)
 	return err == nil && stat.Changed < since
 }
 
 func isTestReport(root *os.Root, name string) bool {
-	f, err := root.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0)
+	f, err := tree.Open(root, name)
 	if err != nil {
 		return false
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/trash"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
@@ -44,7 +45,7 @@ type Config struct {
 type Manager struct {
 	cfg     Config
 	metrics *metrics
-	store   *cacheStore
+	store   *copies.Store
 	saver   *saver
 }
 
@@ -53,7 +54,7 @@ func Open(c Config) (*Manager, error) {
 	if c.Log == nil {
 		c.Log = hclog.NewNullLogger()
 	}
-	store, err := openCacheStore(c.Dir, c.Limit, c.Trash, c.Log)
+	store, err := copies.OpenStore(c.Dir, c.Limit, c.Trash, c.Log)
 	if err != nil {
 		return nil, fmt.Errorf("open the caches of jobs in %s: %w", c.Dir, err)
 	}
@@ -67,18 +68,18 @@ func (m *Manager) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	background.Go(func() { m.saver.run(ctx) })
-	m.store.maintain(ctx)
+	m.store.Maintain(ctx)
 }
 
 // CountSaves returns how many caches are being saved, or wait for it.
 func (m *Manager) CountSaves() int { return m.saver.countPending() }
 
 // HasCache reports whether a name from Attempt.LeftCache still stands for a cache on this worker.
-func (m *Manager) HasCache(name string) bool { return m.store.hasCache(name) }
+func (m *Manager) HasCache(name string) bool { return m.store.HasCache(name) }
 
 // Prune removes the caches that were not used for some time, oldest first, until enough is free.
 func (m *Manager) Prune(ctx context.Context, unused time.Duration, enough func() bool) error {
-	return m.store.prune(ctx, time.Now().Add(-unused), enough)
+	return m.store.Prune(ctx, time.Now().Add(-unused), enough)
 }
 
 // Grant is what the cluster has said about an attempt.
@@ -99,7 +100,7 @@ type Attempt struct {
 	inputFiles map[string]bool   // the XML files of its inputs, by their names in the checkout
 	update     *workspace.Update // of an upload in layers
 	workspace  *openWorkspace
-	kept       *cacheCopy // the failed job's directory that it has opened
+	kept       *copies.Copy // the failed job's directory that it has opened
 
 	mu            sync.Mutex
 	saves         []*saveRequest // for Finish
@@ -135,11 +136,11 @@ func (a *Attempt) MakeRoom() bool {
 		return false
 	}
 	store := a.manager.store
-	if idle, _ := store.findIdle(func(c *cacheCopy) bool { return !c.IsRetired }); idle == nil {
+	if idle, _ := store.FindIdle(func(c *copies.Copy) bool { return !c.IsRetired }); idle == nil {
 		return false
 	}
-	if err := store.prune(context.Background(), time.Now().Add(time.Hour), func() bool { return false }); err != nil {
-		store.log.Warn("could not remove idle caches from a full disk", "error", err)
+	if err := store.Prune(context.Background(), time.Now().Add(time.Hour), func() bool { return false }); err != nil {
+		a.manager.cfg.Log.Warn("could not remove idle caches from a full disk", "error", err)
 	}
 	return true
 }

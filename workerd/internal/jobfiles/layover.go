@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
 // laidFiles are the files of a checkout or an image that lie in a cache while a job runs. They are by name
@@ -24,14 +25,14 @@ type laidFile struct {
 
 // layOver moves the files that are at a cache's path into its copy. bring must create the directory that has them.
 func (o *openCache) layOver(bring func(dir string) error) error {
-	aside := filepath.Join(o.copy.dir, "existing")
+	aside := filepath.Join(o.copy.Dir, "existing")
 	if err := bring(aside); err != nil {
 		return unusableError{err}
 	}
 	if !isDir(aside) { // another job of the same user can have replaced it
 		return unusableError{fmt.Errorf("it is %w", errNotDirectory)}
 	}
-	if err := o.laid.moveEntries(aside, o.copy.treeDir(), "."); err != nil {
+	if err := o.laid.moveEntries(aside, o.copy.TreeDir(), "."); err != nil {
 		return err
 	}
 	return owndir.RemoveAll(aside)
@@ -41,7 +42,7 @@ func (o *openCache) layOver(bring func(dir string) error) error {
 // replaces everything else.
 func (l *laidFiles) moveEntries(from, to, dir string) error {
 	return keepingDirTime(filepath.Join(to, dir), func() error {
-		if err := errors.Join(allowChanges(filepath.Join(from, dir)), allowChanges(filepath.Join(to, dir))); err != nil {
+		if err := errors.Join(copies.AllowChanges(filepath.Join(from, dir)), copies.AllowChanges(filepath.Join(to, dir))); err != nil {
 			return err
 		}
 		entries, err := os.ReadDir(filepath.Join(from, dir))
@@ -68,7 +69,7 @@ func (l *laidFiles) addTree(top, name string) error {
 		}
 		*l = append(*l, laidFile{filepath.ToSlash(file[len(top)+1:]), d.IsDir()})
 		if d.IsDir() {
-			return allowChanges(file)
+			return copies.AllowChanges(file)
 		}
 		return nil
 	})
@@ -90,7 +91,7 @@ func (l laidFiles) removeFrom(tree string) error {
 			continue
 		}
 		dir := filepath.Dir(file)
-		if err := keepingDirTime(dir, func() error { return errors.Join(allowChanges(dir), owndir.RemoveAll(file)) }); err != nil {
+		if err := keepingDirTime(dir, func() error { return errors.Join(copies.AllowChanges(dir), owndir.RemoveAll(file)) }); err != nil {
 			return err
 		}
 	}

@@ -13,16 +13,17 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
 // offer is a version of a cache from which a job can get a copy of its own.
 type offer struct {
-	key   cacheKey
+	key   copies.Key
 	lease uint64
 	bytes int64
-	job   uint64     // that has saved it
-	idle  *cacheCopy // a copy of the read scope on this worker; nil: it is in the cluster
+	job   uint64       // that has saved it
+	idle  *copies.Copy // a copy of the read scope on this worker; nil: it is in the cluster
 }
 
 func (a *Attempt) offerSaved(b *pb.Bundle) offer {
@@ -32,8 +33,9 @@ func (a *Attempt) offerSaved(b *pb.Bundle) offer {
 // obtainCopy gives a cache a copy for this attempt alone, as warm as possible.
 func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 	a, store := c.attempt, c.attempt.manager.store
-	isBusy := slices.ContainsFunc(o.names, func(name string) bool { return store.hasCache(a.ownKey(name).id()) })
-	if isBusy = isBusy && !a.HasWorkspace(); !a.HasWorkspace() {
+	isBusy := slices.ContainsFunc(o.names, func(name string) bool { return store.HasCache(a.ownKey(name).ID()) })
+	isBusy = isBusy && !a.HasWorkspace()
+	if !a.HasWorkspace() {
 		c.takeOwnCopy(ctx, o)
 	}
 	var trouble error
@@ -44,7 +46,7 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 		if err == nil {
 			break
 		}
-		if !errors.Is(err, errNotSaved) && !errors.Is(err, errTaken) {
+		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) {
 			trouble, isPartial = err, isPartial || errors.Is(err, errUnreachable) || isMachineFault(err)
 		}
 	}
@@ -53,13 +55,13 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 			return err
 		}
 	}
-	if o.label == fromWorker && o.saved.GetLease() > o.copy.newestLease() && o.saved.GetCacheName() == o.copy.Key.Name {
+	if o.label == fromWorker && o.saved.GetLease() > o.copy.NewestLease() && o.saved.GetCacheName() == o.copy.Key.Name {
 		o.origin += fmt.Sprintf(", although job %d has saved a newer one", o.saved.GetJob())
 	} else if o.label != fromWorker && isBusy && !o.hadCopy {
 		o.origin += "; another job is using this worker's copy"
 	}
 	if err := c.finishCopy(o); err != nil {
-		store.discardCopies(o.copy)
+		store.DiscardCopies(o.copy)
 		return err
 	}
 	return nil
@@ -68,23 +70,24 @@ func (c *Caches) obtainCopy(ctx context.Context, o *openCache) error {
 // takeOwnCopy takes the idle copy that suits the job best, if there is one.
 func (c *Caches) takeOwnCopy(ctx context.Context, o *openCache) {
 	a, m := c.attempt, c.attempt.manager
-	preferences := []func(*cacheCopy) bool{
-		func(idle *cacheCopy) bool { // it was used together with another of the job's caches
+	preferences := []func(*copies.Copy) bool{
+		func(idle *copies.Copy) bool { // it was used together with another of the job's caches
 			return slices.ContainsFunc(c.open, func(other *openCache) bool { return other.label == fromWorker && other.copy.UsedBy == idle.UsedBy })
 		},
-		func(idle *cacheCopy) bool { return idle.Command == a.hashCommand() },
-		func(*cacheCopy) bool { return true },
+		func(idle *copies.Copy) bool { return idle.Command == a.hashCommand() },
+		func(*copies.Copy) bool { return true },
 	}
 	for _, name := range append(slices.Clip(o.names), o.oldName) {
 		key := a.ownKey(name)
-		m.store.discardCopies(m.store.removeIdle(func(idle *cacheCopy) bool {
-			return idle.Key == key && (idle.UID != c.uid() || a.isReadCleared(name, idle.cacheState))
+		m.store.DiscardCopies(m.store.RemoveIdle(func(idle *copies.Copy) bool {
+			return idle.Key == key && (idle.UID != c.uid() || a.isReadCleared(name, idle.State))
 		})...)
 		isPending := m.saver.awaitPacking(ctx, key, o.inCheckout != "")
 		for _, isPreferred := range preferences {
-			if o.copy = m.store.takeCopy(func(idle *cacheCopy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) }); o.copy != nil {
+			o.copy = m.store.TakeCopy(func(idle *copies.Copy) bool { return idle.Key == key && !idle.IsRetired && isPreferred(idle) })
+			if o.copy != nil {
 				o.origin, o.label, o.hadCopy, o.isChanged = "kept on this worker", fromWorker, true, isPending
-				o.sources, _ = os.ReadFile(o.copy.sourcesFile()) // without it, all sources count as changed
+				o.sources, _ = os.ReadFile(o.copy.SourcesFile()) // without it, all sources count as changed
 				return
 			}
 		}
@@ -102,13 +105,13 @@ func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) 
 		offers = append(offers, saved)
 	}
 	for _, other := range c.listReadable(ctx, o) {
-		if own == nil || other.lease > cmp.Or(own.ReadFrom, own.newestLease()) && (other.bytes <= smallCacheBytes || time.Since(own.Made) > resaveInterval) {
+		if own == nil || other.lease > cmp.Or(own.ReadFrom, own.NewestLease()) && (other.bytes <= smallCacheBytes || time.Since(own.Made) > resaveInterval) {
 			offers = append(offers, other)
 		}
 	}
 	slices.SortStableFunc(offers, func(x, y offer) int { return cmp.Compare(y.lease, x.lease) })
-	isRetired := func(idle *cacheCopy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) }
-	if retired, _ := a.manager.store.findIdle(isRetired); own == nil && len(offers) == 0 && o.oldName != "" && retired == nil {
+	isRetired := func(idle *copies.Copy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) }
+	if retired, _ := a.manager.store.FindIdle(isRetired); own == nil && len(offers) == 0 && o.oldName != "" && retired == nil {
 		for _, scope := range []string{a.grant.CacheScope, a.grant.Files.GetReadScope()} {
 			if old, _ := a.findFirstSaved(ctx, scope, []string{o.oldName}, false); old != nil {
 				offers = append(offers, a.offerSaved(old))
@@ -124,10 +127,10 @@ func (o *openCache) prefersSaved(saved offer) bool {
 	if savedRank, ownRank := o.rankName(saved.key.Name), o.rankName(own.Key.Name); savedRank != ownRank {
 		return savedRank < ownRank
 	}
-	if own.IsPartial && isMuchSmaller(own.countBytes(), saved.bytes) {
+	if own.IsPartial && isMuchSmaller(own.CountBytes(), saved.bytes) {
 		return true
 	}
-	return !o.isChanged && saved.lease > own.newestLease() && (saved.bytes <= smallCacheBytes || time.Since(own.Used) > resaveInterval)
+	return !o.isChanged && saved.lease > own.NewestLease() && (saved.bytes <= smallCacheBytes || time.Since(own.Used) > resaveInterval)
 }
 
 func isMuchSmaller(bytes, than int64) bool { return bytes < than/2 }
@@ -150,36 +153,36 @@ func (c *Caches) listIdle(o *openCache, scope string) []offer {
 	a := c.attempt
 	for _, name := range o.names {
 		key := a.keyIn(scope, name)
-		if idle, record := a.manager.store.findIdle(func(idle *cacheCopy) bool { return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0 }); idle != nil {
-			return []offer{{key: key, lease: record.newestLease(), bytes: record.countBytes(), idle: idle}}
+		if idle, record := a.manager.store.FindIdle(func(idle *copies.Copy) bool { return idle.Key == key && idle.UID == c.uid() && idle.Filled != 0 }); idle != nil {
+			return []offer{{key: key, lease: record.NewestLease(), bytes: record.CountBytes(), idle: idle}}
 		}
 	}
 	return nil
 }
 
 // newEmptyCopy returns an empty copy under the most specific name that a cache has so far.
-func (c *Caches) newEmptyCopy(o *openCache) (*cacheCopy, error) {
+func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 	rank := min(len(o.names)-1, o.rankName(o.saved.GetCacheName()))
 	if o.copy != nil {
 		rank = min(rank, o.rankName(o.copy.Key.Name))
 	}
 	store := c.attempt.manager.store
-	made, err := store.newCopy(c.attempt.ownKey(o.names[rank]), c.uid())
+	made, err := store.NewCopy(c.attempt.ownKey(o.names[rank]), c.uid())
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(makeDir(made.treeDir(), o.owner), os.Chtimes(made.treeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
-		store.discardCopies(made)
+	if err := errors.Join(makeDir(made.TreeDir(), o.owner), os.Chtimes(made.TreeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
+		store.DiscardCopies(made)
 		return nil, err
 	}
 	return made, nil
 }
 
 // replaceCopy makes a new copy the job's own. The one that it had goes, unless other jobs use its name.
-func (c *Caches) replaceCopy(o *openCache, made *cacheCopy) {
+func (c *Caches) replaceCopy(o *openCache, made *copies.Copy) {
 	store := c.attempt.manager.store
-	if old := o.copy; old != nil && (old.Key == made.Key || old.Key.Name == o.oldName || store.putCopy(old) != nil) {
-		store.discardCopies(old)
+	if old := o.copy; old != nil && (old.Key == made.Key || old.Key.Name == o.oldName || store.PutCopy(old) != nil) {
+		store.DiscardCopies(old)
 	}
 	o.copy, o.isChanged, o.isOld = made, false, false
 }
@@ -194,19 +197,20 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 	origin, label := "copied on this worker", fromCluster
 	var sources filetimes.Record
 	if from.idle != nil {
-		made.cacheState, sources, err = store.cloneIdle(ctx, from.idle, made.treeDir())
+		made.State, sources, err = cloneIdle(ctx, store, from.idle, made.TreeDir())
 	} else {
 		var state *savedState
-		origin, state, err = a.restoreSaved(ctx, from.key, cacheFill{dir: made.treeDir(), owner: o.owner, keepsOwners: c.place.Image != ""})
-		if made.Filled = from.lease; state != nil {
-			made.cacheState, sources = state.cacheState, state.Sources
+		origin, state, err = a.restoreSaved(ctx, from.key, cacheFill{dir: made.TreeDir(), owner: o.owner, keepsOwners: c.place.Image != ""})
+		made.Filled = from.lease
+		if state != nil {
+			made.State, sources = state.State, state.Sources
 		}
 	}
-	if err == nil && from.key.Scope == a.grant.CacheScope && a.isReadCleared(from.key.Name, made.cacheState) {
+	if err == nil && from.key.Scope == a.grant.CacheScope && a.isReadCleared(from.key.Name, made.State) {
 		err = errNotSaved
 	}
 	if err != nil {
-		store.discardCopies(made)
+		store.DiscardCopies(made)
 		return err
 	}
 	if from.key.Scope != a.grant.CacheScope {
@@ -215,17 +219,17 @@ func (c *Caches) acceptOffer(ctx context.Context, o *openCache, from offer) erro
 	if o.copy != nil {
 		origin += ", which is newer than this worker's"
 	}
-	made.addAncestor(o.saved.GetLease())
+	made.AddAncestor(o.saved.GetLease())
 	c.replaceCopy(o, made)
 	o.sources, o.origin, o.label, o.isOld = sources, origin, label, from.key.Name == o.oldName
 	return nil
 }
 
 // cloneIdle copies an idle copy into an empty directory.
-func (s *cacheStore) cloneIdle(ctx context.Context, idle *cacheCopy, dir string) (state cacheState, sources filetimes.Record, err error) {
-	err = s.readCopy(ctx, func(other *cacheCopy) bool { return other == idle }, func(ctx context.Context, from string) error {
-		state = idle.cacheState
-		sources, _ = os.ReadFile(idle.sourcesFile()) // without it, all sources count as changed
+func cloneIdle(ctx context.Context, s *copies.Store, idle *copies.Copy, dir string) (state copies.State, sources filetimes.Record, err error) {
+	err = s.ReadCopy(ctx, func(other *copies.Copy) bool { return other == idle }, func(ctx context.Context, from string) error {
+		state = idle.State
+		sources, _ = os.ReadFile(idle.SourcesFile()) // without it, all sources count as changed
 		return tree.Copy(from, dir, func(string, string) error { return context.Cause(ctx) })
 	})
 	return state, sources, err
@@ -238,8 +242,9 @@ func (c *Caches) startEmpty(o *openCache, why string, isPartial bool) error {
 	if err != nil {
 		return err
 	}
-	if made.IsPartial = isPartial; !isPartial {
-		made.addAncestor(o.saved.GetLease())
+	made.IsPartial = isPartial
+	if !isPartial {
+		made.AddAncestor(o.saved.GetLease())
 	}
 	c.replaceCopy(o, made)
 	o.sources, o.origin, o.label = nil, "starts empty, since "+why, fromNowhere
@@ -272,19 +277,20 @@ func (c *Caches) explainEmpty(o *openCache, trouble error) string {
 // finishCopy makes the job's copy ready for use: with the right name and owner, and with known contents.
 func (c *Caches) finishCopy(o *openCache) (err error) {
 	own := o.copy
-	if o.isOld = o.isOld || own.Key.Name == o.oldName; own.Key.Name == o.oldName {
-		c.attempt.manager.store.changeKey(own, c.attempt.ownKey(o.usualName()))
+	o.isOld = o.isOld || own.Key.Name == o.oldName
+	if own.Key.Name == o.oldName {
+		c.attempt.manager.store.ChangeKey(own, c.attempt.ownKey(o.usualName()))
 	}
 	isKnown := own.Contents != nil && own.Contents.Fingerprint != ""
 	if !isKnown && o.label == fromWorker || o.isOld { // from release 0.3.0
 		own.Changed = own.Filled
-		if err := os.RemoveAll(filepath.Join(own.treeDir(), stateFile)); err != nil {
+		if err := os.RemoveAll(filepath.Join(own.TreeDir(), stateFile)); err != nil {
 			return err
 		}
 	}
-	isReowned, err := reownTree(own.treeDir(), c.place.Owner)
-	if err = cmp.Or(err, allowChanges(own.treeDir())); err == nil && (!isKnown || isReowned) {
-		own.Contents, err = scanContents(own.treeDir(), o.cachePath, nil)
+	isReowned, err := copies.Reown(own.TreeDir(), c.place.Owner)
+	if err = cmp.Or(err, copies.AllowChanges(own.TreeDir())); err == nil && (!isKnown || isReowned) {
+		own.Contents, err = scanContents(own.TreeDir(), o.cachePath, nil)
 	}
 	return err
 }

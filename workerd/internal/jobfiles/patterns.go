@@ -35,7 +35,8 @@ type pattern struct {
 
 func parsePattern(text string) (p pattern) {
 	p.glob, p.excludes = strings.CutPrefix(text, "!")
-	if p.isAbsolute = strings.HasPrefix(p.glob, "/"); p.isAbsolute {
+	p.isAbsolute = strings.HasPrefix(p.glob, "/")
+	if p.isAbsolute {
 		p.glob = "./" + strings.TrimLeft(p.glob, "/")
 	}
 	return p

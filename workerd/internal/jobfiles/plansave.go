@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
 // checkLimits returns an error if a copy is over the pool's limits.
@@ -65,16 +66,16 @@ func (c *Caches) planSaving(set []*openCache, log io.Writer) {
 		return
 	}
 	// The largest goes first, so that the cluster has only a part of the set for a short time.
-	slices.SortFunc(set, func(x, y *openCache) int { return cmp.Compare(y.copy.countBytes(), x.copy.countBytes()) })
+	slices.SortFunc(set, func(x, y *openCache) int { return cmp.Compare(y.copy.CountBytes(), x.copy.CountBytes()) })
 	var parts []savePart
 	for _, o := range set {
-		own, state, sources := o.copy, o.copy.cacheState, o.sources
-		own.addAncestor(lease)
+		own, state, sources := o.copy, o.copy.State, o.sources
+		own.AddAncestor(lease)
 		own.IsPartial = false
-		parts = append(parts, savePart{key: own.Key, bytes: own.countBytes(),
+		parts = append(parts, savePart{key: own.Key, bytes: own.CountBytes(),
 			addState: func(root *os.Root, all *bundle.Selection) error { return addStateFile(root, all, state, sources) },
 			snapshot: func(ctx context.Context, read readFunc) error {
-				return a.manager.store.readCopy(ctx, func(other *cacheCopy) bool { return other == own }, read)
+				return a.manager.store.ReadCopy(ctx, func(other *copies.Copy) bool { return other == own }, read)
 			}})
 	}
 	a.planSave(parts...)
@@ -95,7 +96,7 @@ func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
 		case o.copy.IsPartial && err != nil && o.saved == nil:
 			return o, "it started empty, and the cluster may have a better one"
 		case !o.hasRival():
-		case o.copy.IsPartial && isMuchSmaller(o.copy.countBytes(), o.saved.GetManifest().GetBytes()):
+		case o.copy.IsPartial && isMuchSmaller(o.copy.CountBytes(), o.saved.GetManifest().GetBytes()):
 			return o, fmt.Sprintf("it started empty, and job %d has saved a much larger one", o.saved.Job)
 		case o.rankName(o.saved.CacheName) == 0 || a.findSavedCommand(ctx, o.saved) != a.hashCommand():
 			mustFork = true
@@ -109,7 +110,7 @@ func (c *Caches) chooseNames(set []*openCache) (*openCache, string) {
 			name = o.saved.CacheName
 		}
 		if name != o.copy.Key.Name {
-			a.manager.store.changeKey(o.copy, a.ownKey(name))
+			a.manager.store.ChangeKey(o.copy, a.ownKey(name))
 		}
 		if o.saved.GetCacheName() != name {
 			o.saved, o.isChanged = nil, true // also one that was only read from another scope: a set is saved whole
@@ -153,7 +154,7 @@ func isWorthSaving(set []*openCache) bool {
 		if at := time.UnixMilli(o.saved.CreatedMs); at.Before(old.at) {
 			old.at = at
 		}
-		old.bytes, now.bytes = old.bytes+o.saved.GetManifest().GetBytes(), now.bytes+o.copy.countBytes()
+		old.bytes, now.bytes = old.bytes+o.saved.GetManifest().GetBytes(), now.bytes+o.copy.CountBytes()
 	}
 	return old.differsEnough(now)
 }

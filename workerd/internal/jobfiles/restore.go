@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
@@ -37,12 +38,12 @@ type readFunc = func(ctx context.Context, dir string) error
 // Snapshot calls read with a directory in which a cache does not change.
 type Snapshot = func(ctx context.Context, read func(ctx context.Context, dir string) error) error
 
-func (a *Attempt) ownKey(name string) cacheKey { return a.keyIn(a.grant.CacheScope, name) }
+func (a *Attempt) ownKey(name string) copies.Key { return a.keyIn(a.grant.CacheScope, name) }
 
 // keyIn returns the key of a cache in the job's own scope, or in the one that it may read.
-func (a *Attempt) keyIn(scope, name string) cacheKey {
+func (a *Attempt) keyIn(scope, name string) copies.Key {
 	g := a.grant
-	key := cacheKey{Cluster: g.Cluster, Pool: g.Proof.GetPool(), Scope: scope, Name: name, Cleared: g.Files.GetReadClearedAtLease()}
+	key := copies.Key{Cluster: g.Cluster, Pool: g.Proof.GetPool(), Scope: scope, Name: name, Cleared: g.Files.GetReadClearedAtLease()}
 	if scope == g.CacheScope {
 		key.Cleared = g.Files.GetClearedAtLease()
 	}
@@ -57,7 +58,7 @@ func (a *Attempt) keyIn(scope, name string) cacheKey {
 // discardCleared removes this worker's copies of the caches that were cleared in the job's scope.
 func (a *Attempt) discardCleared() {
 	store := a.manager.store
-	store.discardCopies(store.removeIdle(func(c *cacheCopy) bool {
+	store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool {
 		key, now := c.Key, a.ownKey(c.Key.Name)
 		key.Cleared = now.Cleared
 		return key == now && c.Key.Cleared < now.Cleared
@@ -65,12 +66,12 @@ func (a *Attempt) discardCleared() {
 }
 
 // isReadCleared reports whether a version descends from one in the read scope that was cleared.
-func (a *Attempt) isReadCleared(name string, state cacheState) bool {
+func (a *Attempt) isReadCleared(name string, state copies.State) bool {
 	return state.ReadFrom != 0 && a.readKey(name).Scope != "" && state.ReadFrom <= a.readKey(name).Cleared
 }
 
 // readKey returns the key of the cache that the attempt may start from, but not write.
-func (a *Attempt) readKey(name string) cacheKey { return a.keyIn(a.grant.Files.GetReadScope(), name) }
+func (a *Attempt) readKey(name string) copies.Key { return a.keyIn(a.grant.Files.GetReadScope(), name) }
 
 func (a *Attempt) sharesCaches() bool {
 	return a.grant.Files != nil && a.grant.Files.ShareCaches != pb.CacheSharing_CACHE_SHARING_OFF
@@ -103,7 +104,8 @@ func (a *Attempt) findFirstSaved(ctx context.Context, scope string, names []stri
 	defer cancel()
 	err = a.manager.withCluster(timeout, func(cluster Cluster) (err error) {
 		for _, name := range names {
-			if _, record, err = a.findSaved(ctx, cluster, a.keyIn(scope, name)); !errors.Is(err, errNotSaved) {
+			_, record, err = a.findSaved(ctx, cluster, a.keyIn(scope, name))
+			if !errors.Is(err, errNotSaved) {
 				return err
 			}
 		}
@@ -129,7 +131,7 @@ func isEmptyDir(dir string) bool {
 }
 
 // restoreSaved unpacks the newest saved version of a cache. Its state may be nil: see readSavedState.
-func (a *Attempt) restoreSaved(ctx context.Context, key cacheKey, f cacheFill) (how string, state *savedState, err error) {
+func (a *Attempt) restoreSaved(ctx context.Context, key copies.Key, f cacheFill) (how string, state *savedState, err error) {
 	defer phase.Begin(ctx, phase.Downloading)()
 	a.mu.Lock()
 	isUnreachable := a.isUnreachable
@@ -159,7 +161,7 @@ func (a *Attempt) restoreSaved(ctx context.Context, key cacheKey, f cacheFill) (
 }
 
 // findSaved looks a cache up, which also puts off its expiry.
-func (a *Attempt) findSaved(ctx context.Context, cluster Cluster, key cacheKey) (*bundle.Reader, *pb.Bundle, error) {
+func (a *Attempt) findSaved(ctx context.Context, cluster Cluster, key copies.Key) (*bundle.Reader, *pb.Bundle, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, lookupTimeout, errUnreachable)
 	defer cancel()
 	reader, record, err := cluster.OpenBundle(ctx, &pb.FindBundleRequest{

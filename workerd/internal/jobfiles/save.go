@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
 const (
@@ -38,14 +39,14 @@ type saveRequest struct {
 
 // savePart is one cache of a saveRequest.
 type savePart struct {
-	key      cacheKey
+	key      copies.Key
 	snapshot Snapshot
 	// addState is nil for the cache of an OBuilder step, of which only the saver can tell whether it has changed.
 	addState func(*os.Root, *bundle.Selection) error
 	bytes    int64
 }
 
-func (r *saveRequest) hasKey(key cacheKey) bool {
+func (r *saveRequest) hasKey(key copies.Key) bool {
 	return slices.ContainsFunc(r.parts, func(p savePart) bool { return p.key == key })
 }
 
@@ -68,13 +69,13 @@ type saver struct {
 	wake    chan struct{} // buffer 1: the queue has grown
 
 	mu       sync.Mutex
-	queue    []*saveRequest            // the first is being saved
-	versions map[cacheKey]savedVersion // of the caches of OBuilder steps
-	dueSince map[cacheKey]time.Time    // while jobs keep the saver from reading the cache
+	queue    []*saveRequest              // the first is being saved
+	versions map[copies.Key]savedVersion // of the caches of OBuilder steps
+	dueSince map[copies.Key]time.Time    // while jobs keep the saver from reading the cache
 }
 
 func newSaver(m *Manager) *saver {
-	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[cacheKey]savedVersion{}, dueSince: map[cacheKey]time.Time{}}
+	return &saver{manager: m, wake: make(chan struct{}, 1), versions: map[copies.Key]savedVersion{}, dueSince: map[copies.Key]time.Time{}}
 }
 
 // planSave has a set of caches saved if the attempt succeeds.
@@ -108,7 +109,7 @@ func (s *saver) enqueueSave(r *saveRequest) {
 }
 
 // findLast returns the position of the last request for a cache, or -1.
-func (s *saver) findLast(key cacheKey) int {
+func (s *saver) findLast(key copies.Key) int {
 	for i, r := range slices.Backward(s.queue) {
 		if r.hasKey(key) {
 			return i
@@ -125,7 +126,7 @@ func (s *saver) countPending() int {
 
 // awaitPacking is called before a job takes a cache. It returns at once, unless the cache is overdue (see
 // overdueTimeout), or small and in the checkout. It reports whether the job interrupts its saving.
-func (s *saver) awaitPacking(ctx context.Context, key cacheKey, isInCheckout bool) (interrupts bool) {
+func (s *saver) awaitPacking(ctx context.Context, key copies.Key, isInCheckout bool) (interrupts bool) {
 	s.mu.Lock()
 	i, since := s.findLast(key), s.dueSince[key]
 	if i < 0 {
@@ -154,7 +155,7 @@ func (s *saver) awaitPacking(ctx context.Context, key cacheKey, isInCheckout boo
 }
 
 // recordRestored notes that a directory holds nothing that needs saving.
-func (s *saver) recordRestored(key cacheKey, dir string) {
+func (s *saver) recordRestored(key copies.Key, dir string) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return
@@ -169,10 +170,10 @@ func versionOf(all *bundle.Selection) savedVersion {
 	return savedVersion{fingerprint: hashEntries(all.Entries), bytes: all.Bytes, at: time.Now()}
 }
 
-func (s *saver) recordVersion(key cacheKey, v savedVersion) {
+func (s *saver) recordVersion(key copies.Key, v savedVersion) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	maps.DeleteFunc(s.versions, func(_ cacheKey, old savedVersion) bool { return time.Since(old.at) > cacheTimeout })
+	maps.DeleteFunc(s.versions, func(_ copies.Key, old savedVersion) bool { return time.Since(old.at) > copies.Timeout })
 	s.versions[key] = v
 }
 
@@ -192,13 +193,13 @@ func (s *saver) run(ctx context.Context) {
 		s.mu.Unlock()
 		result, err := s.saveCaches(ctx, r)
 		switch {
-		case errors.Is(err, errTaken):
+		case errors.Is(err, copies.ErrTaken):
 			result = saveInterrupted
 		case err != nil:
 			result = saveFailed
 			job, why := r.attempt.grant.Proof.GetJob(), client.Message(r.attempt.explainLimit(err))
 			s.manager.cfg.Log.Warn("could not save a cache for other workers", "cache", r.parts[0].key.Name, "job", job, "error", why)
-			s.manager.store.addNote(r.parts[0].key, "after job %d it was not saved for other workers: %s", job, why)
+			s.manager.store.AddNote(r.parts[0].key, "after job %d it was not saved for other workers: %s", job, why)
 		}
 		s.manager.metrics.cacheSaves.WithLabelValues(result).Add(float64(len(r.parts)))
 		s.mu.Lock()
@@ -232,9 +233,9 @@ func (s *saver) saveCaches(ctx context.Context, r *saveRequest) (result string, 
 		}
 	}
 	close(r.released)
-	if !errors.Is(err, errTaken) {
+	if !errors.Is(err, copies.ErrTaken) {
 		s.mu.Lock()
-		maps.DeleteFunc(s.dueSince, func(key cacheKey, since time.Time) bool { return r.hasKey(key) || time.Since(since) > cacheTimeout })
+		maps.DeleteFunc(s.dueSince, func(key copies.Key, since time.Time) bool { return r.hasKey(key) || time.Since(since) > copies.Timeout })
 		s.mu.Unlock()
 	}
 	if err != nil || len(ready) == 0 {
@@ -262,7 +263,8 @@ func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir str
 	if err == nil && p.addState != nil {
 		err = p.addState(root, all)
 	} else if err == nil {
-		if p.version = versionOf(all); all.Files() == 0 || !s.needsSaving(p.key, p.version) {
+		p.version = versionOf(all)
+		if all.Files() == 0 || !s.needsSaving(p.key, p.version) {
 			return nil
 		}
 	}
@@ -273,7 +275,7 @@ func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir str
 }
 
 // needsSaving reports whether a cache has changed enough, or the cluster may not have it.
-func (s *saver) needsSaving(key cacheKey, now savedVersion) bool {
+func (s *saver) needsSaving(key copies.Key, now savedVersion) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old, isKnown := s.versions[key]
@@ -281,7 +283,7 @@ func (s *saver) needsSaving(key cacheKey, now savedVersion) bool {
 }
 
 // forgetVersion notes that the cluster does not have a cache.
-func (s *saver) forgetVersion(key cacheKey) {
+func (s *saver) forgetVersion(key copies.Key) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.versions, key)

@@ -13,23 +13,9 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
-
-// cacheState is what is known about a version of a cache. It is kept with each copy, and saved with it.
-type cacheState struct {
-	Filled  uint64 `json:"filled"`            // the lease of the last successful job that changed it
-	Command string `json:"command,omitempty"` // that job's hashCommand
-	// Siblings has the Filled of the other caches of its set after that job, by their usual names.
-	Siblings map[string]uint64 `json:"siblings,omitempty"`
-	// Project is the describeBuild of the job whose sources it has a record of.
-	Project string `json:"project,omitempty"`
-	// RewrittenBy is the hashInvocation of the job with that record, if it rewrote a source and then wrote outputs. If it
-	// also wrote some before, its build tool has done that, as it would for anyCommand.
-	RewrittenBy string `json:"rewritten_by,omitempty"`
-	// ReadFrom is the lease of the version in the read scope from which it descends, or 0.
-	ReadFrom uint64 `json:"read_from,omitempty"`
-}
 
 const anyCommand = "*"
 
@@ -46,7 +32,7 @@ type savedState struct {
 	Format int `json:"format"`
 	// Entries is the hashEntries of the other files, which tells whether the rest is about them.
 	Entries string `json:"entries"`
-	cacheState
+	copies.State
 	Sources filetimes.Record `json:"sources,omitempty"`
 	Top     topDir           `json:"top"`
 	Owners  []ownerRun       `json:"owners,omitempty"`
@@ -83,9 +69,9 @@ func withoutStateFile(entries []bundle.Entry) []bundle.Entry {
 }
 
 // addStateFile adds the state of a copy to the selection of all its files.
-func addStateFile(root *os.Root, all *bundle.Selection, state cacheState, sources filetimes.Record) error {
+func addStateFile(root *os.Root, all *bundle.Selection, state copies.State, sources filetimes.Record) error {
 	all.Entries = withoutStateFile(all.Entries)
-	saved := savedState{Format: stateFormat, Entries: hashEntries(all.Entries), cacheState: state, Sources: sources}
+	saved := savedState{Format: stateFormat, Entries: hashEntries(all.Entries), State: state, Sources: sources}
 	next, last := -1, ownerRun{}
 	err := tree.Walk(root, func(_ tree.Dir, name string, s tree.Stat) error {
 		if name == "." {

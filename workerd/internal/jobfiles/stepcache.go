@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
 // StepCache is a cache of an OBuilder step. The engine keeps its versions.
@@ -26,11 +27,11 @@ type StepCache struct {
 
 // StepScope returns the scope in which an OBuilder engine keeps one of the attempt's caches.
 func (a *Attempt) StepScope(name string) string {
-	return a.ownKey(nameCache("obuilder", name)).stepScope()
+	return stepScope(a.ownKey(nameCache("obuilder", name)))
 }
 
 // stepScope changes when the caches are cleared. The engine prunes the old ones like any unused cache.
-func (k cacheKey) stepScope() string {
+func stepScope(k copies.Key) string {
 	if k.Cleared == 0 {
 		return k.Scope
 	}
@@ -52,7 +53,7 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 		if isShared {
 			_, _ = a.findFirstSaved(ctx, a.grant.CacheScope, []string{name}, true) // which puts off its expiry
 		}
-		writeLine(log, "Cache %s: kept on this worker%s", c.Name, a.manager.store.takeNote(a.ownKey(name)))
+		writeLine(log, "Cache %s: kept on this worker%s", c.Name, a.manager.store.TakeNote(a.ownKey(name)))
 		return nil
 	}
 	origin, err := a.fillStepCache(ctx, name, c, isShared)
@@ -67,7 +68,7 @@ func (a *Attempt) PrepareStepCache(ctx context.Context, c StepCache, log io.Writ
 // empty. An error means that it could not be emptied again.
 func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, isShared bool) (origin string, err error) {
 	own, other := a.ownKey(name), a.readKey(name)
-	restore := func(key cacheKey) (string, error) {
+	restore := func(key copies.Key) (string, error) {
 		how, _, err := a.restoreSaved(ctx, key, cacheFill{dir: c.Dir, owner: &c.Owner})
 		return how, err
 	}
@@ -80,7 +81,7 @@ func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, i
 	}{
 		{isShared, fromCluster, func() (string, error) { return restore(own) }},
 		{other.Scope != "", fromReadScope, func() (string, error) {
-			return "copied on this worker", copySnapshot(ctx, c.Snapshot(other.stepScope()), c.Dir)
+			return "copied on this worker", copySnapshot(ctx, c.Snapshot(stepScope(other)), c.Dir)
 		}},
 		{other.Scope != "" && isShared, fromReadScope, func() (string, error) { return restore(other) }},
 	} {
@@ -90,12 +91,13 @@ func (a *Attempt) fillStepCache(ctx context.Context, name string, c StepCache, i
 		how, err := source.fill()
 		if err == nil {
 			a.manager.saver.recordRestored(own, c.Dir)
-			if label = source.label; label == fromReadScope {
+			label = source.label
+			if label == fromReadScope {
 				how += ", from the client whose caches this job may read"
 			}
 			return how, nil
 		}
-		if !errors.Is(err, errNotSaved) && !errors.Is(err, errTaken) && !errors.Is(err, errEmpty) {
+		if !errors.Is(err, errNotSaved) && !errors.Is(err, copies.ErrTaken) && !errors.Is(err, errEmpty) {
 			origin = "starts empty, since it could not be restored: " + client.Message(err)
 		}
 		if err := removeEntries(c.Dir); err != nil {
@@ -115,7 +117,7 @@ func copySnapshot(ctx context.Context, snapshot Snapshot, to string) error {
 }
 
 func removeEntries(dir string) error {
-	if err := allowChanges(dir); err != nil {
+	if err := copies.AllowChanges(dir); err != nil {
 		return err
 	}
 	entries, err := os.ReadDir(dir)

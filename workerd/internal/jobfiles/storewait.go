@@ -32,7 +32,8 @@ type storeWait struct {
 func (w *storeWait) noteProgress(sent, _ int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.isSending = true; sent > w.mostSent {
+	w.isSending = true
+	if sent > w.mostSent {
 		w.mostSent, w.since = sent, time.Now()
 		w.stopLocked()
 	}

@@ -7,8 +7,6 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/workerd/internal/container/inroot"
 	"github.com/weirbuild/weir/workerd/internal/container/tree"
@@ -36,12 +34,12 @@ func (c *Caches) mountIntoPlace(o *openCache) error {
 	if existing != "" {
 		var stat syscall.Stat_t
 		err = errors.Join(syscall.Lstat(existing, &stat), o.layOver(func(aside string) error { return copyTree(existing, aside) }))
-		err = errors.Join(err, os.Lchown(o.copy.treeDir(), o.owner.UID, o.owner.GID), syscall.Chmod(o.copy.treeDir(), stat.Mode&0o7777))
+		err = errors.Join(err, os.Lchown(o.copy.TreeDir(), o.owner.UID, o.owner.GID), syscall.Chmod(o.copy.TreeDir(), stat.Mode&0o7777))
 	}
 	if err != nil {
 		return unusableError{err} // the image still has its files
 	}
-	c.Mounts = append(c.Mounts, Mount{Source: o.copy.treeDir(), Target: o.path})
+	c.Mounts = append(c.Mounts, Mount{Source: o.copy.TreeDir(), Target: o.path})
 	return nil
 }
 
@@ -50,14 +48,4 @@ func copyTree(from, to string) error {
 		return err
 	}
 	return tree.Copy(from, to, nil)
-}
-
-// syncFiles returns once the files of the copies are on disk. It syncs their whole file system.
-func (s *cacheStore) syncFiles([]*cacheCopy) error {
-	dir, err := os.Open(s.dir)
-	if err != nil {
-		return err
-	}
-	defer dir.Close()
-	return unix.Syncfs(int(dir.Fd()))
 }

@@ -72,14 +72,7 @@ func makeDir(dir string, owner *bundle.Owner) error {
 	return os.Lchown(dir, owner.UID, owner.GID)
 }
 
-// allowChanges lets the owner of a directory move it and change its entries. Root needs no permission.
-func allowChanges(dir string) error {
-	if os.Geteuid() == 0 {
-		return nil
-	}
-	info, err := os.Stat(dir)
-	if err != nil || info.Mode()&0o700 == 0o700 {
-		return err
-	}
-	return os.Chmod(dir, info.Mode()|0o700)
+func isDir(path string) bool {
+	info, err := os.Lstat(path)
+	return err == nil && info.IsDir()
 }

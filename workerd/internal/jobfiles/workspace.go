@@ -18,6 +18,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
@@ -41,8 +42,8 @@ type WorkspacePlace struct {
 type openWorkspace struct {
 	WorkspacePlace
 	request    *pb.Workspace
-	key        cacheKey
-	copy       *cacheCopy
+	key        copies.Key
+	copy       *copies.Copy
 	dirName    string // of the checkout, in Dir
 	isReowned  bool
 	changes    *workspace.Changes // after the job; nil: none are stored
@@ -103,24 +104,24 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 	store := a.manager.store
 	a.discardCleared()
 	// There are several after two commands ran at once. The oldest since --fresh has seen the most.
-	idle := store.removeIdle(func(c *cacheCopy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
-	slices.SortFunc(idle, func(x, y *cacheCopy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
+	idle := store.RemoveIdle(func(c *copies.Copy) bool { return c.Key == w.key && (w.request.Fresh || c.Project == w.SeenAs) })
+	slices.SortFunc(idle, func(x, y *copies.Copy) int { return cmp.Or(cmp.Compare(y.Filled, x.Filled), x.Made.Compare(y.Made)) })
 	if len(idle) > 0 && !w.request.Fresh {
 		w.copy, idle = idle[0], idle[1:]
 	}
-	store.discardCopies(idle...)
-	note := store.takeNote(w.key)
+	store.DiscardCopies(idle...)
+	note := store.TakeNote(w.key)
 	if w.copy == nil {
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
-	last, err := workspace.ReadRecord(w.copy.sourcesFile(), next.Files)
-	err = cmp.Or(err, store.markInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
+	last, err := workspace.ReadRecord(w.copy.SourcesFile(), next.Files)
+	err = cmp.Or(err, store.MarkInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
 	if err == nil {
 		err = refreshRecord(last, w.copy)
 	}
 	if err == nil {
 		w.dirName = cmp.Or(last.DirName, CheckoutName)
-		w.isReowned, err = w.copy.moveOut(w.Dir, w.listDirs(), w.Owner)
+		w.isReowned, err = w.copy.MoveOut(w.Dir, w.listDirs(), w.Owner)
 	}
 	if err != nil {
 		return nil, "its own is damaged"
@@ -129,8 +130,8 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 }
 
 // refreshRecord must come before the files get another owner, which changes all their stamps.
-func refreshRecord(last *workspace.Record, kept *cacheCopy) error {
-	root, err := openRoot(kept.treeDir(), CheckoutName)
+func refreshRecord(last *workspace.Record, kept *copies.Copy) error {
+	root, err := openRoot(kept.TreeDir(), CheckoutName)
 	if err != nil {
 		return err
 	}
@@ -140,7 +141,7 @@ func refreshRecord(last *workspace.Record, kept *cacheCopy) error {
 
 func (a *Attempt) explainMissingWorkspace(w *openWorkspace, note string) string {
 	switch last := w.request.LastWorker; {
-	case a.manager.store.hasCache(w.key.id()):
+	case a.manager.store.HasCache(w.key.ID()):
 		return "another command is using this working tree's"
 	case last != "" && last != a.grant.Proof.GetWorker():
 		return fmt.Sprintf("it has none for this working tree; the last command ran on %s", last)
@@ -158,9 +159,10 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	}
 	store := a.manager.store
 	if w.copy != nil {
-		store.discardCopies(w.copy)
+		store.DiscardCopies(w.copy)
 	}
-	if w.copy, err = store.newCopy(w.key, 0); err != nil {
+	w.copy, err = store.NewCopy(w.key, 0)
+	if err != nil {
 		return err
 	}
 	w.copy.Project = w.SeenAs
@@ -173,7 +175,7 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	}
 	w.dirName = w.chooseDirName(string(report.DirName))
 	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
-	err = errors.Join(os.Mkdir(w.copy.treeDir(), 0o700), owndir.RemoveAll(home),
+	err = errors.Join(os.Mkdir(w.copy.TreeDir(), 0o700), owndir.RemoveAll(home),
 		makeDir(checkout, w.Owner), os.Chmod(checkout, 0o755), makeDir(home, w.Owner), os.Chmod(home, 0o700))
 	if err != nil {
 		return err
@@ -200,7 +202,8 @@ func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *w
 		return err
 	}
 	defer root.Close()
-	if a.update, err = workspace.Apply(ctx, root, last, upload, w.request, w.Owner); err != nil {
+	a.update, err = workspace.Apply(ctx, root, last, upload, w.request, w.Owner)
+	if err != nil {
 		return err
 	}
 	if dir, err := holdDir(w.Dir, path.Join(w.dirName, w.WorkingDir), &Place{Owner: w.Owner}); err == nil { // a later check reports what else it is
@@ -286,7 +289,7 @@ func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
 		return nil, err
 	}
 	defer root.Close()
-	return a.update.EndJob(root, w.copy.dir)
+	return a.update.EndJob(root, w.copy.Dir)
 }
 
 func describeChanges(c *workspace.Changes) string {
@@ -325,27 +328,28 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 		}
 	}
 	if err == nil {
-		err = w.copy.moveIn(w.Dir, w.listDirs())
+		err = w.copy.MoveIn(w.Dir, w.listDirs())
 	}
 	w.copy.Contents = nil
-	if err == nil && store.limit > 0 {
-		w.copy.Contents, err = scanContents(w.copy.treeDir(), cachePath{}, nil)
+	if err == nil && a.manager.cfg.Limit > 0 {
+		w.copy.Contents = &copies.Contents{}
+		w.copy.Contents.Bytes, err = copies.MeasureBytes(w.copy.TreeDir())
 	}
-	if err = cmp.Or(err, a.update.Write(w.copy.sourcesFile())); err != nil {
+	if err = cmp.Or(err, a.update.Write(w.copy.SourcesFile())); err != nil {
 		return err
 	}
-	if err := store.putCopy(w.copy); err != nil {
+	if err := store.PutCopy(w.copy); err != nil {
 		return err
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.leftCache, a.workspace, a.update = w.key.id(), nil, nil
+	a.leftCache, a.workspace, a.update = w.key.ID(), nil, nil
 	return nil
 }
 
 // dropWorkspace gives up a workspace. The next command is told why.
 func (a *Attempt) dropWorkspace(w *openWorkspace, why string) {
-	a.manager.store.discardCopies(w.copy)
-	a.manager.store.addNote(w.key, "%s", why)
+	a.manager.store.DiscardCopies(w.copy)
+	a.manager.store.AddNote(w.key, "%s", why)
 	a.workspace, a.update = nil, nil
 }

@@ -27,7 +27,8 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 			}
 		}
 	}
-	if c.Mounts = nil; c.place.Image == "" {
+	c.Mounts = nil
+	if c.place.Image == "" {
 		return nil
 	}
 	if last := a.update.ImageDigest; last != "" && last != c.place.ImageDigest {
@@ -58,12 +59,13 @@ func (c *Caches) openWorkspaceCaches(ctx context.Context, paths []cachePath, log
 func (c *Caches) addMount(p cachePath, log io.Writer) (err error) {
 	store := c.attempt.manager.store
 	o := &openCache{cachePath: p, owner: c.place.Owner}
-	if o.copy, err = c.newEmptyCopy(o); err != nil {
+	o.copy, err = c.newEmptyCopy(o)
+	if err != nil {
 		return err
 	}
 	if err := c.mountIntoPlace(o); err != nil {
 		c.attempt.workspace.tellUser(log, "%s is not kept for the next command: %v", p.path, err)
-		store.discardCopies(o.copy)
+		store.DiscardCopies(o.copy)
 		return nil
 	}
 	return c.adoptCopy(o)
@@ -72,7 +74,7 @@ func (c *Caches) addMount(p cachePath, log io.Writer) (err error) {
 // adoptCopy makes the files of a cache that is in its place the workspace's, so that they never go back.
 func (c *Caches) adoptCopy(o *openCache) error {
 	a := c.attempt
-	defer a.manager.store.discardCopies(o.copy)
+	defer a.manager.store.DiscardCopies(o.copy)
 	if !o.isMount {
 		return nil
 	}
@@ -81,9 +83,9 @@ func (c *Caches) adoptCopy(o *openCache) error {
 	if err := owndir.RemoveAll(dir); err != nil { // of an earlier image
 		return err
 	}
-	return os.Rename(o.copy.treeDir(), dir)
+	return os.Rename(o.copy.TreeDir(), dir)
 }
 
 func (w *openWorkspace) mountDir(target string) string {
-	return filepath.Join(w.copy.treeDir(), fmt.Sprintf("mount-%.8x", sha256.Sum256([]byte(target))))
+	return filepath.Join(w.copy.TreeDir(), fmt.Sprintf("mount-%.8x", sha256.Sum256([]byte(target))))
 }

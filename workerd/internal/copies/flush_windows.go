@@ -1,4 +1,4 @@
-package jobfiles
+package copies
 
 import (
 	"io/fs"

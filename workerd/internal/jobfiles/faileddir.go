@@ -2,8 +2,6 @@ package jobfiles
 
 import (
 	"cmp"
-	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -14,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
 // The directory of a job that has failed with --keep-failed is, like a workspace, a copy in the store of
@@ -37,13 +36,11 @@ func (p KeptPlace) listDirs() map[string]string {
 
 // keptKey returns the key of a job's directory. Only the same client finds it, and only for the same kind of
 // job: what root has made in a container, such as a device, must not reach a job on the host.
-func (a *Attempt) keptKey(job uint64) cacheKey {
+func (a *Attempt) keptKey(job uint64) copies.Key {
 	spec := a.grant.Spec
 	image, _, _ := strings.Cut(spec.GetSandbox().GetImage(), "@") // the job that opens it adds the digest
 	return a.ownKey(fmt.Sprintf("directory of %s job %d of %s in %q as %q", jobkind.Of(spec), job, a.grant.Client, image, spec.GetSandbox().GetUser()))
 }
-
-func (r *copyRecord) hasExpired() bool { return !r.Expires.IsZero() && time.Now().After(r.Expires) }
 
 // isReopening reports whether the job looks into a finished one. Nothing that it does to a cache is kept.
 func (a *Attempt) isReopening() bool { return a != nil && a.grant.Spec.GetReopens() != 0 }
@@ -54,7 +51,7 @@ func (a *Attempt) FindKeptPath() string {
 		return ""
 	}
 	key := a.keptKey(a.grant.Spec.Reopens)
-	_, record := a.manager.store.findIdle(func(c *cacheCopy) bool { return c.Key == key })
+	_, record := a.manager.store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
 	return record.Project
 }
 
@@ -63,7 +60,7 @@ func (a *Attempt) IsPathKept(checkout string) bool {
 	if a == nil {
 		return false
 	}
-	kept, _ := a.manager.store.findIdle(func(c *cacheCopy) bool { return !c.Expires.IsZero() && c.Project == checkout && !c.hasExpired() })
+	kept, _ := a.manager.store.FindIdle(func(c *copies.Copy) bool { return !c.Expires.IsZero() && c.Project == checkout && !c.HasExpired() })
 	return kept != nil
 }
 
@@ -71,7 +68,7 @@ func (a *Attempt) IsPathKept(checkout string) bool {
 func (a *Attempt) ForgetEarlierAttempt() {
 	if a != nil && a.grant.Spec.GetKeepFailedMs() > 0 {
 		store, key := a.manager.store, a.keptKey(a.grant.Proof.GetJob())
-		store.discardCopies(store.removeIdle(func(c *cacheCopy) bool { return c.Key == key })...)
+		store.DiscardCopies(store.RemoveIdle(func(c *copies.Copy) bool { return c.Key == key })...)
 	}
 }
 
@@ -82,7 +79,7 @@ func (c *Caches) LeaveInCheckout() {
 	}
 	c.open = slices.DeleteFunc(c.open, func(o *openCache) bool {
 		if o.inCheckout != "" {
-			c.attempt.manager.store.addNote(o.copy.Key, "the copy that job %d used stayed in its kept directory", c.attempt.grant.Proof.GetJob())
+			c.attempt.manager.store.AddNote(o.copy.Key, "the copy that job %d used stayed in its kept directory", c.attempt.grant.Proof.GetJob())
 			c.dropCopy(o)
 		}
 		return o.inCheckout != ""
@@ -93,7 +90,7 @@ func (c *Caches) LeaveInCheckout() {
 func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	job, keepFor := a.grant.Proof.GetJob(), time.Duration(a.grant.Spec.KeepFailedMs)*time.Millisecond
 	log = &afterOutput{to: log}
-	kept, err := a.manager.store.newCopy(a.keptKey(job), 0)
+	kept, err := a.manager.store.NewCopy(a.keptKey(job), 0)
 	if err == nil {
 		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
 		err = a.putKept(kept, p)
@@ -106,25 +103,25 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 }
 
 // putKept moves an attempt's files into a copy, and makes that idle. Otherwise it discards the copy.
-func (a *Attempt) putKept(kept *cacheCopy, p KeptPlace) error {
+func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 	store := a.manager.store
-	err := cmp.Or(os.MkdirAll(kept.treeDir(), 0o700), allowChanges(p.Dir))
+	err := cmp.Or(os.MkdirAll(kept.TreeDir(), 0o700), copies.AllowChanges(p.Dir))
 	dirs := p.listDirs()
 	for name := range dirs {
 		if err == nil && name != CheckoutName && !isDir(filepath.Join(p.Dir, name)) { // the job has removed it
 			delete(dirs, name)
-			err = makeDir(filepath.Join(kept.treeDir(), name), p.Owner)
+			err = makeDir(filepath.Join(kept.TreeDir(), name), p.Owner)
 		}
 	}
 	if err == nil {
-		err = kept.moveIn(p.Dir, dirs)
+		err = kept.MoveIn(p.Dir, dirs)
 	}
 	kept.Contents = nil // see measureKept
 	if err == nil {
-		err = store.putCopy(kept)
+		err = store.PutCopy(kept)
 	}
 	if err != nil {
-		store.discardCopies(kept)
+		store.DiscardCopies(kept)
 	}
 	return err
 }
@@ -142,11 +139,11 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 	store, job := a.manager.store, a.grant.Spec.Reopens
 	key := a.keptKey(job)
 	a.discardCleared()
-	store.discardSurplus()
-	kept := store.takeCopy(func(c *cacheCopy) bool { return c.Key == key })
+	store.DiscardSurplus()
+	kept := store.TakeCopy(func(c *copies.Copy) bool { return c.Key == key })
 	if kept == nil {
-		why := cmp.Or(store.takeNote(key), "; it has expired, was cleared, or was never kept")
-		if store.hasCache(key.id()) {
+		why := cmp.Or(store.TakeNote(key), "; it has expired, was cleared, or was never kept")
+		if store.HasCache(key.ID()) {
 			why = "; another command is using it"
 		} else if keptOn := a.grant.Spec.KeptOn; keptOn != a.grant.Proof.GetWorker() {
 			why = fmt.Sprintf("; it is on worker %s, which has stopped taking jobs", keptOn)
@@ -154,8 +151,8 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 		tellUser("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), job, why)
 		return false, nil
 	}
-	if _, err := kept.moveOut(p.Dir, p.listDirs(), p.Owner); err != nil {
-		store.discardCopies(kept)
+	if _, err := kept.MoveOut(p.Dir, p.listDirs(), p.Owner); err != nil {
+		store.DiscardCopies(kept)
 		return false, fmt.Errorf("open the directory of job %d: %w", job, err)
 	}
 	state := "as the failure left it; its processes are gone"
@@ -180,33 +177,7 @@ func (a *Attempt) CloseKept(p KeptPlace) {
 	}
 	key := a.kept.Key
 	if err := a.putKept(a.kept, p); err != nil {
-		a.manager.store.addNote(key, "the last command there left it damaged")
+		a.manager.store.AddNote(key, "the last command there left it damaged")
 	}
 	a.kept = nil
-}
-
-// measureKept finds the sizes of kept directories, which no job waits for. From then on they count towards the limit.
-func (s *cacheStore) measureKept(ctx context.Context) {
-	for s.limit > 0 && ctx.Err() == nil {
-		kept, _ := s.findIdle(func(c *cacheCopy) bool { return !c.Expires.IsZero() && c.Contents == nil })
-		if kept == nil {
-			return
-		}
-		size := &contents{}
-		err := s.readCopy(ctx, func(c *cacheCopy) bool { return c == kept }, func(_ context.Context, dir string) error {
-			sum, err := scanContents(dir, cachePath{}, nil)
-			if err == nil {
-				size.Bytes = sum.Bytes
-			}
-			return err
-		})
-		if err != nil && !errors.Is(err, errTaken) && ctx.Err() == nil {
-			s.log.Warn("could not measure the directory of a failed job; it does not count towards --cache-limit", "dir", kept.dir, "error", err)
-		}
-		s.mu.Lock()
-		if slices.Contains(s.idle, kept) {
-			kept.Contents = size
-		}
-		s.mu.Unlock()
-	}
 }

@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
@@ -24,8 +25,8 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 	a, store := c.attempt, c.attempt.manager.store
 	if a.isReopening() {
 		for _, o := range c.open {
-			store.addNote(o.copy.Key, "the copy that job %d used was not kept, since that job looked into another", a.grant.Proof.GetJob())
-			store.discardCopies(o.copy)
+			store.AddNote(o.copy.Key, "the copy that job %d used was not kept, since that job looked into another", a.grant.Proof.GetJob())
+			store.DiscardCopies(o.copy)
 		}
 		c.open = nil
 		return
@@ -41,7 +42,7 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 			err := fails(o)
 			if err != nil {
 				writeLine(log, "Cache %s: not kept: %v", o.text, err)
-				store.addNote(o.copy.Key, "the copy that job %d used was not kept: %v", a.grant.Proof.GetJob(), err)
+				store.AddNote(o.copy.Key, "the copy that job %d used was not kept: %v", a.grant.Proof.GetJob(), err)
 				c.dropCopy(o)
 			}
 			return err != nil
@@ -57,10 +58,10 @@ func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
 		}
 	}
 	for _, o := range c.open {
-		id := o.copy.Key.id()
-		if err := store.putCopy(o.copy); err != nil {
+		id := o.copy.Key.ID()
+		if err := store.PutCopy(o.copy); err != nil {
 			writeLine(log, "Cache %s: not kept: %v", o.text, err)
-			store.discardCopies(o.copy)
+			store.DiscardCopies(o.copy)
 			continue
 		}
 		a.mu.Lock()
@@ -88,14 +89,16 @@ func (w *afterOutput) Write(p []byte) (int, error) {
 // worker does not restore it again.
 func (c *Caches) dropCopy(o *openCache) {
 	store := c.attempt.manager.store
-	if store.discardCopies(o.copy); !o.isOld {
+	store.DiscardCopies(o.copy)
+	if !o.isOld {
 		return
 	}
 	key := c.attempt.ownKey(o.oldName)
-	store.discardCopies(store.removeIdle(func(idle *cacheCopy) bool { return idle.Key == key })...)
-	if mark, err := store.newCopy(key, c.uid()); err == nil {
-		if mark.IsRetired = true; store.putCopy(mark) != nil {
-			store.discardCopies(mark)
+	store.DiscardCopies(store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == key })...)
+	if mark, err := store.NewCopy(key, c.uid()); err == nil {
+		mark.IsRetired = true
+		if store.PutCopy(mark) != nil {
+			store.DiscardCopies(mark)
 		}
 	}
 }
@@ -110,19 +113,22 @@ func (c *Caches) updateCopy(o *openCache, outcome *pb.Outcome) error {
 	}
 	err := c.takeBack(o)
 	if err == nil {
-		err = o.laid.removeFrom(own.treeDir())
+		err = o.laid.removeFrom(own.TreeDir())
 	}
 	if err == nil {
-		own.Contents, err = scanContents(own.treeDir(), o.cachePath, o.before)
+		own.Contents, err = scanContents(own.TreeDir(), o.cachePath, o.before)
 	}
 	if err != nil {
 		return err
 	}
-	if own.UsedBy = a.grant.Proof.GetLease(); own.Contents.Fingerprint != o.before.Fingerprint {
+	own.UsedBy = a.grant.Proof.GetLease()
+	if own.Contents.Fingerprint != o.before.Fingerprint {
 		if err := c.checkMayKeepChanges(o, outcome); err != nil {
 			return err
 		}
-		if own.Changed, o.isChanged = own.UsedBy, true; succeeded {
+		own.Changed = own.UsedBy
+		o.isChanged = true
+		if succeeded {
 			own.Filled, own.Command = own.UsedBy, a.hashCommand()
 		}
 	}
@@ -140,27 +146,31 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 	a, own, store := c.attempt, o.copy, c.attempt.manager.store
 	isForeign, hasOutputs := c.isOfOtherProject(o), o.before.NewestOutput != 0
 	if o.isOld && !o.hasBuilt() { // nothing has shown yet that it works at this path
-		store.changeKey(own, a.ownKey(o.oldName))
+		store.ChangeKey(own, a.ownKey(o.oldName))
 		own.Changed, o.isChanged = 0, false
 		return nil
 	}
-	mustFork := isForeign && o.hasBuilt() || wasSlowed && (isForeign || len(o.sources) == 0 && own.Command != "")
-	if mustFork = mustFork && hasOutputs && sources != nil && len(o.names) > 2 && own.Key.Name == o.usualName(); mustFork {
-		store.changeKey(own, a.ownKey(o.names[1]))
+	lacksRecord := len(o.sources) == 0 && own.Command != ""
+	sharingCostsWork := isForeign && o.hasBuilt() || wasSlowed && (isForeign || lacksRecord)
+	canFork := hasOutputs && sources != nil && len(o.names) > 2 && own.Key.Name == o.usualName()
+	mustFork := sharingCostsWork && canFork
+	if mustFork {
+		store.ChangeKey(own, a.ownKey(o.names[1]))
 		o.isChanged = true
 	}
-	if o.hasBuilt() || sources != nil && (mustFork || !isForeign || !hasOutputs) {
+	hasOthersOutputs := isForeign && hasOutputs && !mustFork // which need the record that they have
+	if o.hasBuilt() || sources != nil && !hasOthersOutputs {
 		o.isChanged = o.isChanged || len(o.sources) == 0 && hasOutputs // other workers need the record
 		o.sources, own.Project, own.RewrittenBy = sources, a.describeBuild(c.place), ""
 		for _, at := range rewrites {
-			if first := own.Contents.firstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
+			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {
 				own.RewrittenBy = anyCommand
 			} else if o.hasBuilt() && at <= own.Contents.NewestOutput {
 				own.RewrittenBy = cmp.Or(own.RewrittenBy, a.hashInvocation())
 			}
 		}
 	}
-	return os.WriteFile(own.sourcesFile(), o.sources, 0o600)
+	return os.WriteFile(own.SourcesFile(), o.sources, 0o600)
 }
 
 // checkMayKeepChanges returns an error if a job may have left half-written files that would pass for results.
@@ -174,7 +184,7 @@ func (c *Caches) checkMayKeepChanges(o *openCache, outcome *pb.Outcome) error {
 		return errors.New("the build was stopped after it had changed it")
 	case o.inCheckout != "":
 		return errors.New("the build failed after it had changed it")
-	case diskspace.Full(c.attempt.manager.store.dir) != "":
+	case diskspace.Full(c.attempt.manager.cfg.Dir) != "":
 		return errors.New("the disk was full")
 	}
 	return nil
@@ -188,20 +198,20 @@ func (c *Caches) takeBack(open *openCache) error {
 	}
 	dir, err := holdDir(c.place.Tree.Root, open.path, nil)
 	if errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(makeDir(open.copy.treeDir(), open.owner), os.Chtimes(open.copy.treeDir(), emptyCacheTime, emptyCacheTime))
+		return errors.Join(makeDir(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
 	}
 	if err != nil {
 		return err
 	}
-	allowed := allowChanges(dir.path())
+	allowed := copies.AllowChanges(dir.path())
 	dir.close() // Windows moves no open directory
 	parent, err := holdDir(c.place.Tree.Root, path.Dir(open.path), nil)
 	if err != nil {
 		return err
 	}
 	defer parent.close()
-	err = errors.Join(allowChanges(parent.path()), allowed, parent.moveOut(path.Base(open.path), open.copy.treeDir()))
-	if err == nil && !isDir(open.copy.treeDir()) { // another job of the same user can have replaced it
+	err = errors.Join(copies.AllowChanges(parent.path()), allowed, parent.moveOut(path.Base(open.path), open.copy.TreeDir()))
+	if err == nil && !isDir(open.copy.TreeDir()) { // another job of the same user can have replaced it
 		return fmt.Errorf("it is %w", errNotDirectory)
 	}
 	return err

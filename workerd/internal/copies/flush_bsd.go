@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package jobfiles
+package copies
 
 import (
 	"io/fs"

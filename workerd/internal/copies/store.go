@@ -1,0 +1,309 @@
+package copies
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/workerd/internal/trash"
+)
+
+const (
+	maintenanceInterval = time.Minute
+	// maxCopies is how many idle copies of one cache are kept, for jobs that run at the same time.
+	maxCopies = 8
+	// Timeout is how long an idle copy stays, and spareTimeout if there is a better one.
+	Timeout      = 14 * 24 * time.Hour
+	spareTimeout = 24 * time.Hour
+
+	copyPrefix    = "cache-"
+	scratchPrefix = "scratch-"
+)
+
+var isOwnEntry = owndir.Named(`(cache|scratch)-[0-9A-Z]{26}`)
+
+// ErrTaken ends the reading of a copy that a job or the pruner has taken meanwhile.
+var ErrTaken = errors.New("a job has taken the cache")
+
+// Store keeps the idle copies of caches. A job takes a copy and puts it back, so nothing is copied,
+// and no two jobs write to the same one.
+type Store struct {
+	dir   string
+	boot  string
+	limit int64 // bytes of idle copies; 0: none
+	trash *trash.Bin
+	log   hclog.Logger
+
+	mu     sync.Mutex
+	idle   []*Copy        // the best of each key first
+	counts map[string]int // of copies, idle or in use, by the id of their key
+	notes  map[Key]string // for the log of the next job with a cache
+}
+
+// OpenStore loads the copies that an earlier process has left, and removes all that may be half written.
+func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Store, error) {
+	boot, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
+	if err != nil {
+		boot = []byte(rand.Text()) // then each start counts as a reboot
+	}
+	s := &Store{dir: dir, boot: string(boot), limit: limit, trash: bin, log: log, counts: map[string]int{}, notes: map[Key]string{}}
+	entries, err := os.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return s, nil
+	}
+	if err = cmp.Or(err, bin.Resume(dir)); err != nil {
+		return nil, err
+	}
+	for _, e := range entries {
+		c := &Copy{Dir: filepath.Join(dir, e.Name())}
+		if !isOwnEntry(c.Dir) {
+			continue
+		}
+		text, err := os.ReadFile(c.recordFile())
+		if err != nil || json.Unmarshal(text, &c.Record) != nil || c.Unsynced != "" && c.Unsynced != s.boot {
+			s.DiscardDir(c.Dir)
+			continue
+		}
+		if c.Contents == nil && limit > 0 {
+			if bytes, err := MeasureBytes(c.TreeDir()); err == nil {
+				c.Contents = &Contents{Bytes: bytes} // without a fingerprint, the next job scans it again
+			}
+		}
+		s.counts[c.Key.ID()]++
+		s.addIdle(c)
+	}
+	return s, nil
+}
+
+func (s *Store) addIdle(c *Copy) {
+	s.idle = append(s.idle, c)
+	slices.SortFunc(s.idle, func(a, b *Copy) int { return cmp.Or(cmp.Compare(b.Filled, a.Filled), b.Used.Compare(a.Used)) })
+}
+
+// HasCache reports whether there is a copy, idle or in use, of the cache with the ID of a key.
+func (s *Store) HasCache(id string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts[id] > 0
+}
+
+// newPath returns a path in the store's directory that was never used.
+func (s *Store) newPath(prefix string) (string, error) {
+	return filepath.Join(s.dir, prefix+rand.Text()), owndir.Make(s.dir, 0o700)
+}
+
+// MakeScratchDir makes a private directory on the file system of the copies.
+func (s *Store) MakeScratchDir() (string, error) {
+	dir, err := s.newPath(scratchPrefix)
+	if err != nil {
+		return "", err
+	}
+	return dir, os.Mkdir(dir, 0o700)
+}
+
+// MakeScratchFile makes a file that vanishes when it is closed.
+func (s *Store) MakeScratchFile() (*os.File, error) {
+	name, err := s.newPath(scratchPrefix)
+	if err != nil {
+		return nil, err
+	}
+	file, err := fsutil.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err == nil {
+		_ = os.Remove(name) // or else the next start does
+	}
+	return file, err
+}
+
+// DiscardDir removes a scratch directory, or that of a copy.
+func (s *Store) DiscardDir(dir string) {
+	if err := s.trash.Discard(dir); err != nil {
+		s.log.Warn("could not remove a cache or scratch directory; the next start tries again", "dir", dir, "error", err)
+	}
+}
+
+// NewCopy returns a copy without a tree. The caller must put it back or discard it.
+func (s *Store) NewCopy(key Key, uid int) (*Copy, error) {
+	dir, err := s.newPath(copyPrefix)
+	if err == nil {
+		err = os.Mkdir(dir, 0o700)
+	}
+	if err != nil {
+		return nil, err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.counts[key.ID()]++
+	return &Copy{Record: Record{Key: key, UID: uid, Made: time.Now()}, Dir: dir}, nil
+}
+
+// RemoveIdle takes the idle copies that match out of the store, and stops their readers.
+func (s *Store) RemoveIdle(matches func(*Copy) bool) (removed []*Copy) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.idle = slices.DeleteFunc(s.idle, func(c *Copy) bool {
+		if !matches(c) {
+			return false
+		}
+		for _, stop := range c.readers {
+			stop(ErrTaken)
+		}
+		removed = append(removed, c)
+		return true
+	})
+	return removed
+}
+
+// FindIdle returns the best idle copy that matches, which a job may take at any time, and its record.
+func (s *Store) FindIdle(matches func(*Copy) bool) (*Copy, Record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if i := slices.IndexFunc(s.idle, matches); i >= 0 {
+		return s.idle[i], s.idle[i].Record
+	}
+	return nil, Record{}
+}
+
+// TakeCopy returns the best idle copy that matches, or nil. The caller must put it back or discard it.
+func (s *Store) TakeCopy(matches func(*Copy) bool) *Copy {
+	var idle *Copy
+	s.RemoveIdle(func(c *Copy) bool {
+		if idle == nil && matches(c) {
+			idle = c
+		}
+		return c == idle
+	})
+	if idle == nil {
+		return nil
+	}
+	// The tree gets a new path, at which readers that are still stopping do not find it.
+	c, err := s.NewCopy(idle.Key, idle.UID)
+	if err == nil {
+		c.Record = idle.Record
+		if err = moveTree(idle, c); err != nil {
+			s.DiscardCopies(c)
+		}
+	}
+	s.DiscardCopies(idle)
+	if err != nil {
+		s.log.Warn("dropped a cache that could not be taken from its directory", "dir", idle.Dir, "error", err)
+		return nil
+	}
+	return c
+}
+
+// MarkInUse follows RemoveIdle for a copy that nobody reads. A crash then drops it.
+func (s *Store) MarkInUse(c *Copy) error {
+	if err := os.Remove(c.recordFile()); err != nil || c.Unsynced != "" {
+		return err
+	}
+	return fsutil.SyncDir(c.Dir)
+}
+
+// ChangeKey makes a copy that is in use one of another cache.
+func (s *Store) ChangeKey(c *Copy, key Key) {
+	s.forgetCopy(c)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	c.Key = key
+	s.counts[key.ID()]++
+}
+
+// maxNotes limits the notes for caches that no job asks for again.
+const maxNotes = 1000
+
+// AddNote keeps words for the log of the next job with a cache, on what has happened to it.
+func (s *Store) AddNote(key Key, format string, args ...any) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.notes) >= maxNotes {
+		clear(s.notes)
+	}
+	s.notes[key] = "; " + fmt.Sprintf(format, args...)
+}
+
+// TakeNote returns the note for a cache once, or "".
+func (s *Store) TakeNote(key Key) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	note := s.notes[key]
+	delete(s.notes, key)
+	return note
+}
+
+func moveTree(from, to *Copy) error {
+	if !isDir(from.TreeDir()) {
+		return errors.New("its files are gone")
+	}
+	if err := os.Rename(from.SourcesFile(), to.SourcesFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := os.Rename(from.TreeDir(), to.TreeDir()); err != nil || from.Unsynced != "" {
+		return err
+	}
+	return fsutil.SyncDir(from.Dir) // after a power cut, the old record must not vouch for the job's writes
+}
+
+// PutCopy makes a copy idle.
+func (s *Store) PutCopy(c *Copy) error {
+	c.Used, c.Unsynced = time.Now(), s.boot
+	c.generation++
+	if err := c.writeRecord(); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.addIdle(c)
+	s.mu.Unlock()
+	s.DiscardSurplus()
+	return nil
+}
+
+// DiscardCopies removes copies that are not idle.
+func (s *Store) DiscardCopies(copies ...*Copy) {
+	for _, c := range copies {
+		s.forgetCopy(c)
+		s.DiscardDir(c.Dir)
+	}
+}
+
+// forgetCopy makes a copy's files garbage.
+func (s *Store) forgetCopy(c *Copy) {
+	_ = os.Remove(c.recordFile()) // a copy that is in use has none
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	id := c.Key.ID()
+	s.counts[id]--
+	if s.counts[id] == 0 {
+		delete(s.counts, id)
+	}
+}
+
+// ReadCopy calls read with the tree of the best idle copy that matches. A job may take the copy at any
+// time, without waiting. The result is then ErrTaken, and what was read must not be used.
+func (s *Store) ReadCopy(ctx context.Context, matches func(*Copy) bool, read func(ctx context.Context, dir string) error) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	s.mu.Lock()
+	i := slices.IndexFunc(s.idle, matches)
+	if i < 0 {
+		s.mu.Unlock()
+		return ErrTaken
+	}
+	c := s.idle[i]
+	c.readers = append(c.readers, stop)
+	s.mu.Unlock()
+	err := read(ctx, c.TreeDir())
+	return cmp.Or(context.Cause(ctx), err)
+}

@@ -1,0 +1,158 @@
+package copies
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/owndir"
+	"github.com/weirbuild/weir/internal/tree"
+)
+
+// DiscardSurplus removes the copies that are too old, too many, or over the limit.
+func (s *Store) DiscardSurplus() {
+	better := map[Key]int{}
+	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool {
+		rank, age := better[c.Key], time.Since(c.Used)
+		better[c.Key]++
+		return c.HasExpired() || rank >= maxCopies || age > Timeout || rank > 0 && age > spareTimeout
+	})...)
+	if s.limit == 0 {
+		return
+	}
+	s.mu.Lock()
+	byUse := slices.SortedFunc(slices.Values(s.idle), func(a, b *Copy) int { return b.Used.Compare(a.Used) })
+	s.mu.Unlock()
+	room := s.limit
+	for _, c := range byUse {
+		if c.CountBytes() <= room {
+			room -= c.CountBytes()
+		} else if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
+			s.AddNote(c.Key, "this worker has removed its copy to stay within its --cache-limit of %v", bytesize.Size(s.limit))
+			s.DiscardCopies(c)
+		}
+	}
+}
+
+// Prune removes the copies that were last used before a time, oldest first, until enough is free.
+func (s *Store) Prune(ctx context.Context, before time.Time, enough func() bool) (err error) {
+	s.mu.Lock()
+	old := slices.DeleteFunc(slices.Clone(s.idle), func(c *Copy) bool { return !c.Used.Before(before) })
+	s.mu.Unlock()
+	slices.SortFunc(old, func(a, b *Copy) int { return a.Used.Compare(b.Used) })
+	for _, c := range old {
+		if ctx.Err() != nil || enough() {
+			break
+		}
+		if len(s.RemoveIdle(func(other *Copy) bool { return other == c })) > 0 {
+			s.AddNote(c.Key, "this worker has removed its copy for lack of disk space")
+			s.forgetCopy(c)
+			err = errors.Join(err, owndir.RemoveAll(c.Dir))
+		}
+	}
+	return err
+}
+
+// Maintain removes old copies and syncs the others, until ctx ends.
+func (s *Store) Maintain(ctx context.Context) {
+	tick := time.NewTicker(maintenanceInterval)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-ctx.Done():
+		case <-tick.C:
+			s.measureKept(ctx)
+			s.DiscardSurplus()
+		}
+		if err := s.syncCopies(); err != nil {
+			s.log.Warn("could not sync the caches of jobs: they are dropped if the machine restarts", "error", err)
+		}
+	}
+}
+
+// syncCopies makes the idle copies survive a restart of the machine.
+func (s *Store) syncCopies() error {
+	unsynced := s.listUnsynced()
+	if len(unsynced) == 0 {
+		return nil
+	}
+	if err := s.syncFiles(slices.Collect(maps.Keys(unsynced))); err != nil {
+		return err
+	}
+	return s.markSynced(unsynced)
+}
+
+// listUnsynced returns the idle copies whose files may not be on disk, each with its generation.
+func (s *Store) listUnsynced() map[*Copy]uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	unsynced := map[*Copy]uint64{}
+	for _, c := range s.idle {
+		if c.Unsynced != "" {
+			unsynced[c] = c.generation
+		}
+	}
+	return unsynced
+}
+
+// markSynced records that the copies from listUnsynced are on disk, except those that a job has used since.
+func (s *Store) markSynced(synced map[*Copy]uint64) (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range s.idle {
+		if generation, ok := synced[c]; ok && generation == c.generation {
+			c.Unsynced = ""
+			err = errors.Join(err, c.writeRecord())
+		}
+	}
+	return err
+}
+
+// measureKept finds the sizes of kept directories, which no job waits for. From then on they count towards the limit.
+func (s *Store) measureKept(ctx context.Context) {
+	for s.limit > 0 && ctx.Err() == nil {
+		kept, _ := s.FindIdle(func(c *Copy) bool { return !c.Expires.IsZero() && c.Contents == nil })
+		if kept == nil {
+			return
+		}
+		size := &Contents{}
+		err := s.ReadCopy(ctx, func(c *Copy) bool { return c == kept }, func(_ context.Context, dir string) error {
+			var err error
+			size.Bytes, err = MeasureBytes(dir)
+			return err
+		})
+		if err != nil && !errors.Is(err, ErrTaken) && ctx.Err() == nil {
+			s.log.Warn("could not measure the directory of a failed job; it does not count towards --cache-limit", "dir", kept.Dir, "error", err)
+		}
+		s.mu.Lock()
+		if slices.Contains(s.idle, kept) {
+			kept.Contents = size
+		}
+		s.mu.Unlock()
+	}
+}
+
+// MeasureBytes returns the size of the regular files in a directory. A file with several names counts once.
+func MeasureBytes(dir string) (bytes int64, err error) {
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return 0, err
+	}
+	defer root.Close()
+	isCounted := map[uint64]bool{}
+	err = tree.Walk(root, func(_ tree.Dir, _ string, s tree.Stat) error {
+		if !s.Mode.IsRegular() || isCounted[s.Inode] {
+			return nil
+		}
+		bytes += s.Size
+		if s.Links > 1 {
+			isCounted[s.Inode] = true
+		}
+		return nil
+	})
+	return bytes, err
+}
