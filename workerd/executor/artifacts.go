@@ -11,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/mask"
@@ -47,7 +48,7 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 	if t.Files == nil {
 		return nil, errors.New("the job has artifacts, but there is no cluster to store them")
 	}
-	if err := jobfiles.CheckPatterns(t.Spec); err != nil {
+	if err := artifacts.CheckPatterns(t.Spec); err != nil {
 		return BlameJob(nil, err)
 	}
 	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}

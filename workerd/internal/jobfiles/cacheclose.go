@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // Close takes the caches back, once none of the job's processes is left. outcome is nil if the program did
@@ -196,23 +197,23 @@ func (c *Caches) takeBack(open *openCache) error {
 	if open.isMount {
 		return nil
 	}
-	dir, err := holdDir(c.place.Tree.Root, open.path, nil)
+	dir, err := helddir.Hold(c.place.Tree.Root, open.path, nil)
 	if errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(makeDir(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
+		return errors.Join(helddir.Make(open.copy.TreeDir(), open.owner), os.Chtimes(open.copy.TreeDir(), emptyCacheTime, emptyCacheTime))
 	}
 	if err != nil {
 		return err
 	}
-	allowed := copies.AllowChanges(dir.path())
-	dir.close() // Windows moves no open directory
-	parent, err := holdDir(c.place.Tree.Root, path.Dir(open.path), nil)
+	allowed := copies.AllowChanges(dir.Path())
+	dir.Close() // Windows moves no open directory
+	parent, err := helddir.Hold(c.place.Tree.Root, path.Dir(open.path), nil)
 	if err != nil {
 		return err
 	}
-	defer parent.close()
-	err = errors.Join(copies.AllowChanges(parent.path()), allowed, parent.moveOut(path.Base(open.path), open.copy.TreeDir()))
+	defer parent.Close()
+	err = errors.Join(copies.AllowChanges(parent.Path()), allowed, parent.MoveOut(path.Base(open.path), open.copy.TreeDir()))
 	if err == nil && !isDir(open.copy.TreeDir()) { // another job of the same user can have replaced it
-		return fmt.Errorf("it is %w", errNotDirectory)
+		return fmt.Errorf("it is %w", helddir.ErrNotDirectory)
 	}
 	return err
 }

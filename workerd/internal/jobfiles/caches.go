@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // Caches are the caches that a job is using. The caller must close them. A nil Caches has none.
@@ -136,19 +137,19 @@ func (c *Caches) checkAndObtain(ctx context.Context, o *openCache) error {
 	if err != nil {
 		return err
 	}
-	parent.close()
+	parent.Close()
 	return c.obtainCopy(ctx, o)
 }
 
 // holdParent opens the directory above a cache that is not mounted, and reports whether the cache's own exists.
-func (c *Caches) holdParent(o *openCache) (parent heldDir, exists bool, err error) {
-	if parent, err = holdDir(c.place.Tree.Root, path.Dir(o.path), &c.place); err != nil {
+func (c *Caches) holdParent(o *openCache) (parent helddir.Dir, exists bool, err error) {
+	if parent, err = helddir.Hold(c.place.Tree.Root, path.Dir(o.path), &helddir.Create{Owner: c.place.Owner}); err != nil {
 		return parent, false, err
 	}
-	info, err := os.Lstat(parent.path() + "/" + path.Base(o.path))
+	info, err := os.Lstat(parent.Path() + "/" + path.Base(o.path))
 	if err == nil && !info.IsDir() {
-		parent.close()
-		return parent, true, fmt.Errorf("it is %w", errNotDirectory)
+		parent.Close()
+		return parent, true, fmt.Errorf("it is %w", helddir.ErrNotDirectory)
 	}
 	return parent, err == nil, nil
 }
@@ -190,15 +191,15 @@ func (c *Caches) moveIntoPlace(o *openCache) error {
 	if err != nil {
 		return unusableError{err}
 	}
-	defer parent.close()
+	defer parent.Close()
 	base := path.Base(o.path)
 	if exists {
 		err = o.layOver(func(aside string) error {
-			return errors.Join(copies.AllowChanges(parent.path()+"/"+base), parent.moveOut(base, aside))
+			return errors.Join(copies.AllowChanges(parent.Path()+"/"+base), parent.MoveOut(base, aside))
 		})
 	}
 	if err == nil {
-		if err = parent.moveIn(o.copy.TreeDir(), base); err != nil && !exists {
+		if err = parent.MoveIn(o.copy.TreeDir(), base); err != nil && !exists {
 			err = unusableError{err}
 		}
 	}

@@ -1,4 +1,7 @@
 // Package jobfiles moves the files of jobs between a worker and its cluster: uploaded sources and
 // inputs come in, artifacts go out, and caches stay for the next job. It runs no job, and follows no
 // link that a job has made. docs/design/bundles.md describes the design.
+//
+// What needs no cluster is elsewhere: copies stores directories between jobs, workspace updates a kept
+// checkout, filetimes dates sources, and artifacts selects and packs results.
 package jobfiles

@@ -21,6 +21,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
@@ -158,7 +159,7 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into Tree, owner *bundle.Own
 
 // unpackNeeded unpacks a bundle without which the job cannot run, and returns its entries.
 func (a *Attempt) unpackNeeded(ctx context.Context, id, what string, into Tree, options bundle.UnpackOptions, log io.Writer) (entries []bundle.Entry, err error) {
-	root, err := openRoot(into.Root, into.Dir)
+	root, err := helddir.OpenRoot(into.Root, into.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("unpack %s: %w", what, err)
 	}

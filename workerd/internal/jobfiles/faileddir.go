@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // The directory of a job that has failed with --keep-failed is, like a workspace, a copy in the store of
@@ -110,7 +111,7 @@ func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 	for name := range dirs {
 		if err == nil && name != CheckoutName && !isDir(filepath.Join(p.Dir, name)) { // the job has removed it
 			delete(dirs, name)
-			err = makeDir(filepath.Join(kept.TreeDir(), name), p.Owner)
+			err = helddir.Make(filepath.Join(kept.TreeDir(), name), p.Owner)
 		}
 	}
 	if err == nil {

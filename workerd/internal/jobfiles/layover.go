@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/owndir"
 	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // laidFiles are the files of a checkout or an image that lie in a cache while a job runs. They are by name
@@ -30,7 +31,7 @@ func (o *openCache) layOver(bring func(dir string) error) error {
 		return unusableError{err}
 	}
 	if !isDir(aside) { // another job of the same user can have replaced it
-		return unusableError{fmt.Errorf("it is %w", errNotDirectory)}
+		return unusableError{fmt.Errorf("it is %w", helddir.ErrNotDirectory)}
 	}
 	if err := o.laid.moveEntries(aside, o.copy.TreeDir(), "."); err != nil {
 		return err
@@ -79,13 +80,13 @@ func (l *laidFiles) addTree(top, name string) error {
 // directory stays if the job has added files to it.
 func (l laidFiles) removeFrom(tree string) error {
 	for _, f := range slices.Backward(l) {
-		parent, err := holdDir(tree, path.Dir(f.name), nil)
-		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, errNotDirectory) {
+		parent, err := helddir.Hold(tree, path.Dir(f.name), nil)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, helddir.ErrNotDirectory) {
 			continue
 		} else if err != nil {
 			return err
 		}
-		parent.close() // it has shown that no link is on the way
+		parent.Close() // it has shown that no link is on the way
 		file := filepath.Join(tree, f.name)
 		if f.isDir && !(isDir(file) && isEmptyDir(file)) {
 			continue

@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/tree"
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // offer is a version of a cache from which a job can get a copy of its own.
@@ -171,7 +172,7 @@ func (c *Caches) newEmptyCopy(o *openCache) (*copies.Copy, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := errors.Join(makeDir(made.TreeDir(), o.owner), os.Chtimes(made.TreeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
+	if err := errors.Join(helddir.Make(made.TreeDir(), o.owner), os.Chtimes(made.TreeDir(), emptyCacheTime, emptyCacheTime)); err != nil {
 		store.DiscardCopies(made)
 		return nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/copies"
 )
 
@@ -269,7 +270,7 @@ func (s *saver) packPart(ctx context.Context, a *Attempt, p *packedPart, dir str
 		}
 	}
 	if err == nil {
-		p.file, p.packed, err = s.manager.packToScratch(ctx, selected{root: root, Selection: all})
+		p.file, p.packed, err = artifacts.PackToScratch(ctx, s.manager.store, root, all, nil)
 	}
 	return err
 }

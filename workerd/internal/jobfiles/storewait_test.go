@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"io"
-	"os"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -17,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 )
 
@@ -76,7 +76,7 @@ func TestUploadGivesUpOnlyOnABrokenStore(t *testing.T) {
 				return c.try(time.Since(begun))
 			}}
 			m := &Manager{cfg: Config{Connect: func(time.Duration) (Cluster, error) { return cluster, nil }}, metrics: newMetrics(nil)}
-			x := &Artifacts{attempt: &Attempt{manager: m}, file: new(os.File), packed: new(bundle.Packed)}
+			x := &Artifacts{attempt: &Attempt{manager: m}, Packed: &artifacts.Packed{Content: new(bundle.Packed)}}
 			err := x.Upload(t.Context(), io.Discard)
 			_, gaveUp := errors.AsType[*outage.Error](err)
 			if took := time.Since(begun); gaveUp != c.givesUp || gaveUp && (took < 4*time.Minute || took > 5*time.Minute) || !gaveUp && x.Bundle != "stored" {

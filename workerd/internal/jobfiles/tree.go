@@ -1,14 +1,13 @@
 package jobfiles
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path"
 	"path/filepath"
 	"strings"
 
-	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
 // Tree is the working directory of a job.
@@ -40,7 +39,7 @@ func CheckoutTree(checkout, dir string) (Tree, error) {
 // OpenCheckout opens the checkout of a tree from CheckoutTree.
 func (t Tree) OpenCheckout() (*os.Root, error) {
 	checkout, _, _ := strings.Cut(t.Dir, "/")
-	return openRoot(t.Root, checkout)
+	return helddir.OpenRoot(t.Root, checkout)
 }
 
 // workingDir returns the working directory's name in the checkout.
@@ -61,16 +60,6 @@ func isWithin(name, dir string) bool {
 }
 
 func isInGit(name string) bool { return strings.Contains("/"+strings.ToLower(name)+"/", "/.git/") }
-
-var errNotDirectory = errors.New("a symbolic link or a file, not a directory")
-
-// makeDir makes a directory as a job would. owner may be nil.
-func makeDir(dir string, owner *bundle.Owner) error {
-	if err := os.Mkdir(dir, 0o755); err != nil || owner == nil {
-		return err
-	}
-	return os.Lchown(dir, owner.UID, owner.GID)
-}
 
 func isDir(path string) bool {
 	info, err := os.Lstat(path)

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/copies"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
@@ -131,7 +132,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 
 // refreshRecord must come before the files get another owner, which changes all their stamps.
 func refreshRecord(last *workspace.Record, kept *copies.Copy) error {
-	root, err := openRoot(kept.TreeDir(), CheckoutName)
+	root, err := helddir.OpenRoot(kept.TreeDir(), CheckoutName)
 	if err != nil {
 		return err
 	}
@@ -176,7 +177,7 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	w.dirName = w.chooseDirName(string(report.DirName))
 	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
 	err = errors.Join(os.Mkdir(w.copy.TreeDir(), 0o700), owndir.RemoveAll(home),
-		makeDir(checkout, w.Owner), os.Chmod(checkout, 0o755), makeDir(home, w.Owner), os.Chmod(home, 0o700))
+		helddir.Make(checkout, w.Owner), os.Chmod(checkout, 0o755), helddir.Make(home, w.Owner), os.Chmod(home, 0o700))
 	if err != nil {
 		return err
 	}
@@ -197,7 +198,7 @@ func (w *openWorkspace) chooseDirName(users string) string {
 }
 
 func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *workspace.Record, upload *layers.Tree) error {
-	root, err := openRoot(w.Dir, w.dirName)
+	root, err := helddir.OpenRoot(w.Dir, w.dirName)
 	if err != nil {
 		return err
 	}
@@ -206,8 +207,8 @@ func (a *Attempt) updateWorkspace(ctx context.Context, w *openWorkspace, last *w
 	if err != nil {
 		return err
 	}
-	if dir, err := holdDir(w.Dir, path.Join(w.dirName, w.WorkingDir), &Place{Owner: w.Owner}); err == nil { // a later check reports what else it is
-		dir.close()
+	if dir, err := helddir.Hold(w.Dir, path.Join(w.dirName, w.WorkingDir), &helddir.Create{Owner: w.Owner}); err == nil { // a later check reports what else it is
+		dir.Close()
 	}
 	if a.update.IsCold() {
 		return nil
@@ -284,7 +285,7 @@ func (a *Attempt) withholdChanges(changes *workspace.Changes, kind pb.OutcomeKin
 }
 
 func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {
-	root, err := openRoot(w.Dir, w.dirName)
+	root, err := helddir.OpenRoot(w.Dir, w.dirName)
 	if err != nil {
 		return nil, err
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/internal/syserr"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/artifacts"
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
@@ -60,7 +61,7 @@ func collectArtifacts(a *jobdir.Attempt, t executor.Task, stageFile string) erro
 	if err != nil {
 		return err
 	}
-	if err := extractStage(stageFile, dir, jobfiles.MayMatch(t.Spec.GetArtifacts())); syserr.IsDiskFull(err) {
+	if err := extractStage(stageFile, dir, artifacts.MayMatch(t.Spec.GetArtifacts())); syserr.IsDiskFull(err) {
 		return jobfiles.NoRoomForArtifacts(err)
 	} else if err != nil {
 		return fmt.Errorf("read the built stage for its artifacts: %w", err)

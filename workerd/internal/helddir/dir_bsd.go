@@ -1,6 +1,6 @@
 //go:build unix && !linux
 
-package jobfiles
+package helddir
 
 import (
 	"io/fs"
@@ -8,24 +8,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// moveIn moves a directory from a private place to a name in d.
-func (d heldDir) moveIn(from, name string) error {
+// MoveIn moves a directory from a private place to a name in d.
+func (d Dir) MoveIn(from, name string) error {
 	return d.withDescriptor(func(fd int) error { return unix.Renameat(unix.AT_FDCWD, from, fd, name) })
 }
 
-// moveOut moves what has a name in d to a private place.
-func (d heldDir) moveOut(name, to string) error {
+// MoveOut moves what has a name in d to a private place.
+func (d Dir) MoveOut(name, to string) error {
 	return d.withDescriptor(func(fd int) error { return unix.Renameat(fd, name, unix.AT_FDCWD, to) })
 }
 
-func (d heldDir) withDescriptor(rename func(fd int) error) error {
+func (d Dir) withDescriptor(rename func(fd int) error) error {
 	f, err := d.Open(".")
 	if err != nil {
 		return err
 	}
 	defer f.Close()
 	if err := rename(int(f.Fd())); err != nil {
-		return &fs.PathError{Op: "rename in", Path: d.path(), Err: err}
+		return &fs.PathError{Op: "rename in", Path: d.Path(), Err: err}
 	}
 	return nil
 }

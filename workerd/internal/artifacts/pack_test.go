@@ -1,6 +1,6 @@
 //go:build unix
 
-package jobfiles
+package artifacts
 
 import (
 	"errors"

@@ -1,4 +1,4 @@
-package jobfiles
+package artifacts
 
 import (
 	"cmp"
@@ -8,24 +8,29 @@ import (
 	"os"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// hasChanges reports whether changes of the workspace go back to the client, with the artifacts.
-func (a *Attempt) hasChanges() bool { return a.workspace != nil && a.workspace.changes != nil }
+// Changes are what a job has changed in its workspace.
+type Changes struct {
+	*workspace.Changes
+	Root, Checkout string // the attempt's directory, and the checkout's name in it
+	IsWithheld     bool   // they are stored only for the user to look at
+}
 
 // packWithChanges packs a selection of artifacts together with what the job has changed in its workspace.
-func (x *Artifacts) packWithChanges(ctx context.Context, s selected) error {
-	w := x.attempt.workspace
-	checkout, err := openRoot(w.Dir, w.dirName)
+func (x *packer) packWithChanges(ctx context.Context, s selected) error {
+	checkout, err := helddir.OpenRoot(x.Changes.Root, x.Changes.Checkout)
 	if err != nil {
 		return err
 	}
 	defer checkout.Close()
-	all, open, err := w.changes.AddToArtifacts(s.Selection, !w.isWithheld, func(name string) (io.ReadCloser, error) {
+	all, open, err := x.Changes.AddToArtifacts(s.Selection, !x.Changes.IsWithheld, func(name string) (io.ReadCloser, error) {
 		return openChecked(checkout, name)
 	})
 	if err == nil {
-		err = x.attempt.limits().Check(all.Files(), all.Bytes)
+		err = x.Limits.Check(all.Files(), all.Bytes)
 	}
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package jobfiles
+package artifacts
 
 import (
 	"fmt"
@@ -11,12 +11,12 @@ import (
 	"github.com/weirbuild/weir/proto/bundle"
 )
 
-func (x *Artifacts) addNote(format string, args ...any) {
+func (x *packer) addNote(format string, args ...any) {
 	x.Notes = append(x.Notes, fmt.Sprintf(format, args...))
 }
 
 // noteLeftOut reports what a group of patterns has not found in root, which may be nil, or cannot keep.
-func (x *Artifacts) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selection) {
+func (x *packer) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Selection) {
 	for _, p := range s.Unmatched {
 		x.addNote("--artifact %q matched nothing%s", group.asGiven[p], explainLink(root, p))
 	}
@@ -26,7 +26,7 @@ func (x *Artifacts) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Se
 	for _, name := range s.Ignored {
 		x.addNote("skipped %q: only a pattern that names .git matches it", name)
 	}
-	if !x.attempt.grant.Spec.GetRequireArtifacts() {
+	if !x.AreRequired {
 		return
 	}
 	_, notKept, _ := bundle.Filter(s.Entries, group.patterns) // also those whose files were all skipped; Match has checked the patterns
@@ -37,7 +37,7 @@ func (x *Artifacts) noteLeftOut(root *os.Root, group *patternGroup, s *bundle.Se
 	}
 }
 
-func (x *Artifacts) noteDeadLinks(s *bundle.Selection) {
+func (x *packer) noteDeadLinks(s *bundle.Selection) {
 	for _, link := range s.DeadLinks() {
 		x.addNote("%q is a link to %q, which is not stored: add a pattern for the target, or let the build copy it", link.Name, link.Link)
 	}

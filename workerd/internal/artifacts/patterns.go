@@ -1,4 +1,4 @@
-package jobfiles
+package artifacts
 
 import (
 	"path"
@@ -6,8 +6,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
 
 // CheckPatterns returns a *jobfault.Failure if a job's artifacts can never be collected.
@@ -15,13 +17,13 @@ func CheckPatterns(spec *pb.JobSpec) error {
 	for _, text := range spec.GetArtifacts() {
 		p := parsePattern(text)
 		if p.isAbsolute && spec.GetObuilder() == nil && spec.GetDocker() == nil {
-			return newFailure("--artifact %q is an absolute path, which only OBuilder and Dockerfile jobs may have: use a path in the working directory", text)
+			return jobfault.Failed("--artifact %q is an absolute path, which only OBuilder and Dockerfile jobs may have: use a path in the working directory", text)
 		}
 		if err := bundle.CheckPattern(p.withGlob(p.glob)); err != nil {
-			return newFailure("--artifact: %v", err)
+			return jobfault.Failed("--artifact: %v", err)
 		}
 		if err := bundle.CheckWindowsPattern(text); err != nil && runtime.GOOS == "windows" {
-			return newFailure("--artifact: %v", err)
+			return jobfault.Failed("--artifact: %v", err)
 		}
 	}
 	return nil
@@ -63,13 +65,14 @@ func newPatternGroup(dir string) *patternGroup {
 }
 
 func (g *patternGroup) addExclusion(text, glob string) {
-	g.patterns, g.exclusions[text] = append(g.patterns, "!"+glob), "!"+glob
+	g.patterns = append(g.patterns, "!"+glob)
+	g.exclusions[text] = "!" + glob
 }
 
 // groupPatterns separates the patterns of the working directory from the absolute ones. Exclusions apply
 // to both groups, as far as they can reach them.
-func groupPatterns(texts []string, tree Tree) []*patternGroup {
-	workdir := path.Clean("./" + tree.Dir)
+func groupPatterns(texts []string, dir string) []*patternGroup {
+	workdir := path.Clean("./" + dir)
 	relative, absolute := newPatternGroup(workdir), newPatternGroup(".")
 	for _, text := range texts {
 		p, group := parsePattern(text), relative
@@ -77,19 +80,20 @@ func groupPatterns(texts []string, tree Tree) []*patternGroup {
 			group = absolute
 		}
 		if !p.excludes {
-			group.patterns, group.asGiven[p.glob] = append(group.patterns, p.glob), text
+			group.patterns = append(group.patterns, p.glob)
+			group.asGiven[p.glob] = text
 			continue
 		}
 		glob := path.Clean(p.glob)
 		group.addExclusion(text, glob)
-		switch below, isInWorkdir := cutDir(glob, workdir); {
+		switch {
 		case strings.HasPrefix(glob, "**"):
 			relative.addExclusion(text, glob)
 			absolute.addExclusion(text, glob)
 		case group == relative:
 			absolute.addExclusion(text, path.Join(workdir, glob))
-		case isInWorkdir:
-			relative.addExclusion(text, below)
+		case workdir != "." && tree.IsWithin(glob, workdir):
+			relative.addExclusion(text, path.Clean("."+glob[len(workdir):]))
 		}
 	}
 	if len(relative.asGiven)+len(absolute.asGiven) == 0 {
@@ -112,6 +116,6 @@ func MayMatch(patterns []string) func(name string) bool {
 		}
 	}
 	return func(name string) bool {
-		return slices.ContainsFunc(prefixes, func(prefix string) bool { return prefix == "." || isWithin(name, prefix) || isWithin(prefix, name) })
+		return slices.ContainsFunc(prefixes, func(prefix string) bool { return tree.IsWithin(name, prefix) || tree.IsWithin(prefix, name) })
 	}
 }

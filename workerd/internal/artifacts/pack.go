@@ -1,0 +1,221 @@
+// Package artifacts selects and packs the files that a job leaves for its user. It follows no link that the job has
+// made, and knows nothing of the cluster. docs/design/bundles.md describes the design.
+package artifacts
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"runtime"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/workerd/internal/copies"
+	"github.com/weirbuild/weir/workerd/internal/helddir"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// Request says what to pack.
+type Request struct {
+	Patterns    []string // see pb.JobSpec.Artifacts
+	AreRequired bool
+	Root        string // a path that no job can change; absolute patterns begin there
+	Dir         string // the working directory below Root
+	Limits      bundle.Limits
+	Store       *copies.Store // for scratch files
+	Changes     *Changes      // nil: there are none
+	// RemoveForeign, if set, takes other jobs' files out of a selection, and returns notes about them.
+	RemoveForeign func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string
+}
+
+// Packed is the result of Pack. The caller must close it.
+type Packed struct {
+	Notes   []string       // what was left out, for the user
+	Missing []string       // if they are required, the patterns of which nothing is kept
+	Content *bundle.Packed // nil: nothing matched
+	Files   int64          // without directories
+
+	file *os.File // has the content
+}
+
+// Close frees the disk space of the artifacts.
+func (p *Packed) Close() {
+	if p.file != nil {
+		_ = p.file.Close() // it has no name, and is no longer needed
+	}
+}
+
+// Pack packs the files that a job's patterns match. None of its processes may be left.
+func Pack(ctx context.Context, r Request) (*Packed, error) {
+	x := &packer{Request: r, Packed: &Packed{}}
+	if err := x.selectAndPack(ctx); err != nil {
+		x.Close()
+		return nil, err
+	}
+	return x.Packed, nil
+}
+
+type packer struct {
+	Request
+	*Packed
+}
+
+// selected is a selection with the directory that it is from.
+type selected struct {
+	root *os.Root
+	*bundle.Selection
+	open workspace.OpenFunc
+}
+
+func (x *packer) selectAndPack(ctx context.Context) error {
+	var parts []selected
+	patterns := x.Patterns
+	unusedExclusions := slices.DeleteFunc(slices.Clone(patterns), func(text string) bool { return !parsePattern(text).excludes })
+	for _, group := range groupPatterns(patterns, x.Dir) {
+		root, err := helddir.OpenRoot(x.Root, group.dir)
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, helddir.ErrNotDirectory) {
+			x.addNote("the working directory is gone (%v)", err)
+			x.noteLeftOut(nil, group, &bundle.Selection{Unmatched: slices.Sorted(maps.Keys(group.asGiven))})
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		defer root.Close()
+		selection, err := bundle.Match(root, group.patterns, x.Limits)
+		if err != nil {
+			return err
+		}
+		x.noteLeftOut(root, group, selection)
+		unusedExclusions = slices.DeleteFunc(unusedExclusions, func(text string) bool {
+			pattern, applies := group.exclusions[text]
+			return applies && !slices.Contains(selection.UnusedExclusions, pattern)
+		})
+		if x.RemoveForeign != nil {
+			x.Notes = append(x.Notes, x.RemoveForeign(root, selection, len(x.Missing) > 0)...)
+		}
+		if selection.Files() > 0 {
+			parts = append(parts, selected{root: root, Selection: selection})
+		}
+	}
+	if len(parts) == 0 {
+		return x.packResult(ctx, selected{Selection: &bundle.Selection{}})
+	}
+	for _, text := range unusedExclusions {
+		x.addNote("--artifact %q matched nothing%s", text, bundle.AdviseDepth(text))
+	}
+	if len(parts) > 1 {
+		return x.packTogether(ctx, parts)
+	}
+	x.noteDeadLinks(parts[0].Selection)
+	return x.packResult(ctx, parts[0])
+}
+
+// packResult packs all that is stored for the job, if there is anything.
+func (x *packer) packResult(ctx context.Context, s selected) error {
+	switch {
+	case x.Changes != nil:
+		return x.packWithChanges(ctx, s)
+	case s.Files() == 0:
+		return nil
+	}
+	return x.packSelection(ctx, s)
+}
+
+func (x *packer) packSelection(ctx context.Context, s selected) (err error) {
+	x.Close()
+	x.Files = int64(len(slices.DeleteFunc(slices.Clone(s.Entries), func(e bundle.Entry) bool { return e.Type == bundle.Dir })))
+	x.file, x.Content, err = PackToScratch(ctx, x.Store, s.root, s.Selection, s.open)
+	return err
+}
+
+// packTogether packs files from several directories, by way of a copy in one.
+func (x *packer) packTogether(ctx context.Context, parts []selected) error {
+	if err := checkNamesDiffer(parts); err != nil {
+		return err
+	}
+	dir, err := x.Store.MakeScratchDir()
+	if err != nil {
+		return err
+	}
+	defer x.Store.DiscardDir(dir)
+	root, err := os.OpenRoot(dir)
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, part := range parts {
+		if err := x.packSelection(ctx, part); err != nil {
+			return err
+		}
+		reader, err := bundle.NewReader(x.Content.Manifest, x.Content.ReadPiece)
+		if err == nil {
+			_, err = reader.Unpack(ctx, root, bundle.UnpackOptions{KeepOutsideLinks: true})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	all, err := bundle.Match(root, []string{".", "**/.git"}, x.Limits) // unlike All, it accepts unreadable directories
+	if err != nil {
+		return err
+	}
+	x.noteDeadLinks(all)
+	return x.packResult(ctx, selected{root: root, Selection: all})
+}
+
+// checkNamesDiffer refuses files that would replace each other.
+func checkNamesDiffer(parts []selected) error {
+	types := map[string]bundle.Type{}
+	for _, part := range parts {
+		for _, e := range part.Entries {
+			if other, taken := types[e.Name]; taken && (other != bundle.Dir || e.Type != bundle.Dir) {
+				return fmt.Errorf("a relative and an absolute pattern both match a file that would be stored as %q; make both absolute", e.Name)
+			}
+			types[e.Name] = e.Type
+		}
+	}
+	return nil
+}
+
+// PackToScratch packs a selection of a job's files into a file without a name, which the caller closes. open may be nil.
+func PackToScratch(ctx context.Context, store *copies.Store, root *os.Root, s *bundle.Selection, open workspace.OpenFunc) (*os.File, *bundle.Packed, error) {
+	file, err := store.MakeScratchFile()
+	if err != nil {
+		return nil, nil, err
+	}
+	packed, err := bundle.Pack(ctx, root, s, file, bundle.PackOptions{CheckFile: newFileCheck(root), Open: open})
+	if err != nil {
+		return nil, nil, errors.Join(err, file.Close())
+	}
+	return file, packed, nil
+}
+
+// newFileCheck keeps a worker that is root from packing a file that the job could not read. On macOS and
+// the BSDs, a job can make a hard link to any file. Linux forbids that, and its containers have files of
+// several users.
+func newFileCheck(root *os.Root) func(fs.FileInfo) error {
+	if runtime.GOOS == "linux" || os.Geteuid() != 0 {
+		return nil
+	}
+	return refuseOtherOwners(root)
+}
+
+// refuseOtherOwners refuses files of root, and of any other user than the directory's.
+func refuseOtherOwners(root *os.Root) func(fs.FileInfo) error {
+	dir, err := root.Stat(".")
+	return func(file fs.FileInfo) error {
+		if err != nil {
+			return err
+		}
+		want, _, _ := fsutil.OwnerOf(dir)
+		if got, _, _ := fsutil.OwnerOf(file); got != want || got == 0 {
+			return errors.New("it belongs to another user than the job's: copy it, instead of linking it")
+		}
+		return nil
+	}
+}
