@@ -174,7 +174,7 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	if err := owndir.RemoveAll(filepath.Join(w.Dir, w.dirName)); err != nil {
 		return err
 	}
-	w.dirName = w.chooseDirName(string(report.DirName))
+	w.dirName = a.chooseDirName(w, string(report.DirName))
 	checkout, home := filepath.Join(w.Dir, w.dirName), filepath.Join(w.Dir, "home")
 	err = errors.Join(os.Mkdir(w.copy.TreeDir(), 0o700), owndir.RemoveAll(home),
 		helddir.Make(checkout, w.Owner), os.Chmod(checkout, 0o755), helddir.Make(home, w.Owner), os.Chmod(home, 0o700))
@@ -184,14 +184,20 @@ func (a *Attempt) startEmptyWorkspace(ctx context.Context, w *openWorkspace, upl
 	return a.updateWorkspace(ctx, w, &workspace.Record{State: workspace.State{DirName: w.dirName}}, upload)
 }
 
+// takenNames are the other entries of an attempt's directory on the host, apart from scratch-*.
+var takenNames = []string{"home", "tmp", "isolation", "output"}
+
 // chooseDirName returns the name of a new checkout. It is that of the user's directory where possible, since tools
-// name things after it. A container has its checkout at a fixed path anyway.
-func (w *openWorkspace) chooseDirName(users string) string {
+// name things after it. A container has its checkout at a fixed path, and a cache in the checkout belongs to the usual one.
+func (a *Attempt) chooseDirName(w *openWorkspace, users string) string {
 	const maxNameBytes = 100
 	folded := strings.ToLower(users)
-	isTaken := folded == "home" || folded == "tmp" || strings.HasPrefix(folded, "scratch-")
-	isPlain := bundle.IsSafeName(users) && !strings.Contains(users, "/") && utf8.ValidString(users) && !strings.ContainsFunc(users, unicode.IsControl)
-	if w.SeenAs == "" || isTaken || !isPlain || len(users) > maxNameBytes {
+	isTaken := slices.Contains(takenNames, folded) || strings.HasPrefix(folded, "scratch-")
+	isText := utf8.ValidString(users) && !strings.ContainsFunc(users, unicode.IsControl)
+	isValid := isText && len(users) <= maxNameBytes && bundle.IsSafeName(users) && !strings.Contains(users, "/")
+	isInCheckout := func(cache string) bool { return !strings.HasPrefix(cache+"/", "~/") }
+	startsFromCache := !w.request.Fresh && slices.ContainsFunc(a.grant.Spec.GetCaches(), isInCheckout)
+	if w.SeenAs == "" || startsFromCache || isTaken || !isValid {
 		return CheckoutName
 	}
 	return users

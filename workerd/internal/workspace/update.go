@@ -190,6 +190,10 @@ func (u *Update) checkNames(root *os.Root) error {
 
 // recordStaying adds files that the upload does not have, and the directories above them.
 func (u *Update) recordStaying(staying []tree.File) {
+	if len(staying) == 0 {
+		return
+	}
+	u.files = slices.Clone(u.files) // the upload may be needed for another try
 	var added []tree.File
 	isAdded := map[string]bool{".": true}
 	for _, f := range staying {
@@ -203,10 +207,8 @@ func (u *Update) recordStaying(staying []tree.File) {
 			added = append(added, tree.File{Name: dir, Type: tree.Directory, Layer: noLayer})
 		}
 	}
-	if len(added) > 0 {
-		u.files = slices.Concat(u.files, added)
-		tree.Sort(u.files)
-	}
+	u.files = append(u.files, added...)
+	tree.Sort(u.files)
 }
 
 // BeginJob is the last step before the job runs, after the sources have their times. It writes git's index, and
