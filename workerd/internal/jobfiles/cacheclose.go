@@ -86,21 +86,11 @@ func (w *afterOutput) Write(p []byte) (int, error) {
 	return w.to.Write(p)
 }
 
-// dropCopy discards a job's copy. If that was of release 0.3.0, it may be from another path, and this
-// worker does not restore it again.
+// dropCopy discards a job's copy.
 func (c *Caches) dropCopy(o *openCache) {
-	store := c.attempt.manager.store
-	store.DiscardCopies(o.copy)
-	if !o.isOld {
-		return
-	}
-	key := c.attempt.ownKey(o.oldName)
-	store.DiscardCopies(store.RemoveIdle(func(idle *copies.Copy) bool { return idle.Key == key })...)
-	if mark, err := store.NewCopy(key, c.uid()); err == nil {
-		mark.IsRetired = true
-		if store.PutCopy(mark) != nil {
-			store.DiscardCopies(mark)
-		}
+	c.attempt.manager.store.DiscardCopies(o.copy)
+	if o.isOld {
+		c.retireOldCache(o)
 	}
 }
 

@@ -172,7 +172,7 @@ func (a *Attempt) resolveCachePath(text string, p Place) (cachePath, error) {
 		what += " at " + filepath.ToSlash(p.Checkout)
 	}
 	if p.Image == "" && a.grant.Spec.GetCacheKey() == "" { // in a container, it could be from any image
-		resolved.oldName = nameCache(where, strings.TrimSuffix("./"+inCheckout+" of "+a.describeRepository(), " of "))
+		resolved.oldName = a.nameOldCache(inCheckout)
 	}
 	resolved.names = a.listNames(where, what, p, false)
 	return resolved, nil

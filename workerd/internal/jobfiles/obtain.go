@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -111,13 +110,8 @@ func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) 
 		}
 	}
 	slices.SortStableFunc(offers, func(x, y offer) int { return cmp.Compare(y.lease, x.lease) })
-	isRetired := func(idle *copies.Copy) bool { return idle.IsRetired && idle.Key == a.ownKey(o.oldName) }
-	if retired, _ := a.manager.store.FindIdle(isRetired); own == nil && len(offers) == 0 && o.oldName != "" && retired == nil {
-		for _, scope := range []string{a.grant.CacheScope, a.grant.Files.GetReadScope()} {
-			if old, _ := a.findFirstSaved(ctx, scope, []string{o.oldName}, false); old != nil {
-				offers = append(offers, a.offerSaved(old))
-			}
-		}
+	if own == nil && len(offers) == 0 {
+		return c.listOldOffers(ctx, o)
 	}
 	return offers
 }
@@ -278,16 +272,9 @@ func (c *Caches) explainEmpty(o *openCache, trouble error) string {
 // finishCopy makes the job's copy ready for use: with the right name and owner, and with known contents.
 func (c *Caches) finishCopy(o *openCache) (err error) {
 	own := o.copy
-	o.isOld = o.isOld || own.Key.Name == o.oldName
-	if own.Key.Name == o.oldName {
-		c.attempt.manager.store.ChangeKey(own, c.attempt.ownKey(o.usualName()))
-	}
 	isKnown := own.Contents != nil && own.Contents.Fingerprint != ""
-	if !isKnown && o.label == fromWorker || o.isOld { // from release 0.3.0
-		own.Changed = own.Filled
-		if err := os.RemoveAll(filepath.Join(own.TreeDir(), stateFile)); err != nil {
-			return err
-		}
+	if err := c.upgradeOldCopy(o, isKnown); err != nil {
+		return err
 	}
 	isReowned, err := copies.Reown(own.TreeDir(), c.place.Owner)
 	if err = cmp.Or(err, copies.AllowChanges(own.TreeDir())); err == nil && (!isKnown || isReowned) {
