@@ -226,7 +226,7 @@ func (p *planner) chooseFate(old *tree.File) fate {
 	if old.Type == tree.Directory {
 		return p.chooseDirectoryFate(old, belongs)
 	}
-	isVouchedFor := old.Flags&byCommand != 0 && p.isIgnored[old.Name] && !p.isLost(old)
+	isVouchedFor := p.isIgnored[old.Name] && !p.isLost(old)
 	mayStay := isVouchedFor || p.isRefused(old, nil)
 	wasIncluded := p.refused[old.Name] != "" && !p.before.belongs(old.Name, old.Type)
 	switch {
