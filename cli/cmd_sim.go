@@ -19,14 +19,17 @@ const simHelp = `Simulate the scheduler in virtual time, without a cluster. The 
 
 FILE (- reads standard input) has one event a line. A # starts a comment:
 
-  costs cached=2s uncached=10s          fixed job times, without learn and steal
-  policy learn=on steal=on              turn them on again
+  costs cached=2s uncached=10s          decide as OCluster, with fixed job times
+  policy learn=on steal=on shares=load  the defaults again
+  policy shares=ocluster                only OCluster's rule for shares
   worker NAME slots=N [labels=k=v,..]   the worker connects and is ready
+             [extra-slots=N]
   limits [running=N] [per-client=N] [wide-after=60s]
   leave NAME | pause NAME | unpause NAME | forget NAME
   rate CLIENT R
   submit JOB client=C [hint=H] [urgent] [slots=N] [labels=k=v,..]
              [concurrency=KEY=N] [priority=N]
+             [interactive]              as from weir exec
              [takes=CACHED/UNCACHED]    with takes, the job ends by itself
   finish JOB [failed] | cancel JOB
   advance 30s
@@ -35,7 +38,7 @@ FILE (- reads standard input) has one event a line. A # starts a comment:
 
 The output lists the scheduler's decisions: "start JOB WORKER", "end JOB OUTCOME".
 
-With --workload, weir simulates a generated load under two policies and compares the results. Without --policy, these are fixed job times, as in OCluster, and the default policy.`
+With --workload, weir simulates a generated load under two policies and compares the results. Without --policy, these are OCluster's, with fixed job times, and the default policy.`
 
 func newSim(e *env) *cobra.Command {
 	var times bool

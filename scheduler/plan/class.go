@@ -26,10 +26,14 @@ type class struct {
 	jobs       int      // number of its jobs, in any place
 	capacity   capacity // cached for Why
 
+	interactive bool // its jobs may use extra slots
+	hasKeys     bool // it has had jobs with concurrency keys
+	isRunnable  bool // a worker can run its jobs; only known with hasKeys
+
 	alternatives     map[string]bool // workers that can replace those in avoid
 	alternativeCount int
 
-	waiting     *btree.BTreeG[*job]
+	waiting     backlog
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
 	deadlines   *btree.BTreeG[*job] // reserved jobs that have a deadline, the earliest first
 	stealCursor *job                // where the last steal search stopped in reserved
@@ -58,7 +62,7 @@ func (p *Pool) classOf(n Need) *class {
 	}
 	c := &class{
 		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid, worker: n.Worker,
-		waiting: newTree(backlogLess), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
+		interactive: n.Interactive, waiting: p.rule.newBacklog(), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
 		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
 	}
 	p.classes[key] = c

@@ -16,10 +16,11 @@ import (
 // TestAgainstModel runs random histories through the pool and the model: every
 // decision must be the same. Half of them have the default policy, where idle workers steal
 // and wide jobs are passed over for a while; half of all have limits, and half have priorities
-// and jobs that workers have failed or were lost with.
+// and jobs that workers have failed or were lost with. Half begin with the load rule, and those with
+// limits switch between the rules.
 func TestAgainstModel(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	for seed := range uint64(200) {
+	for seed := range uint64(224) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { compareWithModel(t, seed) })
 	}
 }
@@ -43,6 +44,7 @@ func compareWithModel(t *testing.T, seed uint64) {
 	if seed%4 >= 2 {
 		policy = Policy{Steal: true, WideAfter: 4000}
 	}
+	policy.ByLoad = seed%32 >= 16
 	tried := seed%16 >= 8
 	if tried {
 		costs.Uncached = 9000 // so that more jobs wait for a cache
@@ -53,8 +55,10 @@ func compareWithModel(t *testing.T, seed uint64) {
 		model: &model{
 			policy: policy, costs: costs, hints: hints, onWay: map[fsm.JobID]*modelJob{}, leases: map[fsm.LeaseID]*modelLease{},
 			making: map[warmingCache]*modelLease{}, looked: map[string]*modelJob{}, used: map[string]int{}, own: map[string]int{}, lanes: map[modelLane]int{},
+			usages: map[string]*modelUsage{}, rates: map[string]float64{"a": 3},
 		},
 	}
+	w.pool.SetClientRate("a", 3)
 	w.pool.Resume()
 	w.advance()
 	for i := range 3 {
@@ -102,12 +106,18 @@ func (w *poolAndModel) reload() {
 	w.pool.Reset()
 	w.pool.Load(len(jobs), func(yield func(Job) bool) {
 		for _, j := range jobs {
-			if !yield(j.Job) {
+			if !yield(j.original()) {
 				return
 			}
 		}
 	})
 	m.paused, m.jobs, m.avoiding = true, nil, nil
+	for client := range m.usages {
+		m.ageUsage(client)
+	}
+	for _, j := range m.onWay {
+		j.isCounted = false
+	}
 	clear(m.leases)
 	clear(m.making)
 	clear(m.looked)
@@ -120,7 +130,7 @@ func (w *poolAndModel) reload() {
 		v.idle, v.claim = false, nil
 	}
 	for _, j := range jobs {
-		m.queue(newModelJob(j.Job))
+		m.queue(newModelJob(j.original()))
 	}
 	for _, l := range leases {
 		w.pool.AddLease(l.Lease)
@@ -138,6 +148,7 @@ func (w *poolAndModel) suggest() {
 	w.nextID++
 	late := w.job()
 	late.Urgent, late.FairStart, late.Priority, late.Lost, late.Need.Avoid = false, 1<<40, 0, nil, nil
+	late.Concurrency = "" // such jobs get no suggestion
 	got := w.pool.Suggest(late).Worker()
 	w.model.queue(newModelJob(late))
 	want := ""
@@ -189,6 +200,7 @@ func (w *poolAndModel) join(name string) {
 	m := &modelWorker{Worker: offer}
 	w.model.workers = append(w.model.workers, m)
 	w.model.updateAlternatives()
+	w.model.rebalanceKeys()
 	w.model.requeueWorker(m)
 	w.model.matchWorkers()
 }
@@ -253,13 +265,16 @@ func (w *poolAndModel) changeLimit() {
 	}
 	p := w.model.policy
 	p.MaxRunning, p.MaxRunningPerClient = 2*most, w.random.IntN(4)
+	if w.random.IntN(3) == 0 {
+		p.ByLoad = !p.ByLoad
+	}
 	if p != w.model.policy {
 		w.model.reapplyLimits(func() { w.model.policy = p })
 	}
 	w.pool.SetPolicy(p)
 }
 
-func (w *poolAndModel) client() string { return []string{"a", "b"}[w.random.IntN(2)] }
+func (w *poolAndModel) client() string { return []string{"a", "b", "c"}[w.random.IntN(3)] }
 
 func (w *poolAndModel) job() Job {
 	j := Job{ID: w.nextID, Urgent: w.random.IntN(5) == 0, FairStart: w.random.Int64N(50), Client: w.client(), Need: w.need()}
@@ -324,76 +339,5 @@ func (w *poolAndModel) endLease() {
 		id := ids[w.random.IntN(len(ids))]
 		w.pool.RemoveLease(id)
 		w.model.removeLease(id)
-	}
-}
-
-// checkIndexes looks for contradictions between the pool's indexes.
-func checkIndexes(t *testing.T, p *Pool) {
-	t.Helper()
-	free := 0
-	for _, w := range p.workers {
-		if w.idle {
-			free += w.freeSlots()
-		}
-		if w.freeSlots() > 0 && w.isActive() && !w.idle && w.claim == nil {
-			t.Errorf("worker %s has %d free slots and neither waits nor gathers", w.name, w.freeSlots())
-		}
-		var load int64
-		w.reserved.Scan(func(j *job) bool { load += j.cost; return j.worker == w && j.place == reserved })
-		if load != w.workload {
-			t.Errorf("worker %s has a workload of %d, its jobs cost %d", w.name, w.workload, load)
-		}
-		if p.loads != nil {
-			if in, ok := p.loads.Get(w); !ok || in != w {
-				t.Errorf("worker %s is not in its place among all, by its workload", w.name)
-			}
-		}
-	}
-	if free != p.idleFree {
-		t.Errorf("idle workers have %d free slots, counted as %d", free, p.idleFree)
-	}
-	for _, w := range p.workers {
-		for _, c := range p.classes {
-			if slices.Contains(w.fits, c) != c.fitsWorker(w) {
-				t.Errorf("worker %s looks at class %q: %v, and should: %v", w.name, c.key, !c.fitsWorker(w), c.fitsWorker(w))
-			}
-		}
-	}
-	for _, w := range p.workers {
-		if _, in := p.gatherers.Get(w); in != (w.claim != nil) || w.claim != nil && w.claim.worker != w {
-			t.Errorf("worker %s gathers slots for %v, and is among those that do: %v", w.name, w.claim, in)
-		}
-	}
-	queued := 0
-	for _, l := range p.lanes {
-		queued += l.blocked.Len()
-		if l.admitted.Len() > l.freeCapacity() {
-			t.Errorf("%d jobs of a lane are let through, and there is room for %d", l.admitted.Len(), l.freeCapacity())
-		}
-	}
-	for _, c := range p.classes {
-		queued += c.waiting.Len() + c.claiming.Len()
-		able := 0
-		c.idleReady.Scan(func(w *worker) bool { able += w.freeSlots(); return true })
-		if able != c.free {
-			t.Errorf("class %q has %d free slots, counted as %d", c.key, able, c.free)
-		}
-		if c.waiting.Len() > 0 && (c.idleReady.Len() > 0 || c.idlePartial.Len() > 0 && p.policy.WideAfter == 0) {
-			t.Errorf("class %q has waiting jobs and idle workers", c.key)
-		}
-	}
-	reserved, shared := 0, 0
-	for _, w := range p.workers {
-		reserved += w.reserved.Len()
-	}
-	for _, c := range p.classes {
-		shared += c.reserved.Len()
-	}
-	if reserved != shared || reserved != p.reserved {
-		t.Errorf("%d jobs are reserved, %d by class, counted as %d", reserved, shared, p.reserved)
-	}
-	queued += reserved
-	if queued != p.queued {
-		t.Errorf("%d jobs are in queues, counted as %d", queued, p.queued)
 	}
 }

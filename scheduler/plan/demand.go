@@ -21,7 +21,9 @@ func (p *Pool) WaitingSlots() (slots int) {
 			slots += c.slots * (c.waiting.Len() + c.claiming.Len() + c.reserved.Len())
 		}
 	}
-	return slots - p.slotsOverLimits(counted)
+	taken := map[*limit]int{}
+	slots -= p.slotsOverLimits(counted, taken)
+	return slots + p.slotsBehindKeys(counted, taken)
 }
 
 func (p *Pool) hasWorkerFor(c *class) bool {
@@ -35,9 +37,8 @@ func (p *Pool) hasWorkerFor(c *class) bool {
 
 // slotsOverLimits returns the slots of admitted jobs that could not all start. Each lane admits as
 // many jobs as its limits have room for, but several lanes may share a limit.
-func (p *Pool) slotsOverLimits(counted map[*class]bool) (slots int) {
-	taken := map[*limit]int{}
-	for _, l := range slices.SortedFunc(maps.Values(p.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) }) {
+func (p *Pool) slotsOverLimits(counted map[*class]bool, taken map[*limit]int) (slots int) {
+	for _, l := range p.lanesInOrder() {
 		l.admitted.Scan(func(j *job) bool {
 			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
 			if !counted[j.class] || !isLastLane || j.place == limited || j.place == granted {
@@ -47,17 +48,46 @@ func (p *Pool) slotsOverLimits(counted map[*class]bool) (slots int) {
 			if first := j.lanes[keyStage]; first != nil && first != l {
 				limits = slices.Concat(first.limits, limits)
 			}
-			if slices.ContainsFunc(limits, func(g *limit) bool { return taken[g] >= g.free() }) {
+			if !takeFromLimits(limits, taken) {
 				slots += j.slots()
-				return true
-			}
-			for _, g := range limits {
-				taken[g]++
 			}
 			return true
 		})
 	}
 	return slots
+}
+
+// slotsBehindKeys returns the slots of jobs that only wait for earlier ones with their key to start.
+func (p *Pool) slotsBehindKeys(counted map[*class]bool, taken map[*limit]int) (slots int) {
+	for _, l := range p.lanesInOrder() {
+		if l.stage != keyStage || !counted[l.class] {
+			continue
+		}
+		limits := []*limit{l.limits[0], p.poolLimit, p.clientLimit(l.client)}
+		l.blocked.Scan(func(j *job) bool {
+			if !takeFromLimits(limits, taken) {
+				return false
+			}
+			slots += j.slots()
+			return true
+		})
+	}
+	return slots
+}
+
+// takeFromLimits counts one more job in taken if all the limits have room, and reports whether they had.
+func takeFromLimits(limits []*limit, taken map[*limit]int) bool {
+	if slices.ContainsFunc(limits, func(g *limit) bool { return taken[g] >= g.free() }) {
+		return false
+	}
+	for _, g := range limits {
+		taken[g]++
+	}
+	return true
+}
+
+func (p *Pool) lanesInOrder() []*lane {
+	return slices.SortedFunc(maps.Values(p.lanes), func(a, b *lane) int { return cmp.Compare(a.no, b.no) })
 }
 
 // LeasedSlots returns the slots of the running jobs.

@@ -51,7 +51,7 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case j.passedOverAt != 0:
 		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.slots()))
 	}
-	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeAhead(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
+	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 }
 
 // InvalidateCapacity makes the next calls of Why scan the workers again.
@@ -74,7 +74,7 @@ func (p *Pool) explainDetails(j *job) []string {
 		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
 		return []string{fmt.Sprintf("smaller jobs may go first for another %v; then a worker keeps slots free for this one (--wide-after)", time.Duration(left)*time.Millisecond)}
 	}
-	return append(p.explainAvoided(j.class), p.explainInactiveWorkers()...)
+	return slices.Concat(p.explainTurn(j), p.explainAvoided(j.class), p.explainInactiveWorkers())
 }
 
 // capacity describes the workers that can run a class's jobs, and how busy they are.
@@ -120,7 +120,7 @@ func (p *Pool) explainReserved(j *job) []string {
 	if p.isParked(j.worker, j) {
 		details = append(details, "the first build with that hint is still running there; other jobs go first until it ends")
 	}
-	return append(details, p.explainPatience(j)...)
+	return slices.Concat(details, p.explainPatience(j), p.explainFullPoolWait(j))
 }
 
 // explainLimit says which limit on running jobs a job waits for.

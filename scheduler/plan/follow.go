@@ -46,6 +46,9 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 			p.Remove(e.Job) // it has already ended
 		}
 	case fsm.AttemptEnded:
+		if f.Job != nil && f.Job.Waiting() {
+			p.awaitRetry(f.Job)
+		}
 		if f.Attempt != nil && f.Attempt.Held {
 			p.HoldKey(e.Lease, f.Job.Concurrency, f.Job.AtMost)
 		}
@@ -60,7 +63,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 			p.Move(e.Job, f.Job.FairStart)
 		}
 	case fsm.ClientChanged:
-		p.SetClientLimit(e.Client, clientMaxRunning(f.Client, e.Pool))
+		p.setAllowance(e.Client, f.Client, e.Pool)
 	case fsm.HintsForgotten:
 		p.CachesLost(e.Worker)
 	case fsm.JobSettled:
@@ -83,6 +86,14 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	for j := range s.Leases(pool.Name) {
 		p.AddLease(leaseOf(j, j.Last()))
 	}
+	for j := range s.InBackoff(pool.Name) {
+		p.awaitRetry(j)
+	}
+	for record := range s.Workers(pool.Name) {
+		if w, ok := p.workers[record.Name]; record.Pause == nil && (!ok || !w.connected) {
+			p.awaitWorker(record)
+		}
+	}
 	for j, a := range s.Holds() {
 		if j.Pool == pool.Name {
 			p.HoldKey(a.Lease, j.Concurrency, j.AtMost)
@@ -90,19 +101,22 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	}
 }
 
-// LoadClientLimits reads how many jobs each client may run at once in a new pool. HandleEvent applies
+// LoadClientLimits reads each client's rate and limit on running jobs for a new pool. HandleEvent applies
 // later changes.
 func (p *Pool) LoadClientLimits(s *fsm.State, pool string) {
 	for c := range s.Clients() {
-		p.SetClientLimit(c.Name, clientMaxRunning(c, pool))
+		p.setAllowance(c.Name, c, pool)
 	}
 }
 
-func clientMaxRunning(c *fsm.Client, pool string) int {
-	if c == nil {
-		return 0
+// setAllowance applies a client's rate and limit in the pool. c is nil if the client was removed.
+func (p *Pool) setAllowance(client string, c *fsm.Client, pool string) {
+	allowance := fsm.Allowance{Rate: 1}
+	if c != nil {
+		allowance = c.In(pool)
 	}
-	return c.In(pool).MaxRunning
+	p.SetClientRate(client, allowance.Rate)
+	p.SetClientLimit(client, allowance.MaxRunning)
 }
 
 // IsQueued reports whether a job is in the backlog, as it may still be after a refused grant.
@@ -115,9 +129,9 @@ func IsQueued(s *fsm.State, id fsm.JobID) bool {
 func JobOf(j *fsm.Job) Job {
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
-		Priority: j.Priority, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
+		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
 		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j),
-			Worker: jobkind.KeptOn(j.Spec)},
+			Worker: jobkind.KeptOn(j.Spec), Interactive: j.Interactive},
 	}
 }
 
@@ -149,14 +163,14 @@ func featuresOf(j *fsm.Job) jobkind.Features {
 func leaseOf(j *fsm.Job, a *fsm.Attempt) Lease {
 	return Lease{
 		ID: a.Lease, Job: j.ID, Worker: a.Worker, Slots: j.Slots, Client: j.Client, Hint: j.Hint,
-		Started: a.Started, Cached: a.Cached, Key: j.Concurrency, AtMost: j.AtMost,
+		Started: a.Started, Cached: a.Cached, Key: j.Concurrency, AtMost: j.AtMost, Interactive: j.Interactive,
 	}
 }
 
 // PolicyOf returns the policy in a pool's configuration.
 func PolicyOf(l *pb.PoolConfig) Policy {
 	return Policy{
-		Steal: l.Steal == pb.Switch_SWITCH_ON, Learn: l.Learn == pb.Switch_SWITCH_ON,
+		ByLoad: l.Shares == pb.ShareRule_SHARE_RULE_LOAD, Steal: l.Steal == pb.Switch_SWITCH_ON, Learn: l.Learn == pb.Switch_SWITCH_ON,
 		MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
 	}
 }

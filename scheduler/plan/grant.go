@@ -9,11 +9,12 @@ import (
 // grantJob decides that the worker runs the job.
 func (p *Pool) grantJob(w *worker, j *job) {
 	claimant := j.worker
-	if w.claim != nil && backlogLess(w.claim, j) {
+	if w.claim != nil && w.claim != j && !p.rule.passesClaim(j, w.claim) && !w.hasExtraSlotsFor(j.class) {
 		j.fillsFor = w.claim.id
 		w.filling += j.slots()
 	}
 	p.unlinkJob(j)
+	p.countGrant(j)
 	for s := range stages {
 		p.leaveLane(j, s)
 	}
@@ -23,7 +24,7 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	}
 	j.place, j.worker = granted, w
 	p.queued--
-	p.occupySlots(w, j.hint, j.slots())
+	p.occupySlots(w, j.hint, j.class)
 	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.key != ""}
 	if other := j.inPlaceOf(); other != nil {
 		g.InPlaceOf = other.id
@@ -33,16 +34,25 @@ func (p *Pool) grantJob(w *worker, j *job) {
 
 // occupySlots takes slots for a decision whose outcome is not known yet. The worker counts as having
 // the hint's cache at once.
-func (p *Pool) occupySlots(w *worker, hint string, slots int) {
-	w.pending += slots
+func (p *Pool) occupySlots(w *worker, hint string, c *class) {
+	w.pending += c.slots
+	if c.interactive {
+		w.pendingInteractive += c.slots
+		p.starts++
+		w.lastInteractive = p.starts
+	}
 	w.idleTurn = 0
 	if hint != "" {
 		p.warming[hint] = append(p.warming[hint], w.name)
 	}
 }
 
-func (p *Pool) vacateSlots(w *worker, hint string, slots int) {
-	w.pending -= slots
+func (p *Pool) vacateSlots(w *worker, hint string, c *class) {
+	w.pending -= c.slots
+	if c.interactive {
+		w.pendingInteractive -= c.slots
+		p.mayFillExtraSlot = true
+	}
 	if warm := p.warming[hint]; len(warm) > 1 {
 		i := slices.Index(warm, w.name)
 		p.warming[hint] = slices.Delete(warm, i, i+1)
@@ -73,8 +83,9 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	}
 	j.place, j.worker = nowhere, nil
 	p.queued++
+	p.uncountGrant(j)
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending-- })
-	p.vacateSlots(w, j.hint, j.slots())
+	p.vacateSlots(w, j.hint, j.class)
 	back := j.requeued
 	if back == nil && waits {
 		back = p.originalJob(j)
@@ -83,9 +94,10 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	if back != nil {
 		r := p.addJob(*back)
 		if waits {
-			r.passedOverAt, r.reservedAt = j.passedOverAt, j.reservedAt
+			r.passedOverAt, r.reservedAt, r.waitEnd = j.passedOverAt, j.reservedAt, j.waitEnd
 		}
 		p.admitJob(r)
+		p.endRetryWait(id)
 	}
 	p.matchWorkers()
 }
@@ -95,10 +107,8 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 type Suggestion struct {
 	worker *worker
 	hint   string
-	slots  int
+	class  *class
 	client string
-	key    string // concurrency key
-	keyMax int
 }
 
 // Worker returns the worker to grant the job to, or "".
@@ -113,15 +123,15 @@ func (s *Suggestion) Worker() string {
 // would start at once, and if enough slots remain for all earlier submits without a worker. The
 // decision takes its slots until Withdraw.
 func (p *Pool) Suggest(j Job) *Suggestion {
-	s := &Suggestion{hint: j.Hint, slots: j.Need.slotsNeeded(), client: j.Client, key: j.Concurrency, keyMax: int(j.AtMost)}
-	c := p.classOf(j.Need)
-	if s.worker = p.suggestWorker(j, c); s.worker == nil {
-		p.unplaced += s.slots
+	s := &Suggestion{hint: j.Hint, class: p.classOf(j.Need), client: j.Client}
+	s.worker = p.suggestWorker(j, s.class)
+	if s.worker == nil {
+		p.unplaced += s.class.slots
 		return s
 	}
 	p.unmarkIdle(s.worker)
-	p.occupySlots(s.worker, s.hint, s.slots)
-	p.adjustUsage(s.client, s.key, s.keyMax, func(g *limit) { g.pending++ })
+	p.occupySlots(s.worker, s.hint, s.class)
+	p.adjustUsage(s.client, "", 0, func(g *limit) { g.pending++ })
 	p.requeueWorker(s.worker)
 	p.matchWorkers()
 	return s
@@ -141,31 +151,25 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 }
 
 // limitsAllow reports whether all limits would let a new job start. The client's other jobs of the
-// class go first. The state refuses a job whose limit for its concurrency key differs from the
-// current one.
+// class go first. A job with a concurrency key always goes through the queue, since the planner may
+// not have heard yet of an earlier one.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
-	defer p.dropUnusedLimits(j.Client, j.Concurrency)
-	for _, g := range p.limitsOf(j.Client, j.Concurrency, int(j.AtMost)) {
-		if g.free() == 0 {
-			return false
-		}
+	defer p.dropUnusedLimits(j.Client, "")
+	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 {
+		return false
 	}
-	for _, k := range []laneKey{{keyStage, c, j.Client, j.Concurrency}, {limitStage, c, j.Client, ""}} {
-		if l := p.lanes[k]; l != nil && l.admitted.Len() >= l.freeCapacity() {
-			return false
-		}
-	}
-	return j.Concurrency == "" || p.keys[j.Concurrency].max == int(j.AtMost)
+	l := p.lanes[laneKey{limitStage, c, j.Client, ""}]
+	return l == nil || l.admitted.Len() < l.freeCapacity()
 }
 
 // Withdraw ends a suggestion once the outcome of its submit is known. If the job got a lease, call
 // AddLease first.
 func (p *Pool) Withdraw(s *Suggestion) {
 	if s.worker == nil {
-		p.unplaced -= s.slots
+		p.unplaced -= s.class.slots
 		return
 	}
-	p.adjustUsage(s.client, s.key, s.keyMax, func(g *limit) { g.pending-- })
-	p.vacateSlots(s.worker, s.hint, s.slots)
+	p.adjustUsage(s.client, "", 0, func(g *limit) { g.pending-- })
+	p.vacateSlots(s.worker, s.hint, s.class)
 	p.matchWorkers()
 }

@@ -9,13 +9,14 @@ import (
 
 // Need describes what a job requires of its worker.
 type Need struct {
-	Kind     string           // kind of job, such as "command"; empty: any worker takes it
-	Slots    uint32           // at least 1
-	Labels   []fsm.Label      // a worker must have all of them; sorted by name
-	Key      string           // id of the key that its secrets are encrypted to; empty: it has none
-	Avoid    []string         // workers that should not run it while others can; sorted
-	Features jobkind.Features // a worker must support all of them
-	Worker   string           // the only worker that can run it; empty: any
+	Kind        string           // kind of job, such as "command"; empty: any worker takes it
+	Slots       uint32           // at least 1
+	Labels      []fsm.Label      // a worker must have all of them; sorted by name
+	Key         string           // id of the key that its secrets are encrypted to; empty: it has none
+	Avoid       []string         // workers that should not run it while others can; sorted
+	Features    jobkind.Features // a worker must support all of them
+	Worker      string           // the only worker that can run it; empty: any
+	Interactive bool             // it may use a worker's extra slots
 }
 
 // Job holds the properties of a queued job that affect decisions.
@@ -27,6 +28,7 @@ type Job struct {
 	Client    string
 	Hint      string // cache hint; empty: none
 	Priority  uint32 // among its client's jobs
+	GoesFirst bool   // before its client's other jobs with that priority
 	Need      Need
 	Lost      []string // workers that were lost while running it; they are never preferred
 
@@ -48,9 +50,10 @@ const (
 
 type job struct {
 	id             fsm.JobID
-	fairStart      int64 // after a trade, that of the other job
+	fairStart      int64 // as the rule places it; after a trade, that of the other job
 	stateFairStart int64 // the fair start time in the state
 	client         string
+	usage          *usage // its client's
 	hint           string
 	class          *class
 	worker         *worker // the worker that it is reserved for, claims or is granted to; otherwise nil
@@ -58,9 +61,12 @@ type job struct {
 	queuedAt       int64   // see Job.QueuedAt
 	reservedAt     int64   // when it began to wait for a cache, in ms; 0: not yet
 	deadline       int64   // while it is reserved: from when any idle worker takes it, in ms; 0: never
+	waitEnd        int64   // from when it no longer waits for a cache even in a full pool, in ms; 0: it has not waited yet
 	place          place
+	isCounted      bool // its grant counts in usage.held
 	urgent         bool
 	priority       uint32
+	rank           uint32 // among its client's jobs; see fsm.Rank
 	key            string // concurrency key; empty: none
 	keyMax         int
 	lanes          [stages]*lane
@@ -75,19 +81,37 @@ func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
-		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker},
+		GoesFirst: j.rank != fsm.Rank(j.priority, false),
+		Need:      Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive},
 	}
 }
 
 // inPlaceOf returns the job whose place it got by its priority, or nil.
 func (j *job) inPlaceOf() *job {
-	if j.tradedWith != nil && j.tradedWith.priority < j.priority {
+	if j.tradedWith != nil && j.tradedWith.rank < j.rank {
 		return j.tradedWith
 	}
 	return nil
 }
 
-// backlogLess is the order of the backlog: urgent jobs first, then by fair start time and id.
+// outranks reports whether j goes before another job of the same client and urgency because of its rank.
+func (j *job) outranks(o *job) bool {
+	return j.client == o.client && j.urgent == o.urgent && j.rank > o.rank
+}
+
+// rankLess is the order of one client's jobs under the load rule: urgent jobs first, then by rank and id.
+func rankLess(a, b *job) bool {
+	switch {
+	case a.urgent != b.urgent:
+		return a.urgent
+	case a.rank != b.rank:
+		return a.rank > b.rank
+	}
+	return a.id < b.id
+}
+
+// backlogLess is the order of OCluster's rule: urgent jobs first, then by fair start time and id. Under
+// the load rule all those times are 0.
 func backlogLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:
@@ -103,7 +127,7 @@ func (j *job) slots() int { return j.class.slots }
 
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
-	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" {
+	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -121,6 +145,9 @@ func (n Need) classKey() string {
 	if n.Features != 0 {
 		key = append(key, "\x00\x00\x00"...)
 		key = strconv.AppendUint(key, uint64(n.Features), 16)
+	}
+	if n.Interactive {
+		key = append(key, "\x00+"...)
 	}
 	if n.Worker != "" {
 		key = append(key, "\x00@"...)

@@ -11,11 +11,12 @@ import (
 // limit is a concurrency limit. It limits how many jobs run at once: those with one concurrency
 // key, of one client, or of the whole pool.
 type limit struct {
-	max     int // 0: no limit
-	leased  int // leases, and ended leases that still hold the concurrency key
-	pending int // grants and suggestions whose outcome is not known yet
-	lanes   *btree.BTreeG[*lane]
-	holders keyHolders // of a concurrency key; only for explanations
+	max      int // 0: no limit
+	leased   int // leases, and ended leases that still hold the concurrency key
+	pending  int // grants and suggestions whose outcome is not known yet
+	lanes    *btree.BTreeG[*lane]
+	retrying []*job     // of a concurrency key: its jobs in back-off
+	holders  keyHolders // of a concurrency key; only for explanations
 }
 
 func newLimit(most int) *limit {
@@ -41,7 +42,7 @@ const (
 )
 
 // lane holds the jobs of one client and one class that are subject to the same limits. It admits as
-// many as the limits allow, so workers only see jobs that may start now.
+// many as the limits allow, so workers only see jobs that may start now. For keys, see keyorder.go.
 type lane struct {
 	laneKey
 	no       uint64
@@ -65,14 +66,14 @@ func (l *lane) freeCapacity() int {
 	return room
 }
 
-// priorityLess is the order of one client's jobs. It differs from the backlog's in that priority
+// priorityLess is the order of one client's jobs. It differs from the backlog's in that the rank
 // counts before the fair start time.
 func priorityLess(a, b *job) bool {
 	switch {
 	case a.urgent != b.urgent:
 		return a.urgent
-	case a.priority != b.priority:
-		return a.priority > b.priority
+	case a.rank != b.rank:
+		return a.rank > b.rank
 	}
 	return backlogLess(a, b)
 }
@@ -151,13 +152,15 @@ func (p *Pool) maxRunningFor(client string) int {
 
 func (p *Pool) getOrAddLane(j *job, stage int, limits []*limit) *lane {
 	k := laneKey{stage: stage, class: j.class, client: j.client}
+	less := priorityLess
 	if stage == keyStage {
-		k.key = j.key
+		k.key, less = j.key, keyLess
+		p.trackRunnable(j.class)
 	}
 	l, ok := p.lanes[k]
 	if !ok {
 		p.laneNo++
-		l = &lane{laneKey: k, no: p.laneNo, limits: limits, admitted: newTree(priorityLess), blocked: newTree(priorityLess)}
+		l = &lane{laneKey: k, no: p.laneNo, limits: limits, admitted: newTree(less), blocked: newTree(less)}
 		p.lanes[k] = l
 		for _, g := range limits {
 			g.lanes.Set(l)
@@ -171,15 +174,18 @@ func (p *Pool) balanceLane(l *lane) {
 	if p.paused {
 		return
 	}
-	for _, j := range p.updateAdmitted(l) {
+	if l.stage == keyStage {
+		p.rebalanceLimit(l.limits[0])
+		return
+	}
+	for _, j := range p.updateAdmitted(l, l.freeCapacity()) {
 		p.admitFrom(j, l.stage+1)
 	}
 }
 
-// updateAdmitted admits as many of a lane's jobs as the limits allow, and blocks the others. It
+// updateAdmitted admits the first room jobs of a lane, and blocks the others. It
 // returns the newly admitted jobs.
-func (p *Pool) updateAdmitted(l *lane) (next []*job) {
-	room := l.freeCapacity()
+func (p *Pool) updateAdmitted(l *lane, room int) (next []*job) {
 	for l.admitted.Len() > room {
 		last, _ := l.admitted.PopMax()
 		l.blocked.Set(last)
@@ -189,7 +195,7 @@ func (p *Pool) updateAdmitted(l *lane) (next []*job) {
 		first, _ := l.blocked.Min()
 		if l.admitted.Len() == room {
 			last, ok := l.admitted.Max()
-			if !ok || !priorityLess(first, last) {
+			if !ok || !l.blocked.Less(first, last) {
 				break
 			}
 			l.admitted.Delete(last)
@@ -240,55 +246,55 @@ func (p *Pool) leaveLane(j *job, stage int) *lane {
 
 // leaveAllLanes removes a job from its lanes, and admits others in its place.
 func (p *Pool) leaveAllLanes(j *job) {
-	for s := range stages {
-		if l := p.leaveLane(j, s); l != nil {
-			p.balanceLane(l)
-		}
+	if l := p.leaveLane(j, limitStage); l != nil {
+		p.balanceLane(l)
+	}
+	if l := j.lanes[keyStage]; l != nil {
+		p.leaveLane(j, keyStage)
+		p.rebalanceLimit(l.limits[0])
 	}
 }
 
 // adjustUsage applies change to the limits of the pool, the client and the key, and then admits or
 // blocks jobs to match.
 func (p *Pool) adjustUsage(client, key string, most int, change func(*limit)) {
-	for _, g := range p.limitsOf(client, key, most) {
+	defer p.dropUnusedLimits(client, key)
+	own := p.clientLimit(client)
+	wasFull := own.free() == 0
+	if key != "" {
+		change(p.keyLimit(key, most))
+	}
+	for _, g := range []*limit{p.poolLimit, own} {
 		change(g)
 		p.rebalanceLimit(g)
 	}
-	p.dropUnusedLimits(client, key)
-}
-
-func (p *Pool) limitsOf(client, key string, most int) []*limit {
-	limits := []*limit{p.poolLimit, p.clientLimit(client)}
 	if key != "" {
-		limits = append(limits, p.keyLimit(key, most))
+		p.rebalanceLimit(p.keyLimit(key, most))
 	}
-	return limits
+	if wasFull != (own.free() == 0) {
+		p.rebalanceKeys()
+	}
 }
 
+// rebalanceLimit admits and blocks jobs in all lanes of a limit.
 func (p *Pool) rebalanceLimit(g *limit) {
 	if p.paused || g.lanes.Len() == 0 {
 		return
 	}
-	type opened struct {
-		job   *job
-		stage int
-	}
-	var next []opened
-	for _, l := range g.lanes.Items() {
-		for _, j := range p.updateAdmitted(l) {
-			next = append(next, opened{j, l.stage + 1})
+	var next []*job
+	stage := minItem(g.lanes).stage
+	if stage == keyStage {
+		next = p.updateKeyLanes(g)
+	} else {
+		for _, l := range g.lanes.Items() {
+			next = append(next, p.updateAdmitted(l, l.freeCapacity())...)
 		}
 	}
-	slices.SortFunc(next, func(a, b opened) int {
-		if backlogLess(a.job, b.job) {
-			return -1
-		}
-		return 1
-	})
-	for _, o := range next {
-		if l := o.job.lanes[o.stage-1]; l != nil && o.job.place == limited {
-			if _, still := l.admitted.Get(o.job); still {
-				p.admitFrom(o.job, o.stage)
+	p.sortByTurn(next)
+	for _, j := range next {
+		if l := j.lanes[stage]; l != nil && j.place == limited {
+			if _, ok := l.admitted.Get(j); ok {
+				p.admitFrom(j, stage+1)
 			}
 		}
 	}
@@ -299,7 +305,7 @@ func (p *Pool) dropUnusedLimits(client, key string) {
 	if g, ok := p.clients[client]; ok && g.used() == 0 && g.lanes.Len() == 0 {
 		delete(p.clients, client)
 	}
-	if g, ok := p.keys[key]; ok && g.used() == 0 && g.lanes.Len() == 0 {
+	if g, ok := p.keys[key]; ok && g.used() == 0 && g.lanes.Len() == 0 && len(g.retrying) == 0 {
 		delete(p.keys, key)
 	}
 }
@@ -313,28 +319,28 @@ func (p *Pool) SetClientLimit(client string, most int) {
 	if most == 0 {
 		delete(p.clientOverrides, client)
 	}
-	p.reapplyLimits()
+	p.readmitJobs()
 	p.matchWorkers()
 }
 
-// reapplyLimits checks all jobs again after limits have changed.
-func (p *Pool) reapplyLimits() {
+// updateLimits gives the limits of the pool and the clients their current maximums.
+func (p *Pool) updateLimits() {
 	p.poolLimit.max = p.policy.MaxRunning
 	for client, g := range p.clients {
 		g.max = p.maxRunningFor(client)
 	}
+}
+
+// readmitJobs takes all jobs out of their queues, and admits them again under the current limits and rule.
+func (p *Pool) readmitJobs() {
+	p.updateLimits()
 	var all []*job
 	for _, j := range p.jobs {
 		if j.place != granted {
 			all = append(all, j)
 		}
 	}
-	slices.SortFunc(all, func(a, b *job) int {
-		if backlogLess(a, b) {
-			return -1
-		}
-		return 1
-	})
+	slices.SortFunc(all, compareBy(backlogLess))
 	paused := p.paused
 	p.paused = true // admit nothing meanwhile
 	for _, j := range all {
@@ -345,6 +351,7 @@ func (p *Pool) reapplyLimits() {
 			p.requeueWorker(w)
 		}
 	}
+	p.updateRule()
 	for _, j := range all {
 		p.admitFrom(j, 0)
 	}
@@ -358,12 +365,7 @@ func (p *Pool) reapplyLimits() {
 
 // balanceAllLanes admits as many jobs as the limits allow, after a pause.
 func (p *Pool) balanceAllLanes() {
-	lanes := make([]*lane, 0, len(p.lanes))
-	for _, l := range p.lanes {
-		lanes = append(lanes, l)
-	}
-	slices.SortFunc(lanes, func(a, b *lane) int { return int(a.no) - int(b.no) })
-	for _, l := range lanes {
+	for _, l := range p.lanesInOrder() {
 		p.balanceLane(l)
 	}
 }

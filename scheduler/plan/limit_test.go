@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/weirbuild/weir/fsm"
@@ -200,10 +201,14 @@ func (g *limitFixture) checkNoIdleWorker() {
 }
 
 // checkLimitedJob checks that a job below all limits waits only for other jobs of its client and
-// class.
+// class, or for an earlier one with its key.
 func (g *limitFixture) checkLimitedJob(j *job) {
 	for _, l := range j.lanes {
 		if l == nil {
+			continue
+		}
+		isEarlier := func(other *lane) bool { return other.admitted.Len() > 0 && keyLess(other.firstJob(), j) }
+		if l.stage == keyStage && slices.ContainsFunc(l.limits[0].lanes.Items(), isEarlier) {
 			continue
 		}
 		if _, shut := l.blocked.Get(j); shut && l.admitted.Len() < l.freeCapacity() {

@@ -2,21 +2,27 @@ package plan
 
 import "github.com/tidwall/btree"
 
-// matchWorkers finds jobs for the queued workers in turn, and steals jobs, until neither is possible.
+// matchWorkers fills extra slots, finds jobs for the queued workers in turn, and steals jobs, until none
+// of that is possible.
 func (p *Pool) matchWorkers() {
 	if p.paused {
 		return
 	}
-	for len(p.workerQueue) > 0 || p.stealJob() {
-		if len(p.workerQueue) == 0 {
-			continue
-		}
-		w := p.workerQueue[0]
-		p.workerQueue = p.workerQueue[1:]
-		w.enqueued = false
-		p.fillWorker(w)
+	for hasDecided := true; hasDecided; {
+		hasDecided = p.fillExtraSlot() || p.fillNextWorker() || p.stealJob()
 	}
-	p.workerQueue = p.workerQueue[:0]
+}
+
+// fillNextWorker fills the first queued worker, and reports whether there was one.
+func (p *Pool) fillNextWorker() bool {
+	if len(p.workerQueue) == 0 {
+		return false
+	}
+	w := p.workerQueue[0]
+	p.workerQueue = p.workerQueue[1:]
+	w.enqueued = false
+	p.fillWorker(w)
+	return true
 }
 
 // fillWorker gives a worker all the jobs that it can take.
@@ -40,8 +46,8 @@ func (p *Pool) fillWorker(w *worker) {
 	}
 }
 
-// nextJob returns the job that a worker runs next, or gathers slots for: the first of its own
-// queue, otherwise the head of the backlog, unless that job prefers another worker. A worker
+// nextJob returns the job that a worker runs next, or gathers slots for: one of its own queue,
+// or the head of the backlog, unless that job prefers another worker. A worker
 // that was lost with the job takes it, since no other worker is idle.
 func (p *Pool) nextJob(w *worker) *job {
 	for {
@@ -56,18 +62,10 @@ func (p *Pool) nextCandidate(w *worker) *job {
 	if w.claim != nil {
 		return p.nextWhileGathering(w)
 	}
-	own := p.firstReserved(w)
-	if own != nil && (own.urgent || !p.policy.Steal) {
-		return own
+	if j := p.rule.nextCandidate(w); j != nil {
+		return j
 	}
-	j := p.backlogHead(w)
-	switch {
-	case own != nil && (j == nil || !j.urgent):
-		return own
-	case j == nil: // only parked jobs are left
-		return firstMatching(w.reserved, func(j *job) bool { return j.slots() <= w.freeSlots() })
-	}
-	return j
+	return firstMatching(w.reserved, func(j *job) bool { return j.slots() <= w.freeSlots() }) // only parked jobs are left
 }
 
 // backlogHead returns the first job of the backlog that fits the worker. If that job needs more slots
@@ -77,22 +75,26 @@ func (p *Pool) backlogHead(w *worker) *job {
 	if best != nil && best.place == waiting && best.slots() > w.freeSlots() && !p.mayGather(best) {
 		best = p.firstInBacklog(w, func(j *job) bool { return j.slots() <= w.freeSlots() })
 	}
-	return p.applyPriority(w, best)
+	return p.rule.takeTurn(w, best)
 }
 
 // firstInBacklog returns the first wanted job among the heads of the worker's classes. A job that
 // another worker gathers slots for counts only if it could start here at once.
 func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
+	var claim *job
 	for _, c := range w.fits {
-		if j := minItem(c.waiting); j != nil && (best == nil || backlogLess(j, best)) && wanted(j) {
+		if j := c.waiting.first(); j != nil && (best == nil || p.rule.goesBefore(j, best)) && wanted(j) {
 			best = j
 		}
 		if c.slots > w.freeSlots() {
 			continue
 		}
-		if j := minItem(c.claiming); j != nil && (best == nil || backlogLess(j, best)) && wanted(j) {
-			best = j
+		if j := minItem(c.claiming); j != nil && (claim == nil || backlogLess(j, claim)) && wanted(j) {
+			claim = j
 		}
+	}
+	if claim != nil && (best == nil || !p.rule.passesClaim(best, claim)) {
+		return claim
 	}
 	return best
 }
@@ -136,6 +138,7 @@ func firstMatching(jobs *btree.BTreeG[*job], wanted func(*job) bool) (found *job
 // gathers slots may take it.
 func (p *Pool) placeJob(j *job) {
 	c := j.class
+	p.mayFillExtraSlot = p.mayFillExtraSlot || c.interactive
 	able, partial := p.longestIdle(c.idleReady, j), p.longestIdle(c.idlePartial, j)
 	switch {
 	case able == nil && partial == nil:
@@ -157,7 +160,7 @@ func (p *Pool) placeJob(j *job) {
 func (p *Pool) reserveJob(w *worker, j *job, cost int64) {
 	j.place, j.worker, j.cost = reserved, w, cost
 	w.reserved.Set(j)
-	if j.priority > 0 {
+	if j.rank > 0 {
 		w.prioritized.Set(j)
 	}
 	j.class.reserved.Set(j)

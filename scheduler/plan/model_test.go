@@ -11,7 +11,7 @@ import (
 // model is the algorithm without any index: it looks at every job and every
 // worker for each decision. Its files follow the pool's: here is what a worker does
 // next, modelwait_test.go has stealing and wide jobs, modellimits_test.go the limits,
-// modelpriority_test.go priorities and the workers that jobs avoid.
+// modelpriority_test.go priorities and the workers that jobs avoid, modelload_test.go the load rule.
 type model struct {
 	policy   Policy
 	costs    Costs
@@ -37,18 +37,24 @@ type model struct {
 	own   map[string]int // limits of clients
 	lanes map[modelLane]int
 	laned int
+
+	usages          map[string]*modelUsage
+	rates           map[string]float64
+	usageNo, starts int
+	aged            int64
 }
 
 type warmingCache struct{ hint, worker string }
 
 type modelJob struct {
 	Job
-	place    place
-	worker   *modelWorker
-	cost     int64
-	passed   int64
-	fillsFor fsm.JobID
-	at       [stages]limitState
+	place     place
+	worker    *modelWorker
+	cost      int64
+	passed    int64
+	fillsFor  fsm.JobID
+	at        [stages]limitState
+	isCounted bool // its grant counts as held slots
 
 	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
 	traded         *modelJob // it has traded places with this one
@@ -259,6 +265,9 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 	if w.claim != nil {
 		return m.nextWhileGathering(w)
 	}
+	if m.policy.ByLoad {
+		return m.nextByLoad(w)
+	}
 	free, queue := m.free(w), m.reservedFor(w)
 	var own *modelJob
 	if len(queue) > 0 {
@@ -292,13 +301,14 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 
 // backlogHead returns the first matching job of the backlog that fits a worker.
 func (m *model) backlogHead(w *modelWorker, holds func(*modelJob) bool) *modelJob {
-	all := m.jobsWhere(func(j *modelJob) bool {
-		return m.fits(w, j.Need) && holds(j) && (j.place == waiting || j.place == claiming && j.Need.slotsNeeded() <= m.free(w))
+	best := firstMatchingInModel(m.classHeads(w, false), holds)
+	claims := m.jobsWhere(func(j *modelJob) bool {
+		return j.place == claiming && m.fits(w, j.Need) && j.Need.slotsNeeded() <= m.free(w)
 	})
-	if len(all) == 0 {
-		return nil
+	if len(claims) > 0 && holds(claims[0]) && (best == nil || !m.passesClaim(best, claims[0])) {
+		return claims[0]
 	}
-	return all[0]
+	return best
 }
 
 func (m *model) matchWorkers() {
@@ -339,11 +349,13 @@ func (m *model) fillWorker(w *modelWorker) {
 
 func (m *model) grant(w *modelWorker, j *modelJob) {
 	claimant := j.worker
-	if w.claim != nil && jobOrder(w.claim, j) < 0 {
+	if w.claim != nil && w.claim != j && !m.passesClaim(j, w.claim) {
 		j.fillsFor = w.claim.ID
 		w.filling += j.Need.slotsNeeded()
 	}
 	m.unlink(j)
+	m.noteStart(j.Client)
+	m.onWay[j.ID], j.isCounted = j, true
 	for s := range stages {
 		m.leaveLane(j, s)
 	}
@@ -356,7 +368,6 @@ func (m *model) grant(w *modelWorker, j *modelJob) {
 	if other := j.inPlaceOf(); other != nil {
 		j.tookFrom = other.ID
 	}
-	m.onWay[j.ID] = j
 	w.pending += j.Need.slotsNeeded()
 	w.since = 0
 	m.warming = append(m.warming, warmingCache{j.Hint, w.Name})

@@ -35,8 +35,48 @@ func (m *model) laneOf(j *modelJob, stage int) modelLane {
 // jobsInLane returns a lane's jobs that are in the given state.
 func (m *model) jobsInLane(l modelLane, state limitState) []*modelJob {
 	all := m.jobsWhere(func(j *modelJob) bool { return j.at[l.stage] == state && m.laneOf(j, l.stage) == l })
-	slices.SortFunc(all, clientOrder)
+	slices.SortFunc(all, l.order)
 	return all
+}
+
+func (l modelLane) order(a, b *modelJob) int {
+	if l.stage == keyStage {
+		return keyOrder(a, b)
+	}
+	return clientOrder(a, b)
+}
+
+// keyOrder is the order of the jobs with one concurrency key.
+func keyOrder(a, b *modelJob) int {
+	if a.Urgent != b.Urgent {
+		return jobOrder(a, b)
+	}
+	return cmp.Or(cmp.Compare(b.Priority, a.Priority), cmp.Compare(a.ID, b.ID))
+}
+
+func (m *model) isAtLimit(limit string) bool {
+	return m.maxRunningFor(limit) > 0 && m.used[limit] >= m.maxRunningFor(limit)
+}
+
+func (m *model) isRunnable(n Need) bool {
+	return slices.ContainsFunc(m.workers, func(w *modelWorker) bool { return w.Inactive == "" && m.couldRun(w, n) })
+}
+
+// roomInKeyLane returns 1 if a lane has its key's next job, or jobs that could not start anyway.
+func (m *model) roomInKeyLane(l modelLane) int {
+	all := m.jobsWhere(func(j *modelJob) bool {
+		return j.at[keyStage] != away && j.Concurrency == l.limit && m.isRunnable(j.Need) && !m.isAtLimit("c"+j.Client)
+	})
+	slices.SortFunc(all, keyOrder)
+	if slices.IndexFunc(all, func(j *modelJob) bool { return m.laneOf(j, keyStage) == l }) > 0 {
+		return 0
+	}
+	return 1
+}
+
+func (m *model) rebalanceKeys() {
+	m.rebalance("kk")
+	m.rebalance("kkk")
 }
 
 // maxRunningFor returns the maximum of the named limit of a pool, client or key; 0: no limit.
@@ -93,6 +133,10 @@ func (m *model) balanceLane(l modelLane) {
 	if m.paused {
 		return
 	}
+	if l.stage == keyStage {
+		m.rebalance("k" + l.limit)
+		return
+	}
 	for _, j := range m.updateAdmitted(l) {
 		m.admitFrom(j, l.stage+1)
 	}
@@ -104,11 +148,14 @@ func (m *model) updateAdmitted(l modelLane) (next []*modelJob) {
 	for _, g := range m.limitsAt(l) {
 		room = min(room, max(m.maxRunningFor(g)-m.used[g], 0))
 	}
+	if l.stage == keyStage {
+		room = min(room, m.roomInKeyLane(l))
+	}
 	all := append(m.jobsInLane(l, open), m.jobsInLane(l, shut)...)
 	for before := m.jobsInLane(l, open); len(before) > room; before = before[:len(before)-1] {
 		m.unadmitJob(before[len(before)-1], l.stage)
 	}
-	slices.SortFunc(all, clientOrder)
+	slices.SortFunc(all, l.order)
 	through := all[:min(room, len(all))]
 	for _, j := range through {
 		if j.at[l.stage] == open {
@@ -153,22 +200,26 @@ func (m *model) leaveLane(j *modelJob, stage int) bool {
 }
 
 func (m *model) leaveAllLanes(j *modelJob) {
-	for s := range stages {
-		if m.leaveLane(j, s) {
-			m.balanceLane(m.laneOf(j, s))
-		}
+	if m.leaveLane(j, limitStage) {
+		m.balanceLane(m.laneOf(j, limitStage))
+	}
+	if j.at[keyStage] != away {
+		m.leaveLane(j, keyStage)
+		m.rebalance("k" + j.Concurrency)
 	}
 }
 
 // adjustUsage changes the usage of a job's limits by one.
 func (m *model) adjustUsage(client, key string, by int) {
-	limits := []string{"p", "c" + client}
-	if key != "" {
-		limits = append(limits, "k"+key)
-	}
-	for _, g := range limits {
+	wasFull := m.isAtLimit("c" + client)
+	m.used["k"+key] += by
+	for _, g := range []string{"p", "c" + client} {
 		m.used[g] += by
 		m.rebalance(g)
+	}
+	m.rebalance("k" + key)
+	if wasFull != m.isAtLimit("c"+client) {
+		m.rebalanceKeys()
 	}
 }
 
@@ -197,7 +248,7 @@ func (m *model) rebalance(limit string) {
 			next = append(next, opened{j, l.stage})
 		}
 	}
-	slices.SortFunc(next, func(a, b opened) int { return jobOrder(a.modelJob, b.modelJob) })
+	slices.SortFunc(next, func(a, b opened) int { return m.turnOrder(a.modelJob, b.modelJob) })
 	for _, o := range next {
 		if o.at[o.stage] == open && o.place == limited {
 			m.admitFrom(o.modelJob, o.stage+1)
@@ -209,6 +260,7 @@ func (m *model) rebalance(limit string) {
 func (m *model) reapplyLimits(limits func()) {
 	all := m.jobsWhere(func(*modelJob) bool { return true })
 	m.paused = true
+	byLoad := m.policy.ByLoad
 	limits()
 	for _, j := range all {
 		w := j.worker
@@ -217,6 +269,9 @@ func (m *model) reapplyLimits(limits func()) {
 		if w != nil {
 			m.requeueWorker(w)
 		}
+	}
+	if byLoad != m.policy.ByLoad {
+		m.applyRule()
 	}
 	for _, j := range all {
 		m.admitFrom(j, 0)
@@ -239,7 +294,7 @@ func (m *model) resume() {
 
 func (m *model) queue(j *modelJob) {
 	m.addAvoidingNeed(j.Need)
-	m.jobs = append(m.jobs, j)
+	m.addJob(j)
 	m.admitJob(j)
 	m.matchWorkers()
 }
@@ -263,8 +318,9 @@ func (m *model) cancel(id fsm.JobID) {
 // addLease handles a grant that became a lease.
 func (m *model) addLease(l Lease) {
 	held := &modelLease{Lease: l, worker: m.findWorker(l.Worker), takes: m.costs.Uncached}
+	m.noteStart(l.Client)
 	if j := m.onWay[l.Job]; j != nil {
-		held.fillsFor = j.fillsFor
+		held.fillsFor, j.isCounted = j.fillsFor, false
 	}
 	if l.Cached {
 		held.takes = m.costs.Cached
@@ -280,6 +336,7 @@ func (m *model) addLease(l Lease) {
 
 func (m *model) removeLease(id fsm.LeaseID) {
 	l := m.leases[id]
+	m.ageUsage(l.Client)
 	delete(m.leases, id)
 	if made := (warmingCache{l.Hint, l.Worker}); m.making[made] == l {
 		delete(m.making, made)
@@ -291,6 +348,9 @@ func (m *model) removeLease(id fsm.LeaseID) {
 
 func (m *model) resolveGrant(id fsm.JobID, waits bool) {
 	j := m.onWay[id]
+	if j.isCounted {
+		m.ageUsage(j.Client)
+	}
 	delete(m.onWay, id)
 	w := j.worker
 	if j.fillsFor != 0 {
@@ -303,9 +363,9 @@ func (m *model) resolveGrant(id fsm.JobID, waits bool) {
 	m.requeueWorker(w)
 	m.untrade(j)
 	if waits {
-		again := newModelJob(j.Job)
+		again := newModelJob(j.original())
 		again.passed = j.passed
-		m.jobs = append(m.jobs, again)
+		m.addJob(again)
 		m.admitJob(again)
 	}
 	m.matchWorkers()
@@ -319,9 +379,11 @@ func (m *model) setInactive(w *modelWorker, why string) {
 	w.Inactive = why
 	m.updateAlternatives()
 	if why == "" {
+		m.rebalanceKeys()
 		m.requeueWorker(w)
 	} else if was == "" {
 		m.releaseReservedJobs(w)
+		m.rebalanceKeys()
 	}
 	m.matchWorkers()
 }
@@ -329,6 +391,7 @@ func (m *model) setInactive(w *modelWorker, why string) {
 func (m *model) releaseReservedJobs(w *modelWorker) {
 	w.idle, w.since = false, 0
 	back := m.jobsWhere(func(j *modelJob) bool { return j.worker == w })
+	slices.SortFunc(back, m.turnOrder)
 	for _, j := range back {
 		m.unlink(j)
 	}

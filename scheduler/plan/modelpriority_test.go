@@ -27,7 +27,7 @@ func (m *model) higherPriorityJob(j *modelJob, could func(*modelJob) bool) *mode
 
 // applyPriority returns the job that a worker takes when it is j's turn.
 func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
-	if j == nil || j.place != waiting {
+	if j == nil || j.place != waiting || m.policy.ByLoad {
 		return j
 	}
 	most := max(m.free(w), j.Need.slotsNeeded())
@@ -78,7 +78,8 @@ func (m *model) move(j *modelJob, fairStart int64) {
 		best, other = other, j
 	}
 	m.untrade(j)
-	j.stateFairStart, j.FairStart = fairStart, fairStart
+	j.stateFairStart = fairStart
+	j.FairStart = m.placeOf(j)
 	if other != nil {
 		m.swap(best, other)
 	}

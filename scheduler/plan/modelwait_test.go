@@ -76,10 +76,10 @@ func (m *model) timeToGather(w *modelWorker, slots int, left func(*modelLease) i
 // nextWhileGathering returns the next job of a worker that gathers slots.
 func (m *model) nextWhileGathering(w *modelWorker) *modelJob {
 	free := m.free(w)
-	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && jobOrder(j, w.claim) < 0 }
+	sooner := func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && m.passesClaim(j, w.claim) }
 	own, j := firstMatchingInModel(m.reservedFor(w), sooner), m.applyPriority(w, m.backlogHead(w, sooner))
 	switch {
-	case own != nil && (j == nil || jobOrder(own, j) < 0):
+	case own != nil && (j == nil || m.turnOrder(own, j) < 0):
 		return own
 	case j != nil:
 		return j
@@ -100,10 +100,13 @@ func (m *model) findBackfill(w *modelWorker) *modelJob {
 	for _, j := range m.jobsWhere(func(j *modelJob) bool { return j.place == waiting && m.fits(w, j.Need) }) {
 		queues[j.Need.classKey()] = append(queues[j.Need.classKey()], j)
 	}
+	if m.policy.ByLoad {
+		queues = map[string][]*modelJob{"own": m.reservedFor(w), "backlog": m.classHeads(w, true)}
+	}
 	var best *modelJob
 	for _, queue := range queues {
 		j := firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= m.free(w) && m.expectedRunTime(w, j) <= spare })
-		if j != nil && (best == nil || jobOrder(j, best) < 0) {
+		if j != nil && (best == nil || m.turnOrder(j, best) < 0) {
 			best = j
 		}
 	}
@@ -135,7 +138,7 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
-		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || jobOrder(j, w.claim) > 0 && m.expectedRunTime(w, j) > m.backfillWindow(w) {
+		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || !m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w) {
 			continue
 		}
 		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {
@@ -149,6 +152,7 @@ func (m *model) offerToGatherer(j *modelJob) {
 
 func (m *model) advance(now int64) {
 	m.now = now
+	m.ageUsages()
 	m.gatherForWide()
 	passed := slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == waiting && j.passed != 0 })
 	var gatherers []*modelWorker

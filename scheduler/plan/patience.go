@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -8,13 +9,16 @@ import (
 // In a pool that learns and steals, a job waits for a busy worker while another is idle only as long
 // as its cache was measured to save. Estimates decide whether it begins to wait. Since they may be
 // wrong, it also gets a deadline, after which any idle worker takes it. While no worker is idle, a
-// reservation wastes no slot, so the client's and the pool's estimates are good enough.
+// reservation wastes no slot, so the client's and the pool's estimates are good enough. But such
+// a wait ends too: the job then returns to the backlog, and takes the first slot that its turn gives it.
 
 const (
 	// unmeasuredWaitLimit is how long a job may wait for a cache of unknown worth, in ms.
 	unmeasuredWaitLimit = 10_000
 	// workspaceWaitLimit is how long a job waits for the worker that has its workspace, in ms.
 	workspaceWaitLimit = 30_000
+	// urgentGuessLimit is how long an urgent job waits on a full pool for a cache of unknown worth, in ms.
+	urgentGuessLimit = 120_000
 	// deadlineMargin is how long idle workers may take to notice a deadline, in ms: a search is due
 	// after searchInterval, and begins at the next call of Advance.
 	deadlineMargin = 2 * searchInterval
@@ -31,6 +35,19 @@ func (c Costs) patience() int64 {
 		return unmeasuredWaitLimit - deadlineMargin
 	}
 	return max(c.Uncached-c.Cached-deadlineMargin, 0)
+}
+
+// fullPoolPatience returns how long a job is left to the worker with its cache while other workers start
+// later jobs. It is longer than patience, since the wait leaves no slot unused.
+func (c Costs) fullPoolPatience(isUrgent bool) int64 {
+	if c.IsWorkspace {
+		return c.patience()
+	}
+	limit := max(c.maxCacheWait(), c.patience())
+	if isUrgent && !c.Measured {
+		return min(limit, urgentGuessLimit)
+	}
+	return limit
 }
 
 // isWorthWaiting reports whether a reserved job that should start after wait leaves an idle worker unused.
@@ -68,20 +85,76 @@ func (p *Pool) setDeadline(j *job) {
 	}
 	j.deadline = j.reservedAt + p.history.Costs(j.client, j.hint).patience()
 	j.class.deadlines.Set(j)
+	p.beginCacheWait(j)
+	p.cacheWaits.Set(j)
 }
 
-func (j *job) clearDeadline() {
+func (p *Pool) clearDeadline(j *job) {
 	if j.deadline != 0 {
+		p.cacheWaits.Delete(j)
 		j.class.deadlines.Delete(j)
 		j.deadline = 0
 	}
+}
+
+func waitEndLess(a, b *job) bool {
+	if a.waitEnd != b.waitEnd {
+		return a.waitEnd < b.waitEnd
+	}
+	return a.id < b.id
+}
+
+// beginCacheWait sets the end of a job's wait, unless it has one. The wait for a workspace counts from
+// the submit, since that is when a person begins to wait. Unlike a deadline, the wait of an ordinary job
+// begins again under a new leader, or the whole backlog would lose its caches.
+func (p *Pool) beginCacheWait(j *job) {
+	if j.waitEnd != 0 {
+		return
+	}
+	costs, start := p.history.Costs(j.client, j.hint), max(p.now, j.queuedAt, 1)
+	switch {
+	case costs.IsWorkspace:
+		start = cmp.Or(j.queuedAt, start)
+	case j.urgent:
+		start = cmp.Or(j.reservedAt, start)
+	}
+	j.waitEnd = start + costs.fullPoolPatience(j.urgent)
+}
+
+// mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
+// ended, that worker must be able to start it at once.
+func (p *Pool) mayWaitFor(w *worker, j *job) bool {
+	if !p.policy.limitsCacheWaits() || w.idle && w.idleFree >= j.slots() {
+		return true
+	}
+	p.beginCacheWait(j)
+	return p.now < j.waitEnd
+}
+
+// endCacheWaits plans the jobs again whose wait for a cache has ended.
+func (p *Pool) endCacheWaits() {
+	var due []*job
+	p.cacheWaits.Scan(func(j *job) bool {
+		if j.waitEnd > p.now {
+			return false
+		}
+		due = append(due, j)
+		return true
+	})
+	for _, j := range due {
+		if j.isClaimed() {
+			p.requeueWorker(j.worker)
+		}
+	}
+	p.sortByTurn(due)
+	p.replanJobs(due)
 }
 
 // resetDeadlines applies a new policy to the jobs that are already reserved.
 func (p *Pool) resetDeadlines() {
 	for _, c := range p.classes {
 		for _, j := range c.reserved.Items() {
-			j.clearDeadline()
+			p.clearDeadline(j)
 			p.setDeadline(j)
 		}
 	}
@@ -129,6 +202,14 @@ func (p *Pool) explainPatience(j *job) []string {
 	}
 	return []string{limit, fmt.Sprintf("the cache saves %v: builds with this hint took %v with it and %v without",
 		formatMillis(costs.Uncached-costs.Cached), formatMillis(costs.Cached), formatMillis(costs.Uncached))}
+}
+
+// explainFullPoolWait says when a reserved job's wait ends if no worker becomes idle.
+func (p *Pool) explainFullPoolWait(j *job) []string {
+	if j.deadline == 0 || j.waitEnd <= j.deadline || j.class.idleReady.Len() > 0 || j.class.waiting.Len() == 0 {
+		return nil
+	}
+	return []string{fmt.Sprintf("while other jobs keep the workers busy, it waits up to %v more, and then returns to the queue", formatMillis(j.waitEnd-p.now))}
 }
 
 func formatMillis(ms int64) string {

@@ -34,6 +34,8 @@ type History interface {
 
 // Policy holds the settings of a pool that decisions depend on.
 type Policy struct {
+	// ByLoad selects loadRule instead of OCluster's fairStartRule.
+	ByLoad bool
 	// Steal lets idle workers take jobs that are reserved for busy ones, once waiting would
 	// cost more than building without the cache. Urgent jobs then go before a worker's reserved
 	// ordinary ones.
@@ -61,6 +63,7 @@ type Grant struct {
 // resulting decisions. A new Pool decides nothing before Resume.
 type Pool struct {
 	policy  Policy
+	rule    shareRule
 	history History
 	now     int64 // ms, from Advance
 
@@ -76,6 +79,20 @@ type Pool struct {
 	leases      map[fsm.LeaseID]*lease
 	warming     map[string][]string // hint -> workers with a grant whose outcome is not known yet
 	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
+	cacheWaits  *btree.BTreeG[*job] // reserved jobs, by the end of their wait
+
+	usages   map[string]*usage // by client
+	usageNo  uint64
+	rates    map[string]float64 // of the clients whose rate is not 1
+	starts   uint64             // counts grants and leases
+	agedAt   int64              // when all usages were last brought up to date
+	division division           // cached for Why
+
+	interactive      map[fsm.JobID]*job // the interactive ones among jobs
+	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
+
+	absent   map[string]*absence  // workers that are expected to reconnect
+	retrying map[fsm.JobID]string // the concurrency keys of jobs in back-off
 
 	poolLimit       *limit            // the pool's limit
 	clients         map[string]*limit // clients with jobs that run or wait for a limit
@@ -104,7 +121,7 @@ type Pool struct {
 
 // New returns a pool without jobs or workers.
 func New(policy Policy, history History) *Pool {
-	return &Pool{
+	p := &Pool{
 		policy: policy, history: history, paused: true, sweepAt: minSweepClasses, capacityGeneration: 1,
 		jobs:            map[fsm.JobID]*job{},
 		lost:            map[fsm.JobID][]string{},
@@ -121,19 +138,28 @@ func New(policy Policy, history History) *Pool {
 		clientOverrides: map[string]int{},
 		lanes:           map[laneKey]*lane{},
 		heldKeys:        map[fsm.LeaseID]string{},
+		cacheWaits:      newTree(waitEndLess),
+		usages:          map[string]*usage{},
+		rates:           map[string]float64{},
+		interactive:     map[fsm.JobID]*job{},
+		absent:          map[string]*absence{},
+		retrying:        map[fsm.JobID]string{},
 	}
+	p.rule = p.newRule()
+	return p
 }
 
 // SetPolicy changes the policy for later decisions.
 func (p *Pool) SetPolicy(policy Policy) {
 	limits := policy.MaxRunning != p.policy.MaxRunning || policy.MaxRunningPerClient != p.policy.MaxRunningPerClient
 	waits := policy.limitsCacheWaits() != p.policy.limitsCacheWaits()
+	rule := policy.ByLoad != p.policy.ByLoad
 	p.policy, p.loads = policy, nil
 	if waits {
 		p.resetDeadlines()
 	}
-	if limits {
-		p.reapplyLimits()
+	if limits || rule {
+		p.readmitJobs()
 	}
 	p.matchWorkers()
 }
@@ -141,9 +167,17 @@ func (p *Pool) SetPolicy(policy Policy) {
 // Advance sets the current time. Once per searchInterval, idle workers look for jobs that have waited
 // too long for another worker, and workers that gather slots look for small jobs to backfill.
 func (p *Pool) Advance(now int64) {
+	if p.now-now > ageInterval {
+		p.setTimeBack(p.now - now)
+	}
 	p.now = max(p.now, now)
+	p.ageUsages()
+	p.endAbsences()
+	p.endCacheWaits()
+	p.mayFillExtraSlot = true
+	p.matchWorkers()
 	p.gatherForWide()
-	if p.now-p.searchedAt < searchInterval || !p.NeedsTick() {
+	if p.now-p.searchedAt < searchInterval || !p.needsSearch() {
 		return
 	}
 	p.startStealSearch()
@@ -153,8 +187,37 @@ func (p *Pool) Advance(now int64) {
 	p.matchWorkers()
 }
 
+// setTimeBack follows the cluster's time after an operator has corrected it. Otherwise no wait would end
+// and no usage would age until the clock had caught up. All times move alike, so the trees stay in order.
+func (p *Pool) setTimeBack(by int64) {
+	shift := func(times ...*int64) {
+		for _, t := range times {
+			if *t != 0 {
+				*t -= by
+			}
+		}
+	}
+	shift(&p.now, &p.agedAt, &p.searchedAt, &p.gatheredAt)
+	for _, j := range p.jobs {
+		shift(&j.queuedAt, &j.reservedAt, &j.deadline, &j.waitEnd, &j.passedOverAt)
+	}
+	for _, l := range p.leases {
+		shift(&l.started)
+	}
+	for _, u := range p.usages {
+		shift(&u.asOf)
+	}
+	for _, a := range p.absent {
+		shift(&a.until)
+	}
+}
+
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
+	return p.needsSearch() || len(p.interactive) > 0 || len(p.absent) > 0 && len(p.keys) > 0
+}
+
+func (p *Pool) needsSearch() bool {
 	return p.canSteal() || !p.paused && p.wide.Len()+p.gatherers.Len() > 0
 }
 
@@ -170,7 +233,7 @@ func (p *Pool) Reset() {
 	for _, w := range p.workers {
 		p.unmarkIdle(w)
 		w.held = nil
-		w.leased, w.workload, w.claim, w.enqueued = 0, 0, nil, false
+		w.leased, w.leasedInteractive, w.workload, w.claim, w.enqueued = 0, 0, 0, nil, false
 		w.reserved.Clear()
 		w.prioritized.Clear()
 		w.fits = nil
@@ -179,6 +242,9 @@ func (p *Pool) Reset() {
 	clear(p.leases)
 	clear(p.cacheBuilds)
 	p.resetLimits()
+	p.resetUsages()
+	p.cacheWaits.Clear()
+	clear(p.interactive)
 	p.wide.Clear()
 	p.gatherers.Clear()
 	p.classes, p.avoiding = map[string]*class{}, nil
@@ -186,7 +252,8 @@ func (p *Pool) Reset() {
 	for id, j := range p.jobs {
 		if j.place == granted {
 			p.undoTrade(j)
-			j.requeued = nil
+			j.requeued, j.isCounted = nil, false
+			j.usage.jobs.Set(j)
 			continue
 		}
 		p.uncountPriority(j)
@@ -213,7 +280,8 @@ func (p *Pool) Load(n int, jobs iter.Seq[Job]) {
 
 // Resume starts planning after New or Reset.
 func (p *Pool) Resume() {
-	p.paused, p.workerQueue = false, nil
+	p.updateRunnable()
+	p.paused, p.workerQueue, p.mayFillExtraSlot = false, nil, true
 	for _, w := range p.workers {
 		w.enqueued = false
 		w.fits = w.fits[:0]
@@ -230,6 +298,16 @@ func (p *Pool) Resume() {
 	p.matchWorkers()
 }
 
+// Batch makes several changes before any job is granted.
+func (p *Pool) Batch(changes func()) {
+	wasPaused := p.paused
+	p.paused = true
+	changes()
+	if !wasPaused {
+		p.Resume()
+	}
+}
+
 // workersByTurn returns the workers, the one that has waited longest first.
 func (p *Pool) workersByTurn() []*worker {
 	return slices.SortedFunc(maps.Values(p.workers), func(a, b *worker) int {
@@ -241,117 +319,16 @@ func (p *Pool) workersByTurn() []*worker {
 func (p *Pool) resetLimits() {
 	clear(p.lanes)
 	clear(p.heldKeys)
+	clear(p.retrying)
 	for _, limits := range []map[string]*limit{p.clients, p.keys, {"": p.poolLimit}} {
 		for name, g := range limits {
-			g.leased = 0
+			g.leased, g.retrying = 0, nil
 			g.lanes.Clear()
 			if g.used() == 0 && g != p.poolLimit {
 				delete(limits, name)
 			}
 		}
 	}
-}
-
-// Queue adds a waiting job. A known job is left unchanged. A granted job may be queued again, because
-// its lease has already ended, before ResolveGrant is called for it.
-func (p *Pool) Queue(j Job) {
-	if r := p.addJob(j); r != nil {
-		p.admitJob(r)
-		p.matchWorkers()
-	}
-}
-
-func (p *Pool) addJob(j Job) *job {
-	if known, ok := p.jobs[j.ID]; ok {
-		if known.place == granted {
-			again := j
-			known.requeued = &again
-		}
-		return nil
-	}
-	r := &job{id: j.ID, urgent: j.Urgent, fairStart: j.FairStart, stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
-		queuedAt: j.QueuedAt, priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost)}
-	if r.priority > 0 {
-		p.prioritized++
-	}
-	if len(j.Lost) > 0 {
-		p.lost[j.ID] = j.Lost
-	}
-	r.class.jobs++
-	p.jobs[j.ID] = r
-	p.queued++
-	return r
-}
-
-// Remove removes a job that no longer waits. A granted job stays until ResolveGrant.
-func (p *Pool) Remove(id fsm.JobID) {
-	j, ok := p.jobs[id]
-	if !ok {
-		return
-	}
-	if j.place == granted {
-		j.requeued = nil
-		return
-	}
-	w := j.worker
-	p.unlinkJob(j)
-	p.leaveAllLanes(j)
-	p.forgetJob(j)
-	if w != nil {
-		p.requeueWorker(w)
-	}
-	p.matchWorkers()
-}
-
-func (p *Pool) forgetJob(j *job) {
-	p.undoTrade(j)
-	j.class.jobs--
-	delete(p.jobs, j.id)
-	delete(p.lost, j.id)
-	p.queued--
-	p.uncountPriority(j)
-}
-
-func (p *Pool) uncountPriority(j *job) {
-	if j.priority > 0 {
-		p.prioritized--
-	}
-}
-
-// addToBacklog puts a job into the backlog.
-func (p *Pool) addToBacklog(j *job) {
-	j.place = waiting
-	j.class.waiting.Load(j)
-	if j.passedOverAt != 0 {
-		p.wide.Set(j)
-	}
-	if j.priority > 0 {
-		j.class.prioritized.Set(j)
-	}
-}
-
-// unlinkJob removes a job from the queue in which it waits.
-func (p *Pool) unlinkJob(j *job) {
-	switch j.place {
-	case waiting:
-		j.class.waiting.Delete(j)
-		j.class.prioritized.Delete(j)
-		p.wide.Delete(j)
-	case claiming:
-		j.class.claiming.Delete(j)
-		p.releaseClaim(j.worker)
-	case reserved:
-		if j.worker.claim == j {
-			p.releaseClaim(j.worker)
-		}
-		j.worker.reserved.Delete(j)
-		j.worker.prioritized.Delete(j)
-		j.class.reserved.Delete(j)
-		j.clearDeadline()
-		p.addLoad(j.worker, -j.cost)
-		p.reserved--
-	}
-	j.place, j.worker, j.cost = nowhere, nil, 0
 }
 
 // Queued returns how many jobs wait.

@@ -17,7 +17,7 @@ const (
 // reserveIfCached reserves a job for a worker that has its cache, and reports whether it did.
 func (p *Pool) reserveIfCached(j *job) bool {
 	w, cost := p.preferredWorker(j.client, j.hint, j.class, p.lost[j.id])
-	if w == nil {
+	if w == nil || !p.mayWaitFor(w, j) {
 		return false
 	}
 	p.unlinkJob(j)
@@ -54,7 +54,7 @@ func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 		if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
 			continue
 		}
-		if w.freeSlots() >= c.slots || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
+		if w.freeSlots() >= c.slots || w.hasExtraSlotsFor(c) || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
 			return w
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/weirbuild/weir/fsm"
 )
 
-// Priorities order the jobs of one client, and never delay other clients. When it is a client's turn
-// in the backlog, its waiting job with the highest priority starts instead. The two jobs trade their
+// Priorities order the jobs of one client, and never delay other clients. Under OCluster's rule, when it
+// is a client's turn, its waiting job with the highest rank starts instead. The two jobs trade their
 // fair start times: here at once, and in the state when the grant is applied.
 
 // clientPriorityLess orders jobs with a priority by client, then the highest priority first.
@@ -31,9 +31,9 @@ func higherPriorityJob(raised *btree.BTreeG[*job], j *job) *job {
 // jobs.
 func higherPriorityMatching(raised *btree.BTreeG[*job], j *job, wanted func(*job) bool) (best *job) {
 	scanned := 0
-	head := &job{client: j.client, urgent: j.urgent, priority: math.MaxUint32, fairStart: math.MinInt64}
+	head := &job{client: j.client, urgent: j.urgent, rank: math.MaxUint32, fairStart: math.MinInt64}
 	raised.Ascend(head, func(o *job) bool {
-		if o.client != j.client || o.urgent != j.urgent || o.priority <= j.priority {
+		if o.client != j.client || o.urgent != j.urgent || o.rank <= j.rank {
 			return false
 		}
 		if wanted(o) {
@@ -143,7 +143,7 @@ func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 	}
 	p.undoTrade(j)
 	j.stateFairStart = fairStart
-	p.setFairStart(j, fairStart)
+	p.setFairStart(j, p.rule.placeOf(fairStart))
 	if other != nil {
 		p.swapPlaces(best, other)
 	}
@@ -152,6 +152,9 @@ func (p *Pool) Move(id fsm.JobID, fairStart int64) {
 
 // setFairStart changes a job's fair start time, and with it the job's position in trees.
 func (p *Pool) setFairStart(j *job, fairStart int64) {
+	if j.fairStart == fairStart {
+		return
+	}
 	trees := []*btree.BTreeG[*job]{}
 	for _, l := range j.lanes {
 		if l != nil {
@@ -160,7 +163,8 @@ func (p *Pool) setFairStart(j *job, fairStart int64) {
 	}
 	switch j.place {
 	case waiting:
-		trees = append(trees, j.class.waiting, j.class.prioritized)
+		j.class.waiting.remove(j)
+		trees = append(trees, j.class.prioritized)
 	case claiming:
 		trees = append(trees, j.class.claiming)
 	case reserved:
@@ -175,5 +179,8 @@ func (p *Pool) setFairStart(j *job, fairStart int64) {
 	j.fairStart = fairStart
 	for _, t := range in {
 		t.Set(j)
+	}
+	if j.place == waiting {
+		j.class.waiting.add(j)
 	}
 }

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
@@ -12,22 +13,39 @@ import (
 
 // ShowQueue lists up to most waiting jobs: the backlog, then jobs in back-off with the reason.
 // AnnotateQueue adds the reasons for the backlog.
-func ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
-	for j := range s.Queue(pool) {
-		if len(queue) == most {
-			return queue
-		}
-		queue = append(queue, jobView(j))
+func (p *Pool) ShowQueue(s *fsm.State, pool string, now int64, most int) (queue []*pb.JobView) {
+	for _, j := range p.listBacklog(s, pool, most) {
+		queue = append(queue, p.jobView(j))
 	}
 	for j := range s.InBackoff(pool) {
 		if len(queue) == most {
 			return queue
 		}
-		v := jobView(j)
+		v := p.jobView(j)
 		v.NotBeforeMs, v.Why = j.NotBefore, WhyBackoff(s, j, now)
 		queue = append(queue, v)
 	}
 	return queue
+}
+
+// listBacklog returns up to most queued jobs, in the order in which they should start.
+func (p *Pool) listBacklog(s *fsm.State, pool string, most int) (jobs []*fsm.Job) {
+	if p.policy.ByLoad {
+		for _, id := range p.expectedOrder(most) {
+			if j, err := s.Job(id); err == nil && j.State == pb.JobState_JOB_STATE_QUEUED {
+				jobs = append(jobs, j)
+			}
+		}
+	}
+	for j := range s.Queue(pool) { // under the load rule, this adds jobs that the planner has not seen yet
+		if len(jobs) == most {
+			break
+		}
+		if !slices.Contains(jobs, j) {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs
 }
 
 // WhyBackoff says until when a job is in back-off, and what happened to its last attempt.
@@ -38,20 +56,6 @@ func WhyBackoff(s *fsm.State, j *fsm.Job, now int64) string {
 	}
 	wait := time.Duration(max(j.NotBefore-now, 0)) * time.Millisecond
 	return fmt.Sprintf("attempt %d of %d may start in %v; %s", j.Failures+1, attempts, wait.Round(100*time.Millisecond), j.Last().End())
-}
-
-// ShowShares lists the jobs and shares of all clients in a pool.
-func ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
-	for h := range s.Shares(pool) {
-		v := &pb.ShareView{
-			Client: h.Client, Waiting: int64(h.Waiting), Running: int64(h.Running), AheadMs: max(h.Next-s.Now(), 0),
-		}
-		if c, ok := s.Client(h.Client); ok {
-			v.Rate = c.In(pool).Rate
-		}
-		shares = append(shares, v)
-	}
-	return shares
 }
 
 // AnnotateQueue adds to each listed job of the backlog why it waits, and the worker that it is
@@ -77,7 +81,7 @@ func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 		if len(v.Running) == most {
 			break
 		}
-		v.Running = append(v.Running, jobView(j))
+		v.Running = append(v.Running, p.jobView(j))
 	}
 	known, ok := p.workers[w.Name]
 	if !ok {
@@ -86,17 +90,20 @@ func (p *Pool) ShowWorker(s *fsm.State, w *pb.Worker, most int) *pb.WorkerView {
 	v.WorkloadMs, v.ReservedJobs = known.workload, uint32(known.reserved.Len())
 	known.reserved.Scan(func(r *job) bool {
 		if j, err := s.Job(r.id); err == nil {
-			v.Reserved = append(v.Reserved, jobView(j))
+			v.Reserved = append(v.Reserved, p.jobView(j))
 		}
 		return len(v.Reserved) < most
 	})
 	return v
 }
 
-func jobView(j *fsm.Job) *pb.JobView {
+func (p *Pool) jobView(j *fsm.Job) *pb.JobView {
 	v := &pb.JobView{
 		Job: uint64(j.ID), Client: j.Client, CacheHint: j.Hint, Urgent: j.Urgent, Slots: j.Slots,
 		SubmittedMs: j.Submitted, FairStartMs: j.FairStart, CostMs: j.Charge,
+	}
+	if p.policy.ByLoad { // older clients would announce the fair start time as the job's turn
+		v.FairStartMs = j.Submitted
 	}
 	if j.Running() {
 		v.Worker, v.StartedMs = j.Worker(), j.Last().Started

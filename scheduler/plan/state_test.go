@@ -51,7 +51,9 @@ func newSimLeader(t *testing.T, seed uint64) *simLeader {
 	o.applyCommand(fsmtest.CreatePool(simPool, o.config()))
 	for i := range 3 {
 		o.applyCommand(fsmtest.AddClient(fmt.Sprint("c", i), 1))
-		o.applyCommand(fsmtest.RegisterWorker(simPool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...))
+		register := fsmtest.RegisterWorker(simPool, fmt.Sprint("w", i), uint32(1+o.random.IntN(4)), o.labels()...)
+		register.GetRegisterWorker().ExtraSlots = uint32(o.random.IntN(3))
+		o.applyCommand(register)
 	}
 	o.rebuild()
 	for i := range 3 {
@@ -70,6 +72,7 @@ func (b stateHistory) Costs(client, hint string) Costs { return CostsOf(b.s, sim
 
 func (o *simLeader) config() *pb.PoolConfig {
 	c := &pb.PoolConfig{Learn: pb.Switch(1 + o.random.IntN(2)), Steal: pb.Switch(1 + o.random.IntN(2)), Attempts: 30, BackoffMs: 1, MaxBackoffMs: 2}
+	c.Shares = pb.ShareRule(o.random.IntN(3))
 	if o.random.IntN(2) == 0 {
 		c.MaxRunning, c.MaxRunningPerClient = int64(o.random.IntN(5)), int64(o.random.IntN(4))
 	}
@@ -157,7 +160,7 @@ func (o *simLeader) activate(worker string) {
 
 func (o *simLeader) join(worker string) {
 	w, _ := o.state.Worker(simPool, worker)
-	o.pool.Join(Worker{Name: worker, Slots: w.Slots, Labels: w.Labels, Features: jobkind.AllFeatures})
+	o.pool.Join(Worker{Name: worker, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Features: jobkind.AllFeatures})
 	o.activate(worker)
 }
 
@@ -223,6 +226,8 @@ func (o *simLeader) step() {
 func (o *simLeader) submit() {
 	submit := fsmtest.Submit(fmt.Sprint("c", o.random.IntN(3)), simPool, "", func(c *pb.SubmitJob) {
 		c.Urgent, c.Slots, c.Priority = o.random.IntN(6) == 0, uint32(max(o.random.IntN(7)-2, 1)), uint32(max(o.random.IntN(6)-3, 0))
+		c.Interactive = o.random.IntN(4) == 0
+		c.GoesFirst = c.Interactive && c.Priority == 0
 		if n := o.random.IntN(6); n < 3 {
 			c.CacheHint = fmt.Sprint("h", n)
 		}
@@ -236,7 +241,7 @@ func (o *simLeader) submit() {
 	c := submit.GetSubmitJob()
 	suggestion := o.pool.Suggest(Job{
 		Client: c.Client, Hint: c.CacheHint, Concurrency: c.Concurrency.GetKey(), AtMost: c.Concurrency.GetMost(),
-		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: c.Concurrency})},
+		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: c.Concurrency}), Interactive: c.Interactive},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
 	o.applyCommand(submit)
@@ -273,8 +278,13 @@ func (o *simLeader) checkAgreement() {
 		switch {
 		case !ok:
 			o.t.Errorf("the planner has lost job %d", j.ID)
-		case known.stateFairStart != j.FairStart, known.fairStart != placeOf(known):
+		case known.stateFairStart != j.FairStart, known.fairStart != o.pool.rule.placeOf(placeOf(known)):
 			o.t.Errorf("job %d starts at %d; the planner was told %d, and has it at %d, not %d", j.ID, j.FairStart, known.stateFairStart, known.fairStart, placeOf(known))
+		}
+	}
+	for w := range o.state.Workers(simPool) {
+		if free := o.pool.workers[w.Name].freeSlots(); free != int(w.Free()) {
+			o.t.Errorf("worker %s has %d free slots, and the planner counts %d", w.Name, w.Free(), free)
 		}
 	}
 	leases := len(slices.Collect(o.state.Leases(simPool)))

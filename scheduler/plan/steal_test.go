@@ -99,7 +99,7 @@ func (w *stealFixture) checkGrant(t *testing.T, g Grant) {
 		return
 	}
 	for _, c := range w.pool.classes {
-		if head := minItem(c.waiting); head != nil && head.urgent && w.pool.workers[g.Worker].slots >= c.slots && c.slots <= int(j.Need.Slots) {
+		if head := c.waiting.first(); head != nil && head.urgent && w.pool.workers[g.Worker].slots >= c.slots && c.slots <= int(j.Need.Slots) {
 			t.Errorf("worker %s starts job %d while the urgent job %d waits for anyone", g.Worker, j.ID, head.id)
 		}
 	}

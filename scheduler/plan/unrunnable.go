@@ -47,5 +47,9 @@ func (p *Pool) mightRun(c *class, record *fsm.Worker) bool {
 	if w, ok := p.workers[record.Name]; ok && w.connected {
 		return c.couldRun(w)
 	}
+	return c.mightRunOn(record)
+}
+
+func (c *class) mightRunOn(record *fsm.Worker) bool {
 	return c.slots <= int(record.Slots) && c.hasLabels(&worker{labels: record.Labels}) && c.allowsWorker(record.Name)
 }

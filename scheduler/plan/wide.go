@@ -9,7 +9,7 @@ import (
 // A wide job, one that needs more slots than any worker has free, is passed over at first: smaller
 // jobs behind it start. Once it has been at the head for Policy.WideAfter, a worker gathers slots for
 // it. This is the worker that has its cache if the job is reserved, otherwise the worker that should
-// have the slots soonest. On that worker, jobs ahead of the wide job still go first. Later jobs may
+// have the slots soonest. On that worker, jobs that the rule lets pass still go first. Later jobs may
 // backfill if they should end before the worker's other builds have freed enough slots. Backfilling
 // builds do not extend that time, so wrong estimates cannot delay the job forever.
 
@@ -129,10 +129,10 @@ func (p *Pool) timeToGather(w *worker, slots int, left func(*lease) int64) (wait
 // nextWhileGathering returns the next job of a worker that gathers slots: a job ahead of the wide one,
 // the wide job itself if it can start, or a job to backfill.
 func (p *Pool) nextWhileGathering(w *worker) *job {
-	sooner := func(j *job) bool { return j.slots() <= w.freeSlots() && backlogLess(j, w.claim) }
-	own, j := firstMatching(w.reserved, sooner), p.applyPriority(w, p.firstInBacklog(w, sooner))
+	sooner := func(j *job) bool { return j.slots() <= w.freeSlots() && p.rule.passesClaim(j, w.claim) }
+	own, j := firstMatching(w.reserved, sooner), p.rule.takeTurn(w, p.firstInBacklog(w, sooner))
 	switch {
-	case own != nil && (j == nil || backlogLess(own, j)):
+	case own != nil && (j == nil || p.rule.goesBefore(own, j)):
 		return own
 	case j != nil:
 		return j
@@ -156,7 +156,7 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 		if c.slots > w.freeSlots() {
 			continue
 		}
-		if j := firstMatching(c.waiting, ends); j != nil && (best == nil || backlogLess(j, best)) {
+		if j := c.waiting.firstMatching(ends); j != nil && (best == nil || p.rule.goesBefore(j, best)) {
 			best = j
 		}
 	}
@@ -197,7 +197,7 @@ func (p *Pool) offerToGatherer(j *job) {
 	scanned := 0
 	p.gatherers.Scan(func(w *worker) bool {
 		if w.freeSlots() >= j.slots() && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
-			(backlogLess(j, w.claim) || p.expectedRunTime(w, j) <= p.backfillWindow(w)) {
+			(p.rule.passesClaim(j, w.claim) || p.expectedRunTime(w, j) <= p.backfillWindow(w)) {
 			taker = w
 		}
 		scanned++

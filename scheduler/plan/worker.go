@@ -12,15 +12,16 @@ import (
 
 // Worker holds the properties of a connected worker that affect decisions.
 type Worker struct {
-	Name     string
-	Slots    uint32
-	Labels   []fsm.Label
-	Kinds    []string             // kinds of jobs that it takes; empty: all
-	Keys     []string             // ids of the keys with which it can decrypt secrets
-	Features jobkind.Features     // features of jobs that it supports
-	Missing  []*pb.MissingFeature // why it lacks some of the others
-	Inactive string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
-	MaxJobs  *uint32              // it takes no job beyond this many at a time, even with free slots; nil: only slots count
+	Name       string
+	Slots      uint32
+	ExtraSlots uint32 // further slots, only for interactive jobs
+	Labels     []fsm.Label
+	Kinds      []string             // kinds of jobs that it takes; empty: all
+	Keys       []string             // ids of the keys with which it can decrypt secrets
+	Features   jobkind.Features     // features of jobs that it supports
+	Missing    []*pb.MissingFeature // why it lacks some of the others
+	Inactive   string               // why it takes no jobs, such as "is draining"; empty: it takes jobs
+	MaxJobs    *uint32              // it takes no job beyond this many at a time, even with free slots; nil: only slots count
 }
 
 type worker struct {
@@ -42,6 +43,11 @@ type worker struct {
 	firstEndAsOf int64 // when firstEnd was computed; 0: not yet
 	pending      int   // slots of grants and suggestions in flight
 
+	extraSlots         int
+	leasedInteractive  int    // the part of leased that is for interactive jobs
+	pendingInteractive int    // and that of pending
+	lastInteractive    uint64 // Pool.starts when it last got an interactive job
+
 	reserved    *btree.BTreeG[*job] // its own queue
 	prioritized *btree.BTreeG[*job] // jobs in its own queue that have a priority
 	workload    int64               // cost of its own queue, in ms
@@ -57,14 +63,17 @@ type worker struct {
 
 func waitedLonger(a, b *worker) bool { return a.idleTurn < b.idleTurn }
 
-// freeSlots is the number of slots that new jobs may take.
+// freeSlots is the number of slots that any new job may take.
 func (w *worker) freeSlots() int {
-	free := w.slots - w.leased - w.pending
-	if w.hasMaxJobs && len(w.held)+w.pending >= w.maxJobs { // a grant in flight has at least one slot
+	free := w.slots - w.leased - w.pending + min(w.interactiveSlots(), w.extraSlots)
+	if w.isAtMaxJobs() {
 		return min(free, 0)
 	}
 	return free
 }
+
+// isAtMaxJobs counts a grant in flight as one job for each of its slots.
+func (w *worker) isAtMaxJobs() bool { return w.hasMaxJobs && len(w.held)+w.pending >= w.maxJobs }
 
 func (w *worker) isActive() bool { return w.connected && w.inactive == "" }
 
@@ -74,6 +83,7 @@ func (p *Pool) Join(offer Worker) {
 	p.disconnectWorker(w)
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
 	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
+	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
 	w.setMaxJobs(offer.MaxJobs)
 	p.updateAlternatives(w)
 	for _, c := range p.classes {
@@ -81,6 +91,8 @@ func (p *Pool) Join(offer Worker) {
 			w.fits = append(w.fits, c)
 		}
 	}
+	delete(p.absent, w.name)
+	p.updateRunnable()
 	p.requeueWorker(w)
 	p.matchWorkers()
 }
@@ -97,8 +109,11 @@ func (p *Pool) SetInactive(name, why string) {
 	case was && !w.isActive():
 		p.updateAlternatives(w)
 		p.releaseReservedJobs(w)
+		p.updateRunnable()
 	case w.isActive():
 		p.updateAlternatives(w)
+		p.updateRunnable()
+		p.mayFillExtraSlot = true
 		p.requeueWorker(w)
 	}
 	p.matchWorkers()
@@ -125,6 +140,9 @@ func (p *Pool) Leave(name string) {
 	if !ok {
 		return
 	}
+	if w.isActive() {
+		p.awaitWorker(&fsm.Worker{Name: name, Slots: uint32(w.slots), Labels: w.labels})
+	}
 	p.disconnectWorker(w)
 	p.forgetIfGone(w)
 	p.matchWorkers()
@@ -132,16 +150,17 @@ func (p *Pool) Leave(name string) {
 
 // Lease holds the properties of a lease that affect decisions.
 type Lease struct {
-	ID      fsm.LeaseID
-	Job     fsm.JobID
-	Worker  string
-	Slots   uint32
-	Client  string
-	Hint    string
-	Key     string // concurrency key; empty: none
-	AtMost  uint32 // how many jobs with that key may run at once
-	Started int64  // ms
-	Cached  bool   // the worker had the cache for the hint
+	ID          fsm.LeaseID
+	Job         fsm.JobID
+	Worker      string
+	Slots       uint32
+	Client      string
+	Hint        string
+	Key         string // concurrency key; empty: none
+	AtMost      uint32 // how many jobs with that key may run at once
+	Started     int64  // ms
+	Cached      bool   // the worker had the cache for the hint
+	Interactive bool
 }
 
 type lease struct {
@@ -155,6 +174,7 @@ type lease struct {
 	hint         string
 	key          string
 	keyMax       int
+	interactive  bool
 }
 
 // AddLease adds a lease. Its worker need not be connected.
@@ -162,14 +182,15 @@ func (p *Pool) AddLease(info Lease) {
 	if _, ok := p.leases[info.ID]; ok {
 		return
 	}
-	p.Remove(info.Job)
+	p.removeJob(info.Job)
 	w := p.getOrAddWorker(info.Worker)
 	l := &lease{
 		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: info.Started,
-		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost),
+		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost), interactive: info.Interactive,
 	}
 	if j, ok := p.jobs[info.Job]; ok {
 		l.fillsFor = j.fillsFor
+		p.uncountGrant(j)
 	}
 	if p.policy.Steal || p.policy.WideAfter > 0 {
 		l.expectedTime = p.expectedLeaseTime(info)
@@ -179,7 +200,7 @@ func (p *Pool) AddLease(info Lease) {
 		p.cacheBuilds[cacheKey{w.name, info.Hint}] = l
 	}
 	w.held, w.firstEndAsOf = append(w.held, l), 0
-	p.adjustLeasedSlots(w, l.slots)
+	p.adjustLeasedSlots(l, l.slots)
 	if l.key != "" {
 		p.updateKeyLimit(l.key, l.keyMax)
 	}
@@ -212,19 +233,25 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 	held[l.index], last.index = last, l.index
 	held[len(held)-1] = nil
 	l.worker.held, l.worker.firstEndAsOf = held[:len(held)-1], 0
-	p.adjustLeasedSlots(l.worker, -l.slots)
+	p.adjustLeasedSlots(l, -l.slots)
 	p.adjustUsage(l.client, l.key, l.keyMax, func(g *limit) { g.leased-- })
 	p.forgetIfGone(l.worker)
 	p.requeueWorker(l.worker)
 	p.matchWorkers()
 }
 
-// adjustLeasedSlots changes how many of a worker's slots are leased. An idle worker stays idle with
+// adjustLeasedSlots changes the slots of a lease's worker and client. An idle worker stays idle with
 // its new free slots, because limits may admit jobs before it looks for work again.
-func (p *Pool) adjustLeasedSlots(w *worker, slots int) {
+func (p *Pool) adjustLeasedSlots(l *lease, slots int) {
+	p.adjustHeldSlots(p.usageOf(l.client), slots, l.interactive)
+	w := l.worker
 	idle := w.idle
 	p.unmarkIdle(w)
 	w.leased += slots
+	if l.interactive {
+		w.leasedInteractive += slots
+		p.mayFillExtraSlot = true
+	}
 	if idle {
 		p.markIdle(w)
 	}
@@ -260,12 +287,7 @@ func (p *Pool) releaseReservedJobs(w *worker) {
 	if w.claim != nil && w.claim.place == claiming {
 		back = append(back, w.claim)
 	}
-	slices.SortFunc(back, func(a, b *job) int {
-		if backlogLess(a, b) {
-			return -1
-		}
-		return 1
-	})
+	p.sortByTurn(back)
 	p.replanJobs(back)
 }
 

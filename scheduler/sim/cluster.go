@@ -125,6 +125,7 @@ type Submission struct {
 
 	Concurrency *pb.Concurrency // nil: the job has no concurrency key
 	Priority    uint32
+	Interactive bool // as from weir exec
 }
 
 // All jobs have the same spec.
@@ -143,7 +144,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	}
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
-		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency})},
+		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency}), Interactive: s.Interactive},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {
@@ -152,7 +153,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
 		Client: s.Client, Pool: Pool, Spec: spec, SpecSha256: specSHA256[:],
 		CacheHint: s.Hint, Urgent: s.Urgent, Slots: s.Slots, Labels: s.Labels, GrantTo: suggestion.Worker(),
-		Concurrency: s.Concurrency, Priority: s.Priority, LeashMs: c.leaseTTL().Milliseconds(),
+		Concurrency: s.Concurrency, Priority: s.Priority, Interactive: s.Interactive, GoesFirst: s.Interactive && s.Priority == 0,
 	}}})
 	c.plan.Withdraw(suggestion)
 	if err != nil {

@@ -9,14 +9,15 @@ import (
 
 // Policy holds the pool settings that change scheduling decisions.
 type Policy struct {
-	Learn bool
-	Steal bool
+	Learn  bool
+	Steal  bool
+	ByLoad bool // shares=load, instead of shares=ocluster
 }
 
 // Fixed decides like OCluster. Default is the policy of a new pool.
 var (
 	Fixed   = Policy{}
-	Default = Policy{Learn: true, Steal: true}
+	Default = Policy{Learn: true, Steal: true, ByLoad: true}
 )
 
 type policySwitch struct {
@@ -28,17 +29,29 @@ func (p *Policy) switches() []policySwitch {
 	return []policySwitch{{"learn", &p.Learn}, {"steal", &p.Steal}}
 }
 
-// ParsePolicy reads text such as "learn=on,steal=on". Settings that it lacks are off.
+// ParsePolicy reads text such as "learn=on,steal=on". Settings that it lacks are as in Fixed.
 func ParsePolicy(text string) (Policy, error) {
 	var p Policy
 	a := &arguments{words: strings.Split(text, ",")}
-	for _, c := range p.switches() {
-		*c.on = a.takeOnOff(c.name, false)
-	}
+	p.takeSettings(a)
 	if err := a.checkConsumed(); err != nil {
 		return p, fmt.Errorf("policy %s: %w", text, err)
 	}
 	return p, nil
+}
+
+// takeSettings changes the settings that the arguments name.
+func (p *Policy) takeSettings(a *arguments) {
+	for _, c := range p.switches() {
+		*c.on = a.takeOnOff(c.name, *c.on)
+	}
+	switch rule := a.takeText("shares"); rule {
+	case "":
+	case "load", "ocluster":
+		p.ByLoad = rule == "load"
+	default:
+		a.setError("shares=%s is neither load nor ocluster", rule)
+	}
 }
 
 // String returns the text that ParsePolicy reads.
@@ -51,15 +64,25 @@ func (p Policy) String() string {
 			words = append(words, c.name+"=off")
 		}
 	}
+	if p.ByLoad {
+		words = append(words, "shares=load")
+	}
 	return strings.Join(words, ",")
 }
 
 func (p Policy) applyTo(config *pb.PoolConfig) {
 	config.Learn, config.Steal = switchOf(p.Learn), switchOf(p.Steal)
+	config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
+	if p.ByLoad {
+		config.Shares = pb.ShareRule_SHARE_RULE_LOAD
+	}
 }
 
 func policyOf(config *pb.PoolConfig) Policy {
-	return Policy{Learn: config.Learn == pb.Switch_SWITCH_ON, Steal: config.Steal == pb.Switch_SWITCH_ON}
+	return Policy{
+		Learn: config.Learn == pb.Switch_SWITCH_ON, Steal: config.Steal == pb.Switch_SWITCH_ON,
+		ByLoad: config.Shares == pb.ShareRule_SHARE_RULE_LOAD,
+	}
 }
 
 func switchOf(on bool) pb.Switch {

@@ -120,9 +120,7 @@ func (s *Script) runCosts(a *arguments) error {
 
 func (s *Script) runPolicy(a *arguments) error {
 	p := policyOf(s.config)
-	for _, choice := range p.switches() {
-		*choice.on = a.takeOnOff(choice.name, *choice.on)
-	}
+	p.takeSettings(a)
 	if err := a.checkConsumed(); err != nil {
 		return err
 	}
@@ -143,10 +141,11 @@ func (s *Script) runLimits(a *arguments) error {
 
 func (s *Script) runWorker(a *arguments) error {
 	name, slots, labels := a.takeSubject("a worker's name"), a.takePositive("slots"), a.takeLabels("labels")
+	extraSlots := a.takeCount("extra-slots")
 	if err := a.checkConsumed(); err != nil {
 		return err
 	}
-	return s.cluster.Connect(name, slots, labels)
+	return s.cluster.ConnectWithExtraSlots(name, slots, extraSlots, labels)
 }
 
 func (s *Script) runRate(a *arguments) error {
@@ -163,7 +162,7 @@ func (s *Script) runSubmit(a *arguments) error {
 	job := Submission{
 		Client: a.takeText("client"), Hint: a.takeText("hint"), Urgent: a.takeFlag("urgent"), Slots: a.takePositive("slots"),
 		Labels: a.takeLabels("labels"), Takes: a.takeBuildTime("takes"),
-		Concurrency: a.takeConcurrency("concurrency"), Priority: a.takeCount("priority"),
+		Concurrency: a.takeConcurrency("concurrency"), Priority: a.takeCount("priority"), Interactive: a.takeFlag("interactive"),
 	}
 	if err := a.checkConsumed(); err != nil {
 		return err

@@ -5,7 +5,6 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/plan"
 )
 
 // maxShownJobs limits the jobs shown of the queue and of each worker.
@@ -17,7 +16,7 @@ func (c *Cluster) Show() *pb.PoolView {
 	pool := fsm.PoolPB(p)
 	pool.Effective = proto.CloneOf(p.Limits())
 	pool.Effective.LeaseTtlMs = c.leaseTTL().Milliseconds()
-	view := &pb.PoolView{Pool: pool, Queue: plan.ShowQueue(c.state, Pool, c.state.Now(), maxShownJobs), Shares: plan.ShowShares(c.state, Pool)}
+	view := &pb.PoolView{Pool: pool, Queue: c.plan.ShowQueue(c.state, Pool, c.state.Now(), maxShownJobs), Shares: c.plan.ShowShares(c.state, Pool)}
 	c.plan.AnnotateQueue(view.Queue)
 	for registered := range c.state.Workers(Pool) {
 		shown := fsm.WorkerPB(registered)

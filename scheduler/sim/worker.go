@@ -50,7 +50,12 @@ func instanceKey(name string) []byte {
 // Connect connects a worker, or reconnects it. The worker reports builds that ended meanwhile,
 // stops builds whose leases have ended, and takes jobs.
 func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
-	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, Labels: labels, Version: "sim"}
+	return c.ConnectWithExtraSlots(name, slots, 0, labels)
+}
+
+// ConnectWithExtraSlots is Connect for a worker that has further slots for interactive jobs.
+func (c *Cluster) ConnectWithExtraSlots(name string, slots, extraSlots uint32, labels []*pb.Label) error {
+	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, ExtraSlots: extraSlots, Labels: labels, Version: "sim"}
 	if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
 		return err
 	}
@@ -79,7 +84,10 @@ func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 // addToPlan tells the planner about a connected worker.
 func (c *Cluster) addToPlan(w *worker) {
 	registered, _ := c.state.Worker(Pool, w.name)
-	c.plan.Join(plan.Worker{Name: w.name, Slots: registered.Slots, Labels: registered.Labels, Features: jobkind.AllFeatures, Inactive: inactiveReason(registered)})
+	c.plan.Join(plan.Worker{
+		Name: w.name, Slots: registered.Slots, ExtraSlots: registered.ExtraSlots, Labels: registered.Labels,
+		Features: jobkind.AllFeatures, Inactive: inactiveReason(registered),
+	})
 }
 
 func inactiveReason(w *fsm.Worker) string {

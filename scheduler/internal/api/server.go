@@ -22,7 +22,7 @@ import (
 // Leader does the work that only the leader does.
 type Leader interface {
 	Serve(stream leader.SessionStream, hello *pb.WorkerHello, by leader.Caller) error
-	Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool))
+	Suggest(pool, client string, spec *pb.JobSpec) (worker string, release func(granted bool))
 	Workers(pool string) []*pb.Worker
 	AllSupport(pool string, features jobkind.Features) bool
 	ShowPool(name string, limit int) (*pb.PoolView, error)

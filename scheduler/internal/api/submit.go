@@ -98,7 +98,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if layers := req.Spec.Layers; layers != nil {
 		uploads = slices.Concat(layers.Files, layers.Git)
 	}
-	worker, renewalTimeout, release := s.Leader.Suggest(req.Pool, client, req.Spec)
+	worker, release := s.Leader.Suggest(req.Pool, client, req.Spec)
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
 		await = s.absences.markAway
@@ -110,7 +110,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			CacheHint: jobkind.CacheHint(req.Spec), Urgent: req.Spec.Urgent, Slots: slots, Labels: req.Spec.Labels,
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
-			LeashMs: renewalTimeout, SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
+			SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
 			About: about, UploadDetails: req.UploadDetails,
 			Interactive: isInteractive, GoesFirst: isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
 		}}},

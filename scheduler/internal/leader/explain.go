@@ -18,7 +18,7 @@ func (t *term) explainJob(id fsm.JobID) (ahead int, why string, details []string
 	}
 	switch j.State {
 	case pb.JobState_JOB_STATE_QUEUED:
-		why, details = t.explainQueued(j, ahead)
+		ahead, why, details = t.explainQueued(j, ahead)
 		if last := j.Last(); last != nil {
 			details = append(details, "previously, "+last.End())
 		}
@@ -55,13 +55,13 @@ func (t *term) waitReason(id fsm.JobID, since time.Time) (ahead int, why string,
 	defer t.mu.Unlock()
 	p, held := t.poolBlockReason(j)
 	if held != "" {
-		return ahead, held, nil
+		return p.countAhead(j.ID, ahead), held, nil
 	}
 	if p.capacityCheckedAt.Before(since) {
 		p.capacityCheckedAt = time.Now()
 		p.plan.InvalidateCapacity()
 	}
-	return ahead, p.plan.Why(j.ID, ahead), nil
+	return p.countAhead(j.ID, ahead), p.plan.Why(j.ID, ahead), nil
 }
 
 func (t *term) backoffReason(j *fsm.Job) (why string) {
@@ -82,15 +82,24 @@ func (t *term) poolBlockReason(j *fsm.Job) (p *pool, why string) {
 	return p, explainAwaitedFiles(j, t.config.AwaitedFiles())
 }
 
-func (t *term) explainQueued(j *fsm.Job, ahead int) (why string, details []string) {
+// countAhead corrects a job's position in the state's queue for the pool's rule. p may be nil.
+func (p *pool) countAhead(id fsm.JobID, inState int) int {
+	if p == nil {
+		return inState
+	}
+	return p.plan.CountAhead(id, inState)
+}
+
+func (t *term) explainQueued(j *fsm.Job, inState int) (ahead int, why string, details []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, held := t.poolBlockReason(j)
+	ahead = p.countAhead(j.ID, inState)
 	if held != "" {
-		return held, nil
+		return ahead, held, nil
 	}
 	r := p.plan.Explain(j.ID, ahead)
-	return r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
+	return ahead, r.Why, slices.Concat(r.Details, t.describeKeyHolders(j), t.explainMissingCache(j))
 }
 
 // explainMissingCache returns a line of explanation if no worker has a cache for the job's hint.

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // maxShownClients is how many clients of a pool get their own time series. The rest are summed under a
@@ -19,11 +20,12 @@ const (
 // gauges are read from the state and the leader's memory at scrape time. Only the leader reports them,
 // so a sum over all nodes is correct. No gauge iterates over all jobs.
 type gauges struct {
-	leader    *Leader
-	submitted *prometheus.Desc
-	perPool   []poolGauge
-	clients   *prometheus.Desc
-	workers   *prometheus.Desc
+	leader              *Leader
+	submitted           *prometheus.Desc
+	perPool             []poolGauge
+	clients             *prometheus.Desc
+	workers             *prometheus.Desc
+	share, held, recent *prometheus.Desc
 }
 
 // poolGauge is a gauge with one value per pool.
@@ -61,6 +63,9 @@ func (m *metrics) registerGauges(l *Leader) {
 		leader:    l,
 		submitted: desc("jobs_submitted_total", "Jobs that the cluster has accepted since it was created."),
 		clients:   desc("client_jobs_waiting", "Waiting jobs of a client. Only the 20 clients with the most are listed by name.", "pool", "client"),
+		share:     desc("client_slots_share", "A client's share of the slots, by the rates of the clients that have jobs.", "pool", "client"),
+		held:      desc("client_slots_held", "Slots of a client's running jobs. Only the 20 clients that use the most are listed by name.", "pool", "client"),
+		recent:    desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
 		perPool: []poolGauge{
 			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
@@ -78,7 +83,7 @@ func (m *metrics) registerGauges(l *Leader) {
 }
 
 func (g *gauges) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers} {
+	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers, g.share, g.held, g.recent} {
 		out <- d
 	}
 	for _, p := range g.perPool {
@@ -115,7 +120,39 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		for _, c := range topWaitingClients(f.waiting) {
 			send(g.clients, c.jobs, f.Name, c.client)
 		}
+		for _, v := range topShares(t.listShares(f.Name)) {
+			out <- prometheus.MustNewConstMetric(g.share, prometheus.GaugeValue, v.ShareSlots, f.Name, v.Client)
+			out <- prometheus.MustNewConstMetric(g.recent, prometheus.GaugeValue, v.RecentSlots, f.Name, v.Client)
+			send(g.held, int(v.HeldSlots), f.Name, v.Client)
+		}
 	}
+}
+
+// listShares returns the shares of a pool's clients that have jobs, or recently had.
+func (t *term) listShares(pool string) (shares []*pb.ShareView) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if p, ok := t.pools[pool]; ok {
+		t.store.View(func(s *fsm.State) { shares = p.plan.ShowShares(s, pool) })
+	}
+	return slices.DeleteFunc(shares, func(v *pb.ShareView) bool { return v.Waiting+v.Running == 0 && v.RecentSlots == 0 })
+}
+
+// topShares returns the clients that use the most slots, plus one entry for all others.
+func topShares(all []*pb.ShareView) []*pb.ShareView {
+	if len(all) <= maxShownClients {
+		return all
+	}
+	slices.SortStableFunc(all, func(a, b *pb.ShareView) int {
+		return cmp.Compare(float64(b.HeldSlots)+b.RecentSlots, float64(a.HeldSlots)+a.RecentSlots)
+	})
+	others := &pb.ShareView{Client: otherClients}
+	for _, v := range all[maxShownClients:] {
+		others.ShareSlots += v.ShareSlots
+		others.HeldSlots += v.HeldSlots
+		others.RecentSlots += v.RecentSlots
+	}
+	return append(all[:maxShownClients], others)
 }
 
 // countWantedSlots returns how many slots a pool could use now.

@@ -86,30 +86,27 @@ func (t *term) clearExclusions() {
 }
 
 // suggestWorker decides on the grant that is proposed together with a submit.
-func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(bool)) {
+func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker string, release func(bool)) {
 	select {
 	case <-t.ready:
 	default: // the state is still loading
-		return "", 0, func(bool) {}
+		return "", func(bool) {}
 	}
 	if (spec.Upload != "" || len(spec.Inputs) > 0) && len(t.config.AwaitedFiles()) > 0 { // takeGrants decides
-		return "", 0, func(bool) {}
+		return "", func(bool) {}
 	}
 	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
-		Worker: spec.KeptOn}
+		Worker: spec.KeptOn, Interactive: spec.Streams}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]
 	if !ok {
-		return "", 0, func(bool) {}
+		return "", func(bool) {}
 	}
 	s := p.plan.Suggest(plan.Job{
 		Client: client, Hint: jobkind.CacheHint(spec), Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
 	})
-	if spec.Concurrency != nil {
-		renewalTimeoutMs = p.renewalTimeout()
-	}
-	return s.Worker(), renewalTimeoutMs, func(bool) { t.results.add(proposalResult{pool: p, suggestion: s}) }
+	return s.Worker(), func(bool) { t.results.add(proposalResult{pool: p, suggestion: s}) }
 }
 
 func labelsOf(labels []*pb.Label) []fsm.Label {

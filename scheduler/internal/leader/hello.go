@@ -116,8 +116,9 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		return nil, err
 	}
 	m.pause, s.slots = w.Pause, w.Slots
+	s.lacksExtraSlots = w.ExtraSlots != g.hello.ExtraSlots
 	p.plan.Join(plan.Worker{
-		Name: s.name, Slots: w.Slots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features, Missing: s.missing,
+		Name: s.name, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features, Missing: s.missing,
 		Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
 	})
 	t.results.wakeLoop()

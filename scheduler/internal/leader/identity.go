@@ -101,7 +101,13 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 	}
 	slices.SortFunc(c.Labels, func(a, b *pb.Label) int { return strings.Compare(a.GetName(), b.GetName()) })
 	var known *fsm.Worker
-	t.store.View(func(s *fsm.State) { known, _ = s.Worker(c.Pool, c.Name) })
+	register := &pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: c}}
+	t.store.View(func(s *fsm.State) {
+		known, _ = s.Worker(c.Pool, c.Name)
+		if g.hello.ExtraSlots > 0 && s.FeatureLevel() >= fsm.InteractiveLevel {
+			c.ExtraSlots, register.MinLevel = g.hello.ExtraSlots, fsm.InteractiveLevel
+		}
+	})
 	switch {
 	case known == nil:
 	case known.Key != g.key:
@@ -110,12 +116,27 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 		}
 		c.Replace = true
 		t.log.Info("binding a worker's name to another instance key", "pool", c.Pool, "worker", c.Name)
-	case known.Slots == max(c.Slots, 1) && known.Version == c.Version && known.Capability == c.Capability &&
+	case known.Slots == max(c.Slots, 1) && known.ExtraSlots == c.ExtraSlots && known.Version == c.Version && known.Capability == c.Capability &&
 		slices.Equal(known.Labels, labelsOf(c.Labels)):
 		return nil
 	}
-	_, err := t.store.Propose(ctx, &pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: c}})
+	_, err := t.store.Propose(ctx, register)
 	return err
+}
+
+// reconnectForExtraSlots ends the sessions of workers that offered extra slots before the cluster could
+// record them, once it can. The lock is held.
+func (t *term) reconnectForExtraSlots(p *pool) {
+	hasLevel := false
+	t.store.View(func(s *fsm.State) { hasLevel = s.FeatureLevel() >= fsm.InteractiveLevel })
+	if !hasLevel {
+		return
+	}
+	for _, m := range p.roster.workers {
+		if m.session != nil && m.session.lacksExtraSlots {
+			m.session.end(fmt.Errorf("the cluster can now use the worker's extra slots, so it registers again: %w", ErrInterrupted))
+		}
+	}
 }
 
 // fenceRefusedWorker returns the error for a refused worker. That worker may still be running builds

@@ -144,14 +144,13 @@ func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) e
 }
 
 // Suggest names the worker that can start a client's new job at once, if there is one and no
-// earlier job could take the slot. The grant can then be part of the submit's own command, with
-// the renewal timeout if the job has a concurrency key. The worker's slots stay taken until
-// release is called. The caller must call it once the outcome of the submit is known, even if
-// no worker was named.
-func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, renewalTimeoutMs int64, release func(granted bool)) {
+// earlier job could take the slot. The grant can then be part of the submit's own command. The
+// worker's slots stay taken until release is called. The caller must call it once the outcome of
+// the submit is known, even if no worker was named.
+func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, release func(granted bool)) {
 	t, err := l.currentTerm()
 	if err != nil {
-		return "", 0, func(bool) {}
+		return "", func(bool) {}
 	}
 	return t.suggestWorker(pool, client, spec)
 }

@@ -52,6 +52,7 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	if !ok {
 		r = &pool{name: p.Name, plan: plan.New(policy, stateHistory{t.store, p.Name}), roster: newRoster(t.elapsed())}
 		t.store.View(func(s *fsm.State) { r.plan.LoadClientLimits(s, p.Name) })
+		r.plan.Advance(t.store.Now())
 		r.plan.Resume()
 		t.pools[p.Name] = r
 	}
@@ -60,9 +61,11 @@ func (t *term) applyPoolConfig(p *fsm.Pool) *pool {
 	r.roster.setTTL(t.config.TTL(limits))
 	if p.Pause != r.pause {
 		r.pause = p.Pause
-		for _, m := range r.roster.workers {
-			r.syncInactive(m)
-		}
+		r.plan.Batch(func() {
+			for _, m := range r.roster.workers {
+				r.syncInactive(m)
+			}
+		})
 	}
 	return r
 }

@@ -5,11 +5,10 @@ import (
 
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/scheduler/plan"
 )
 
 // ShowPool describes a pool as only the leader can: which jobs wait and why, what each worker
-// does, and how far the clients are ahead of their fair shares. It lists at most limit jobs of
+// does, and what the clients hold of their shares. It lists at most limit jobs of
 // the queue and of each worker. The caller adds the pool's own record.
 func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 	t, err := l.currentTerm()
@@ -25,7 +24,7 @@ func (l *Leader) ShowPool(name string, limit int) (*pb.PoolView, error) {
 		return nil, poolNotFound(name)
 	}
 	t.store.View(func(s *fsm.State) {
-		view.Queue, view.Shares = plan.ShowQueue(s, name, t.store.Now(), limit), plan.ShowShares(s, name)
+		view.Queue, view.Shares = p.plan.ShowQueue(s, name, t.store.Now(), limit), p.plan.ShowShares(s, name)
 		for _, w := range workers {
 			view.Workers = append(view.Workers, p.plan.ShowWorker(s, w, limit))
 		}

@@ -1,0 +1,137 @@
+package plan
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// A worker may have extra slots, which only interactive jobs use. Such jobs fill the extra slots first,
+// however they were granted, so a new leader needs no record of which job has which slot. Beyond those,
+// they compete for the ordinary slots like all jobs.
+
+// interactiveSlots returns the slots of the worker's interactive leases and grants in flight.
+func (w *worker) interactiveSlots() int { return w.leasedInteractive + w.pendingInteractive }
+
+func (w *worker) freeExtraSlots() int {
+	if w.isAtMaxJobs() {
+		return 0
+	}
+	return max(w.extraSlots-w.interactiveSlots(), 0)
+}
+
+// hasExtraSlotsFor reports whether a job of the class could start in the worker's extra slots.
+func (w *worker) hasExtraSlotsFor(c *class) bool {
+	return c.interactive && c.slots <= w.freeExtraSlots()
+}
+
+// extraTurnLess orders the jobs that wait for extra slots: urgent ones first, then by the slots that
+// their clients hold for interactive jobs, and then for all.
+func extraTurnLess(a, b *job) bool {
+	switch {
+	case a.urgent != b.urgent || a.usage == b.usage:
+		return rankLess(a, b)
+	case a.usage.interactive != b.usage.interactive:
+		return a.usage.interactive < b.usage.interactive
+	case a.usage.held != b.usage.held:
+		return a.usage.held < b.usage.held
+	}
+	return startedEarlier(a.usage, b.usage)
+}
+
+// fillExtraSlot grants a free extra slot to an interactive job, and reports whether it did. It scans
+// the workers, so it looks only after a change that concerns such jobs, and at each Advance.
+func (p *Pool) fillExtraSlot() bool {
+	if !p.mayFillExtraSlot || len(p.interactive) == 0 {
+		return false
+	}
+	var best *job
+	var taker *worker
+	free := p.workersWithExtraSlots()
+	for _, j := range p.interactive { // the order does not matter
+		if len(free) == 0 {
+			break
+		}
+		if !j.mayTakeExtraSlot() || best != nil && extraTurnLess(best, j) {
+			continue
+		}
+		if w := p.findExtraSlot(j, free); w != nil {
+			best, taker = j, w
+		}
+	}
+	if best == nil {
+		p.mayFillExtraSlot = false
+		return false
+	}
+	p.unmarkIdle(taker)
+	p.grantJob(taker, best)
+	p.requeueWorker(taker)
+	return true
+}
+
+// mayTakeExtraSlot reports whether a job has passed its limits, and is not about to start anyway.
+func (j *job) mayTakeExtraSlot() bool {
+	if j.place == reserved {
+		return !j.worker.enqueued || j.worker.freeSlots() < j.slots()
+	}
+	return j.place == waiting || j.place == claiming
+}
+
+// workersWithExtraSlots returns the workers that have free extra slots. The one that has gone longest
+// without an interactive job comes first, which spreads the workspaces.
+func (p *Pool) workersWithExtraSlots() (free []*worker) {
+	for _, w := range p.workers {
+		if w.isActive() && w.freeExtraSlots() > 0 {
+			free = append(free, w)
+		}
+	}
+	slices.SortFunc(free, func(a, b *worker) int {
+		return cmp.Or(cmp.Compare(a.lastInteractive, b.lastInteractive), strings.Compare(a.name, b.name))
+	})
+	return free
+}
+
+// findExtraSlot returns the worker among free that should run a job, or nil. The job waits for its
+// workspace as usual, but not for a cache.
+func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
+	costs := p.history.Costs(j.client, j.hint)
+	if costs.IsWorkspace {
+		home := p.findWorkspace(j.hint, j.class, p.lost[j.id])
+		switch {
+		case home == nil:
+		case home.hasExtraSlotsFor(j.class):
+			return home
+		case p.now < j.queuedAt+costs.patience():
+			return nil
+		}
+	}
+	for _, w := range free {
+		if !w.hasExtraSlotsFor(j.class) || !j.class.fitsWorker(w) {
+			continue
+		}
+		if j.hint != "" && p.history.Has(j.hint, w.name) {
+			return w
+		}
+		first = cmp.Or(first, w)
+	}
+	return first
+}
+
+// preferInteractive returns an interactive job of the backlog that outranks the next job of a worker's
+// own queue, and otherwise that job. own may be nil.
+func (p *Pool) preferInteractive(w *worker, own *job) *job {
+	if own == nil || len(p.interactive) == 0 {
+		return own
+	}
+	best := own
+	for _, c := range w.fits { // the order does not matter
+		if !c.interactive || c.slots > w.freeSlots() {
+			continue
+		}
+		if j := higherPriorityJob(c.prioritized, own); j != nil && priorityLess(j, best) {
+			best = j
+		}
+	}
+	p.tradePlaces(best, own)
+	return best
+}

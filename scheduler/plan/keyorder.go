@@ -1,0 +1,172 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// Jobs with one concurrency key start in the order of keyLess, whatever their clients and classes. So the
+// key admits one job at a time, and the next when that one has been granted. A job that cannot start for
+// reasons of its own blocks nobody: no worker can run it, or its client's limit holds it.
+
+// reconnectGrace is how long, in ms, a worker that has lost its connection or its leader still counts as
+// one that can run a job. Otherwise the order in which workers reconnect would decide the order of jobs.
+const reconnectGrace = 15_000
+
+// absence describes a worker that is expected to reconnect.
+type absence struct {
+	record *fsm.Worker
+	until  int64
+}
+
+// keyLess is the order of the jobs with one concurrency key: urgent jobs first, then by the priority
+// that they were given, then as they were submitted.
+func keyLess(a, b *job) bool {
+	switch {
+	case a.urgent != b.urgent:
+		return a.urgent
+	case a.priority != b.priority:
+		return a.priority > b.priority
+	}
+	return a.id < b.id
+}
+
+// firstJob returns the first job of a lane, admitted or not.
+func (l *lane) firstJob() *job {
+	admitted, blocked := minItem(l.admitted), minItem(l.blocked)
+	if admitted == nil || blocked != nil && l.blocked.Less(blocked, admitted) {
+		return blocked
+	}
+	return admitted
+}
+
+// updateKeyLanes admits the next job of a concurrency key, and returns the newly admitted jobs. Stalled
+// lanes admit their first job too, which then waits where its explanation says why.
+func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
+	lanes, turn := key.lanes.Items(), p.nextKeyLane(key)
+	for _, l := range lanes {
+		room := 0
+		if l == turn || p.isStalled(l) {
+			room = min(key.free(), 1)
+		}
+		next = append(next, p.updateAdmitted(l, room)...)
+	}
+	return next
+}
+
+// nextKeyLane returns the lane with the key's next job, or nil if earlier jobs that are in back-off need
+// all that is left of the key.
+func (p *Pool) nextKeyLane(key *limit) (next *lane) {
+	key.lanes.Scan(func(l *lane) bool {
+		if !p.isStalled(l) && (next == nil || keyLess(l.firstJob(), next.firstJob())) {
+			next = l
+		}
+		return true
+	})
+	if next == nil {
+		return nil
+	}
+	earlier := 0
+	for _, j := range key.retrying {
+		if keyLess(j, next.firstJob()) {
+			earlier++
+		}
+	}
+	if earlier >= key.free() {
+		return nil
+	}
+	return next
+}
+
+// isStalled reports whether the jobs of a key's lane could not start even if it were their turn.
+func (p *Pool) isStalled(l *lane) bool {
+	client, ok := p.clients[l.client]
+	return !l.class.isRunnable || ok && client.free() == 0
+}
+
+// rebalanceKeys finds the next job of each key again, after lanes have stalled or ceased to.
+func (p *Pool) rebalanceKeys() {
+	var contested []string
+	for name, key := range p.keys {
+		if key.lanes.Len()+len(key.retrying) > 1 {
+			contested = append(contested, name)
+		}
+	}
+	slices.Sort(contested)
+	for _, name := range contested {
+		p.rebalanceLimit(p.keys[name])
+	}
+}
+
+// trackRunnable keeps a class's isRunnable up to date from now on.
+func (p *Pool) trackRunnable(c *class) {
+	if !c.hasKeys {
+		c.hasKeys, c.isRunnable = true, p.isRunnable(c)
+	}
+}
+
+func (p *Pool) isRunnable(c *class) bool {
+	for _, w := range p.workers {
+		if w.isActive() && c.couldRun(w) {
+			return true
+		}
+	}
+	for _, a := range p.absent {
+		if c.mightRunOn(a.record) {
+			return true
+		}
+	}
+	return false
+}
+
+// updateRunnable is called when workers have started or stopped taking jobs, before any gets a job.
+func (p *Pool) updateRunnable() {
+	hasChanged := false
+	for _, c := range p.classes {
+		if c.hasKeys && c.isRunnable != p.isRunnable(c) {
+			c.isRunnable, hasChanged = !c.isRunnable, true
+		}
+	}
+	if hasChanged {
+		p.rebalanceKeys()
+	}
+}
+
+func (p *Pool) awaitWorker(record *fsm.Worker) {
+	p.absent[record.Name] = &absence{record, p.now + reconnectGrace}
+}
+
+func (p *Pool) endAbsences() {
+	before := len(p.absent)
+	maps.DeleteFunc(p.absent, func(_ string, a *absence) bool { return a.until <= p.now })
+	if len(p.absent) < before {
+		p.updateRunnable()
+	}
+}
+
+// awaitRetry keeps a job's place at its concurrency key from the end of an attempt until the job is
+// queued again or removed. Otherwise a later job would run during its back-off.
+func (p *Pool) awaitRetry(j *fsm.Job) {
+	if _, ok := p.retrying[j.ID]; ok || j.Concurrency == "" {
+		return
+	}
+	key := p.updateKeyLimit(j.Concurrency, int(j.AtMost))
+	key.retrying = append(key.retrying, &job{id: j.ID, urgent: j.Urgent, priority: j.Priority})
+	p.retrying[j.ID] = j.Concurrency
+	p.rebalanceLimit(key)
+}
+
+// endRetryWait undoes awaitRetry, if that was called for the job.
+func (p *Pool) endRetryWait(id fsm.JobID) {
+	name, ok := p.retrying[id]
+	if !ok {
+		return
+	}
+	delete(p.retrying, id)
+	key := p.keys[name]
+	key.retrying = slices.DeleteFunc(key.retrying, func(j *job) bool { return j.id == id })
+	p.rebalanceLimit(key)
+	p.dropUnusedLimits("", name)
+}

@@ -1,0 +1,158 @@
+package plan
+
+import (
+	"cmp"
+	"math"
+	"slices"
+)
+
+// modelUsage is what the model remembers of a client. The slots that it holds are counted each time.
+type modelUsage struct {
+	no, lastStart int
+	recent        float64
+	asOf          int64
+}
+
+func (m *model) heldBy(client string) (slots int) {
+	for _, l := range m.leases {
+		if l.Client == client {
+			slots += int(l.Slots)
+		}
+	}
+	for _, j := range m.onWay {
+		if j.Client == client && j.isCounted {
+			slots += j.Need.slotsNeeded()
+		}
+	}
+	return slots
+}
+
+func (m *model) usageOf(client string) *modelUsage {
+	if m.usages[client] == nil {
+		m.usageNo++
+		m.usages[client] = &modelUsage{no: m.usageNo, asOf: m.now}
+	}
+	return m.usages[client]
+}
+
+// ageUsage is called before the slots that a client holds change.
+func (m *model) ageUsage(client string) {
+	u := m.usageOf(client)
+	kept := math.Exp2(-float64(m.now-u.asOf) / usageHalfLife)
+	u.recent, u.asOf = u.recent*kept+float64(m.heldBy(client))*(1-kept), m.now
+}
+
+func (m *model) noteStart(client string) {
+	m.ageUsage(client)
+	m.starts++
+	m.usages[client].lastStart = m.starts
+}
+
+func (m *model) ageUsages() {
+	if m.now-m.aged < ageInterval {
+		return
+	}
+	m.aged = m.now
+	for client, u := range m.usages {
+		m.ageUsage(client)
+		hasJobs := m.heldBy(client) > 0 || slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.Client == client })
+		if !hasJobs && u.recent < negligibleUsage {
+			delete(m.usages, client)
+		}
+	}
+}
+
+func (m *model) loadOf(client string) float64 {
+	return (float64(m.heldBy(client)) + recentWeight*m.usages[client].recent) / cmp.Or(m.rates[client], 1)
+}
+
+// turnOrder is the order in which the pool's rule starts jobs.
+func (m *model) turnOrder(a, b *modelJob) int {
+	switch {
+	case !m.policy.ByLoad:
+		return jobOrder(a, b)
+	case a.Urgent != b.Urgent || a.Client == b.Client:
+		return clientOrder(a, b)
+	}
+	ua, ub := m.usages[a.Client], m.usages[b.Client]
+	return cmp.Or(cmp.Compare(m.loadOf(a.Client), m.loadOf(b.Client)), cmp.Compare(ua.lastStart, ub.lastStart), cmp.Compare(ua.no, ub.no))
+}
+
+func (m *model) passesClaim(j, claim *modelJob) bool {
+	if m.policy.ByLoad {
+		return j.Urgent && !claim.Urgent
+	}
+	return jobOrder(j, claim) < 0
+}
+
+// classHeads returns the backlog's next job of each class that fits a worker; with perClient, that of
+// each class and client.
+func (m *model) classHeads(w *modelWorker, perClient bool) (heads []*modelJob) {
+	all := m.jobsWhere(func(j *modelJob) bool { return j.place == waiting && m.fits(w, j.Need) })
+	slices.SortFunc(all, m.turnOrder)
+	for _, j := range all {
+		isBehind := func(o *modelJob) bool {
+			return o.Need.classKey() == j.Need.classKey() && (!perClient || o.Client == j.Client)
+		}
+		if !slices.ContainsFunc(heads, isBehind) {
+			heads = append(heads, j)
+		}
+	}
+	return heads
+}
+
+// nextByLoad chooses between a worker's own queue and the backlog.
+func (m *model) nextByLoad(w *modelWorker) *modelJob {
+	free, queue := m.free(w), m.reservedFor(w)
+	prioritized := slices.DeleteFunc(slices.Clone(queue), func(j *modelJob) bool { return j.Priority == 0 })
+	slices.SortFunc(prioritized, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.Client, b.Client), clientOrder(a, b)) })
+	var own *modelJob
+	for _, j := range slices.Concat(prioritized, queue) {
+		if (own == nil || m.turnOrder(j, own) < 0) && !m.isParked(w, j) && (j.Need.slotsNeeded() <= free || m.mayGather(j)) {
+			own = j
+		}
+	}
+	j := m.backlogHead(w, func(*modelJob) bool { return true })
+	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayGather(j) {
+		j = m.backlogHead(w, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
+	}
+	switch {
+	case own == nil || j == nil:
+		return cmp.Or(own, j, firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free }))
+	case own.Client == j.Client && own.Urgent == j.Urgent && own.Priority == j.Priority, m.turnOrder(own, j) < 0:
+		return own
+	}
+	return j
+}
+
+// placeOf returns the time that orders a job under the pool's rule.
+func (m *model) placeOf(j *modelJob) int64 {
+	if m.policy.ByLoad {
+		return 0
+	}
+	return j.stateFairStart
+}
+
+// addJob makes a job known to the model.
+func (m *model) addJob(j *modelJob) {
+	m.usageOf(j.Client)
+	j.FairStart = m.placeOf(j)
+	m.jobs = append(m.jobs, j)
+}
+
+// original returns the job as it is in the state.
+func (j *modelJob) original() Job {
+	original := j.Job
+	original.FairStart = j.stateFairStart
+	return original
+}
+
+// applyRule gives all jobs their places after the rule has changed.
+func (m *model) applyRule() {
+	for _, j := range m.jobs {
+		j.traded, j.FairStart = nil, m.placeOf(j)
+	}
+	for _, j := range m.onWay {
+		j.traded, j.FairStart = nil, m.placeOf(j)
+	}
+}

@@ -1,0 +1,118 @@
+package plan
+
+import "github.com/weirbuild/weir/fsm"
+
+// Queue adds a waiting job. A known job is left unchanged. A granted job may be queued again, because
+// its lease has already ended, before ResolveGrant is called for it.
+func (p *Pool) Queue(j Job) {
+	if r := p.addJob(j); r != nil {
+		p.admitJob(r)
+		p.endRetryWait(j.ID)
+		p.matchWorkers()
+	}
+}
+
+func (p *Pool) addJob(j Job) *job {
+	if known, ok := p.jobs[j.ID]; ok {
+		if known.place == granted {
+			again := j
+			known.requeued = &again
+		}
+		return nil
+	}
+	r := &job{id: j.ID, urgent: j.Urgent, fairStart: p.rule.placeOf(j.FairStart), stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
+		queuedAt: j.QueuedAt, priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost),
+		rank: fsm.Rank(j.Priority, j.GoesFirst), usage: p.usageOf(j.Client)}
+	r.usage.jobs.Load(r)
+	if r.class.interactive {
+		p.interactive[j.ID] = r
+	}
+	if r.rank > 0 {
+		p.prioritized++
+	}
+	if len(j.Lost) > 0 {
+		p.lost[j.ID] = j.Lost
+	}
+	r.class.jobs++
+	p.jobs[j.ID] = r
+	p.queued++
+	return r
+}
+
+// Remove removes a job that no longer waits. A granted job stays until ResolveGrant.
+func (p *Pool) Remove(id fsm.JobID) {
+	p.removeJob(id)
+	p.matchWorkers()
+}
+
+func (p *Pool) removeJob(id fsm.JobID) {
+	p.endRetryWait(id)
+	j, ok := p.jobs[id]
+	if !ok {
+		return
+	}
+	if j.place == granted {
+		j.requeued = nil
+		return
+	}
+	w := j.worker
+	p.unlinkJob(j)
+	p.leaveAllLanes(j)
+	p.forgetJob(j)
+	if w != nil {
+		p.requeueWorker(w)
+	}
+}
+
+func (p *Pool) forgetJob(j *job) {
+	p.undoTrade(j)
+	j.class.jobs--
+	j.usage.jobs.Delete(j)
+	delete(p.interactive, j.id)
+	delete(p.jobs, j.id)
+	delete(p.lost, j.id)
+	p.queued--
+	p.uncountPriority(j)
+}
+
+func (p *Pool) uncountPriority(j *job) {
+	if j.rank > 0 {
+		p.prioritized--
+	}
+}
+
+// addToBacklog puts a job into the backlog.
+func (p *Pool) addToBacklog(j *job) {
+	j.place = waiting
+	j.class.waiting.add(j)
+	if j.passedOverAt != 0 {
+		p.wide.Set(j)
+	}
+	if j.rank > 0 {
+		j.class.prioritized.Set(j)
+	}
+}
+
+// unlinkJob removes a job from the queue in which it waits.
+func (p *Pool) unlinkJob(j *job) {
+	switch j.place {
+	case waiting:
+		j.class.waiting.remove(j)
+		j.class.prioritized.Delete(j)
+		p.wide.Delete(j)
+	case claiming:
+		j.class.claiming.Delete(j)
+		p.releaseClaim(j.worker)
+	case reserved:
+		if j.worker.claim == j {
+			p.releaseClaim(j.worker)
+		}
+		j.worker.reserved.Delete(j)
+		j.worker.prioritized.Delete(j)
+		j.class.reserved.Delete(j)
+		p.clearDeadline(j)
+		p.addLoad(j.worker, -j.cost)
+		p.reserved--
+	}
+	j.place, j.worker, j.cost = nowhere, nil, 0
+}

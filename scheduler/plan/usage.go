@@ -1,0 +1,149 @@
+package plan
+
+import (
+	"math"
+
+	"github.com/tidwall/btree"
+)
+
+const (
+	// usageHalfLife is the time, in ms, after which the slots that a client held count half.
+	usageHalfLife = 5 * 60_000
+	// recentWeight is how much more the recent average counts than the slots that are held now.
+	recentWeight = 3
+	// ageInterval is how often the averages of all clients are brought up to date, in ms.
+	ageInterval = 5000
+	// negligibleUsage is the average below which a client without jobs is forgotten.
+	negligibleUsage = 0.005
+)
+
+// usage records the slots that one client holds and has recently held. It is kept under both rules,
+// and only in the leader's memory: a new leader begins the averages at zero.
+type usage struct {
+	client      string
+	no          uint64  // in the order in which clients appeared
+	held        int     // slots of leases and of grants in flight
+	interactive int     // the part of held that is for interactive jobs
+	recent      float64 // the average of held, as of asOf
+	asOf        int64
+	rate        float64
+	load        float64 // loadWith(held)
+	lastStart   uint64  // Pool.starts when it last got a slot; 0: it has not
+
+	jobs   *btree.BTreeG[*job] // its jobs in any place, by rankLess
+	queues []*clientQueue      // under the load rule: its parts of the classes' backlogs
+}
+
+// loadWith returns the client's load if it held that many slots.
+func (u *usage) loadWith(held int) float64 {
+	return (float64(held) + recentWeight*u.recent) / u.rate
+}
+
+// recentAt returns the average at a later time, if held does not change until then.
+func (u *usage) recentAt(now int64) float64 {
+	if now == u.asOf {
+		return u.recent
+	}
+	kept := math.Exp2(-float64(now-u.asOf) / usageHalfLife)
+	return u.recent*kept + float64(u.held)*(1-kept)
+}
+
+func (u *usage) ageTo(now int64) {
+	u.recent, u.asOf = u.recentAt(now), now
+	u.load = u.loadWith(u.held)
+}
+
+func (u *usage) hasJobs() bool { return u.held > 0 || u.jobs.Len() > 0 }
+
+// updateLoad follows a change of the client's slots, rate or last start.
+func (u *usage) updateLoad() {
+	u.load = u.loadWith(u.held)
+	for _, q := range u.queues {
+		q.updateTurn()
+	}
+}
+
+// usageOf returns a client's usage, and creates it if necessary.
+func (p *Pool) usageOf(client string) *usage {
+	u, ok := p.usages[client]
+	if !ok {
+		p.usageNo++
+		u = &usage{client: client, no: p.usageNo, asOf: p.now, rate: p.rateOf(client), jobs: newTree(rankLess)}
+		p.usages[client] = u
+	}
+	return u
+}
+
+func (p *Pool) rateOf(client string) float64 {
+	if rate, ok := p.rates[client]; ok {
+		return rate
+	}
+	return 1
+}
+
+// SetClientRate changes a client's weight, also for jobs that already wait. The default is 1.
+func (p *Pool) SetClientRate(client string, rate float64) {
+	p.rates[client] = rate
+	if rate == 1 {
+		delete(p.rates, client)
+	}
+	if u, ok := p.usages[client]; ok {
+		u.rate = rate
+		u.updateLoad()
+	}
+}
+
+// adjustHeldSlots changes the slots that a client holds. An increase counts as a start.
+func (p *Pool) adjustHeldSlots(u *usage, slots int, isInteractive bool) {
+	u.ageTo(p.now)
+	u.held += slots
+	if isInteractive {
+		u.interactive += slots
+	}
+	if slots > 0 {
+		p.starts++
+		u.lastStart = p.starts
+	}
+	u.updateLoad()
+}
+
+// countGrant counts a grant in flight as held slots, until uncountGrant.
+func (p *Pool) countGrant(j *job) {
+	j.isCounted = true
+	p.adjustHeldSlots(j.usage, j.slots(), j.class.interactive)
+}
+
+// uncountGrant is called when a grant has failed, or its lease counts in its place.
+func (p *Pool) uncountGrant(j *job) {
+	if j.isCounted {
+		j.isCounted = false
+		p.adjustHeldSlots(j.usage, -j.slots(), j.class.interactive)
+	}
+}
+
+// ageUsages updates all averages once per ageInterval, and forgets clients that have long been idle.
+func (p *Pool) ageUsages() {
+	if p.now-p.agedAt < ageInterval {
+		return
+	}
+	p.agedAt = p.now
+	for client, u := range p.usages {
+		u.ageTo(p.now)
+		if !u.hasJobs() && u.recent < negligibleUsage {
+			delete(p.usages, client)
+		}
+	}
+	for _, c := range p.classes {
+		c.waiting.reorder()
+	}
+}
+
+// resetUsages removes all jobs and leases from the usages. The averages stay.
+func (p *Pool) resetUsages() {
+	for _, u := range p.usages {
+		u.ageTo(p.now)
+		u.held, u.interactive, u.queues = 0, 0, nil
+		u.jobs.Clear()
+		u.updateLoad()
+	}
+}

@@ -1,0 +1,155 @@
+package sim
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// contest is a new pool in which clients compete, with the jobs that have finished there.
+type contest struct {
+	*Cluster
+	t        *testing.T
+	random   *rand.Rand
+	finished []*fsm.Job
+}
+
+func newContest(t *testing.T, workers int, slots, extraSlots uint32, rates map[string]float64) *contest {
+	c := &contest{t: t, random: rand.New(rand.NewPCG(1, 2))}
+	var err error
+	c.Cluster, err = New(unlimitedQueueConfig(), Observer{Ended: func(j *fsm.Job) { c.finished = append(c.finished, j) }})
+	c.check(err)
+	for client, rate := range rates {
+		c.check(c.SetRate(client, rate))
+	}
+	for i := range workers {
+		c.check(c.ConnectWithExtraSlots(fmt.Sprint("w", i), slots, extraSlots, nil))
+	}
+	return c
+}
+
+func (c *contest) check(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// submitBatch submits n jobs that take the given time, give or take a third.
+func (c *contest) submitBatch(n int, takes time.Duration, job Submission) {
+	for range n {
+		varied := time.Duration(float64(takes) * (2 + 2*c.random.Float64()) / 3).Round(time.Millisecond)
+		job.Takes = Takes{Cached: varied, Uncached: varied}
+		_, err := c.Submit(job)
+		c.check(err)
+	}
+}
+
+// measureShare returns the per cent of the slot time that a client gets in half an hour, which
+// begins when the client that submitted first has paid for its head start.
+func (c *contest) measureShare(client string) float64 {
+	c.check(c.Advance(15 * time.Minute))
+	from := c.now
+	c.check(c.Advance(30 * time.Minute))
+	var own, all int64
+	for _, j := range slices.AppendSeq(c.finished, c.state.Leases(Pool)) {
+		end := j.Last().Ended
+		if j.Running() {
+			end = c.now
+		}
+		used := int64(j.Slots) * max(end-max(j.Last().Started, from), 0)
+		all += used
+		if j.Client == client {
+			own += used
+		}
+	}
+	return 100 * float64(own) / float64(all)
+}
+
+func TestSharesFollowTheRates(t *testing.T) {
+	a, b := Submission{Client: "a"}, Submission{Client: "b"}
+	unequalJobs := func(c *contest) {
+		c.submitBatch(400, 4*time.Minute, b)
+		c.submitBatch(1700, time.Minute, a)
+	}
+	for _, test := range []struct {
+		name            string
+		slots           uint32
+		rateA, rateB    float64
+		want, tolerance float64 // for a
+		submit          func(*contest)
+	}{
+		{"unequal jobs", 8, 3, 1, 75, 3, unequalJobs},
+		{"only the ratio matters", 8, 0.03, 0.01, 75, 3, unequalJobs},
+		{"few slots", 1, 3, 1, 75, 5, unequalJobs},
+		{"failovers", 8, 3, 1, 75, 3, func(c *contest) {
+			unequalJobs(c)
+			for i := range 5 {
+				c.At(time.Duration(i+1)*7*time.Minute, c.Failover)
+			}
+		}},
+		{"short jobs, then long ones", 8, 1, 1, 50, 3, func(c *contest) {
+			c.submitBatch(20, 5*time.Second, a)
+			c.check(c.Advance(10 * time.Minute))
+			c.submitBatch(450, 3*time.Minute, a)
+			c.submitBatch(400, 3*time.Minute, b)
+		}},
+		{"one has a cache hint", 8, 1, 1, 50, 3, func(c *contest) {
+			c.submitBatch(400, 3*time.Minute, Submission{Client: "a", Hint: "project"})
+			c.submitBatch(400, 3*time.Minute, b)
+		}},
+		{"after a night's batch", 8, 3, 1, 75, 3, func(c *contest) {
+			c.submitBatch(1500, 4*time.Minute, b)
+			c.check(c.Advance(9 * time.Hour))
+			unequalJobs(c)
+		}},
+		{"wide jobs", 8, 1, 1, 45, 10, func(c *contest) {
+			c.submitBatch(150, 3*time.Minute, Submission{Client: "a", Slots: 4})
+			c.submitBatch(500, 3*time.Minute, b)
+		}},
+		{"a changed rate applies to waiting jobs", 8, 1, 1, 75, 3, func(c *contest) {
+			unequalJobs(c)
+			c.check(c.SetRate("a", 3))
+		}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c := newContest(t, 5, test.slots, 0, map[string]float64{"a": test.rateA, "b": test.rateB})
+			test.submit(c)
+			if got := c.measureShare("a"); math.Abs(got-test.want) > test.tolerance {
+				t.Errorf("client a gets %.1f %% of the slot time, want %v ± %v", got, test.want, test.tolerance)
+			}
+		})
+	}
+}
+
+// Ten people run commands of 20 s, each about once in ten minutes, while long jobs fill the pool.
+func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
+	c := newContest(t, 5, 8, 1, nil)
+	c.submitBatch(2500, 10*time.Minute, Submission{Client: "ci"})
+	var end time.Duration
+	for person := range 10 {
+		job := Submission{Client: fmt.Sprint("p", person), Hint: fmt.Sprint("weir-workspace/", person), Interactive: true}
+		var at time.Duration
+		for range 40 {
+			at += time.Minute + time.Duration(c.random.ExpFloat64()*float64(9*time.Minute))
+			c.At(at, func() error { c.submitBatch(1, 20*time.Second, job); return nil })
+		}
+		end = max(end, at)
+	}
+	c.check(c.Advance(end + time.Minute))
+	quick := 0
+	for _, j := range c.finished {
+		if j.Interactive && j.Last().Started-j.Submitted <= 5000 {
+			quick++
+		}
+	}
+	t.Logf("%d of 400 commands started within 5 s", quick)
+	if quick < 380 {
+		t.Errorf("only %d of 400 commands started within 5 s, want 95 %%", quick)
+	}
+}
