@@ -54,7 +54,7 @@ func newSetupApply(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().StringVar(&o.worker.Name, "name", "", "a worker's `name` (default: the host's name)")
-	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors)")
+	c.Flags().IntVar(&o.worker.Slots, "slots", 0, "`number` of a worker's slots (default: the number of processors, and an extra one for weir exec)")
 	c.Flags().BoolVar(&o.worker.Teams, "teams", false, setupTeamsHelp)
 	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "this machine is the node, although it does not have the node's address itself")
 	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the service")

@@ -37,6 +37,7 @@ type Config struct {
 
 	// How jobs run. The flags that select the kinds of job are in package engines.
 	Slots         int
+	ExtraSlots    int // further slots, only for jobs with streams
 	JobUser       string
 	PassEnv       []string
 	WorkDir       string // empty: beside the state directory
@@ -112,6 +113,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringArrayVar(&c.Labels, "label", c.Labels, "label that jobs may require, as `name=value`; may be repeated. The labels os, arch, kernel, cgroup, userns and overlayfs are set automatically, unless you set them here")
 
 	fs.IntVar(&c.Slots, "slots", c.Slots, "`number` of slots for jobs; most jobs take one")
+	fs.IntVar(&c.ExtraSlots, "extra-slots", c.ExtraSlots, "`number` of further slots that only weir exec and weir shell use, so that they start on a full pool")
 	fs.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs run as; required if the worker is root. Otherwise jobs run as the worker's user and can read its secrets")
 	fs.StringSliceVar(&c.PassEnv, "pass-env", c.PassEnv, "pass these `variables` of the worker's environment to jobs; separate them with commas or repeat the flag")
 	fs.StringVar(&c.WorkDir, "work-dir", c.WorkDir, "`directory` for checkouts, outside the state directory (default: the state directory's name with -work)")
@@ -187,6 +189,7 @@ func (c *Config) Validate() error {
 		bad(named != c.Pool, "--pool %s: the capability is for pool %s: drop --pool (and WEIR_POOL), or get a capability for pool %s ('weir cap create')", c.Pool, named, c.Pool)
 	}
 	bad(c.Slots < 1 || c.Slots > maxSlots, "--slots %d: give a number from 1 to %d", c.Slots, maxSlots)
+	bad(c.ExtraSlots < 0 || c.ExtraSlots > maxSlots, "--extra-slots %d: give a number from 0 to %d", c.ExtraSlots, maxSlots)
 	bad(c.JobUser == "" && os.Geteuid() == 0,
 		"--job-user is missing: a worker that runs as root needs another user for its jobs")
 	bad(c.StateDir != "" && isWithin(c.WorkDir, c.StateDir),
@@ -241,3 +244,6 @@ func isLoopback(addr string) bool {
 	ip := net.ParseIP(host)
 	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
 }
+
+// AllSlots returns the number of slots, including the extra ones.
+func (c *Config) AllSlots() int { return c.Slots + c.ExtraSlots }

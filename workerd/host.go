@@ -111,7 +111,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}
-	a.slots = max(1, int(task.Spec.Slots))
+	a.slots, a.isInteractive = max(1, int(task.Spec.Slots)), task.Spec.Streams
 	if err := jobkind.CheckKnown(task.Spec); err != nil {
 		return task, nil, fmt.Errorf("%w: upgrade the worker", err)
 	}

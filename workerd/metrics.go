@@ -89,6 +89,7 @@ func (w *Worker) registerGauges(reg prometheus.Registerer) {
 	gauge("running", "Running attempts.", func() float64 { n, _ := w.table.currentLoad(); return float64(n) })
 	gauge("slots_used", "Slots that running attempts take.", func() float64 { _, n := w.table.currentLoad(); return float64(n) })
 	gauge("slots", "Slots of this worker.", func() float64 { return float64(w.cfg.Slots) })
+	gauge("extra_slots", "Further slots, only for weir exec and weir shell.", func() float64 { return float64(w.cfg.ExtraSlots) })
 	gauge("ready", "1 while the worker takes new jobs.", func() float64 {
 		if w.noNewJobsReason() == "" {
 			return 1

@@ -15,19 +15,39 @@ import (
 // attemptTable holds attempts from their grant until their result is stored, and enforces the
 // number of slots.
 type attemptTable struct {
-	slots int
-	wake  chan struct{} // buffer 1: an attempt has ended
+	slots      int
+	extraSlots int           // only for interactive attempts
+	wake       chan struct{} // buffer 1: an attempt has ended
 
 	mu      sync.Mutex
-	used    int // slots of all attempts
-	taken   int // slots of attempts that may run
+	used    slotCount // of all attempts
+	taken   slotCount // of attempts that may run
 	running map[uint64]*attempt
 	waiting []*attempt // for the slots of fenced attempts that have not ended yet
 	closed  string     // why new grants are refused; empty: they are not
 }
 
-func newAttemptTable(slots int) *attemptTable {
-	return &attemptTable{slots: slots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
+// slotCount counts the slots of some attempts.
+type slotCount struct {
+	all   int
+	batch int // of the attempts that are not interactive
+}
+
+func (c *slotCount) add(a *attempt, sign int) {
+	c.all += sign * a.slots
+	if !a.isInteractive {
+		c.batch += sign * a.slots
+	}
+}
+
+// hasRoom reports whether an attempt fits beside those that are counted.
+func (t *attemptTable) hasRoom(counted slotCount, a *attempt) bool {
+	counted.add(a, +1)
+	return counted.all <= t.slots+t.extraSlots && counted.batch <= t.slots
+}
+
+func newAttemptTable(slots, extraSlots int) *attemptTable {
+	return &attemptTable{slots: slots, extraSlots: extraSlots, wake: make(chan struct{}, 1), running: map[uint64]*attempt{}}
 }
 
 const noFreeSlot = "the worker has no free slot for the job"
@@ -40,37 +60,38 @@ func (t *attemptTable) addAttempt(a *attempt) (refusal string) {
 	switch {
 	case t.closed != "":
 		refusal = t.closed
-	case t.used-t.fencedSlots()+a.slots > t.slots:
+	case !t.hasRoom(t.leasedSlots(), a):
 		refusal = noFreeSlot
 	}
 	if refusal != "" {
 		a.slots = 0
 	}
-	t.used += a.slots
+	t.used.add(a, +1)
 	t.running[a.lease] = a
 	t.waiting = append(t.waiting, a)
 	t.giveTurns()
 	return refusal
 }
 
-// fencedSlots counts the slots of attempts that are being killed because their leases are
-// over. The cluster has already given these slots to other jobs.
-func (t *attemptTable) fencedSlots() (slots int) {
+// leasedSlots counts the used slots, without those of attempts that are being killed because
+// their leases are over. The cluster has already given those to other jobs.
+func (t *attemptTable) leasedSlots() slotCount {
+	leased := t.used
 	for _, a := range t.running {
 		if a.isFenced() {
-			slots += a.slots
+			leased.add(a, -1)
 		}
 	}
-	return slots
+	return leased
 }
 
 // giveTurns lets waiting attempts start while slots are free, in the order of their
 // grants.
 func (t *attemptTable) giveTurns() {
-	for len(t.waiting) > 0 && t.taken+t.waiting[0].slots <= t.slots {
+	for len(t.waiting) > 0 && t.hasRoom(t.taken, t.waiting[0]) {
 		a := t.waiting[0]
 		t.waiting = t.waiting[1:]
-		t.taken += a.slots
+		t.taken.add(a, +1)
 		close(a.turn)
 	}
 }
@@ -95,9 +116,9 @@ func (t *attemptTable) awaitTurn(a *attempt) error {
 func (t *attemptTable) removeAttempt(a *attempt) {
 	t.mu.Lock()
 	delete(t.running, a.lease)
-	t.used -= a.slots
+	t.used.add(a, -1)
 	if isClosed(a.turn) {
-		t.taken -= a.slots
+		t.taken.add(a, -1)
 	}
 	t.waiting = slices.DeleteFunc(t.waiting, func(w *attempt) bool { return w == a })
 	t.giveTurns()
@@ -129,7 +150,7 @@ func (t *attemptTable) listAttempts() []*attempt {
 func (t *attemptTable) currentLoad() (running, slots int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return len(t.running), t.used
+	return len(t.running), t.used.all
 }
 
 // refuseNewGrants refuses all later grants, for the given reason.
@@ -156,6 +177,8 @@ type attempt struct {
 	grant   *pb.Grant
 	slots   int
 	granted time.Time
+
+	isInteractive bool // it may use extra slots
 
 	ctx    context.Context
 	cancel context.CancelCauseFunc // with one of executor's causes

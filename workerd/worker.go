@@ -121,7 +121,7 @@ func isClosed(ch <-chan struct{}) bool {
 // the executors. cfg must be complete; see [Config.Complete].
 func Open(cfg Config, build Build, log hclog.Logger) (*Worker, error) {
 	w := &Worker{
-		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots),
+		cfg: cfg, log: log.Named("worker"), reg: newRegistry(), table: newAttemptTable(cfg.Slots, cfg.ExtraSlots),
 		drain: newSignal(), stop: newSignal(), leave: newSignal(), update: newSignal(),
 		terminate: newSignal(), retire: newSignal(),
 	}
@@ -208,7 +208,7 @@ func (w *Worker) openResources(build Build) error {
 		Update: update, UpdateError: updateError,
 		Page: pages.gzippedPage, Disk: w.disk.Load, Console: w.consoles.QueueTicket,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
-		Slots: uint32(w.cfg.Slots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
+		Slots: uint32(w.cfg.Slots), ExtraSlots: uint32(w.cfg.ExtraSlots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
 		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(), Isolation: isolation,
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
 	}, host{w}, w.log.Named("session"), w.reg)

@@ -130,7 +130,7 @@ func (x *Engines) Check(cfg workerd.Config) error {
 	if most := jobkind.MaxKinds - len(Kinds) + 1; len(x.custom) > most {
 		errs = append(errs, fmt.Errorf("--custom is given %d times: give it at most %d times", len(x.custom), most))
 	}
-	errs = append(errs, x.isolation.Check(cfg.Slots, cfg.Labels), x.networks.checkFlags())
+	errs = append(errs, x.isolation.Check(cfg.AllSlots(), cfg.Labels), x.networks.checkFlags())
 	if cfg.JobUser != "" {
 		_, err := supervise.LookupUser(cfg.JobUser)
 		errs = append(errs, err)

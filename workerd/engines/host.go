@@ -70,7 +70,7 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 		env.Feature("userns")
 	}
 	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
-	if paths == command.AutoPaths && x.cfg.Slots == 1 {
+	if paths == command.AutoPaths && x.cfg.AllSlots() == 1 {
 		paths = command.HostPaths // which are the same for all jobs then
 	}
 	isolated, err := x.openHostIsolation(env)

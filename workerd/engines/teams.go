@@ -42,7 +42,7 @@ func (x *Engines) ApplyTeams(cfg *workerd.Config, f *pflag.FlagSet) error {
 		x.networks.host = spec.PrivateNetwork
 	}
 	if x.isolation.JobUIDs.Len() == 0 && x.runsJobsOnHost() {
-		x.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.Slots)
+		x.isolation.JobUIDs = isolation.DefaultJobUIDs(cfg.AllSlots())
 	}
 	for _, clients := range []*[]string{&cfg.GitClients, &cfg.RegistryClients} {
 		if *clients == nil {

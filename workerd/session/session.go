@@ -31,6 +31,7 @@ type Config struct {
 	Name        string
 	InstanceKey []byte // secret that proves the worker's name
 	Slots       uint32
+	ExtraSlots  uint32
 	Labels      []*pb.Label
 	Kinds       []string             // job kinds that the worker runs; see package jobkind
 	Features    []string             // job features that it supports; see package jobkind
@@ -374,6 +375,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		Name:            s.cfg.Name,
 		InstanceKey:     s.cfg.InstanceKey,
 		Slots:           s.cfg.Slots,
+		ExtraSlots:      s.cfg.ExtraSlots,
 		Labels:          s.cfg.Labels,
 		Kinds:           s.cfg.Kinds,
 		Features:        s.cfg.Features,

@@ -273,3 +273,25 @@ func TestChoosePackage(t *testing.T) {
 		}
 	}
 }
+
+func TestNewWorkerGetsAnExtraSlotUnlessSlotsAreGiven(t *testing.T) {
+	card := must(capability.New(capability.NewToken(), []string{"n1:7000"}, []mtls.Pin{{1}}))
+	for name, test := range map[string]struct {
+		existing, want string
+		slots          int
+	}{
+		"new":                     {want: "1"},
+		"with slots":              {slots: 4},
+		"from an earlier release": {existing: workerConfig(Worker{}).text},
+	} {
+		m := newMachine(t)
+		if test.existing != "" {
+			m = newMachine(t, WorkerConfigPath, test.existing)
+		}
+		wantError(t, m.InstallWorker(Worker{Capability: card, Slots: test.slots}), "")
+		wantError(t, m.InstallWorker(Worker{Capability: card, Teams: true}), "")
+		if got, _ := m.Setting(WorkerConfig, "extra-slots"); got != test.want || !m.HasTeams() {
+			t.Errorf("%s: extra-slots is %q, want %q; teams: %v", name, got, test.want, m.HasTeams())
+		}
+	}
+}

@@ -23,6 +23,7 @@ type Worker struct {
 	Capability capability.Capability
 	Name       string
 	Slots      int
+	ExtraSlots int
 	Teams      bool
 	Containers bool // the machine can run and isolate them
 }
@@ -35,6 +36,9 @@ func workerConfig(w Worker) config {
 	}
 	if w.Slots != 0 {
 		required["slots"], slots = strconv.Itoa(w.Slots), fmt.Sprintf("slots: %d", w.Slots)
+	}
+	if w.ExtraSlots != 0 {
+		slots += fmt.Sprintf("\nextra-slots: %d  # only for weir exec and weir shell", w.ExtraSlots)
 	}
 	if w.Teams {
 		required["teams"] = "true"
@@ -111,6 +115,9 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 		c.isExtended = c.config.text != workerConfig(old).text
 		return c, nil
 	}
+	if w.Slots == 0 {
+		w.ExtraSlots = 1
+	}
 	c.config = workerConfig(w)
 	c.isEdited, err = m.checkConfig(c.config)
 	return c, err
@@ -121,6 +128,7 @@ func (m Machine) readUneditedWorker() (w Worker, ok bool) {
 	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
 	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true"}
 	w.Slots, _ = strconv.Atoi(setting("slots")) // if it is no number, the texts differ
+	w.ExtraSlots, _ = strconv.Atoi(setting("extra-slots"))
 	have, _ := m.readIfExists(WorkerConfigPath)
 	return w, string(have) == workerConfig(w).text
 }
