@@ -54,7 +54,7 @@ func newClientAdd(e *env) *cobra.Command {
 			})
 		},
 	}
-	c.Flags().Float64Var(&rate, "rate", 1, "`number` of jobs that the client expects to run at a time: its weight in fair sharing")
+	c.Flags().Float64Var(&rate, "rate", 1, "the client's weight in fair sharing; only the ratio to the others' `number`s matters")
 	c.Flags().StringArrayVar(&req.Pools, "pool", nil, "`pool` that the client may use; may be repeated (default: all pools)")
 	c.Flags().StringArrayVar(&poolKeys, "pool-key", nil, "id of the key for a pool's secrets, as `POOL=ID` (default: what the cluster says)")
 	c.Flags().StringVar(&file, "file", "", "write the capability to this new `file`, mode 0600, instead of printing it")
@@ -68,7 +68,7 @@ func newClientAdd(e *env) *cobra.Command {
 func newClientRate(e *env) *cobra.Command {
 	var pool string
 	c := &cobra.Command{
-		Use: "set-rate NAME RATE", Short: "Change a client's rate for the jobs it submits from now on",
+		Use: "set-rate NAME RATE", Short: "Change a client's rate, its weight in fair sharing",
 		Example: "  weir client set-rate ci 50\n" +
 			"  weir client set-rate ci 5 --pool arm",
 		Args: cobra.ExactArgs(2),

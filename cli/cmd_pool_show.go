@@ -21,7 +21,7 @@ func newPoolShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a pool's settings, queue, workers and clients",
 		Long: "Show a pool's settings, the waiting jobs and why they wait, the jobs that its workers run or have reserved, and " +
-			"how far each client is ahead of its fair share. With a submit capability or --stale, only the settings and " +
+			"each client's share of the slots, beside those that it holds and has recently held. With a submit capability or --stale, only the settings and " +
 			"counts are shown.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
@@ -93,9 +93,27 @@ func showPoolWithJobs(t *ui.Table, v *pb.PoolView, name func(uint64) string, job
 		return
 	}
 	t.Line("")
-	t.Row("CLIENT", "RATE", "WAITING", "RUNNING", "AHEAD OF ITS SHARE")
-	for _, h := range v.Shares {
-		t.Row(t.Clip(h.Client, 28), formatRate(h.Rate), h.Waiting, h.Running, formatShareLead(h.AheadMs))
+	showShares(t, v.Shares)
+}
+
+// showShares lists the clients. The last column is only for pools with OCluster's rule.
+func showShares(t *ui.Table, shares []*pb.ShareView) {
+	clientWidth := 24
+	titles := []any{"CLIENT", "RATE", "WAITING", "RUNNING", "SHARE", "HOLDS", "RECENTLY"}
+	isAnyAhead := slices.ContainsFunc(shares, func(h *pb.ShareView) bool { return h.AheadMs > 0 })
+	if isAnyAhead {
+		clientWidth, titles = 16, append(titles, "AHEAD")
+	}
+	t.Row(titles...)
+	for _, h := range shares {
+		row := []any{t.Clip(h.Client, clientWidth), formatRate(h.Rate), h.Waiting, h.Running}
+		for _, cell := range ui.ShareCells(h) {
+			row = append(row, cell)
+		}
+		if isAnyAhead {
+			row = append(row, formatShareLead(h.AheadMs))
+		}
+		t.Row(row...)
 	}
 }
 
@@ -130,7 +148,7 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[u
 			text = "urgent; " + text
 		}
 		var lines []string
-		for _, part := range []string{ui.DescribeJob(jobs[q.Job], 38), text, describeQueueTurn(t, q)} {
+		for _, part := range []string{ui.DescribeJob(jobs[q.Job], 38), text, describeHint(t, q)} {
 			if part != "" {
 				lines = append(lines, ui.Wrap(part, 38)...)
 			}
@@ -148,17 +166,11 @@ func showQueue(t *ui.Table, v *pb.PoolView, name func(uint64) string, jobs map[u
 	}
 }
 
-// describeQueueTurn says when a waiting job's turn comes by its client's fair share, if that is in the
-// future, and gives its cache hint.
-func describeQueueTurn(t *ui.Table, q *pb.JobView) string {
-	var parts []string
-	if due := t.Due(q.FairStartMs); q.NotBeforeMs == 0 && strings.HasPrefix(due, "in ") { // in back-off, the reason has the time
-		parts = append(parts, "its client's turn comes "+due)
+func describeHint(t *ui.Table, q *pb.JobView) string {
+	if q.CacheHint == "" {
+		return ""
 	}
-	if q.CacheHint != "" {
-		parts = append(parts, "hint "+t.Clip(q.CacheHint, 64))
-	}
-	return strings.Join(parts, "; ")
+	return "hint " + t.Clip(q.CacheHint, 64)
 }
 
 func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) string) {
@@ -172,7 +184,7 @@ func showPoolWorkers(t *ui.Table, workers []*pb.WorkerView, name func(uint64) st
 		if lines[0] == "" && len(lines) > 1 {
 			lines = lines[1:]
 		}
-		t.Row(t.Clip(w.Name, 16), t.Clip(workerState(w), 20), fmt.Sprintf("%d/%d", w.Running, w.Slots), v.ReservedJobs, lines[0])
+		t.Row(t.Clip(w.Name, 16), t.Clip(workerState(w), 20), ui.WorkerLoad(w), v.ReservedJobs, lines[0])
 		for _, line := range lines[1:] {
 			t.Row("", "", "", "", line)
 		}

@@ -32,7 +32,7 @@ func crowdedPool() *pb.PoolView {
 		},
 		{Worker: &pb.Worker{Pool: long, Name: "w2", State: "ready", Slots: 4}},
 	}
-	v.Shares = []*pb.ShareView{{Client: long, Rate: 1e6 / 3, Waiting: 1e7, Running: 4096, AheadMs: 1e9}}
+	v.Shares = []*pb.ShareView{{Client: long, Rate: 1e6 / 3, Waiting: 1e7, Running: 4096, AheadMs: 1e9, ShareSlots: 409.6, HeldSlots: 4096, RecentSlots: 4095.5}}
 	return v
 }
 
@@ -67,7 +67,7 @@ func TestPoolShowFits80Columns(t *testing.T) {
 	v := crowdedPool()
 	v.Pool.Effective.Recipient = "age1x"
 	text := print(func(t *ui.Table) { showPoolView(t, v, formatJobID) })
-	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "hint", "turn comes in 1h00m"} {
+	for _, part := range []string{"paused", "encrypted to key " + seal.KeyID("age1x"), "urgent; no connected", "and 99980 jobs more", "10000019", "and 4076 more", "disconnected, paused", "11d13h reserved", "hint", "SHARE  HOLDS  RECENTLY  AHEAD"} {
 		if !strings.Contains(text, part) {
 			t.Errorf("%q is not in\n%s", part, text)
 		}

@@ -69,7 +69,7 @@ func listWorkers(t *ui.Table, workers []*pb.Worker) {
 		if w.Connected {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo)*time.Millisecond) + " ago"
 		}
-		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, t.Clip(w.Version, 12), formatKinds(t, w))
+		t.Row(t.Clip(w.Pool, 14), t.Clip(w.Name, 20), workerState(w), ui.WorkerLoad(w), heard, t.Clip(w.Version, 12), formatKinds(t, w))
 	}
 }
 

@@ -57,6 +57,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 		t.Row("clients", describeIsolation(w))
 	}
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
+	if w.ExtraSlots > 0 {
+		t.Row("extra slots", fmt.Sprintf("%d, only for weir exec and weir shell", w.ExtraSlots))
+	}
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
 	}

@@ -15,14 +15,17 @@ import (
 // minWidth is the narrowest frame; a narrower terminal cuts it off.
 const minWidth = 80
 
-// Frame renders a sample in at most height lines; 0 means no limit. The lists of pools, workers
-// and jobs share the lines below the heading. An item of a list may have several lines.
+// Frame renders a sample in at most height lines; 0 means no limit. The lists of pools, clients,
+// workers and jobs share the lines below the heading. An item of a list may have several lines.
 func Frame(s Sample, width, height int) []string {
 	width = max(width, minWidth)
 	lines := headingLines(s)
 	lists := [][]string{poolLines(s), workerLines(s, width), runningLines(s, width), queueLines(s, width)}
 	if s.OwnJobsOnly {
 		lists = slices.Delete(lists, 1, 2)
+	}
+	if clients := clientLines(s); len(clients) > 1 {
+		lists = slices.Insert(lists, 1, clients)
 	}
 	share := make([]int, len(lists))
 	for i, list := range lists {
@@ -135,6 +138,21 @@ func poolLines(s Sample) []string {
 	return lines
 }
 
+// clientLines lists the clients that have jobs.
+func clientLines(s Sample) []string {
+	const format = "%-22s %-14s %8v %8s %8s %9s"
+	lines := []string{fmt.Sprintf(format, "CLIENT", "POOL", "WAITING", "SHARE", "HOLDS", "RECENTLY")}
+	for _, p := range s.Pools {
+		for _, h := range s.Queue[p.Name].GetShares() {
+			if h.Waiting+h.Running > 0 {
+				cells := ui.ShareCells(h)
+				lines = append(lines, fmt.Sprintf(format, ui.Clip(h.Client, 22), ui.Clip(p.Name, 14), h.Waiting, cells[0], cells[1], cells[2]))
+			}
+		}
+	}
+	return lines
+}
+
 // usedSlots returns the slots in which jobs run. A paused worker's other slots are neither used nor free.
 // Jobs that are not in the sample count as one slot.
 func usedSlots(s Sample, p *pb.Pool) int {
@@ -182,7 +200,7 @@ func workerLines(s Sample, width int) []string {
 			heard = ui.Short(time.Duration(w.LastHeardMsAgo) * time.Millisecond)
 		}
 		lines = append(lines, fmt.Sprintf("%-22s %-14s %-14s %8s %6s %s", ui.Clip(w.Name, 22), ui.Clip(w.Pool, 14), ui.Clip(workerState(w), 14),
-			fmt.Sprintf("%d/%d", w.Running, w.Slots), heard, ui.Clip(w.Version, width-69)))
+			ui.WorkerLoad(w), heard, ui.Clip(w.Version, width-69)))
 	}
 	return lines
 }

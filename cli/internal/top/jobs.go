@@ -1,6 +1,7 @@
 package top
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -34,11 +35,12 @@ func (s *sampler) sampleRunning(ctx context.Context, next *Sample) error {
 	return err
 }
 
-// sampleQueues reads the waiting jobs that come next in each pool.
+// sampleQueues reads the waiting jobs that come next in each pool, and its clients' shares.
 func (s *sampler) sampleQueues(ctx context.Context, next *Sample) error {
 	var unknown []uint64
-	for _, p := range next.Pools {
-		if p.Queued == 0 || len(next.Queue) == maxQueues {
+	longestFirst := slices.SortedStableFunc(slices.Values(next.Pools), func(a, b *pb.Pool) int { return cmp.Compare(b.Queued, a.Queued) })
+	for _, p := range longestFirst {
+		if p.Queued+p.Running == 0 || len(next.Queue) == maxQueues {
 			continue
 		}
 		view, err := s.cluster.Admin().ShowPool(ctx, &pb.ShowPoolRequest{Name: p.Name, Limit: maxJobsPerQueue})

@@ -21,7 +21,7 @@ type Sample struct {
 	Members []*pb.Member
 	Pools   []*pb.Pool
 	Workers []*pb.Worker
-	Queue   map[string]*pb.PoolView // by pool; only pools with waiting jobs
+	Queue   map[string]*pb.PoolView // by pool; only pools with jobs
 	Running []*pb.Job               // the newest first
 	Waiting map[uint64]*pb.Job      // the jobs in Queue, as far as they could be read
 	Rates   map[string]Rate         // by pool

@@ -93,7 +93,7 @@ var templateFuncs = template.FuncMap{
 	"ago": formatAgo, "moment": formatTime, "took": formatElapsed, "short": func(ms int64) string { return ui.Short(time.Duration(ms) * time.Millisecond) },
 	"mark": jobLabel, "outcome": outcomeLabel, "size": ui.Size, "count": formatCount, "number": formatNumber, "kindNames": kindname.FormatAll,
 	"join": strings.Join,
-	"clip": ui.Clip, "line": newJobLine,
+	"clip": ui.Clip, "shareCells": ui.ShareCells, "line": newJobLine,
 	"clock": func(at int64) template.HTML {
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},

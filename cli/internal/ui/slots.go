@@ -1,0 +1,29 @@
+package ui
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// WorkerLoad returns a worker's running jobs and its slots, as in "3/8", or "9/8+1" with an extra slot.
+func WorkerLoad(w *pb.Worker) string {
+	if w.ExtraSlots == 0 {
+		return fmt.Sprintf("%d/%d", w.Running, w.Slots)
+	}
+	return fmt.Sprintf("%d/%d+%d", w.Running, w.Slots, w.ExtraSlots)
+}
+
+// ShareCells returns a client's share, held slots and recent average, for a table. A client without
+// jobs has no share, and a leader of an older release reports none of the three.
+func ShareCells(v *pb.ShareView) []string {
+	if v.Running > 0 && v.HeldSlots == 0 {
+		return []string{"-", "-", "-"}
+	}
+	share := "-"
+	if v.ShareSlots > 0 {
+		share = strconv.FormatFloat(v.ShareSlots, 'f', -1, 64)
+	}
+	return []string{share, strconv.FormatInt(v.HeldSlots, 10), strconv.FormatFloat(v.RecentSlots, 'f', 1, 64)}
+}
