@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -131,10 +132,19 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 	return spelled
 }
 
+// firstLevelTimeout is how long the creation of a pool waits for a new cluster's feature level. Clients give
+// up on a call soon after.
+const firstLevelTimeout = time.Second
+
 // chooseShareRule returns the rule to store for a pool that is created, or whose rule is set or reset.
 // Until all nodes are upgraded there is only OCluster's rule, which is then left unnamed.
 func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.ShareRule {
-	if s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) == nil {
+	if !s.hasLevel(fsm.InitialLevel + 1) { // a new cluster is about to agree on its level
+		ctx, cancel := context.WithTimeout(ctx, firstLevelTimeout)
+		defer cancel()
+		_ = s.Store.AwaitLevel(ctx, fsm.ShareRuleLevel) // the next line tells how it went
+	}
+	if s.hasLevel(fsm.ShareRuleLevel) {
 		return cmp.Or(asked, pb.ShareRule_SHARE_RULE_LOAD)
 	}
 	if asked == pb.ShareRule_SHARE_RULE_OCLUSTER {
