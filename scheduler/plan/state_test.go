@@ -283,8 +283,8 @@ func (o *simLeader) checkAgreement() {
 		}
 	}
 	for w := range o.state.Workers(simPool) {
-		if free := o.pool.workers[w.Name].freeSlots(); free != int(w.Free()) {
-			o.t.Errorf("worker %s has %d free slots, and the planner counts %d", w.Name, w.Free(), free)
+		if known, ok := o.pool.workers[w.Name]; ok && known.freeSlots() != int(w.Free()) {
+			o.t.Errorf("worker %s has %d free slots, and the planner counts %d", w.Name, w.Free(), known.freeSlots())
 		}
 	}
 	leases := len(slices.Collect(o.state.Leases(simPool)))

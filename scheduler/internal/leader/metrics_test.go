@@ -83,6 +83,17 @@ func TestMetricsCountLostWorkersAndLeases(t *testing.T) {
 	expect("a lost job", map[string]float64{"weir_attempts_total worker lost": 1, "weir_leases_expired_total": 1})
 }
 
+func TestMetricsReportShares(t *testing.T) {
+	c, reg := newClusterWithMetrics(t, shortTTL)
+	w := c.connect(workerHello("w", 4))
+	c.submit(&pb.JobSpec{})
+	w.awaitGrant()
+	c.eventually("the client's share and its slot", func() bool {
+		got := gatherMetrics(t, reg)
+		return got["weir_client_slots_share ci p"] == 4 && got["weir_client_slots_held ci p"] == 1
+	})
+}
+
 // Only the leader reports pools, so sums over all nodes are correct.
 func TestMetricsReportPoolsOnLeaderOnly(t *testing.T) {
 	reg := prometheus.NewRegistry()
