@@ -170,7 +170,7 @@ func newPoolSet(e *env) *cobra.Command {
 			return e.withClient(func(cl *client.Client) error {
 				p, err := cl.Admin().UpdatePool(c.Context(), &pb.UpdatePoolRequest{Name: args[0], Config: &config, ToDefault: fields})
 				if err == nil && isShareRuleIgnored(&config, p) {
-					return fmt.Errorf("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
+					return refusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
 				}
 				return e.reportSuccess(err, "changed pool %s", args[0])
 			})

@@ -215,6 +215,7 @@ func poolFields(flags []string) (fields []string, err error) {
 
 // settingsText lists a pool's effective values: the explicitly set ones and the defaults.
 func settingsText(p *pb.Pool) (set, defaults string) {
+	inherited := "" // former defaults that the pool has kept
 	for _, s := range poolSettings() {
 		value := s.formatValue(s.Of(p.Effective))
 		if s.Of(p.Effective) == 0 {
@@ -223,12 +224,14 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 			}
 			value = "none"
 		}
-		keepsOldRule := s.isShareRule() && s.Of(p.Effective) != s.Initial
-		if keepsOldRule || s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial {
-			set += " " + s.flagName() + "=" + value
-		} else {
-			defaults += " " + s.flagName() + "=" + value
+		switch pair := " " + s.flagName() + "=" + value; {
+		case s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial:
+			set += pair
+		case s.isShareRule() && s.Of(p.Effective) != s.Initial:
+			inherited += pair
+		default:
+			defaults += pair
 		}
 	}
-	return strings.TrimSpace(set), strings.TrimSpace(defaults)
+	return strings.TrimSpace(set + inherited), strings.TrimSpace(defaults)
 }
