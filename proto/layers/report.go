@@ -18,7 +18,7 @@ type Report struct {
 	// Receipts are for the last write-back from each workspace, if that has refused something.
 	Receipts []Receipt `json:"receipts,omitempty"`
 	// Ignored has the files that the latest commands have written, and the directories above them, if they are still
-	// on the user's disk as they came back, but not in the upload.
+	// on the user's disk as they came back, but not in the upload. Names of directories end with a slash.
 	Ignored [][]byte `json:"ignored,omitempty"`
 }
 

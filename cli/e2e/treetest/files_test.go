@@ -79,7 +79,7 @@ func (f files) isIgnored(name string, isDir bool) bool {
 func (f files) selectSources(isTracked map[string]bool) files {
 	sources := files{}
 	for name, n := range f {
-		if !f.isIgnored(name, n.isDir()) || n.isFile() && isTracked[name] {
+		if !f.isIgnored(name, n.isDir()) || isTracked[name] {
 			sources.addWithDirs(name, n)
 		}
 	}

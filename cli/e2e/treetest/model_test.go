@@ -133,7 +133,7 @@ func (h *history) checkRenewal(next files, said notes, hasOldArrival bool) {
 	}
 	h.counts["renewals"]++
 	for _, name := range h.lastRefused {
-		h.mustRenew = h.mustRenew || next[name].isDir() || next.hasFileAbove(name)
+		h.mustRenew = h.mustRenew || h.user[name].isDir() || next.hasFileAbove(name)
 	}
 	if !h.mustRenew && !hasOldArrival {
 		h.failf("nothing calls for sources to count as changed")

@@ -76,9 +76,9 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 		if err == nil && isAsWritten {
 			isIgnored[name] = true
 		}
-		for dir := path.Dir(name); dir != "." && !isIgnored[dir] && !hasEntry(entries, dir); dir = path.Dir(dir) {
+		for dir := path.Dir(name); dir != "." && !isIgnored[dir+"/"] && !hasEntry(entries, dir); dir = path.Dir(dir) {
 			if _, err := disk.EnterDir(dir); err == nil {
-				isIgnored[dir] = true
+				isIgnored[dir+"/"] = true
 			}
 		}
 	}

@@ -249,7 +249,7 @@ func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 	wasInUsersTree := dir.Layer != noLayer || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
 	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
 	switch {
-	case !wasInUsersTree || p.isIgnored[dir.Name]:
+	case !wasInUsersTree || p.isIgnored[dir.Name+"/"]:
 		return lookInside
 	case belongs || !hasCommandsWork:
 		return remove
