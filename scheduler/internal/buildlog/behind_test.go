@@ -44,13 +44,22 @@ func TestReadPassesALaggingHolderOver(t *testing.T) {
 	}
 }
 
-// A new leader may apply a lease later than its follower does. It must not say that the job waits.
+// A new leader may apply a job or its lease later than its follower does, above all after a restart.
+// It must not say that the job waits, or that there is none.
 func TestLaggingLeaderDoesNotDenyAnAttempt(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
-	c, w := startCluster(t, "n1", "n2", "n3")
-	_, id := w.beginLog()
-	c.node("n1").behind.Store(serviceWithHistory(t, func(c *cluster) { c.submitWaitingJob() }))
-	if _, last, err := c.node("n2").read(t.Context(), readRequest(id)); last != nil || refusalKind(err) != "unavailable" {
-		t.Errorf("the reader got %v and %v, want an error after which it tries again", last, err)
+	for name, history := range map[string]func(*cluster){
+		"before the job":   func(*cluster) {},
+		"before the lease": func(c *cluster) { c.submitWaitingJob() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			c, w := startCluster(t, "n1", "n2", "n3")
+			_, id := w.beginLog()
+			c.node("n1").behind.Store(serviceWithHistory(t, history))
+			if _, last, err := c.node("n2").read(t.Context(), readRequest(id)); last != nil || refusalKind(err) != "unavailable" {
+				t.Errorf("the reader got %v and %v, want an error after which it tries again", last, err)
+			}
+		})
 	}
 }

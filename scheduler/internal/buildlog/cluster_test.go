@@ -315,7 +315,7 @@ func (f *face) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer
 		<-stream.Context().Done()
 		return stream.Context().Err()
 	}
-	return cmp.Or(f.n.behind.Load(), f.n.Service).Read(stream.Context(), req, stream.Send)
+	return api.Status(cmp.Or(f.n.behind.Load(), f.n.Service).Read(stream.Context(), req, stream.Send))
 }
 
 func (f *face) LogStatus(ctx context.Context, req *pb.LogStatusRequest) (*pb.LogStatusReply, error) {

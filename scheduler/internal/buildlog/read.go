@@ -331,11 +331,6 @@ func (r *reader) readFromLeader(ctx context.Context) (done bool, err error) {
 	if done || ctx.Err() != nil {
 		return true, err
 	}
-	return false, r.waitToRetry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %w", raftnode.ErrNotLeader, leader.Name, logName(r.logKey()), brief{err}))
+	// The leader's error is not wrapped: its code would reach the client, for which "not found" is final.
+	return false, r.waitToRetry(ctx, fmt.Errorf("%w: the leader, node %s, does not send the %s: %s", raftnode.ErrNotLeader, leader.Name, logName(r.logKey()), client.Brief(err)))
 }
-
-// brief shortens a call's error.
-type brief struct{ error }
-
-func (b brief) Error() string { return client.Brief(b.error) }
-func (b brief) Unwrap() error { return b.error }
