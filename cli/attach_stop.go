@@ -104,7 +104,8 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 	}
 	asking, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
-	if a.stopped.problem = stop(asking, a.stopped.why); a.stopped.problem != nil || a.stopped.isUrgent {
+	a.stopped.problem = stop(asking, a.stopped.why)
+	if a.stopped.problem != nil || a.stopped.isUrgent {
 		if a.stopped.problem == nil {
 			select {
 			case <-urgentOver:

@@ -69,7 +69,9 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 			stdout.to, paths.IsPaused = a.screen, a.screen.IsFullScreen
 		}
 		for stream, own := range map[*outputStream]io.Writer{stdout: e.stdout, stderr: e.stderr} {
-			if paths.IsWatched = tty.File(own) != nil; localTop != "" && checkout != "" && (paths.IsWatched || alwaysRewrites) {
+			paths.IsWatched = tty.File(own) != nil
+			knowsPaths := localTop != "" && checkout != ""
+			if knowsPaths && (paths.IsWatched || alwaysRewrites) {
 				rewriter := localpaths.NewWriter(stream.to, paths)
 				stream.to, a.rewriters = rewriter, append(a.rewriters, rewriter)
 			}
@@ -130,7 +132,8 @@ type patientWriter struct{ io.Writer }
 func (w patientWriter) Write(p []byte) (written int, err error) {
 	for {
 		n, err := w.Writer.Write(p[written:])
-		if written += n; !errors.Is(err, syscall.EAGAIN) {
+		written += n
+		if !errors.Is(err, syscall.EAGAIN) {
 			return written, err
 		}
 		time.Sleep(time.Millisecond)

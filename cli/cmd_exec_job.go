@@ -117,7 +117,8 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	if jobspec.KeptUntil(old).After(now) {
 		spec.KeptOn = lastAttempt(old).GetWorker()
 	}
-	if spec.Sealed = nil; spec.Git != nil {
+	spec.Sealed = nil
+	if spec.Git != nil {
 		spec.Git.CredentialsSecret = ""
 	}
 	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes = nil, false, nil

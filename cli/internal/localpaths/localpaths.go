@@ -81,7 +81,8 @@ func (w *Writer) passText(isEnd bool) error {
 		if at > w.passed {
 			_, w.err = w.to.Write(w.text[w.passed:at])
 		}
-		if w.passed = at; !isPath || w.err != nil {
+		w.passed = at
+		if !isPath || w.err != nil {
 			break
 		}
 		path := w.options.Local
