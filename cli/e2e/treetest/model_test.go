@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/internal/tree"
@@ -107,7 +108,8 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 	case h.undone[name]: // a new file may stay if git ignores it by now
 		return !h.shared[name].isFile() && real[name].isFile() && real.isIgnored(name, false) && !h.isTracked[name]
 	case h.shared[name].isFile() && h.cameBack[name].isFile():
-		isAsItCame := h.user[name].isFile() && h.user[name].time == h.cameBack[name].time || h.user[name].kind == tree.Symlink
+		distance := time.Duration(h.user[name].time - h.cameBack[name].time).Abs() // the files of a write-back are microseconds apart
+		isAsItCame := h.user[name].isFile() && distance < time.Second || h.user[name].kind == tree.Symlink
 		if isAsItCame && real[name].isFile() && !real.isIgnored(name, false) { // by a rule that only the user has
 			h.refused[name] = node{}
 		}
@@ -121,7 +123,10 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 func (h *history) checkRenewal(next files, said notes, hasOldArrival bool) {
 	for name := range h.undone {
 		stampName := withSuffix(name, ".stamp")
-		isInputSent := h.shared[withSuffix(name, ".s")] == h.user[withSuffix(name, ".s")] && h.shared[withSuffix(name, ".s")].isFile()
+		input := withSuffix(name, ".s")
+		_, isRefused := h.refused[input]
+		isSource := !isRefused && (h.isTracked[input] || !h.user.isIgnored(input, false)) // only those count as changed
+		isInputSent := isSource && h.shared[input].isFile() && h.shared[input] == h.user[input]
 		isOutput := !h.user[stampName].isFile()
 		if stamp, exists := next[stampName]; exists && isOutput && isInputSent && path.Ext(name) == ".gen" && !next[name].hasSameContent(h.local[name]) {
 			stamp.time = 0 // the generator has to run again
