@@ -1,6 +1,10 @@
 package fsm
 
-import "github.com/weirbuild/weir/proto/pb"
+import (
+	"math"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
 
 // msPerEpoch limits how fast workers can use up epochs. The epoch never exceeds the number of
 // hours since 1970, so even a lying worker needs decades to exhaust them.
@@ -74,4 +78,17 @@ func (s *State) noteBegun(c *pb.NoteBegun) Result {
 		}
 	}
 	return Result{}
+}
+
+// msPerSkippedJob assumes that a cluster gets no more than 100 jobs a second over long periods.
+const msPerSkippedJob = 10
+
+// JobsToSkipAfter is JobsToSkip for a state that is ageMs old. The older it is, the more ids are skipped. So a second
+// recovery or restore from the same state also passes the ids that were given after the first, of which it knows nothing.
+func (s *State) JobsToSkipAfter(ageMs int64) (jobs, level uint32) {
+	jobs, level = s.JobsToSkip()
+	if jobs == 0 {
+		return 0, 0
+	}
+	return uint32(min(int64(jobs)+max(ageMs, 0)/msPerSkippedJob, math.MaxUint32)), level
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // JobID is the number of a job. Ids count up from 1. A recovery, or a restore into another cluster,
-// skips a million of them: see JobsToSkip.
+// skips a million of them or more: see JobsToSkipAfter.
 type JobID uint64
 
 // String returns the decimal number.

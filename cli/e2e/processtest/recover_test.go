@@ -187,3 +187,31 @@ func (s survivor) jobs() (n int) {
 	}
 	return n
 }
+
+// The recovered node is lost too, and the cluster is recovered again from data that knows nothing of the first recovery.
+// A client that still waits for a job of that time must not get another job's result.
+func TestSecondRecoveryGivesNewIDs(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
+	t.Parallel()
+	w := start(t, local.Config{Nodes: 1})
+	n, old := w.cluster.Nodes[0], filepath.Join(w.cluster.Dir, "old")
+	w.createPool("p", nil)
+	ci := w.createClient("ci")
+	w.waitUntil("the feature level", func() bool { return w.status(n).GetAgreedLevel() == fsm.FeatureLevel })
+	w.must(n.Process.Stop())
+	w.must(os.CopyFS(old, os.DirFS(n.DataDir())))
+	recoverAndSubmit := func() (id uint64) {
+		w.checkSucceeded(w.onNode(n, "recover", "--member", n.Name, "--force", "--yes"))
+		w.restartNode(n)
+		reply, err := w.clientFromFile(ci).Submit(w.ctx, submit("p", "true"))
+		w.must(err)
+		w.must(n.Process.Stop())
+		return reply.Job
+	}
+	first := recoverAndSubmit()
+	w.must(os.RemoveAll(n.DataDir()))
+	w.must(os.Rename(old, n.DataDir()))
+	if second := recoverAndSubmit(); second <= first {
+		t.Errorf("job %d after the second recovery is not above job %d after the first", second, first)
+	}
+}

@@ -108,7 +108,8 @@ func (r *restore) stageSnapshot(ctx context.Context, file *backup.Reader) error 
 func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 	var skip, level uint32
 	if r.from != "" { // this cluster does not know which ids the other one gave after the snapshot
-		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkip() })
+		ageMs := r.Store.Now() - h.SavedMs
+		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkipAfter(ageMs) })
 	}
 	undoable := false
 	if r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel }); undoable {

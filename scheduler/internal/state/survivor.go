@@ -38,7 +38,7 @@ func (s *Survivor) State() *fsm.State { return s.machine.state }
 // any that the lost members may have assigned, and the recovery is recorded in the audit log.
 func (s *Survivor) Recover(others []string) (raftnode.ClusterID, error) {
 	var commands [][]byte
-	skip, level := s.State().JobsToSkip()
+	skip, level := s.State().JobsToSkipAfter(time.Now().UnixMilli() - s.State().Now())
 	for _, c := range []*pb.Command{
 		{MinLevel: level, Op: &pb.Command_BumpEpoch{BumpEpoch: &pb.BumpEpoch{SkipJobs: skip}}},
 		{
