@@ -3,6 +3,8 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
+	"strings"
 
 	"github.com/hashicorp/raft"
 )
@@ -16,6 +18,9 @@ func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, fl
 	metas, err := snapshots.List()
 	if err != nil {
 		return 0, 0, fmt.Errorf("list snapshots: %w", err)
+	}
+	if err := checkSnapshotNames(filepath.Join(filepath.Dir(path), snapshotDir), metas); err != nil {
+		return 0, 0, err
 	}
 	if len(metas) > 0 {
 		snapshot = metas[0].Index
@@ -40,6 +45,18 @@ func checkLog(path string, store raft.LogStore, snapshots raft.SnapshotStore, fl
 	}
 	_, last, err = logRange(store)
 	return last, snapshot, err
+}
+
+// checkSnapshotNames compares each snapshot's term and index with its name. The store's checksum does not
+// cover them, and with a wrong index Raft would skip entries, or apply them twice.
+func checkSnapshotNames(dir string, metas []*raft.SnapshotMeta) error {
+	for _, meta := range metas {
+		if !strings.HasPrefix(meta.ID, fmt.Sprintf("%d-%d-", meta.Term, meta.Index)) {
+			return ExplainStore("read snapshot", filepath.Join(dir, meta.ID),
+				fmt.Errorf("its meta.json has term %d and entry %d, which do not match its name", meta.Term, meta.Index))
+		}
+	}
+	return nil
 }
 
 func logRange(store raft.LogStore) (first, last uint64, err error) {
