@@ -47,6 +47,8 @@ type Store struct {
 	trash *trash.Bin
 	log   hclog.Logger
 
+	hasSyncFailed bool // then no more copies count as synced; only Maintain uses it
+
 	mu     sync.Mutex
 	idle   []*Copy        // the best of each key first
 	counts map[string]int // of copies, idle or in use, by the id of their key

@@ -79,3 +79,17 @@ func TestKeyKeepsItsID(t *testing.T) {
 		t.Errorf("got %s, want %s as in earlier releases", key.ID(), want)
 	}
 }
+
+func TestCopyStaysUnsyncedAfterFailedSync(t *testing.T) {
+	key := Key{Name: "c"}
+	s := storeWithCopy(t, key)
+	dir := s.dir
+	s.dir = dir + "-missing"
+	if s.syncCopies() == nil {
+		t.Fatal("the sync has not failed")
+	}
+	s.dir = dir
+	if err := s.syncCopies(); err != nil || s.idle[0].Unsynced == "" {
+		t.Errorf("a later sync has made the copy count as synced; error %v", err)
+	}
+}

@@ -77,10 +77,12 @@ func (s *Store) Maintain(ctx context.Context) {
 // syncCopies makes the idle copies survive a restart of the machine.
 func (s *Store) syncCopies() error {
 	unsynced := s.listUnsynced()
-	if len(unsynced) == 0 {
+	if len(unsynced) == 0 || s.hasSyncFailed {
 		return nil
 	}
 	if err := s.syncFiles(slices.Collect(maps.Keys(unsynced))); err != nil {
+		// The system reports lost writes once, so the next sync would succeed without them. They may belong to a copy in use too.
+		s.hasSyncFailed = true
 		return err
 	}
 	return s.markSynced(unsynced)

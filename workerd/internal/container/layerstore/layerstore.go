@@ -26,6 +26,9 @@ type Store struct {
 	// publishMu is read-locked from marking a directory as unsynced until it is in place.
 	publishMu sync.RWMutex
 
+	syncMu  sync.Mutex
+	syncErr error
+
 	mu     sync.Mutex
 	next   int
 	caches map[string]*Cache
@@ -148,13 +151,24 @@ func (s *Store) Sync() error {
 	if err != nil || len(marks) == 0 {
 		return err
 	}
-	if err := unix.Syncfs(int(s.lock.Fd())); err != nil {
+	if err := s.syncFileSystem(); err != nil {
 		return fmt.Errorf("sync store: %w", err)
 	}
 	for _, m := range marks {
 		err = errors.Join(err, os.Remove(filepath.Join(s.root, unsyncedDir, m)))
 	}
 	return err
+}
+
+// syncFileSystem fails for good once it has failed: the system reports lost writes only once, so the next
+// sync would succeed without them.
+func (s *Store) syncFileSystem() error {
+	s.syncMu.Lock()
+	defer s.syncMu.Unlock()
+	if s.syncErr == nil {
+		s.syncErr = unix.Syncfs(int(s.lock.Fd()))
+	}
+	return s.syncErr
 }
 
 // markUnsynced records that something may not be on the disk yet. On a file system that keeps the order of
