@@ -96,7 +96,7 @@ func (c *stateComparer) compareHashes(ctx context.Context) (done bool) {
 			c.log.Error("cannot record that this node's state differs: after a restart it serves until the next comparison", "error", err)
 		}
 		c.outvoted(why)
-	case v.differ && v.all:
+	case v.differ && v.all && !v.confirmed:
 		c.setWarning(fmt.Sprintf("the nodes' states differ after log entry %d, and most nodes do not agree on one: compare them, and reset all but one", own.Index))
 	}
 	return v.all || v.outvoted
@@ -104,9 +104,10 @@ func (c *stateComparer) compareHashes(ctx context.Context) (done bool) {
 
 // verdict is the result of a comparison.
 type verdict struct {
-	all      bool // every voter has told its hash
-	differ   bool
-	outvoted bool // most voters have the same state, and this node another one
+	all       bool // every voter has told its hash
+	differ    bool
+	outvoted  bool // most voters have the same state, and this node another one
+	confirmed bool // most voters have this node's state
 }
 
 func judgeHashes(own []byte, sums [][]byte) verdict {
@@ -123,6 +124,7 @@ func judgeHashes(own []byte, sums [][]byte) verdict {
 			v.outvoted = v.outvoted || count[string(s)] > len(sums)/2
 		}
 	}
+	v.confirmed = count[string(own)] > len(sums)/2
 	return v
 }
 
