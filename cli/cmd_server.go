@@ -57,7 +57,7 @@ func newServer(e *env) *cobra.Command {
 			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
 				err = &codedError{exitUsage, err}
 			}
-			return err
+			return adviseOnlyNode(cfg, err)
 		},
 	}
 	cfg.AddFlags(c.Flags())

@@ -51,7 +51,7 @@ func newServerRecover(e *env) *cobra.Command {
 		log := hclog.New(&hclog.LoggerOptions{Name: "weir", Level: hclog.Warn, Output: e.stderr})
 		s, err := scheduler.OpenSurvivor(c.Context(), *cfg, log)
 		if err != nil {
-			return offlineError(err)
+			return adviseOnlyNode(*cfg, offlineError(err))
 		}
 		return errors.Join(runRecover(c.Context(), e, out, s, o), s.Close())
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -63,6 +64,10 @@ func newServerReset(e *env) *cobra.Command {
 		if err := e.askConfirmation(yes, fmt.Sprintf("Reset the node in %s?", cfg.DataDir)); err != nil {
 			return err
 		}
+		next := "start it, and it copies its data from the other nodes"
+		if isOnlyNode(*cfg) {
+			next = "start it, and " + restoreAdvice
+		}
 		kept, err := scheduler.Reset(*cfg, e.now())
 		if err != nil {
 			return offlineError(err)
@@ -74,7 +79,7 @@ func newServerReset(e *env) *cobra.Command {
 			if err := owndir.RemoveAll(kept); err != nil {
 				return errors.Join(errors.New("the node is reset, but its old data is still there"), err)
 			}
-			e.printStatus("the node is reset: start it, and it copies its data from the other nodes")
+			e.printStatus("the node is reset: %s", next)
 			return nil
 		}
 		advice := ": delete it once the node is ready."
@@ -83,7 +88,7 @@ func newServerReset(e *env) *cobra.Command {
 		} else if refusal != nil {
 			advice = ". Do not delete it before you have seen that the cluster has all its jobs."
 		}
-		e.printStatus("the node is reset: start it, and it copies its data from the other nodes\nThe old data is in %s%s", kept, advice)
+		e.printStatus("the node is reset: %s\nThe old data is in %s%s", next, kept, advice)
 		return nil
 	}
 	c.Flags().BoolVar(&remove, "delete", false, "delete the old data instead of keeping it")
@@ -112,7 +117,7 @@ func checkNodeStopped(dataDir string) error {
 // describeOwnState summarizes this node's state, which no other node is known to have.
 func describeOwnState(jobs int, last raftnode.LogEnd, err error) string {
 	if err != nil {
-		return fmt.Sprintf("this node's jobs cannot be counted (%v)", err)
+		return fmt.Sprintf("this node's jobs cannot be counted (%s)", strings.TrimSuffix(err.Error(), ": "+raftnode.ResetHint))
 	}
 	return fmt.Sprintf("this node has %s, and the cluster's pools, clients and capabilities, up to %v", ui.Count(jobs, "job", "jobs"), last)
 }
@@ -126,4 +131,24 @@ func describeOnlyCopies(only scheduler.OnlyCopies, err error) string {
 		return fmt.Sprintf("this node has the only copies of some build logs (%d, with %s), according to the nodes that answer", only.Logs, ui.Size(only.Bytes))
 	}
 	return ""
+}
+
+// restoreAdvice says how a cluster without other nodes gets its data back.
+const restoreAdvice = "restore a backup with 'weir snapshot restore FILE --other-cluster', as docs/operate/backup.md describes"
+
+// isOnlyNode reports whether a stopped node knows of no other.
+func isOnlyNode(cfg scheduler.Config) bool {
+	return len(cfg.Join) == 0 && len(raftnode.StoredAddresses(cfg.DataDir)) == 0 && cfg.BootstrapExpect <= 1
+}
+
+// adviseOnlyNode replaces the advice to copy from other nodes, if there are none.
+func adviseOnlyNode(cfg scheduler.Config, err error) error {
+	if err == nil || !isOnlyNode(cfg) {
+		return err
+	}
+	problem, found := strings.CutSuffix(err.Error(), raftnode.ResetHint)
+	if !found {
+		return err
+	}
+	return &codedError{exitCode(err), errors.New(problem + "run 'weir server reset --force', start the node, and " + restoreAdvice)}
 }

@@ -32,14 +32,15 @@ type Survivor struct {
 }
 
 // OpenSurvivor opens the data directory of a stopped node, and applies its snapshot and log to the
-// machine. The configuration must have DataDir and LogStore; Name and Advertise are used if the
+// machine. The configuration must have DataDir; Name and Advertise are used if the
 // node is no longer a member. The caller closes the survivor.
 func OpenSurvivor(c Config, m Machine) (*Survivor, error) {
 	c.ApplyObserver, c.Unreadable = nil, nil // they are for a running node
 	c.setDefaults()
 	if !storage.HasNodeID(c.DataDir) {
-		return nil, configError("%s has no node's data: give the --data-dir of the node", c.DataDir)
+		return nil, configError("%s has no node's data: check --data-dir; if a reset or recovery was interrupted here, run 'weir server reset --force'", c.DataDir)
 	}
+	c.LogStore = storage.FindLogStore(c.DataDir, c.LogStore)
 	s := &Survivor{node: &Node{config: c, log: c.Logger, stopping: make(chan struct{}), metrics: newMetrics(nil)}}
 	s.close = sync.OnceValue(s.node.Close)
 	if err := s.node.openStore(); err != nil {

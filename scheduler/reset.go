@@ -25,7 +25,7 @@ func Reset(cfg Config, now time.Time) (kept string, err error) {
 // DataDir, TLSDir and Join from the configuration.
 func MayReset(ctx context.Context, cfg Config) (warning string, err error) {
 	if len(cfg.Join) == 0 {
-		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy")
+		return "", errors.New("this node's configuration names no other node (--join), so its data may be the only copy: after a reset, only a backup brings it back")
 	}
 	reports, err := surveyOthers(ctx, cfg)
 	if err != nil {
@@ -80,7 +80,8 @@ func mayReset(self raftnode.NodeID, own raftnode.ClusterID, reports []client.Nod
 		case own != "" && own.Origin() != raftnode.ClusterID(s.ClusterId).Origin():
 			foreign = s
 		case recovered && slices.ContainsFunc(s.Members, func(m *pb.Member) bool { return m.NodeId == string(self) }):
-			return errors.New("the recovered cluster waits for this node's build logs: run the same 'weir server recover --member' command here as on the first survivor")
+			return errors.New("the recovered cluster waits for this node's build logs: run the same 'weir server recover --member' command here as on the first survivor, " +
+				"unless that says that this node is damaged")
 		case s.State == "leader":
 			return nil
 		}

@@ -88,7 +88,8 @@ func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
 	a := c.wait()
 	last := a.err[strings.LastIndex(strings.TrimSpace(a.err), "\n")+1:]
 	t.Logf("exit code %d: %s", a.code, strings.TrimSpace(last))
-	if a.code != 7 || !strings.HasPrefix(last, "weir: ") || !strings.Contains(last, filepath.Join(data, d.file)) || !strings.Contains(last, "weir server reset") {
+	isAdvised := strings.Contains(last, "weir server reset") && strings.Contains(last, "restore a backup") // there is no other node
+	if a.code != 7 || !strings.HasPrefix(last, "weir: ") || !strings.Contains(last, filepath.Join(data, d.file)) || !isAdvised {
 		t.Errorf("exit code %d, and not a line with the file and what to do: %s", a.code, a.err)
 	}
 	for _, word := range []string{"panic", "goroutine ", "SIGSEGV", "SIGBUS"} {

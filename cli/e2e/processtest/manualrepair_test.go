@@ -19,8 +19,8 @@ import (
 func (r *runbook) useNodeConfig(n *local.Node) {
 	file := filepath.Join(n.Dir, "node.yaml")
 	others := slices.DeleteFunc(r.cluster.Addresses(), func(a string) bool { return a == n.Address })
-	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\nlog-store: %s\njoin:\n  - %s\n",
-		n.Name, n.DataDir(), n.TLSDir(), r.cluster.LogStore, strings.Join(others, "\n  - ")), 0o600))
+	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\njoin:\n  - %s\n",
+		n.Name, n.DataDir(), n.TLSDir(), strings.Join(others, "\n  - ")), 0o600))
 	r.here["/etc/weir/node.yaml"] = file
 }
 

@@ -58,6 +58,16 @@ func mainLogFile(dir, store string) string {
 	return filepath.Join(dir, boltLogFile)
 }
 
+// FindLogStore returns the kind of store that has a data directory's log, or the configured one if none has.
+func FindLogStore(dir, configured string) string {
+	for _, kind := range []string{configured, Bolt, WAL} {
+		if fileExists(mainLogFile(dir, kind)) {
+			return kind
+		}
+	}
+	return configured
+}
+
 // CheckStore refuses to begin a new log in a data directory that has a log in the other kind of
 // store.
 func CheckStore(dir, store string) error {
