@@ -22,9 +22,9 @@ func TestDataDirRefusals(t *testing.T) {
 		"log store cut off":    {func(d string) error { return os.Truncate(filepath.Join(d, "log.db"), 4096*2) }, "log.db"},
 		"log store garbage":    {func(d string) error { return os.WriteFile(filepath.Join(d, "log.db"), make([]byte, 9000), 0o600) }, "damaged"},
 		"stable store garbage": {func(d string) error { return os.WriteFile(filepath.Join(d, "stable.db"), make([]byte, 9000), 0o600) }, "damaged"},
-		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, "log.db"), 0) }, "but had reached entry"},
+		"log store emptied":    {func(d string) error { return os.Truncate(filepath.Join(d, "log.db"), 0) }, "had reached entry"},
 		"stable store gone":    {func(d string) error { return os.Remove(filepath.Join(d, "stable.db")) }, "has no term"},
-		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, "log.db")) }, "but had reached entry"},
+		"log store gone":       {func(d string) error { return os.Remove(filepath.Join(d, "log.db")) }, "had reached entry"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newTestCluster(t, 1, nil)
