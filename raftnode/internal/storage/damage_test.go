@@ -245,3 +245,21 @@ func TestEmptiedLogIsRefusedDespiteSnapshot(t *testing.T) {
 		}
 	})
 }
+
+func TestMemberWithoutRaftDataGetsNewID(t *testing.T) {
+	forEachStore(t, func(t *testing.T, n *runningNode) {
+		n.appendEntries(1, 2, 3)
+		must(t, n.store.SaveAddresses([]string{"n2:7000"}))
+		crashed := n.copyAsCrashed()
+		for _, name := range []string{boltLogFile, walLogDir, stableFile} {
+			must(t, os.RemoveAll(filepath.Join(crashed.DataDir, name)))
+		}
+		emptied := startNode(t, crashed)
+		if emptied.store.NodeID == n.store.NodeID {
+			t.Error("the node has kept its id, and so its vote")
+		}
+		if again := startNode(t, emptied.copyAsCrashed()); again.store.NodeID != emptied.store.NodeID {
+			t.Error("the node has changed its id after it had stored a term")
+		}
+	})
+}

@@ -122,6 +122,9 @@ func (s *Store) checkStores() error {
 
 // resolveIDs determines the ids of this node and its cluster.
 func (s *Store) resolveIDs() error {
+	if err := s.dropIDOfLostData(); err != nil {
+		return err
+	}
 	id, err := s.dir.nodeID(s.HasState)
 	if err != nil {
 		return err
@@ -138,6 +141,24 @@ func (s *Store) resolveIDs() error {
 	}
 	s.ClusterID = identity.ClusterID(uuid.NewString())
 	return s.dir.setClusterID(s.ClusterID)
+}
+
+// dropIDOfLostData makes a new node of a member that has lost its log, its snapshots and its term together.
+// With the old id, its vote could elect a leader that lacks what it has acknowledged. Only a node
+// that has had a log has saved the other members' addresses.
+func (s *Store) dropIDOfLostData() error {
+	if s.HasState || !fileExists(filepath.Join(s.dir.path, addressesFile)) {
+		return nil
+	}
+	term, err := s.stable.store.GetUint64(termKey)
+	if err != nil && !errors.Is(err, errKeyNotFound) {
+		return ExplainStore("read", filepath.Join(s.dir.path, stableFile), err)
+	}
+	if term > 0 {
+		return nil
+	}
+	s.config.Logger.Warn("this node's Raft data is gone: it joins as a new node, and copies the data from the others", "dir", s.dir.path)
+	return s.dir.writeLine(nodeIDFile, uuid.NewString())
 }
 
 // Close releases the directory. Close Config.Stopping first, so that no write is still being retried.

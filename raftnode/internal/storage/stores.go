@@ -157,6 +157,9 @@ func checkBolt(path string) (err error) {
 		if tx.Size() > info.Size() {
 			return ExplainStore("open store", path, fmt.Errorf("it is cut off: %d bytes of %d", info.Size(), tx.Size()))
 		}
+		if err := checkPageTrees(path, tx); err != nil {
+			return ExplainStore("open store", path, err)
+		}
 		return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error {
 			return b.ForEach(func(_, _ []byte) error { return nil })
 		})
