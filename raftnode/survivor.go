@@ -27,6 +27,8 @@ type Survivor struct {
 	// have been acknowledged.
 	Committed uint64
 
+	lastElection uint64 // the newest entry with which a leader began its term; 0: none after the snapshot
+
 	node  *Node
 	close func() error
 }
@@ -124,6 +126,8 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 		switch l.Type {
 		case raft.LogConfiguration:
 			*members = raft.DecodeConfiguration(l.Data)
+		case raft.LogNoop:
+			s.lastElection = index
 		case raft.LogCommand:
 			state.Apply(&l)
 			if inFlight = append(inFlight, index); len(inFlight) > maxEntriesInFlight {
@@ -143,7 +147,7 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, error) {
 	n := s.node
 	// The id comes first: with the old one, this node could lead at the same time as an old member.
-	next := identity.AfterRecovery(s.Cluster, LogEnd{Term: s.LastTerm, Index: s.Last})
+	next := s.recoveredClusterID()
 	if err := n.store.SetClusterID(next); err != nil {
 		return "", err
 	}
@@ -168,6 +172,16 @@ func (s *Survivor) Recover(others []string, commands ...[]byte) (ClusterID, erro
 		return "", storage.ExplainStore("write log store", n.store.LogPath(), err)
 	}
 	return next, nil
+}
+
+// recoveredClusterID returns the id that a recovery gives the cluster. If the node has not led since it was last
+// recovered, this only repeats that recovery and keeps its id: the other survivors can follow one recovery, not two.
+func (s *Survivor) recoveredClusterID() ClusterID {
+	kept, ok := identity.RecoveredOn(s.Cluster, s.Self.ID)
+	if ok && max(s.Snapshot, s.lastElection) <= kept.Index {
+		return s.Cluster
+	}
+	return identity.AfterRecovery(s.Cluster, s.Self.ID, LogEnd{Term: s.LastTerm, Index: s.Last})
 }
 
 // Follow closes the survivor and resets it for a cluster that was recovered on another node. It

@@ -96,3 +96,47 @@ func TestWaitingNodeJoinsTheRecoveredCluster(t *testing.T) {
 	c.voters(survivor.name, empty.name)
 	c.converge("a")
 }
+
+// The other survivors can follow a recovery that failed and was repeated, or that was run twice.
+func TestRepeatedRecoveryCountsOnce(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 1, nil)
+	c.startAll()
+	c.propose("a")
+	survivor := c.nodes[0]
+	before := survivor.node.ClusterID()
+	survivor.kill()
+	recoverNode := func(diskError error) (ClusterID, error) {
+		config := survivor.config()
+		config.Faults = &Faults{}
+		s, err := OpenSurvivor(config, &tally{})
+		must(t, err)
+		config.Faults.Fail(func() error { return diskError })
+		id, err := s.Recover(nil)
+		config.Faults.Fail(nil)
+		return id, errors.Join(err, s.Close())
+	}
+	if _, err := recoverNode(errors.New("the disk is full")); err == nil {
+		t.Fatal("the recovery has succeeded on a full disk")
+	}
+	first := StoredClusterID(survivor.dir)
+	for range 2 {
+		id, err := recoverNode(nil)
+		if _, ok := id.RecoveredFrom(before); err != nil || !ok || id != first {
+			t.Fatalf("cluster %s became %s, and then %s: %v", before, first, id, err)
+		}
+	}
+
+	survivor.start()
+	c.propose("b")
+	c.converge("a", "b")
+	survivor.kill()
+	second, err := recoverNode(nil)
+	if _, ok := second.RecoveredFrom(first); err != nil || !ok {
+		t.Errorf("a recovery after the node had led made %s of %s: %v", second, first, err)
+	}
+	if _, ok := identity.RecoveredOn(second, "another node"); ok {
+		t.Errorf("%s counts as recovered on another node", second)
+	}
+}

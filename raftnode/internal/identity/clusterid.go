@@ -13,6 +13,7 @@ import (
 // it, ".N-RANDOM-TERM-INDEX", with the number of recoveries and the last entry that was kept.
 // Members from before a recovery thus belong to another cluster and cannot outvote the recovered
 // one when they come back. The random part keeps two members apart that were both recovered.
+// It ends with the beginning of the recovered node's id, unless release 0.4.0 or an earlier one made it.
 type ClusterID string
 
 // Origin is the id without the mark of a recovery. Workers and clients know the cluster by it,
@@ -35,9 +36,18 @@ func IsValid(c ClusterID) bool {
 	return uuid.Validate(c.Origin()) == nil && (string(c) == c.Origin() || RecoveryCount(c) > 0)
 }
 
-// AfterRecovery returns the cluster's id after one more recovery.
-func AfterRecovery(c ClusterID, kept LogEnd) ClusterID {
-	return ClusterID(fmt.Sprintf("%s.%d-%s-%d-%d", c.Origin(), RecoveryCount(c)+1, uuid.NewString()[:8], kept.Term, kept.Index))
+// AfterRecovery returns the cluster's id after one more recovery, on the given node.
+func AfterRecovery(c ClusterID, node NodeID, kept LogEnd) ClusterID {
+	return ClusterID(fmt.Sprintf("%s.%d-%.8s%.8s-%d-%d", c.Origin(), RecoveryCount(c)+1, uuid.NewString(), node, kept.Term, kept.Index))
+}
+
+// RecoveredOn reports whether the cluster's last recovery was made on the given node, and how much of the log it kept.
+func RecoveredOn(c ClusterID, node NodeID) (kept LogEnd, ok bool) {
+	var count int
+	var random, nodePrefix string
+	_, mark, _ := strings.Cut(string(c), ".")
+	_, err := fmt.Sscanf(mark, "%d-%8s%8s-%d-%d", &count, &random, &nodePrefix, &kept.Term, &kept.Index)
+	return kept, err == nil && strings.HasPrefix(string(node), nodePrefix)
 }
 
 // RecoveredFrom reports whether one recovery has made c of old, and how much of the log it kept.
