@@ -15,6 +15,7 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
 	"github.com/weirbuild/weir/scheduler/internal/files"
@@ -120,7 +121,7 @@ func describeMember(m *pb.SurvivorMember, reports []client.NodeReport) {
 }
 
 // dropLogs drops the build logs of attempts that the node's state does not know: later attempts get
-// the numbers of the lost ones.
+// the numbers of the lost ones. Those that a recent restore has displaced stay.
 func (s *Survivor) dropLogs(ctx context.Context) error {
 	stored, err := disk.Open(disk.Options{Dir: filepath.Join(s.cfg.DataDir, logsDir), BudgetBytes: int64(s.cfg.LogBudget), Logger: s.log})
 	if err != nil {
@@ -133,7 +134,7 @@ func (s *Survivor) dropLogs(ctx context.Context) error {
 		if known {
 			_, known = j.Attempt(fsm.AttemptNo(k.Attempt))
 		}
-		if !known {
+		if !known && !buildlog.IsKeptForUndo(s.data.State(), k) {
 			lost = append(lost, k)
 		}
 	}

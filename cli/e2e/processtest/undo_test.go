@@ -59,7 +59,8 @@ func TestRestoreCanBeUndone(t *testing.T) {
 	w.checkRefused(a, 0, "lacks 1 of the cluster's jobs and 2 of its build logs", "for a day")
 	w.waitForJob(waiting.Job) // once more, with another log
 	w.nodeWithLog(waiting.Job)
-	w.must(w.cluster.Nodes[0].Process.Stop()) // the displaced logs outlast a restart
+	w.must(w.cluster.Nodes[0].Process.Stop()) // the displaced logs outlast a restart, and a recovery
+	w.checkSucceeded(w.onNode(w.cluster.Nodes[0], "recover", "--member", w.cluster.Nodes[0].Name, "--force", "--yes"))
 	w.restartNode(w.cluster.Nodes[0])
 	undo(a)
 

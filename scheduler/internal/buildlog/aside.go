@@ -37,6 +37,13 @@ func asideKey(k store.Key, epoch uint64) store.Key {
 
 func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 
+// IsKeptForUndo reports whether undoing a recent restore may need a log whose key no later attempt can get.
+func IsKeptForUndo(st *fsm.State, k store.Key) bool {
+	_, err := st.Job(fsm.JobID(k.Job))
+	refusal, isUnknown := errors.AsType[*fsm.Refusal](err)
+	return st.KeepsDisplacedLogs() && (isAside(k) || isUnknown && refusal.Kind == fsm.Expired)
+}
+
 // dropForeignLogs removes, once for each restore from a backup, the logs whose keys the restored state
 // needs. Otherwise they would pass for the logs of its attempts. A starting node only records that
 // there was a restore: it may not have applied the attempts of its stored logs yet.
