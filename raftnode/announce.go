@@ -134,6 +134,9 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 // mustAnnounce reports whether this node has to ask, and whether that is known yet.
 func (n *Node) mustAnnounce() (must, known bool) {
 	byHand := n.store.WasAddedByHand()
+	if identity.PrecedesRecovery(n.currentClusterID(), n.raft.Load().LastIndex()) {
+		return !byHand, false // a survivor that copies the log meets the vote that the recovery took from it
+	}
 	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
 			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)

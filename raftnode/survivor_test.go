@@ -140,3 +140,32 @@ func TestRepeatedRecoveryCountsOnce(t *testing.T) {
 		t.Errorf("%s counts as recovered on another node", second)
 	}
 }
+
+// A survivor that has copied the log only up to the recovery is a voter there, but must go on asking for its vote.
+func TestVoteFromBeforeARecoveryDoesNotCount(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 3, nil)
+	c.startAll()
+	c.voters("n1", "n2", "n3")
+	c.propose("a")
+	c.converge("a")
+	for _, n := range c.nodes {
+		n.kill()
+	}
+	survivor := c.nodes[0]
+	s, err := OpenSurvivor(survivor.config(), &tally{})
+	must(t, err)
+	recovered := identity.AfterRecovery(s.Cluster, "another node", LogEnd{Term: s.LastTerm, Index: s.Last})
+	must(t, errors.Join(s.node.store.SetClusterID(recovered), s.Close()))
+	survivor.start()
+	eventually(t, "the survivor to ask for its vote", func() error {
+		if survivor.node.raft.Load() == nil {
+			return errors.New("it is still starting")
+		}
+		if asks, _ := survivor.node.mustAnnounce(); !asks {
+			return errors.New("it takes itself for a voter")
+		}
+		return nil
+	})
+}

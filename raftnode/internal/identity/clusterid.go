@@ -58,6 +58,12 @@ func (c ClusterID) RecoveredFrom(old ClusterID) (kept LogEnd, ok bool) {
 	return kept, ok && err == nil
 }
 
+// PrecedesRecovery reports whether an index of the log is from before the cluster's last recovery.
+func PrecedesRecovery(c ClusterID, index uint64) bool {
+	kept, err := strconv.ParseUint(string(c)[strings.LastIndex(string(c), "-")+1:], 10, 64)
+	return RecoveryCount(c) > 0 && err == nil && index <= kept
+}
+
 // IsRecoveryOf reports whether c is the same cluster after a recovery that old has missed.
 func IsRecoveryOf(c, old ClusterID) bool {
 	return c.Origin() == old.Origin() && RecoveryCount(c) > RecoveryCount(old)
