@@ -144,7 +144,13 @@ func (c *clone) exportedRefs(ctx context.Context, r Request) ([]ref, error) {
 // origin/*, and the default branch as origin/HEAD and under its own name. HEAD is detached at the
 // first commit, because git-lfs looks there for .lfsconfig before the files exist.
 func (c *clone) writeRefs(gitDir string, refs []ref) error {
-	err := os.WriteFile(filepath.Join(gitDir, "HEAD"), []byte(c.commits[0]+"\n"), 0o644)
+	head := c.commits[0]
+	log := fmt.Appendf(nil, "%s %s weir <weir@localhost> 1 +0000\tclone\n", strings.Repeat("0", len(head)), head) // version stamps watch it
+	err := errors.Join(
+		os.WriteFile(filepath.Join(gitDir, "HEAD"), []byte(head+"\n"), 0o644),
+		os.MkdirAll(filepath.Join(gitDir, "logs"), 0o755),
+		os.WriteFile(filepath.Join(gitDir, "logs", "HEAD"), log, 0o644),
+	)
 	var renamed []ref
 	for _, r := range refs {
 		if branch, ok := strings.CutPrefix(r.name, branchPrefix); ok {
