@@ -58,7 +58,7 @@ func (u *Update) writeIndexes(root *os.Root, owner *bundle.Owner, isReowned bool
 	defer disk.Close()
 	for _, prefix := range listRepositories(u.files) {
 		index, err := readSentIndex(u.files, prefix, readFromDisk(root))
-		w := &indexWriter{Index: index, disk: disk, prefix: prefix}
+		w := &indexWriter{Index: index, disk: disk, prefix: prefix, converter: newConverter(u.files, prefix, readFromDisk(root))}
 		if err == nil && (isStale || w.hasCleanFile(u.redated)) {
 			err = w.writeFile(root, u.files, owner)
 		}
@@ -73,6 +73,8 @@ type indexWriter struct {
 	*gitindex.Index
 	disk   *tree.Cursor
 	prefix string // of the names in its working tree
+
+	converter *converter
 }
 
 // hasCleanFile reports whether one of some files is as the index has it.
@@ -98,7 +100,14 @@ func (w *indexWriter) isClean(f *tree.File, e *gitindex.Entry) bool {
 		return true
 	}
 	pointer := fmt.Sprintf("version https://git-lfs.github.com/spec/v1\noid sha256:%x\nsize %d\n", f.Digest, f.Size)
-	return w.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == tree.GitID(e.ID)
+	if w.identifyBlob(strings.NewReader(pointer), int64(len(pointer))) == tree.GitID(e.ID) {
+		return true
+	}
+	if f.Type != tree.Regular || f.Size > maxSmallFileBytes {
+		return false
+	}
+	converted, ok := w.converter.convertFile(f.Name)
+	return ok && w.identifyBlob(bytes.NewReader(converted), int64(len(converted))) == tree.GitID(e.ID)
 }
 
 // identifyFile returns zeros for a file that it cannot read. git then looks for itself.
