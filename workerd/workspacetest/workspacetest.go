@@ -81,7 +81,7 @@ func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request
 	return w.update.BeginJob(ctx, root, w.Dir, nil, false)
 }
 
-// End ends a command. It packs its changes into scratch, or returns nil if there are none.
+// End ends a command. It packs its changes into scratch, or returns nil if none come back.
 func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, scratch *os.File) (*bundle.Packed, error) {
 	root, err := os.OpenRoot(w.Checkout())
 	if err != nil {
@@ -94,7 +94,7 @@ func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, 
 	if err == nil {
 		err = w.update.Write(w.recordFile())
 	}
-	if err != nil || changes.IsEmpty() {
+	if err != nil || changes.IsEmpty() || changes.HasMissedHistory {
 		return nil, err
 	}
 	selection, open, err := changes.AddToArtifacts(&bundle.Selection{}, true, func(name string) (io.ReadCloser, error) { return tree.Open(root, name) })

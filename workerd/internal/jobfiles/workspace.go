@@ -269,6 +269,8 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 			return newFailure("could not find out which files the command has changed: %v", err)
 		}
 	case changes.IsEmpty() || !w.request.WriteBack:
+	case changes.HasMissedHistory:
+		w.tellUser(log, "git has lacked history, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case changes.HasMovedHead:
 		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case !hasEnded:

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -22,6 +23,8 @@ type Changes struct {
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
+	// HasMissedHistory means that git lacked an object while it changed files, so it may have deleted some.
+	HasMissedHistory bool
 }
 
 // IsEmpty reports whether no file has changed.
@@ -46,6 +49,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
+			changes.HasMissedHistory = changes.HasMissedHistory || path.Base(name) == layers.MissedHistory
 			continue
 		}
 		if old != nil && (f == nil || f.Type != old.Type) {
