@@ -68,7 +68,7 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 		} else {
 			earliest = max(earliest, f.time+minStep)
 		}
-		if !f.Mode.IsDir() && !tree.IsWithin(f.Name, ".git") {
+		if !f.Mode.IsDir() && !tree.IsInGit(f.Name) {
 			changes.All++
 			if f.isNew || f.isMoved {
 				changes.New++
@@ -100,7 +100,7 @@ func (s *Sources) Date(ctx context.Context, root *os.Root, caches []Cache, o Opt
 func (s *Sources) findReasonToRenewAll(all []*source, caches []Cache) string {
 	for _, c := range caches {
 		for _, f := range all {
-			if !f.isNew || c.NewestOutput == 0 || len(c.Record) == 0 {
+			if !f.isNew || c.NewestOutput == 0 || len(c.Record) == 0 || tree.IsInGit(f.Name) {
 				continue
 			}
 			if e, _ := c.Record.findEntry(f.id); c.MayHaveStamps && e.fate == rewritten {
