@@ -3,7 +3,9 @@ package gitcmd
 
 import (
 	"context"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 )
@@ -19,5 +21,70 @@ func New(ctx context.Context, dir string, args ...string) *exec.Cmd {
 		name, _, _ := strings.Cut(variable, "=")
 		return slices.Contains(repositoryVariables, name)
 	}), "LC_ALL=C", "GIT_OPTIONAL_LOCKS=0")
+	isForOtherRepository := slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, "--git-dir=") })
+	if index := findOwnIndex(dir); index != "" && !isForOtherRepository {
+		cmd.Env = append(cmd.Env, "GIT_INDEX_FILE="+index)
+	}
 	return cmd
+}
+
+// findOwnIndex returns the path of $GIT_INDEX_FILE if that is meant for the repository of dir, and "" otherwise. There a
+// pre-commit hook finds what is being committed.
+func findOwnIndex(dir string) string {
+	index := os.Getenv("GIT_INDEX_FILE")
+	if index == "" {
+		return ""
+	}
+	top, currentTop := findTop(dir), findTop(".")
+	if top == "" {
+		return ""
+	}
+	if !filepath.IsAbs(index) {
+		index = filepath.Join(currentTop, index)
+	}
+	isOwn := top == currentTop
+	if _, err := os.Stat(filepath.Join(filepath.Dir(index), "HEAD")); err == nil { // a hook may have entered another repository
+		isOwn = isSameDir(filepath.Dir(index), FindGitDir(top))
+	}
+	if _, err := os.Stat(index); err != nil || !isOwn {
+		return ""
+	}
+	return index
+}
+
+// findTop returns the nearest directory with a .git from dir upwards, without links, or "".
+func findTop(dir string) string {
+	dir, err := filepath.Abs(dir)
+	if err == nil {
+		dir, err = filepath.EvalSymlinks(dir)
+	}
+	for ; err == nil; dir = filepath.Dir(dir) {
+		if _, err := os.Lstat(filepath.Join(dir, ".git")); err == nil {
+			return dir
+		}
+		if dir == filepath.Dir(dir) {
+			break
+		}
+	}
+	return ""
+}
+
+func isSameDir(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+// FindGitDir returns the directory with HEAD and the index of the working tree at top.
+func FindGitDir(top string) string {
+	gitDir := filepath.Join(top, ".git")
+	link, err := os.ReadFile(gitDir)
+	if err != nil {
+		return gitDir
+	}
+	gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")) // of a submodule, or one of several working trees
+	if filepath.IsAbs(gitDir) {
+		return gitDir
+	}
+	return filepath.Join(top, gitDir)
 }

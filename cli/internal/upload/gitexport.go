@@ -5,10 +5,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"math/bits"
 	"os"
@@ -18,8 +18,6 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/bootid"
-	"github.com/weirbuild/weir/internal/fsutil"
-	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
 )
@@ -27,52 +25,58 @@ import (
 // A job gets no file of the user's .git. It gets an export: a small repository that is built beside the state
 // of the upload, from git's answers alone, and is brought up to date when those change.
 
-// sendGit exports the repositories of a tree, and sends what has changed. It returns a text that is the same
-// for equal states of the repositories. report is that of makeReport, or nil.
-func sendGit(ctx context.Context, s *stack, top string, repositories []repository, report []byte) (state string, err error) {
+// ErrNoRepository means that a directory has no .git that could be sent.
+var ErrNoRepository = errors.New("it is not the top of a git repository")
+
+// exportGit exports the repositories of a tree into dir, and lists the result. state is a text that is the same
+// for equal states of the repositories. report is that of makeReport; nil leaves the last one, so that it need not be sent again.
+func exportGit(ctx context.Context, dir string, repositories []repository, report []byte) (_ *bundle.Selection, state string, err error) {
 	if len(repositories) == 0 || repositories[0].prefix != "" {
-		return "", fmt.Errorf("%s is not the top of a git repository: upload that, or leave out --include-git", top)
+		return nil, "", ErrNoRepository
 	}
 	var prefixes []byte
 	for _, r := range repositories {
 		prefixes = fmt.Appendf(prefixes, "%q\n", r.prefix)
 	}
-	list := filepath.Join(filepath.Dir(s.dir), "repositories")
+	list := filepath.Join(filepath.Dir(dir), "repositories")
 	if last, _ := os.ReadFile(list); !bytes.Equal(last, prefixes) {
-		if err := errors.Join(os.RemoveAll(s.dir), os.WriteFile(list, prefixes, 0o600)); err != nil {
-			return "", err
+		if err := errors.Join(os.RemoveAll(dir), os.WriteFile(list, prefixes, 0o600)); err != nil {
+			return nil, "", err
 		}
 	}
+	pins := map[string]string{} // by the submodules' prefixes
 	for _, r := range repositories {
 		x := &export{
-			from: r.dir, to: filepath.Join(s.dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
-			hasExcludesFile: r.hasExcludesFile,
-			noteFile:        filepath.Join(filepath.Dir(s.dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
-		}
-		if r.prefix == "" {
-			x.report = report
+			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
+			hasExcludesFile: r.hasExcludesFile, pinned: pins[r.prefix],
+			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
 			if below, isBelow := strings.CutPrefix(other.prefix, r.prefix); isBelow && below != "" {
 				x.nested = append(x.nested, strings.TrimSuffix(below, "/"))
 			}
 		}
-		one, err := x.updateExport(ctx)
+		note, err := x.updateExport(ctx)
 		if err != nil {
-			return "", fmt.Errorf("prepare .git for the job: %w", err)
+			return nil, "", fmt.Errorf("prepare .git for the job: %w", err)
 		}
-		state += one
+		state += note.State
+		for i, commit := range note.Pins {
+			pins[r.prefix+x.nested[i]+"/"] = commit
+		}
 	}
-	root, err := os.OpenRoot(s.dir)
+	if report != nil {
+		if err := writeIfChanged(filepath.Join(dir, filepath.FromSlash(layers.ReportName)), report); err != nil {
+			return nil, "", err
+		}
+	}
+	root, err := os.OpenRoot(dir)
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
 	defer root.Close()
 	selection, err := bundle.AllWithStamps(root)
-	if err != nil {
-		return "", err
-	}
-	return state, s.sendChanges(ctx, selection.Entries)
+	return selection, state, err
 }
 
 // export is the copy of one repository.
@@ -81,21 +85,35 @@ type export struct {
 	noteFile string   // says what the copy was made from
 	nested   []string // the repositories in it
 	settings string   // see repository.formatSettings
-	report   []byte   // nil: it has none
+	pinned   string   // the commit that the outer repository's index has for it; "": none
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
 
 	hasExcludesFile bool
 }
 
+// exportNote says what a copy was made from.
+type exportNote struct {
+	Version string   `json:"version"` // a digest of all that can be known without listing the index
+	State   string   `json:"state"`   // a digest of the repository's state
+	History string   `json:"history"` // a digest of the part of that which decides about commits and refs
+	Pins    []string `json:"pins"`    // export.pinned for each of export.nested
+	Files   int      `json:"files"`
+	Boot    string   `json:"boot"`
+}
+
+func digestValues(values ...any) string {
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, values...)))
+}
+
 func (x *export) runGit(ctx context.Context, input []string, args ...string) (string, error) {
 	return runGit(ctx, x.from, input, args...)
 }
 
-// updateExport returns a digest of the repository's state.
-func (x *export) updateExport(ctx context.Context) (state string, err error) {
+// updateExport does as little as the changes since the last time need.
+func (x *export) updateExport(ctx context.Context) (note exportNote, err error) {
 	if x.refs, err = x.readRefs(ctx); err != nil {
-		return "", err
+		return note, err
 	}
 	excludes := x.readExcludes(ctx)
 	// git replaces its index as a whole, and ends it with a checksum, if with any.
@@ -103,44 +121,60 @@ func (x *export) updateExport(ctx context.Context) (state string, err error) {
 	if info, err := os.Stat(x.refs.indexFile); err == nil {
 		indexVersion = fmt.Sprint(info.Size(), info.ModTime().UnixNano(), readTail(x.refs.indexFile, info.Size()))
 	}
-	shallow, _ := os.ReadFile(x.refs.shallowFile) // most repositories have none
-	version := fmt.Sprintf("%x", sha256.Sum256(fmt.Append(nil, x.refs.listing, x.settings, excludes, indexVersion, shallow, string(x.report))))
-	var lastVersion, lastState, lastBoot string
-	var lastFiles int
-	note, _ := os.ReadFile(x.noteFile)
-	_, err = fmt.Sscan(string(note), &lastVersion, &lastState, &lastFiles, &lastBoot)
-	boot := fmt.Sprintf("%.8x", sha256.Sum256([]byte(bootid.Read())))
-	if err != nil || lastBoot != boot || lastFiles != x.countFiles() {
+	// Most repositories have neither.
+	shallow, _ := os.ReadFile(x.refs.shallowFile)
+	attributes, _ := os.ReadFile(x.refs.attributesFile)
+	note.Boot = digestValues(bootid.Read())
+	note.History = digestValues(x.refs.listing, x.settings, x.pinned, string(shallow))
+	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
+	var last exportNote
+	text, _ := os.ReadFile(x.noteFile)
+	if json.Unmarshal(text, &last) != nil || last.Boot != note.Boot || last.Files != x.countFiles() || len(last.Pins) != len(x.nested) {
 		// A power cut, an interrupted weir, or a program that cleans caches may have left only a part of the copy.
 		if err := os.RemoveAll(x.to); err != nil {
-			return "", err
+			return note, err
 		}
-		lastState = ""
-	} else if lastVersion == version {
-		return lastState, nil
+		last = exportNote{}
+	} else if last.Version == note.Version {
+		return last, nil
 	}
 	index, err := x.listIndex(ctx)
 	if err != nil {
-		return "", err
+		return note, err
 	}
-	state = fmt.Sprintf("%x", sha256.Sum256(append(fmt.Append(nil, x.refs.listing, x.settings, excludes, index, shallow), x.report...)))
-	if state != lastState {
-		x.files = map[string][]byte{"info/exclude": []byte(excludes)}
-		if x.report != nil {
-			x.files[path.Base(layers.ReportName)] = x.report
-		}
+	note.Pins = x.listPins(index)
+	note.State = digestValues(note.History, excludes, string(attributes), index)
+	if note.State != last.State {
+		x.files = map[string][]byte{"info/exclude": []byte(excludes), "info/attributes": attributes}
 		x.addIndex(index)
-		if err := cmp.Or(removeIfThere(x.noteFile), x.writeExport(ctx, index, strings.Fields(string(shallow)))); err != nil {
-			return "", err
+		if err := removeIfThere(x.noteFile); err != nil {
+			return note, err
+		}
+		if note.History == last.History && !x.hasTooManyPacks() {
+			err = x.writeExport(ctx, layers.IndexDir, listIndexObjects(index))
+		} else {
+			err = x.writeWithHistory(ctx, index, strings.Fields(string(shallow)))
+		}
+		if err != nil {
+			return note, err
 		}
 	}
-	return state, os.WriteFile(x.noteFile, fmt.Appendln(nil, version, state, x.countFiles(), boot), 0o600)
+	note.Files = x.countFiles()
+	if text, err = json.Marshal(note); err != nil {
+		return note, err
+	}
+	return note, os.WriteFile(x.noteFile, text, 0o600)
 }
+
+// reportName is the one file in a copy that is not made from the repository.
+var reportName = path.Base(layers.ReportName)
 
 // countFiles counts the files and directories of the copy.
 func (x *export) countFiles() (count int) {
-	_ = filepath.WalkDir(x.to, func(_ string, _ fs.DirEntry, err error) error { // an error makes the count differ
-		count++
+	_ = filepath.WalkDir(x.to, func(file string, _ fs.DirEntry, err error) error { // an error makes the count differ
+		if filepath.Base(file) != reportName {
+			count++
+		}
 		return err
 	})
 	return count
@@ -214,10 +248,28 @@ func (x *export) listIndex(ctx context.Context) ([]string, error) {
 	return entries, err
 }
 
+const submoduleMode = "160000"
+
+// listPins returns exportNote.Pins.
+func (x *export) listPins(index []string) []string {
+	pins := make([]string, len(x.nested))
+	for _, entry := range index {
+		about, name, _ := strings.Cut(entry, "\t")
+		if !strings.HasPrefix(about[2:], submoduleMode) {
+			continue
+		}
+		if i := slices.Index(x.nested, name); i >= 0 {
+			pins[i] = strings.Fields(about)[2]
+		}
+	}
+	return pins
+}
+
 func (x *export) addIndex(entries []string) {
 	const entriesPerPart = 128
 	parts := uint32(1) << bits.Len(uint(len(entries)/entriesPerPart))
-	x.files[layers.IndexDir+"/0"] = nil
+	// A commit renews git's index, and builds watch for that. A worker writes the file when any part has changed.
+	x.files[fmt.Sprintf("%s/head-%.16s", layers.IndexDir, digestValues(x.refs.describeHead()))] = nil
 	for _, entry := range entries {
 		_, name, _ := strings.Cut(entry, "\t")
 		part := fmt.Sprint(layers.IndexDir, "/", crc32.ChecksumIEEE([]byte(name))%parts)
@@ -225,45 +277,62 @@ func (x *export) addIndex(entries []string) {
 	}
 }
 
-// writeExport brings the copy up to date. Files that stay the same are not touched, so they need not be read again.
-func (x *export) writeExport(ctx context.Context, index, shallow []string) error {
+// writeWithHistory brings all of the copy up to date.
+func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) error {
 	h, err := x.selectHistory(ctx, shallow)
 	if err != nil {
 		return err
 	}
+	objects, err := x.listHistoryObjects(ctx, h)
+	if err == nil && x.hasTooManyPacks() {
+		err = x.removeOldPacks()
+	}
+	if err != nil {
+		return err
+	}
 	x.addRefs(h)
+	x.addConfig()
+	return x.writeExport(ctx, ".", append(objects, listIndexObjects(index)...))
+}
+
+// writeExport adds x.files and some objects to the copy, and removes the other files in its directory replaced.
+func (x *export) writeExport(ctx context.Context, replaced string, objects []string) error {
 	for _, dir := range []string{packDir, "refs/heads", "refs/tags"} {
 		if err := os.MkdirAll(filepath.Join(x.to, dir), 0o700); err != nil {
 			return err
 		}
 	}
-	if err := x.removeOthers(); err != nil {
+	if err := x.removeOthers(replaced); err != nil {
 		return err
 	}
 	for name, content := range x.files {
-		file := filepath.Join(x.to, filepath.FromSlash(name))
-		if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, content) {
-			continue
-		}
-		if err := errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, content, 0o600)); err != nil {
+		if err := writeIfChanged(filepath.Join(x.to, filepath.FromSlash(name)), content); err != nil {
 			return err
 		}
 	}
-	return x.addObjects(ctx, h, index)
+	return x.addObjects(ctx, objects)
 }
 
-// removeOthers removes what the copy has from earlier states, such as the name of another branch.
-func (x *export) removeOthers() error {
+// writeIfChanged does not touch a file that stays the same, so it need not be read again.
+func writeIfChanged(file string, content []byte) error {
+	if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, content) {
+		return nil
+	}
+	return errors.Join(os.MkdirAll(filepath.Dir(file), 0o700), os.WriteFile(file, content, 0o600))
+}
+
+// removeOthers removes what a directory of the copy has from earlier states, such as the name of another branch.
+func (x *export) removeOthers(top string) error {
 	isWanted := map[string]bool{".": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
 	for name := range x.files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			isWanted[dir] = true
 		}
 	}
-	return fs.WalkDir(os.DirFS(x.to), ".", func(name string, d fs.DirEntry, err error) error {
+	return fs.WalkDir(os.DirFS(x.to), top, func(name string, d fs.DirEntry, err error) error {
 		_, isFile := x.files[name]
 		switch {
-		case err != nil, d.IsDir() && isWanted[name], !d.IsDir() && isFile:
+		case err != nil, d.IsDir() && isWanted[name], !d.IsDir() && isFile, name == reportName:
 			return err
 		case name != packDir:
 			err = os.RemoveAll(filepath.Join(x.to, filepath.FromSlash(name)))
@@ -273,93 +342,4 @@ func (x *export) removeOthers() error {
 		}
 		return err
 	})
-}
-
-const (
-	packDir = "objects/pack"
-	// maxPacks is the number at which the small packs are made again, without what is no longer needed.
-	maxPacks = 32
-)
-
-// addObjects adds one pack with the objects that the copy lacks.
-func (x *export) addObjects(ctx context.Context, h *history, index []string) error {
-	needed := slices.Concat(h.commits, h.tagObjects)
-	if len(h.snapshots) > 0 {
-		// In a partial clone, this fetches nothing.
-		out, err := x.runGit(ctx, h.snapshots, "rev-list", "--objects", "--no-walk", "--no-object-names", "--missing=allow-promisor", "--stdin")
-		if err != nil {
-			return err
-		}
-		needed = append(needed, strings.Fields(out)...)
-	}
-	for _, entry := range index {
-		if fields := strings.SplitN(entry, " ", 4); !strings.EqualFold(fields[0], "S") && fields[1] != "160000" { // not sparse, and no submodule
-			needed = append(needed, fields[2])
-		}
-	}
-	slices.Sort(needed)
-	if err := x.removeOldPacks(); err != nil || len(needed) == 0 {
-		return err
-	}
-	out, err := x.runGit(ctx, slices.Compact(needed), "--git-dir="+x.to, "cat-file", "--buffer", "--batch-check=%(objectname)")
-	var missing []string
-	for line := range strings.Lines(out) {
-		if id, isMissing := strings.CutSuffix(line, " missing\n"); isMissing {
-			missing = append(missing, id)
-		}
-	}
-	if err != nil || len(missing) == 0 {
-		return err
-	}
-	return x.copyObjects(ctx, missing)
-}
-
-// copyObjects goes by way of a scratch file, so that git writes nothing into the user's repository.
-func (x *export) copyObjects(ctx context.Context, ids []string) error {
-	pack, err := fsutil.CreateNameless(filepath.Dir(x.noteFile), "pack-")
-	if err != nil {
-		return err
-	}
-	defer pack.Close()
-	var message strings.Builder
-	write := gitcmd.New(ctx, x.from, "--no-replace-objects", "pack-objects", "--quiet", "--stdout", "--window=0", "--delta-base-offset")
-	write.Stdin, write.Stdout, write.Stderr = strings.NewReader(strings.Join(ids, "\n")+"\n"), pack, &message
-	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
-	read.Stdin, read.Stderr = pack, &message
-	if err = write.Run(); err == nil {
-		_, err = pack.Seek(0, io.SeekStart)
-	}
-	if err == nil {
-		err = read.Run()
-	}
-	if err != nil {
-		return fmt.Errorf("copy git's objects: %w: %s", err, strings.TrimSpace(message.String()))
-	}
-	return nil
-}
-
-// removeOldPacks does nothing unless there are too many packs. Then it removes all but the largest, and that too if
-// the others have outgrown it.
-func (x *export) removeOldPacks() error {
-	dir := filepath.Join(x.to, packDir)
-	entries, err := os.ReadDir(dir)
-	if len(entries) < 2*maxPacks { // each has an index
-		return err
-	}
-	var keep string
-	var largest, total int64
-	for _, e := range entries {
-		if info, err := e.Info(); err == nil {
-			total += info.Size()
-			if info.Size() > largest {
-				keep, largest = strings.TrimSuffix(e.Name(), path.Ext(e.Name())), info.Size()
-			}
-		}
-	}
-	for _, e := range entries {
-		if !strings.HasPrefix(e.Name(), keep) || total > 3*largest {
-			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
-		}
-	}
-	return err
 }

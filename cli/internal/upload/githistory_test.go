@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 )
 
 // askGit returns git's output, or that it has failed.
@@ -46,8 +48,10 @@ func describeRandomHistory(random *rand.Rand, commits int) string {
 	return text.String()
 }
 
-func TestExportGivesGitsOwnAnswers(t *testing.T) {
+func TestExportOfLongHistoryGivesGitsOwnAnswers(t *testing.T) {
 	const commits = 80
+	defer func(most, withNames int) { maxCommits, maxCommitsWithNames = most, withNames }(maxCommits, maxCommitsWithNames)
+	maxCommits, maxCommitsWithNames = 5, 2
 	store, rounds, shortened := newStore(t), 12, 0
 	if testenv.IsShrunk(t) {
 		rounds = 3
@@ -65,7 +69,7 @@ func TestExportGivesGitsOwnAnswers(t *testing.T) {
 			testenv.Must(t, err)
 			export := store.unpackTree(t, r.Layers)
 			for _, question := range []string{"describe", "describe --tags --long", "merge-base --all HEAD main", "diff main HEAD", "diff main...HEAD",
-				"rev-list --left-right --count main...HEAD", "log -1", "branch --show-current"} {
+				"rev-list --left-right --count main...HEAD", "show", "diff HEAD~1 HEAD", "branch --show-current"} {
 				if got, want := askGit(export, "", strings.Fields(question)...), askGit(dir, "", strings.Fields(question)...); got != want {
 					t.Errorf("seed %d: git %s says %q, want %q", seed, question, got, want)
 				}
@@ -81,10 +85,7 @@ func TestExportGivesGitsOwnAnswers(t *testing.T) {
 }
 
 func TestExportIsMadeAgainAfterDamage(t *testing.T) {
-	store, dir := newStore(t), t.TempDir()
-	askGit(dir, "", "init", "--quiet")
-	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 3), "fast-import", "--quiet")
-	askGit(dir, "", "checkout", "--quiet", "b3")
+	store, dir := newStore(t), newRepository(t)
 	cache, err := os.UserCacheDir()
 	testenv.Must(t, err)
 	for range 2 {
@@ -96,5 +97,66 @@ func TestExportIsMadeAgainAfterDamage(t *testing.T) {
 		packs, err := filepath.Glob(cache + "/weir/uploads/*/export/.git/objects/pack/*.pack")
 		testenv.Must(t, err)
 		testenv.Must(t, errors.Join(os.Chmod(packs[0], 0o600), os.Remove(packs[0])))
+	}
+}
+
+// newRepository returns a working tree with some commits.
+func newRepository(t *testing.T) string {
+	dir := t.TempDir()
+	askGit(dir, "", "init", "--quiet")
+	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 9), "fast-import", "--quiet")
+	askGit(dir, "", "checkout", "--quiet", "b9")
+	return dir
+}
+
+func TestExportHasTheIndexThatIsBeingCommitted(t *testing.T) {
+	store, dir, other := newStore(t), newRepository(t), newRepository(t)
+	t.Chdir(dir)
+	t.Setenv("GIT_INDEX_FILE", ".git/next-index")
+	testenv.Must(t, os.WriteFile("staged", nil, 0o644))
+	askGit(dir, "", "add", "staged")
+	for top, isStaged := range map[string]bool{dir: true, other: false} {
+		r, err := Send(t.Context(), store, Options{Dir: top, WithGit: true})
+		testenv.Must(t, err)
+		part, err := os.ReadFile(filepath.Join(store.unpackTree(t, r.Layers), ".git", layers.IndexDir, "0"))
+		testenv.Must(t, err)
+		if strings.Contains(string(part), "staged") != isStaged {
+			t.Errorf("the hook's own repository: %v; its index has %q", isStaged, part)
+		}
+	}
+}
+
+func TestOptionalGitIsLeftOutIfItCannotBeSent(t *testing.T) {
+	store, dir := newStore(t), newRepository(t)
+	for _, c := range []struct {
+		dir       string
+		limits    bundle.Limits
+		isLeftOut bool
+	}{{dir, bundle.Limits{}, false}, {dir, bundle.Limits{Files: 10}, true}, {t.TempDir(), bundle.Limits{}, true}} {
+		awaitLimits := func() (bundle.Limits, error) { return c.limits, nil }
+		r, err := Send(t.Context(), store, Options{Dir: c.dir, WithGit: true, GitIsOptional: true, AwaitLimits: awaitLimits})
+		testenv.Must(t, err)
+		_, statErr := os.Stat(filepath.Join(store.unpackTree(t, r.Layers), ".git"))
+		if (r.GitError != nil) != c.isLeftOut || (statErr != nil) != c.isLeftOut {
+			t.Errorf("%+v: the result says %v, and the upload %v", c, r.GitError, statErr)
+		}
+	}
+}
+
+func TestExportOfPartialCloneFetchesNothing(t *testing.T) {
+	store, origin := newStore(t), newRepository(t)
+	askGit(origin, "", "config", "uploadpack.allowFilter", "true")
+	for _, filter := range []string{"blob:none", "tree:0"} {
+		dir := t.TempDir()
+		askGit(dir, "", "clone", "--quiet", "--filter="+filter, "file://"+filepath.ToSlash(origin), ".")
+		before := askGit(dir, "", "count-objects", "-v")
+		r, err := Send(t.Context(), store, Options{Dir: dir, WithGit: true})
+		testenv.Must(t, err)
+		if after := askGit(dir, "", "count-objects", "-v"); after != before {
+			t.Errorf("%s: the clone had\n%sand now has\n%s", filter, before, after)
+		}
+		if got, want := askGit(store.unpackTree(t, r.Layers), "", "log"), askGit(dir, "", "log"); got != want {
+			t.Errorf("%s: git log says %q, want %q", filter, got, want)
+		}
 	}
 }

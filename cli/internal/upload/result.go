@@ -16,6 +16,8 @@ type Result struct {
 	ID     string           // for pb.JobSpec.Upload
 	Layers *pb.UploadLayers // nil: it is a single bundle
 	Grown  []string         // the files that have grown while they were sent
+	// GitError is why .git was left out, see Options.GitIsOptional.
+	GitError error
 
 	dir          string
 	startedAt    time.Time   // before the files were listed

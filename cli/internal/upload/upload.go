@@ -43,6 +43,8 @@ type Options struct {
 	Include     []string // patterns of ignored files to send too
 	// WithGit adds what git needs to describe the tree. Dir must be the top of a repository.
 	WithGit bool
+	// GitIsOptional leaves that out if it cannot be sent. Result.GitError then says why.
+	GitIsOptional bool
 	// WithReport adds a layers.Report to that, for a workspace.
 	WithReport bool
 	// AsCommitted undoes what core.autocrlf and core.fileMode have made of the files.
@@ -92,7 +94,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	if err != nil {
 		return err
 	}
-	checkLimits := func() error { return o.checkLimits(selection) }
+	checkLimits := func() error { return o.checkLimits(selection.Files(), selection.Bytes) }
 	files := &stack{
 		store: store, dir: o.Dir, file: filepath.Join(stateDir, "files"), most: maxFileLayers,
 		checkLimits: checkLimits, packing: o.Packing, sending: o.Sending,
@@ -112,16 +114,35 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	}
 	var gitState string
 	sends, sendCtx := errgroup.WithContext(ctx)
-	sends.Go(func() error { return files.sendChanges(sendCtx, selection.Entries) })
+	filesSent := make(chan struct{})
+	sends.Go(func() error {
+		defer close(filesSent)
+		return files.sendChanges(sendCtx, selection.Entries)
+	})
 	if o.WithGit {
-		sends.Go(func() (err error) {
-			gitState, err = sendGit(sendCtx, git, o.Dir, r.repositories, report)
+		sends.Go(func() error {
+			exported, state, err := exportGit(sendCtx, git.dir, r.repositories, report)
+			if err == nil && o.GitIsOptional {
+				git.store = &followingStore{Store: store, after: filesSent}
+				err = o.checkLimits(selection.Files()+exported.Files(), selection.Bytes+exported.Bytes)
+			}
+			if err == nil {
+				err = git.sendChanges(sendCtx, exported.Entries)
+			}
+			gitState = state
+			if o.GitIsOptional && sendCtx.Err() == nil {
+				r.GitError = err
+				return nil
+			}
 			return err
 		})
 	}
 	sendErr := sends.Wait()
 	if err := cmp.Or(checkLimits(), sendErr); err != nil {
 		return err
+	}
+	if r.GitError != nil {
+		o.WithGit, git = false, &stack{}
 	}
 	r.files, r.Grown = files.files, files.grown
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
@@ -139,7 +160,18 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 	return err
 }
 
-func (o *Options) checkLimits(selection *bundle.Selection) error {
+// followingStore stores nothing before another upload has ended, which thus gets the last of a quota.
+type followingStore struct {
+	Store
+	after <-chan struct{}
+}
+
+func (s *followingStore) Put(ctx context.Context, packed *bundle.Packed, progress func(sent, total int64)) error {
+	<-s.after // which ends with ctx too
+	return s.Store.Put(ctx, packed, progress)
+}
+
+func (o *Options) checkLimits(files, bytes int64) error {
 	if o.AwaitLimits == nil {
 		return nil
 	}
@@ -147,7 +179,7 @@ func (o *Options) checkLimits(selection *bundle.Selection) error {
 	if err != nil {
 		return err
 	}
-	return limits.Check(selection.Files(), selection.Bytes)
+	return limits.Check(files, bytes)
 }
 
 // ResolveDir returns the absolute path, without links, of a directory that exists. filepath.Abs would not do: it applies

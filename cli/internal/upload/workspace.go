@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/gitcmd"
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -58,20 +59,7 @@ func (s *workspaceState) findPlace(name string) *placeState {
 
 // FindWorkspace returns the workspace of the working tree at top.
 func FindWorkspace(top string) *Workspace {
-	return &Workspace{file: filepath.Join(findGitDir(top), "weir-workspace"), top: top}
-}
-
-func findGitDir(top string) string {
-	gitDir := filepath.Join(top, ".git")
-	link, err := os.ReadFile(gitDir)
-	if err != nil {
-		return gitDir
-	}
-	gitDir = strings.TrimSpace(strings.TrimPrefix(string(link), "gitdir:")) // of a submodule, or one of several working trees
-	if filepath.IsAbs(gitDir) {
-		return gitDir
-	}
-	return filepath.Join(top, gitDir)
+	return &Workspace{file: filepath.Join(gitcmd.FindGitDir(top), "weir-workspace"), top: top}
 }
 
 // NewWorkspaceID returns a random pb.Workspace.Id.

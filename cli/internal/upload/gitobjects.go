@@ -1,0 +1,134 @@
+package upload
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/internal/gitcmd"
+)
+
+const (
+	packDir = "objects/pack"
+	// maxPacks is the number at which the small packs are made again, without what is no longer needed.
+	maxPacks     = 32
+	filesPerPack = 3 // with its index, and its mark as a part of a partial clone
+)
+
+// listHistoryObjects returns the ids of the objects that make up a history.
+func (x *export) listHistoryObjects(ctx context.Context, h *history) ([]string, error) {
+	var tagObjects, files, names, tags []string
+	for _, t := range h.tags {
+		if t.object != t.commit {
+			tagObjects = append(tagObjects, t.object)
+		}
+	}
+	var lists errgroup.Group
+	listObjects := func(ids *[]string, from []string, options ...string) {
+		if len(from) == 0 {
+			return
+		}
+		lists.Go(func() error {
+			// In a partial clone, this fetches nothing.
+			out, err := x.runGit(ctx, from, slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=allow-any"}, options, []string{"--stdin"})...)
+			*ids = strings.Fields(out)
+			return err
+		})
+	}
+	listObjects(&files, h.snapshots, "--no-walk")
+	listObjects(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
+	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may be of another tag
+	err := lists.Wait()
+	return slices.Concat(h.commits, files, names, tags), err
+}
+
+// listIndexObjects returns the ids of the files in the index.
+func listIndexObjects(index []string) (ids []string) {
+	for _, entry := range index {
+		if fields := strings.SplitN(entry, " ", 4); !strings.EqualFold(fields[0], "S") && fields[1] != submoduleMode { // not sparse
+			ids = append(ids, fields[2])
+		}
+	}
+	return ids
+}
+
+// addObjects adds one pack with those of some objects that the copy lacks.
+func (x *export) addObjects(ctx context.Context, needed []string) error {
+	// Asked for an object by its id, git would try to fetch it.
+	out, err := x.runGit(ctx, nil, "--git-dir="+x.to, "cat-file", "--buffer", "--batch-all-objects", "--unordered", "--batch-check=%(objectname)")
+	if err != nil {
+		return err
+	}
+	isThere := map[string]bool{}
+	for id := range strings.FieldsSeq(out) {
+		isThere[id] = true
+	}
+	missing := slices.DeleteFunc(needed, func(id string) bool { return isThere[id] })
+	if len(missing) == 0 {
+		return nil
+	}
+	slices.Sort(missing)
+	return x.copyObjects(ctx, slices.Compact(missing))
+}
+
+// copyObjects goes by way of a scratch file, so that git writes nothing into the user's repository.
+func (x *export) copyObjects(ctx context.Context, ids []string) error {
+	pack, err := fsutil.CreateNameless(filepath.Dir(x.noteFile), "pack-")
+	if err != nil {
+		return err
+	}
+	defer pack.Close()
+	var name, message strings.Builder
+	write := gitcmd.New(ctx, x.from, "--no-replace-objects", "pack-objects", "--quiet", "--stdout", "--window=0", "--delta-base-offset")
+	write.Stdin, write.Stdout, write.Stderr = strings.NewReader(strings.Join(ids, "\n")+"\n"), pack, &message
+	read := gitcmd.New(ctx, x.from, "-c", "pack.writeReverseIndex=false", "--git-dir="+x.to, "index-pack", "--stdin")
+	read.Stdin, read.Stdout, read.Stderr = pack, &name, &message
+	if err = write.Run(); err == nil {
+		_, err = pack.Seek(0, io.SeekStart)
+	}
+	if err == nil {
+		err = read.Run()
+	}
+	if err != nil {
+		return fmt.Errorf("copy git's objects: %w: %s", err, strings.TrimSpace(message.String()))
+	}
+	// git stops at a missing object only if such a pack refers to it.
+	id := strings.TrimSpace(strings.TrimPrefix(name.String(), "pack"))
+	return os.WriteFile(filepath.Join(x.to, packDir, "pack-"+id+".promisor"), nil, 0o600)
+}
+
+func (x *export) hasTooManyPacks() bool {
+	entries, _ := os.ReadDir(filepath.Join(x.to, packDir)) // a new copy has none
+	return len(entries) >= filesPerPack*maxPacks
+}
+
+// removeOldPacks removes all packs but the largest, and that too if the others have outgrown it.
+func (x *export) removeOldPacks() error {
+	dir := filepath.Join(x.to, packDir)
+	entries, err := os.ReadDir(dir)
+	var keep string
+	var largest, total int64
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil {
+			total += info.Size()
+			if info.Size() > largest {
+				keep, largest = strings.TrimSuffix(e.Name(), path.Ext(e.Name())), info.Size()
+			}
+		}
+	}
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), keep) || total > 3*largest {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
+		}
+	}
+	return err
+}
