@@ -2603,7 +2603,7 @@ type Pool struct {
 	Effective        *PoolConfig `protobuf:"bytes,16,opt,name=effective,proto3" json:"effective,omitempty"`                         // the configuration with every default filled in
 	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                // of the connected workers
 	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                      // waiting jobs that no worker known to the pool could run
-	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"` // it has connected workers, and all of them understand JobSpec.layers
+	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"` // it has workers, and those that may get a job understand JobSpec.layers
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }

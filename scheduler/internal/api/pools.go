@@ -253,9 +253,11 @@ func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
 		return
 	}
-	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers)
+	workers := s.Leader.Workers(p.Name)
+	areAllAway := len(workers) > 0 && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected) // as just after an election
+	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || areAllAway && s.hasLevel(jobkind.Layers.Level())
 	ready := map[string]bool{}
-	for _, w := range s.Leader.Workers(p.Name) {
+	for _, w := range workers {
 		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job
 			p.TakesLayers = false
 		}
