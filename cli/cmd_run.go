@@ -19,11 +19,11 @@ func newRun(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "run [flags] [-- COMMAND [ARG...]]",
 		Short: "Run a build on your working tree, with uncommitted changes",
-		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. The " +
-			"artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
+		Long: "Make a clean build of your git working tree on a worker, as CI would. Files that git ignores are not sent. A " +
+			"command gets a short .git, unless you give --include-git=false. The artifacts arrive where a local command would have left them, but never replace a file that you have edited meanwhile.\n\n" +
 			"Defaults come from $" + poolEnv + " and from the repository's " + projectFile + ", which may set pool, image, " +
-			"user, network, env, cache, cache-key, artifact, download, timeout, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
-			"An empty --image, --cache or --artifact switches off the file's value.",
+			"user, network, env, cache, cache-key, artifact, download, timeout, label, memory, cpu, include-git, " + strings.Join(serviceFlags[:], ", ") + " (see docs/files.md). " +
+			"An empty --image, --label, --cache or --artifact switches off the file's value.",
 		Example: "  weir run -- make test\n" +
 			"  weir run --image golang:1.26 --network private --cache /go/pkg/mod \\\n" +
 			"    --artifact bin/app -- go build -o bin/app .",
@@ -31,6 +31,7 @@ func newRun(e *env) *cobra.Command {
 			if err := o.useWorkingTree(e, c.Flags()); err != nil {
 				return err
 			}
+			o.files.prefersGit = o.kindOptions.RunsCommand() && !c.Flags().Changed("include-git")
 			return runSubmit(c, e, o, args)
 		},
 	}
@@ -90,6 +91,9 @@ func (o *submitOptions) useWorkingTree(e *env, f *pflag.FlagSet) error {
 	if !f.Changed("download") && project.download != "" {
 		o.files.download = destination{dir: project.download, within: tree.top}
 	}
+	if err := project.applyToJob(f, o.kindOptions.TakesLimits()); err != nil {
+		return err
+	}
 	if o.kindOptions.RunsCommand() {
 		if err := project.applyToCommand(f); err != nil {
 			return err
@@ -97,6 +101,7 @@ func (o *submitOptions) useWorkingTree(e *env, f *pflag.FlagSet) error {
 	}
 	isEmpty := func(text string) bool { return text == "" }
 	o.files.artifacts, o.files.caches = slices.DeleteFunc(o.files.artifacts, isEmpty), slices.DeleteFunc(o.files.caches, isEmpty)
+	o.labels = slices.DeleteFunc(o.labels, isEmpty)
 	return nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/smallfile"
 	"github.com/weirbuild/weir/internal/textfile"
 )
@@ -32,6 +33,9 @@ type project struct {
 	download               string // relative to the top of the tree
 	timeout                time.Duration
 	services               [len(serviceFlags)][]string
+	labels                 []string
+	// These are values for the flags; "": the file has none.
+	memory, cpu, includeGit string
 }
 
 var serviceFlags = [...]string{"service", "service-env", "service-port", "service-arg", "service-after", "service-file"}
@@ -52,6 +56,10 @@ func (p *project) newFlags() *pflag.FlagSet {
 	}
 	f.StringVar(&p.download, "download", "", "")
 	f.DurationVar(&p.timeout, "timeout", 0, "")
+	f.StringArrayVar(&p.labels, "label", nil, "")
+	f.Var(new(bytesize.Size), "memory", "")
+	f.Float64("cpu", 0, "")
+	f.Bool("include-git", false, "")
 	return f
 }
 
@@ -111,6 +119,11 @@ func parseProject(e *env, file, dir string) (*project, error) {
 	if err := setFromPairs(keys, file, pairs); err != nil {
 		return nil, err
 	}
+	for name, value := range map[string]*string{"memory": &p.memory, "cpu": &p.cpu, "include-git": &p.includeGit} {
+		if keys.Changed(name) {
+			*value = keys.Lookup(name).Value.String()
+		}
+	}
 	if err := p.checkAndResolve(dir); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
@@ -153,6 +166,11 @@ func (p *project) checkAndResolve(dir string) error {
 			return fmt.Errorf("env %q: want NAME=VALUE; the file cannot pass on your own variables", variable)
 		}
 	}
+	for _, label := range p.labels {
+		if label != "" && !strings.Contains(label, "=") {
+			return fmt.Errorf("label %q: want NAME=VALUE", label)
+		}
+	}
 	if p.download == "" {
 		return nil
 	}
@@ -168,19 +186,35 @@ func (p *project) checkAndResolve(dir string) error {
 	return nil
 }
 
+// setUnlessGiven sets a flag to those of some values that are not empty, unless the user has set it.
+func setUnlessGiven(f *pflag.FlagSet, name string, values ...string) (err error) {
+	if f.Changed(name) {
+		return nil
+	}
+	for _, value := range values {
+		if value != "" {
+			err = errors.Join(err, f.Set(name, value))
+		}
+	}
+	return err
+}
+
+// applyToJob sets the flags that are not only for commands, unless the user has set them.
+func (p *project) applyToJob(f *pflag.FlagSet, takesLimits bool) error {
+	err := setUnlessGiven(f, "label", p.labels...)
+	if takesLimits {
+		err = errors.Join(err, setUnlessGiven(f, "memory", p.memory), setUnlessGiven(f, "cpu", p.cpu))
+	}
+	if f.Lookup("include-git") != nil { // weir exec always sends .git
+		err = errors.Join(err, setUnlessGiven(f, "include-git", p.includeGit))
+	}
+	return err
+}
+
 // applyToCommand sets the flags of a command job that the user has not set. Variables are merged by name.
 func (p *project) applyToCommand(f *pflag.FlagSet) error {
 	var errs []error
-	setDefault := func(name string, values ...string) {
-		if f.Changed(name) {
-			return
-		}
-		for _, value := range values {
-			if value != "" {
-				errs = append(errs, f.Set(name, value))
-			}
-		}
-	}
+	setDefault := func(name string, values ...string) { errs = append(errs, setUnlessGiven(f, name, values...)) }
 	setDefault("image", p.image)
 	image := f.Lookup("image")
 	isOnHost, hasOwnServices := image.Value.String() == "", f.Changed("service")

@@ -3,12 +3,17 @@
 package cli
 
 import (
+	"cmp"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -87,6 +92,10 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 		"image: i\nservice: [db=x]\nservice-env: ['db:A=1']":                                                                 isValid,
 		"image: i\nservice: [db=x]\nservice-port: ['pg:1']":                                                                  `no service "pg"`,
 		"image: i\nuser: node\nservice: [a=x, b=x]\nservice-after: ['a:b']\nservice-file: ['b:sql:/init']":                   isValid,
+		"label: [os=linux]\nmemory: 2G\ncpu: 1.5\ninclude-git: false":                                                        isValid,
+		"label: [linux]":        `label "linux": want NAME=VALUE`,
+		"memory: much":          `key "memory"`,
+		"include-git: perhaps":  `key "include-git"`,
 		"image: i\nuser: 'a b'": "want USER or USER:GROUP",
 		"service: [db=x]":       "--service has no effect with a command",
 		"connect: other.cap":    `unknown key "connect"`,
@@ -125,6 +134,34 @@ func TestProjectFileStaysInItsTree(t *testing.T) {
 	}
 	if _, _, said := run(t, "run", "--", "true"); !strings.Contains(said, "only if it is a file") {
 		t.Errorf("a link in place of the file: %s", said)
+	}
+}
+
+func TestProjectFileSetsLabelsLimitsAndGit(t *testing.T) {
+	enterTree(t)
+	if err := os.WriteFile(projectFile, []byte("label: [a=1, b=2]\nmemory: 2GiB\ncpu: 1.5\ninclude-git: true"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	for args, want := range map[string]string{
+		"-- true": "2 2147483648 1500 true",
+		"--label c=3 --memory 1GiB --include-git=false -- true": "1 1073741824 1500 false",
+		"--label= -- true":        "0 2147483648 1500 true",
+		"--dockerfile Dockerfile": "2 0 0 true",
+	} {
+		var o submitOptions
+		c, e := &cobra.Command{}, &env{now: time.Now}
+		o.addFlags(c)
+		checkValues(c.Flags(), io.Discard)
+		if err := cmp.Or(c.ParseFlags(strings.Fields(args)), o.useWorkingTree(e, c.Flags())); err != nil {
+			t.Fatal(err)
+		}
+		req, err := o.buildRequest(e, c.Flags().Args())
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(len(req.Spec.Labels), req.Spec.Limits.GetMemoryBytes(), req.Spec.Limits.GetCpuMillis(), o.files.includeGit); got != want {
+			t.Errorf("weir run %s: labels, memory, processors and git are %s, want %s", args, got, want)
+		}
 	}
 }
 

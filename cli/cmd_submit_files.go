@@ -32,6 +32,7 @@ type fileOptions struct {
 	quiet            bool         // say only what is unusual
 	includes         []string
 	includeGit       bool
+	prefersGit       bool // the job gets .git if that can be sent
 	forWorkspace     bool
 	sent             *upload.Result // nil: nothing was uploaded
 	pool             *pb.Pool       // of the upload

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path"
@@ -29,6 +30,9 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 	if o.upload == "" {
 		return nil
 	}
+	if file := filepath.Join(o.upload, projectFile); o.tree == nil && isRegularFile(file) {
+		e.printStatus("weir submit ignores %s: only weir run and weir exec read it", displayName(file))
+	}
 	defer e.endProgress()
 	isAnnounced := false
 	options := client.UploadOptions{
@@ -54,6 +58,11 @@ func (o *fileOptions) uploadSource(ctx context.Context, e *env, cl *client.Clien
 	return err
 }
 
+func isRegularFile(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.Mode().IsRegular()
+}
+
 func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore, options client.UploadOptions, isKeyed bool) error {
 	cl, req := store.cl, store.req
 	// A Dockerfile with --include-git has always run, and got no .git from an upload.
@@ -76,12 +85,19 @@ func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore,
 	if needsLayers || o.pool.TakesLayers {
 		return o.uploadLayers(ctx, e, store, asks.Wait, options, isKeyed)
 	}
-	if o.includeGit {
-		e.printStatus("warning: --include-git has no effect: pool %s has no worker connected, or has one of an older release", req.Pool)
+	if why := fmt.Sprintf("pool %s has no worker connected, or has one of an older release", req.Pool); o.includeGit {
+		e.printStatus("warning: --include-git has no effect: %s", why)
+	} else if o.prefersGit {
+		e.warnOfMissingGit(why + "; --include-git waits for one that can take it")
 	}
 	var err error
 	o.sent, err = upload.SendWhole(ctx, cl, req, o.upload, options)
 	return err
+}
+
+func (e *env) warnOfMissingGit(why string) {
+	e.endProgress()
+	e.printStatus("warning: the job gets no .git, so what asks git may fail or check nothing: %s", ui.Clean(why))
 }
 
 // askAboutPool begins to ask for o.pool, and for the cluster's feature level, which the client then remembers.
@@ -130,14 +146,21 @@ func (o *fileOptions) uploadLayers(ctx context.Context, e *env, store *layerStor
 	req := store.req
 	o.sent, err = upload.Send(ctx, store, upload.Options{
 		Dir: o.upload, Place: fmt.Sprintf("%s %s %s", req.Pool, req.Client, capability.Token().Hash()), AwaitLimits: awaitLimits,
-		Include: how.Include, WithGit: o.includeGit || o.forWorkspace, AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace, WithReport: o.forWorkspace,
+		Include: how.Include, WithGit: o.includeGit || o.prefersGit || o.forWorkspace, GitIsOptional: o.prefersGit,
+		AsCommitted: o.forWorkspace, EmptyDirs: o.forWorkspace, WithReport: o.forWorkspace,
 		NeedsStableID: isKeyed, ListsIgnored: !o.quiet,
 		Selected: how.Selected, Packing: how.Packing, Sending: how.Sending,
 	})
 	if _, isFromCluster := status.FromError(err); err != nil && isFromCluster {
 		return err
+	} else if errors.Is(err, upload.ErrNoRepository) {
+		return cmp.Or(awaitPool(), fmt.Errorf("upload %s: %w: upload that, or leave out --include-git", o.upload, err))
 	} else if err != nil {
 		return cmp.Or(awaitPool(), client.ExplainUploadError(err, o.upload, req.Pool))
+	}
+	if o.sent.GitError != nil {
+		why, _, _ := strings.Cut(errorMessage(client.ExplainUploadError(o.sent.GitError, o.upload, req.Pool)), "\n")
+		e.warnOfMissingGit(why)
 	}
 	spec := req.Spec
 	spec.Upload, spec.Layers = o.sent.ID, o.sent.Layers

@@ -36,7 +36,7 @@ var docker = Kind{
 		platforms := f.StringSlice("platform", nil, "`platform` to build for, e.g. linux/arm64; may be repeated (default: the worker's)")
 		f.BoolVar(&d.NoCache, "no-cache", false, "run every step again, instead of using cached results")
 		f.BoolVar(&d.Squash, "squash", false, "squash the image into one layer, if the worker's engine can")
-		f.BoolVar(&d.IncludeGit, "include-git", false, "include .git in the build context; with an upload, give any kind of job a .git with a short history")
+		f.BoolVar(&d.IncludeGit, "include-git", false, "give an upload a short .git (the default for a command of weir run), or keep .git in a Dockerfile's build context")
 		pushes := f.StringArray("push", nil, "push the image to this `REPOSITORY:TAG`, which the worker must allow; may be repeated")
 		f.StringArrayVar(&d.CacheFrom, "cache-from", nil, "import the build cache from this registry `reference`; may be repeated")
 		f.StringVar(&d.CacheTo, "cache-to", "", "export the build cache to this registry `reference`; the worker must allow it")

@@ -116,6 +116,11 @@ func (o *Options) RunsCommand() bool {
 	return !slices.ContainsFunc(All, func(k *Kind) bool { return k.Command == nil && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
 }
 
+// TakesLimits reports whether the flags leave the job of a kind that takes --cpu and --memory.
+func (o *Options) TakesLimits() bool {
+	return !slices.ContainsFunc(All, func(k *Kind) bool { return !k.Limited && slices.ContainsFunc(k.ChosenBy, o.own[k].Changed) })
+}
+
 // UseIncludeGit returns --include-git for a job with an uploaded directory, for which all kinds take it.
 func (o *Options) UseIncludeGit() bool {
 	f := o.own[&docker].Lookup("include-git")

@@ -270,7 +270,7 @@ func explainFeatures(c *class, able []*worker, areAll bool) string {
 	}
 	why, first := lacking.Remedy(), ""
 	if lacking == jobkind.Layers { // an older worker has joined since the upload
-		why += ", or submit the job again (without --include-git)"
+		why += ", or submit the job again (with --include-git=false)"
 	}
 	if !slices.ContainsFunc(able, func(w *worker) bool { return !w.isOClusters() }) {
 		why = "they are OCluster's; add one of weir's own workers"

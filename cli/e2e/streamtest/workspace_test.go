@@ -183,6 +183,18 @@ func TestWorkspace(t *testing.T) {
 			}
 		},
 		"gives git the local answers": checkGitAnswers,
+		"leaves .git out where it is not wanted, or cannot be sent": func(w *world) {
+			w = w.inNewTree(`echo 1 >a && mkdir -p false/.git`)
+			w.expect(`weir run --include-git=false -- test ! -e .git >/dev/null 2>&1`, result{})
+			w.expect(`echo 'include-git: true' >.weir.yaml; weir submit --upload . -- test ! -e .git >/dev/null`, result{err: "weir submit ignores .weir.yaml"})
+			w.expect(`cd false && touch a && weir run -- test -e a >/dev/null`, result{err: "the job gets no .git"})
+		},
+		"renews version stamps, and keeps files that git has lost": func(w *world) {
+			w = w.inNewTree(`echo '*.id' >.gitignore && echo 1 >a` + commitAll + ` && echo 2 >a` + commitAll + ` && echo 3 >a` + commitAll)
+			w.expect(`weir exec -- touch x.id && git -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m new &&
+				weir exec -- find .git/index .git/logs/HEAD -newer x.id`, result{out: ".git/index\n.git/logs/HEAD\n"})
+			w.expect(`weir exec -- git restore --source=HEAD~3 . || cat a`, result{out: "3\n", err: "git has lacked history"})
+		},
 		"starts from caches, and never changes them": func(w *world) {
 			w = w.inNewTree(`echo out >.gitignore`)
 			const run = `weir run --cache out -- sh -c 'mkdir -p out; echo "had: $(cat out/f)"; echo 1 >out/f' 2>&1 | grep ^had`
@@ -208,11 +220,11 @@ func checkGitAnswers(w *world) {
 	for _, change := range []string{"true", "echo 2 >e", "git checkout -q e", "git commit -qm two", "git tag v2 && git checkout -q --detach"} {
 		want := w.runScript(change + " && git status >/dev/null && sh $SHARED/ask")
 		w.expect("weir exec -- sh "+w.shared+"/ask", want)
-		if got := w.runScript("weir run --include-git -- sh " + w.shared + "/ask"); !strings.Contains(got.out, want.out) {
+		if got := w.runScript("weir run -- sh " + w.shared + "/ask"); !strings.Contains(got.out, want.out) {
 			w.Errorf("after %s, weir run has printed\n%s\nwant\n%s", change, got.out, want.out)
 		}
 	}
-	w.expect(`weir exec -- sh -c 'git cat-file --batch-all-objects --batch | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
+	w.expect(`weir exec -- sh -c 'git cat-file --batch-all-objects --batch 2>/dev/null | grep -a secret; grep -r secret .git; git branch --list private'`, result{})
 }
 
 func checkGitAnswersInOddStates(w *world) {
