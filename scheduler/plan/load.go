@@ -20,6 +20,13 @@ func (loadRule) placeOf(int64) int64             { return 0 }
 func (loadRule) goesBefore(a, b *job) bool       { return turnLess(a, b) }
 func (loadRule) takeTurn(_ *worker, j *job) *job { return j }
 
+// passedOverSince counts the job's whole time in the queue. If each wide job waited anew, their client
+// could gather for only one per WideAfter, whatever its share. A moment remains, so that gatherForWide
+// chooses the worker.
+func (r loadRule) passedOverSince(j *job) int64 {
+	return min(max(j.queuedAt, r.now-r.policy.WideAfter+1, 1), r.now)
+}
+
 // passesClaim ignores loads. They change all the time, and the wide job would never get its slots.
 func (loadRule) passesClaim(j, claim *job) bool {
 	return j.urgent && !claim.urgent || j.class.interactive && j.outranks(claim)

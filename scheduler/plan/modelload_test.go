@@ -63,7 +63,13 @@ func (m *model) ageUsages() {
 }
 
 func (m *model) loadOf(client string) float64 {
-	return (float64(m.heldBy(client)) + recentWeight*m.usages[client].recent) / cmp.Or(m.rates[client], 1)
+	slots := m.heldBy(client)
+	for _, w := range m.workers {
+		if w.claim != nil && w.claim.Client == client {
+			slots += (1 + recentWeight) * w.claim.Need.slotsNeeded()
+		}
+	}
+	return (float64(slots) + recentWeight*m.usages[client].recent) / cmp.Or(m.rates[client], 1)
 }
 
 // turnOrder is the order in which the pool's rule starts jobs.

@@ -41,6 +41,9 @@ func (m *model) isParked(w *modelWorker, j *modelJob) bool {
 func (m *model) mayGather(j *modelJob) bool {
 	if j.passed == 0 && m.policy.WideAfter > 0 {
 		j.passed = m.now
+		if m.policy.ByLoad {
+			j.passed = min(max(j.QueuedAt, m.now-m.policy.WideAfter+1, 1), m.now)
+		}
 	}
 	return m.now-j.passed >= m.policy.WideAfter
 }

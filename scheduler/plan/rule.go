@@ -15,6 +15,8 @@ type shareRule interface {
 	placeOf(fairStart int64) int64
 	// goesBefore reports whether a's turn comes before b's, as things stand now.
 	goesBefore(a, b *job) bool
+	// passedOverSince returns from when the wait of a wide job counts, if its turn has come just now.
+	passedOverSince(j *job) int64
 	// passesClaim reports whether j goes before a job that a worker gathers slots for.
 	passesClaim(j, claim *job) bool
 	// takeTurn returns the job of the backlog that a worker takes when it is j's turn. j may be nil.
@@ -90,6 +92,7 @@ type fairStartRule struct{ *Pool }
 func (fairStartRule) newBacklog() backlog               { return fairStartBacklog{newTree(backlogLess)} }
 func (fairStartRule) placeOf(fairStart int64) int64     { return fairStart }
 func (fairStartRule) goesBefore(a, b *job) bool         { return backlogLess(a, b) }
+func (r fairStartRule) passedOverSince(*job) int64      { return r.now }
 func (fairStartRule) passesClaim(j, claim *job) bool    { return backlogLess(j, claim) }
 func (r fairStartRule) takeTurn(w *worker, j *job) *job { return r.applyPriority(w, j) }
 

@@ -24,6 +24,7 @@ type usage struct {
 	no          uint64  // in the order in which clients appeared
 	held        int     // slots of leases and of grants in flight
 	interactive int     // the part of held that is for interactive jobs
+	claimed     int     // slots that workers gather for its wide jobs
 	recent      float64 // the average of held, as of asOf
 	asOf        int64
 	rate        float64
@@ -34,9 +35,15 @@ type usage struct {
 	queues []*clientQueue      // under the load rule: its parts of the classes' backlogs
 }
 
-// loadWith returns the client's load if it held that many slots.
+// loadWith returns the client's load if it held that many slots. Claimed slots count as if it had long
+// held them, or it would claim one worker after another until the first of its wide jobs started.
 func (u *usage) loadWith(held int) float64 {
-	return (float64(held) + recentWeight*u.recent) / u.rate
+	return (float64(held+(1+recentWeight)*u.claimed) + recentWeight*u.recent) / u.rate
+}
+
+func (u *usage) adjustClaimed(slots int) {
+	u.claimed += slots
+	u.updateLoad()
 }
 
 // recentAt returns the average at a later time, if held does not change until then.
@@ -142,7 +149,7 @@ func (p *Pool) ageUsages() {
 func (p *Pool) resetUsages() {
 	for _, u := range p.usages {
 		u.ageTo(p.now)
-		u.held, u.interactive, u.queues = 0, 0, nil
+		u.held, u.interactive, u.claimed, u.queues = 0, 0, 0, nil
 		u.jobs.Clear()
 		u.updateLoad()
 	}

@@ -24,7 +24,7 @@ func passedOverLess(a, b *job) bool {
 // than are free. The first call starts the time for which smaller jobs may pass it.
 func (p *Pool) mayGather(j *job) bool {
 	if j.passedOverAt == 0 && p.policy.WideAfter > 0 {
-		j.passedOverAt = p.now
+		j.passedOverAt = p.rule.passedOverSince(j)
 		if j.place == waiting {
 			p.wide.Set(j)
 		}
@@ -94,11 +94,13 @@ func (p *Pool) claimWorker(w *worker, j *job) {
 		j.class.claiming.Set(j)
 	}
 	w.claim = j
+	j.usage.adjustClaimed(j.slots())
 	p.gatherers.Set(w)
 }
 
 // releaseClaim stops a worker from gathering slots.
 func (p *Pool) releaseClaim(w *worker) {
+	w.claim.usage.adjustClaimed(-w.claim.slots())
 	w.claim = nil
 	p.gatherers.Delete(w)
 }

@@ -112,6 +112,14 @@ func TestSharesFollowTheRates(t *testing.T) {
 			c.submitBatch(150, 3*time.Minute, Submission{Client: "a", Slots: 4})
 			c.submitBatch(500, 3*time.Minute, b)
 		}},
+		{"wide jobs with a large share", 8, 9, 1, 85, 10, func(c *contest) {
+			c.submitBatch(300, 3*time.Minute, b)
+			c.submitBatch(200, 3*time.Minute, Submission{Client: "a", Slots: 4})
+		}},
+		{"wide jobs with a small share", 4, 1, 4, 20, 8, func(c *contest) {
+			c.submitBatch(100, 20*time.Minute, b)
+			c.submitBatch(30, 20*time.Minute, Submission{Client: "a", Slots: 4})
+		}},
 		{"a changed rate applies to waiting jobs", 8, 1, 1, 75, 3, func(c *contest) {
 			unequalJobs(c)
 			c.check(c.SetRate("a", 3))
