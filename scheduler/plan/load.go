@@ -15,10 +15,9 @@ const maxOwnQueueScan = 256
 // and ignores fair start times. A worker's own queue competes with the backlog.
 type loadRule struct{ *Pool }
 
-func (loadRule) newBacklog() backlog             { return &loadBacklog{} }
-func (loadRule) placeOf(int64) int64             { return 0 }
-func (loadRule) goesBefore(a, b *job) bool       { return turnLess(a, b) }
-func (loadRule) takeTurn(_ *worker, j *job) *job { return j }
+func (loadRule) newBacklog() backlog       { return &loadBacklog{} }
+func (loadRule) placeOf(int64) int64       { return 0 }
+func (loadRule) goesBefore(a, b *job) bool { return turnLess(a, b) }
 
 // passedOverSince counts the job's whole time in the queue. If each wide job waited anew, their client
 // could gather for only one per WideAfter, whatever its share. A moment remains, so that gatherForWide
@@ -142,9 +141,14 @@ func (b *loadBacklog) first() *job {
 	return b.queues[0].head
 }
 
-// firstMatching considers the next job of each client near the top of the heap.
+// firstQueues returns the queues near the top of the heap.
+func (b *loadBacklog) firstQueues() []*clientQueue {
+	return b.queues[:min(len(b.queues), maxScanDepth)]
+}
+
+// firstMatching considers the next job of each of the first queues.
 func (b *loadBacklog) firstMatching(wanted func(*job) bool) (best *job) {
-	for _, q := range b.queues[:min(len(b.queues), maxScanDepth)] {
+	for _, q := range b.firstQueues() {
 		if (best == nil || turnLess(q.head, best)) && wanted(q.head) {
 			best = q.head
 		}

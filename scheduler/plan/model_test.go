@@ -65,6 +65,7 @@ type modelLease struct {
 	Lease
 	worker   *modelWorker
 	takes    int64
+	part     *labelUsage
 	fillsFor fsm.JobID
 }
 

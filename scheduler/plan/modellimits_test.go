@@ -319,6 +319,7 @@ func (m *model) cancel(id fsm.JobID) {
 func (m *model) addLease(l Lease) {
 	held := &modelLease{Lease: l, worker: m.findWorker(l.Worker), takes: m.costs.Uncached}
 	m.noteStart(l.Client)
+	held.part = m.usages[l.Client].partFor(held.worker.Labels)
 	if j := m.onWay[l.Job]; j != nil {
 		held.fillsFor, j.isCounted = j.fillsFor, false
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+
+	"github.com/weirbuild/weir/fsm"
 )
 
 // modelUsage is what the model remembers of a client. The slots that it holds are counted each time.
@@ -11,6 +13,49 @@ type modelUsage struct {
 	no, lastStart int
 	recent        float64
 	asOf          int64
+	byLabels      []*labelUsage // held is not used
+}
+
+func (m *model) heldOn(part *labelUsage) (slots int) {
+	for _, l := range m.leases {
+		if l.part == part {
+			slots += int(l.Slots)
+		}
+	}
+	return slots
+}
+
+// partFor returns the part of a client's usage that is on workers with these labels.
+func (u *modelUsage) partFor(labels []fsm.Label) *labelUsage {
+	hasLabels := func(part *labelUsage) bool { return slices.Equal(part.labels, labels) }
+	if !slices.ContainsFunc(u.byLabels, hasLabels) {
+		u.byLabels = append(u.byLabels, &labelUsage{labels: labels})
+	}
+	return u.byLabels[slices.IndexFunc(u.byLabels, hasLabels)]
+}
+
+// loadFor returns the load of a job's client on the workers that have the job's labels.
+func (m *model) loadFor(j *modelJob) float64 {
+	load := m.loadOf(j.Client)
+	for _, part := range m.usages[j.Client].byLabels {
+		if slices.ContainsFunc(j.Need.Labels, func(l fsm.Label) bool { return !slices.Contains(part.labels, l) }) {
+			load -= (float64(m.heldOn(part)) + recentWeight*part.recent) / cmp.Or(m.rates[j.Client], 1)
+		}
+	}
+	return load
+}
+
+// passTurn returns the job that a worker takes when it is j's turn.
+func (m *model) passTurn(w *modelWorker, j *modelJob) *modelJob {
+	if j == nil || j.Urgent || j.place != waiting || len(j.Need.Labels) == 0 {
+		return j
+	}
+	for _, o := range m.classHeads(w, true) {
+		if o.Need.slotsNeeded() <= m.free(w) && slices.Equal(o.Need.Labels, j.Need.Labels) && m.loadFor(o) < m.loadFor(j) {
+			j = o
+		}
+	}
+	return j
 }
 
 func (m *model) heldBy(client string) (slots int) {
@@ -39,6 +84,9 @@ func (m *model) usageOf(client string) *modelUsage {
 func (m *model) ageUsage(client string) {
 	u := m.usageOf(client)
 	kept := math.Exp2(-float64(m.now-u.asOf) / usageHalfLife)
+	for _, part := range u.byLabels {
+		part.recent = part.recent*kept + float64(m.heldOn(part))*(1-kept)
+	}
 	u.recent, u.asOf = u.recent*kept+float64(m.heldBy(client))*(1-kept), m.now
 }
 
@@ -55,6 +103,7 @@ func (m *model) ageUsages() {
 	m.aged = m.now
 	for client, u := range m.usages {
 		m.ageUsage(client)
+		u.byLabels = slices.DeleteFunc(u.byLabels, func(part *labelUsage) bool { return m.heldOn(part) == 0 && part.recent < negligibleUsage })
 		hasJobs := m.heldBy(client) > 0 || slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.Client == client })
 		if !hasJobs && u.recent < negligibleUsage {
 			delete(m.usages, client)
@@ -122,6 +171,7 @@ func (m *model) nextByLoad(w *modelWorker) *modelJob {
 	if j != nil && j.place == waiting && j.Need.slotsNeeded() > free && !m.mayGather(j) {
 		j = m.backlogHead(w, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free })
 	}
+	j = m.passTurn(w, j)
 	switch {
 	case own == nil || j == nil:
 		return cmp.Or(own, j, firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free }))

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"math"
+	"slices"
 
 	"github.com/tidwall/btree"
 )
@@ -31,6 +32,8 @@ type usage struct {
 	load        float64 // loadWith(held)
 	lastStart   uint64  // Pool.starts when it last got a slot; 0: it has not
 
+	byLabels []*labelUsage
+
 	jobs   *btree.BTreeG[*job] // its jobs in any place, by rankLess
 	queues []*clientQueue      // under the load rule: its parts of the classes' backlogs
 }
@@ -51,11 +54,21 @@ func (u *usage) recentAt(now int64) float64 {
 	if now == u.asOf {
 		return u.recent
 	}
-	kept := math.Exp2(-float64(now-u.asOf) / usageHalfLife)
-	return u.recent*kept + float64(u.held)*(1-kept)
+	return ageAverage(u.recent, u.held, now-u.asOf)
+}
+
+// ageAverage returns an average after the given slots have been held for elapsed ms.
+func ageAverage(recent float64, held int, elapsed int64) float64 {
+	kept := math.Exp2(-float64(elapsed) / usageHalfLife)
+	return recent*kept + float64(held)*(1-kept)
 }
 
 func (u *usage) ageTo(now int64) {
+	if now != u.asOf {
+		for _, part := range u.byLabels {
+			part.recent = ageAverage(part.recent, part.held, now-u.asOf)
+		}
+	}
 	u.recent, u.asOf = u.recentAt(now), now
 	u.load = u.loadWith(u.held)
 }
@@ -136,6 +149,7 @@ func (p *Pool) ageUsages() {
 	p.agedAt = p.now
 	for client, u := range p.usages {
 		u.ageTo(p.now)
+		u.byLabels = slices.DeleteFunc(u.byLabels, func(part *labelUsage) bool { return part.held == 0 && part.recent < negligibleUsage })
 		if !u.hasJobs() && u.recent < negligibleUsage {
 			delete(p.usages, client)
 		}
@@ -150,6 +164,9 @@ func (p *Pool) resetUsages() {
 	for _, u := range p.usages {
 		u.ageTo(p.now)
 		u.held, u.interactive, u.claimed, u.queues = 0, 0, 0, nil
+		for _, part := range u.byLabels {
+			part.held = 0
+		}
 		u.jobs.Clear()
 		u.updateLoad()
 	}

@@ -175,6 +175,7 @@ type lease struct {
 	key          string
 	keyMax       int
 	interactive  bool
+	labelUsage   *labelUsage // nil: its worker's labels were unknown
 }
 
 // AddLease adds a lease. Its worker need not be connected.
@@ -187,6 +188,7 @@ func (p *Pool) AddLease(info Lease) {
 	l := &lease{
 		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: info.Started,
 		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost), interactive: info.Interactive,
+		labelUsage: p.usageOf(info.Client).usageOn(w),
 	}
 	if j, ok := p.jobs[info.Job]; ok {
 		l.fillsFor = j.fillsFor
@@ -244,6 +246,9 @@ func (p *Pool) RemoveLease(id fsm.LeaseID) {
 // its new free slots, because limits may admit jobs before it looks for work again.
 func (p *Pool) adjustLeasedSlots(l *lease, slots int) {
 	p.adjustHeldSlots(p.usageOf(l.client), slots, l.interactive)
+	if l.labelUsage != nil {
+		l.labelUsage.held += slots
+	}
 	w := l.worker
 	idle := w.idle
 	p.unmarkIdle(w)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // contest is a new pool in which clients compete, with the jobs that have finished there.
@@ -159,5 +160,24 @@ func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
 	t.Logf("%d of 400 commands started within 5 s", quick)
 	if quick < 380 {
 		t.Errorf("only %d of 400 commands started within 5 s, want 95 %%", quick)
+	}
+}
+
+func TestSlotsOnOtherWorkersDoNotCountAtALabel(t *testing.T) {
+	c := newContest(t, 1, 8, 0, nil)
+	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}}
+	c.check(c.ConnectWithExtraSlots("gpu", 2, 0, gpu))
+	c.submitBatch(100, time.Minute, Submission{Client: "a", Labels: gpu})
+	c.submitBatch(100, time.Minute, Submission{Client: "b", Labels: gpu})
+	c.submitBatch(100, 5*time.Minute, Submission{Client: "a"})
+	c.check(c.Advance(30 * time.Minute))
+	ran := map[string]int{}
+	for _, j := range c.finished {
+		if j.Last().Worker == "gpu" {
+			ran[j.Client]++
+		}
+	}
+	if ran["a"] < 25 || ran["b"] < 25 {
+		t.Errorf("the labelled worker ran %v, want about 30 jobs of each client", ran)
 	}
 }

@@ -1,0 +1,66 @@
+package plan
+
+import (
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// Clients whose jobs need the same labels compete only for the workers that have them. What they hold on
+// other workers takes nothing from each other. If it counted, a client that is busy elsewhere would
+// never get such a worker.
+
+// labelUsage is the part of a client's usage that is on workers with one set of labels.
+type labelUsage struct {
+	labels []fsm.Label
+	held   int     // slots of leases
+	recent float64 // the average of held, as of usage.asOf
+}
+
+// usageOn returns the part of a client's usage that a lease on the worker belongs to. It returns nil if
+// the worker is not connected, since its labels are then unknown.
+func (u *usage) usageOn(w *worker) *labelUsage {
+	if !w.connected {
+		return nil
+	}
+	for _, part := range u.byLabels {
+		if slices.Equal(part.labels, w.labels) {
+			return part
+		}
+	}
+	part := &labelUsage{labels: w.labels}
+	u.byLabels = append(u.byLabels, part)
+	return part
+}
+
+// loadFor returns the client's load without its use of workers that lack a class's labels.
+func (u *usage) loadFor(c *class) float64 {
+	load := u.load
+	for _, part := range u.byLabels {
+		if !c.hasLabels(&worker{labels: part.labels}) {
+			load -= (float64(part.held) + recentWeight*part.recent) / u.rate
+		}
+	}
+	return load
+}
+
+// takeTurn passes j's turn to a job with the same labels, if its client has a lower load on the workers
+// that have those.
+func (loadRule) takeTurn(w *worker, j *job) *job {
+	if j == nil || j.urgent || j.place != waiting || len(j.class.labels) == 0 || w.claim != nil {
+		return j
+	}
+	best, least := j, j.usage.loadFor(j.class)
+	for _, c := range w.fits { // the order does not matter
+		if c.slots > w.freeSlots() || !slices.Equal(c.labels, j.class.labels) {
+			continue
+		}
+		for _, q := range c.waiting.(*loadBacklog).firstQueues() {
+			load := q.head.usage.loadFor(c)
+			if load < least || load == least && best != j && turnLess(q.head, best) {
+				best, least = q.head, load
+			}
+		}
+	}
+	return best
+}
