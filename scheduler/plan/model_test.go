@@ -48,13 +48,15 @@ type warmingCache struct{ hint, worker string }
 
 type modelJob struct {
 	Job
-	place     place
-	worker    *modelWorker
-	cost      int64
-	passed    int64
-	fillsFor  fsm.JobID
-	at        [stages]limitState
-	isCounted bool // its grant counts as held slots
+	place       place
+	worker      *modelWorker
+	cost        int64
+	passed      int64
+	waitEnd     int64
+	fillsFor    fsm.JobID
+	at          [stages]limitState
+	awaitsCache bool // until waitEnd
+	isCounted   bool // its grant counts as held slots
 
 	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
 	traded         *modelJob // it has traded places with this one
@@ -196,8 +198,15 @@ func (m *model) reserveIfCached(j *modelJob) bool {
 	if w == nil {
 		return false
 	}
+	if m.policy.Steal && m.policy.ByLoad {
+		j.waitEnd = cmp.Or(j.waitEnd, m.now+m.costs.fullPoolPatience(j.Urgent))
+		if j.waitEnd <= m.now && (!w.idle || m.free(w) < j.Need.slotsNeeded()) {
+			return false
+		}
+	}
 	m.unlink(j)
 	m.reserve(w, j, m.costs.Cached)
+	j.awaitsCache = m.policy.Steal && m.policy.ByLoad
 	return true
 }
 
@@ -217,7 +226,7 @@ func (m *model) unlink(j *modelJob) {
 	if j.worker != nil && j.worker.claim == j {
 		j.worker.claim = nil
 	}
-	j.place, j.worker, j.cost = nowhere, nil, 0
+	j.place, j.worker, j.cost, j.awaitsCache = nowhere, nil, 0, false
 }
 
 // placeJob gives a job to an idle worker, or leaves it in the backlog.

@@ -365,7 +365,7 @@ func (m *model) resolveGrant(id fsm.JobID, waits bool) {
 	m.untrade(j)
 	if waits {
 		again := newModelJob(j.original())
-		again.passed = j.passed
+		again.passed, again.waitEnd = j.passed, j.waitEnd
 		m.addJob(again)
 		m.admitJob(again)
 	}
@@ -391,7 +391,10 @@ func (m *model) setInactive(w *modelWorker, why string) {
 
 func (m *model) releaseReservedJobs(w *modelWorker) {
 	w.idle, w.since = false, 0
-	back := m.jobsWhere(func(j *modelJob) bool { return j.worker == w })
+	m.replan(m.jobsWhere(func(j *modelJob) bool { return j.worker == w }))
+}
+
+func (m *model) replan(back []*modelJob) {
 	slices.SortFunc(back, m.turnOrder)
 	for _, j := range back {
 		m.unlink(j)

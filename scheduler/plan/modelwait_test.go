@@ -156,6 +156,7 @@ func (m *model) offerToGatherer(j *modelJob) {
 func (m *model) advance(now int64) {
 	m.now = now
 	m.ageUsages()
+	m.endCacheWaits()
 	m.gatherForWide()
 	passed := slices.ContainsFunc(m.jobs, func(j *modelJob) bool { return j.place == waiting && j.passed != 0 })
 	var gatherers []*modelWorker
@@ -172,6 +173,18 @@ func (m *model) advance(now int64) {
 	for _, w := range gatherers {
 		m.requeueWorker(w)
 	}
+	m.matchWorkers()
+}
+
+func (m *model) endCacheWaits() {
+	due := m.jobsWhere(func(j *modelJob) bool { return j.awaitsCache && j.waitEnd <= m.now })
+	slices.SortFunc(due, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.waitEnd, b.waitEnd), cmp.Compare(a.ID, b.ID)) })
+	for _, j := range due {
+		if j.worker.claim == j {
+			m.requeueWorker(j.worker)
+		}
+	}
+	m.replan(due)
 	m.matchWorkers()
 }
 

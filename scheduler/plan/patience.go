@@ -26,6 +26,12 @@ const (
 
 func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 
+// endsWait reports whether a job's wait for its cache has an end. Without stealing, and with OCluster's
+// rule and fixed estimates, operators have asked for OCluster's decisions. OCluster has no workspaces.
+func (p *Pool) endsWait(j *job) bool {
+	return p.policy.Steal && (p.policy.Learn || p.policy.ByLoad) || p.history.Costs(j.client, j.hint).IsWorkspace
+}
+
 // patience returns how long a job is left to a busy worker with its cache while another is idle.
 func (c Costs) patience() int64 {
 	if c.IsWorkspace {
@@ -77,21 +83,22 @@ func deadlineLess(a, b *job) bool {
 // setDeadline limits the wait of a job that was just reserved. If it was reserved before, for any
 // worker, that time counts too.
 func (p *Pool) setDeadline(j *job) {
-	if !p.policy.limitsCacheWaits() {
-		return
+	if p.policy.limitsCacheWaits() {
+		if j.reservedAt == 0 {
+			j.reservedAt = max(p.now, j.queuedAt, 1)
+		}
+		j.deadline = j.reservedAt + p.history.Costs(j.client, j.hint).patience()
+		j.class.deadlines.Set(j)
 	}
-	if j.reservedAt == 0 {
-		j.reservedAt = max(p.now, j.queuedAt, 1)
+	if p.endsWait(j) {
+		p.beginCacheWait(j)
+		p.cacheWaits.Set(j)
 	}
-	j.deadline = j.reservedAt + p.history.Costs(j.client, j.hint).patience()
-	j.class.deadlines.Set(j)
-	p.beginCacheWait(j)
-	p.cacheWaits.Set(j)
 }
 
 func (p *Pool) clearDeadline(j *job) {
+	p.cacheWaits.Delete(j)
 	if j.deadline != 0 {
-		p.cacheWaits.Delete(j)
 		j.class.deadlines.Delete(j)
 		j.deadline = 0
 	}
@@ -124,7 +131,7 @@ func (p *Pool) beginCacheWait(j *job) {
 // mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
 // ended, that worker must be able to start it at once.
 func (p *Pool) mayWaitFor(w *worker, j *job) bool {
-	if !p.policy.limitsCacheWaits() || w.idle && w.idleFree >= j.slots() {
+	if !p.endsWait(j) || w.idle && w.idleFree >= j.slots() {
 		return true
 	}
 	p.beginCacheWait(j)

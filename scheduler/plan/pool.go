@@ -152,7 +152,7 @@ func New(policy Policy, history History) *Pool {
 // SetPolicy changes the policy for later decisions.
 func (p *Pool) SetPolicy(policy Policy) {
 	limits := policy.MaxRunning != p.policy.MaxRunning || policy.MaxRunningPerClient != p.policy.MaxRunningPerClient
-	waits := policy.limitsCacheWaits() != p.policy.limitsCacheWaits()
+	waits := policy.Learn != p.policy.Learn || policy.Steal != p.policy.Steal
 	rule := policy.ByLoad != p.policy.ByLoad
 	p.policy, p.loads = policy, nil
 	if waits {
@@ -214,7 +214,7 @@ func (p *Pool) setTimeBack(by int64) {
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	return p.needsSearch() || len(p.interactive) > 0 || len(p.absent) > 0 && len(p.keys) > 0
+	return p.needsSearch() || len(p.interactive) > 0 || p.idleFree > 0 && p.cacheWaits.Len() > 0 || len(p.absent) > 0 && len(p.keys) > 0
 }
 
 func (p *Pool) needsSearch() bool {

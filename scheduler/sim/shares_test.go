@@ -181,3 +181,45 @@ func TestSlotsOnOtherWorkersDoNotCountAtALabel(t *testing.T) {
 		t.Errorf("the labelled worker ran %v, want about 30 jobs of each client", ran)
 	}
 }
+
+// waitOf returns how long the first finished job that matches had to wait, or fails the test.
+func (c *contest) waitOf(matches func(*fsm.Job) bool) time.Duration {
+	c.t.Helper()
+	i := slices.IndexFunc(c.finished, matches)
+	if i < 0 {
+		c.t.Fatal("the job still waits")
+	}
+	return time.Duration(c.finished[i].Last().Started-c.finished[i].Submitted) * time.Millisecond
+}
+
+func isInteractive(j *fsm.Job) bool { return j.Interactive }
+
+func (c *contest) setPolicy(policy Policy, maxRunningPerClient int64) {
+	config := unlimitedQueueConfig()
+	policy.applyTo(config)
+	config.MaxRunningPerClient = maxRunningPerClient
+	c.check(c.Configure(config))
+}
+
+func TestWaitsEndWithoutLearningOrStealing(t *testing.T) {
+	command := Submission{Client: "ada", Hint: "weir-workspace/ada", Interactive: true}
+	for policy, job := range map[Policy]Submission{
+		Fixed:                       command,
+		{Steal: true}:               command,
+		{Learn: true, ByLoad: true}: command,
+		{Steal: true, ByLoad: true}: {Client: "ada", Hint: "app", Urgent: true},
+	} {
+		t.Run(policy.String(), func(t *testing.T) {
+			c := newContest(t, 1, 1, 0, nil)
+			c.setPolicy(policy, 0)
+			c.submitBatch(1, time.Second, job)
+			c.check(c.Advance(time.Minute))
+			c.submitBatch(1, 45*time.Minute, Submission{Client: "ci"})
+			c.check(c.ConnectWithExtraSlots("other", 1, 0, nil))
+			c.submitBatch(100, 20*time.Second, Submission{Client: "ci"})
+			c.submitBatch(1, time.Second, job)
+			c.check(c.Advance(3 * time.Minute))
+			c.waitOf(func(j *fsm.Job) bool { return j.Client == "ada" && j.ID > 1 })
+		})
+	}
+}
