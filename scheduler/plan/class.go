@@ -26,9 +26,9 @@ type class struct {
 	jobs       int      // number of its jobs, in any place
 	capacity   capacity // cached for Why
 
-	interactive bool // its jobs may use extra slots
-	hasKeys     bool // it has had jobs with concurrency keys
-	isRunnable  bool // a worker can run its jobs; only known with hasKeys
+	interactive    bool // its jobs may use extra slots
+	tracksRunnable bool // it has had jobs with concurrency keys, or commands under a limit
+	isRunnable     bool // a worker can run its jobs; only known with tracksRunnable
 
 	alternatives     map[string]bool // workers that can replace those in avoid
 	alternativeCount int

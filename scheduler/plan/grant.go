@@ -155,7 +155,7 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 // not have heard yet of an earlier one.
 func (p *Pool) limitsAllow(j Job, c *class) bool {
 	defer p.dropUnusedLimits(j.Client, "")
-	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 {
+	if j.Concurrency != "" || p.poolLimit.free() == 0 || p.clientLimit(j.Client).free() == 0 || p.hasCommandsAtLimit(j.Client) {
 		return false
 	}
 	l := p.lanes[laneKey{limitStage, c, j.Client, ""}]

@@ -102,8 +102,8 @@ func (p *Pool) rebalanceKeys() {
 
 // trackRunnable keeps a class's isRunnable up to date from now on.
 func (p *Pool) trackRunnable(c *class) {
-	if !c.hasKeys {
-		c.hasKeys, c.isRunnable = true, p.isRunnable(c)
+	if !c.tracksRunnable {
+		c.tracksRunnable, c.isRunnable = true, p.isRunnable(c)
 	}
 }
 
@@ -125,12 +125,16 @@ func (p *Pool) isRunnable(c *class) bool {
 func (p *Pool) updateRunnable() {
 	hasChanged := false
 	for _, c := range p.classes {
-		if c.hasKeys && c.isRunnable != p.isRunnable(c) {
+		if c.tracksRunnable && c.isRunnable != p.isRunnable(c) {
 			c.isRunnable, hasChanged = !c.isRunnable, true
 		}
 	}
-	if hasChanged {
-		p.rebalanceKeys()
+	if !hasChanged {
+		return
+	}
+	p.rebalanceKeys()
+	for _, id := range slices.Sorted(maps.Keys(p.interactive)) {
+		p.rebalanceForCommands(p.interactive[id].client)
 	}
 }
 

@@ -155,6 +155,8 @@ func (p *Pool) getOrAddLane(j *job, stage int, limits []*limit) *lane {
 	less := priorityLess
 	if stage == keyStage {
 		k.key, less = j.key, keyLess
+	}
+	if stage == keyStage || j.class.interactive {
 		p.trackRunnable(j.class)
 	}
 	l, ok := p.lanes[k]
@@ -178,8 +180,11 @@ func (p *Pool) balanceLane(l *lane) {
 		p.rebalanceLimit(l.limits[0])
 		return
 	}
-	for _, j := range p.updateAdmitted(l, l.freeCapacity()) {
+	for _, j := range p.updateAdmitted(l, p.roomIn(l)) {
 		p.admitFrom(j, l.stage+1)
+	}
+	if l.class.interactive {
+		p.rebalanceForCommands(l.client)
 	}
 }
 
@@ -211,10 +216,8 @@ func (p *Pool) updateAdmitted(l *lane, room int) (next []*job) {
 
 // unadmitJob removes a job from the later stages and its queue, after its lane has blocked it again.
 func (p *Pool) unadmitJob(j *job, stage int) {
-	for s := stage + 1; s < stages; s++ {
-		if l := p.leaveLane(j, s); l != nil {
-			p.balanceLane(l)
-		}
+	if stage == keyStage {
+		p.leaveLimitLane(j)
 	}
 	w := j.worker
 	p.unlinkJob(j)
@@ -244,11 +247,18 @@ func (p *Pool) leaveLane(j *job, stage int) *lane {
 	return nil
 }
 
-// leaveAllLanes removes a job from its lanes, and admits others in its place.
-func (p *Pool) leaveAllLanes(j *job) {
+// leaveLimitLane removes a job from its lane at the limit stage, and admits others in its place.
+func (p *Pool) leaveLimitLane(j *job) {
 	if l := p.leaveLane(j, limitStage); l != nil {
 		p.balanceLane(l)
+	} else if j.class.interactive {
+		p.rebalanceForCommands(j.client)
 	}
+}
+
+// leaveAllLanes removes a job from its lanes, and admits others in its place.
+func (p *Pool) leaveAllLanes(j *job) {
+	p.leaveLimitLane(j)
 	if l := j.lanes[keyStage]; l != nil {
 		p.leaveLane(j, keyStage)
 		p.rebalanceLimit(l.limits[0])
@@ -287,7 +297,7 @@ func (p *Pool) rebalanceLimit(g *limit) {
 		next = p.updateKeyLanes(g)
 	} else {
 		for _, l := range g.lanes.Items() {
-			next = append(next, p.updateAdmitted(l, l.freeCapacity())...)
+			next = append(next, p.updateAdmitted(l, p.roomIn(l))...)
 		}
 	}
 	p.sortByTurn(next)

@@ -83,10 +83,14 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 	}
 	best := j
 	for _, c := range w.fits { // the order does not matter
-		if c.slots > max(w.freeSlots(), j.slots()) {
-			continue
-		}
-		if o := higherPriorityJob(c.prioritized, j); o != nil && (best == j || priorityLess(o, best)) {
+		o := higherPriorityJob(c.prioritized, j)
+		switch {
+		case o == nil:
+		case c.slots > max(w.freeSlots(), j.slots()):
+			if c.interactive {
+				p.mayGather(o) // or the command's turn would come only after all its client's jobs
+			}
+		case best == j || priorityLess(o, best):
 			best = o
 		}
 	}

@@ -93,8 +93,15 @@ func (fairStartRule) newBacklog() backlog               { return fairStartBacklo
 func (fairStartRule) placeOf(fairStart int64) int64     { return fairStart }
 func (fairStartRule) goesBefore(a, b *job) bool         { return backlogLess(a, b) }
 func (r fairStartRule) passedOverSince(*job) int64      { return r.now }
-func (fairStartRule) passesClaim(j, claim *job) bool    { return backlogLess(j, claim) }
 func (r fairStartRule) takeTurn(w *worker, j *job) *job { return r.applyPriority(w, j) }
+
+// passesClaim ignores a command's fair start time, which lies behind those of the jobs that it outranks.
+func (fairStartRule) passesClaim(j, claim *job) bool {
+	if claim.class.interactive {
+		return j.urgent && !claim.urgent
+	}
+	return backlogLess(j, claim)
+}
 
 func (r fairStartRule) nextCandidate(w *worker) *job {
 	own := r.preferInteractive(w, r.firstReserved(w))

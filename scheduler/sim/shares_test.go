@@ -223,3 +223,32 @@ func TestWaitsEndWithoutLearningOrStealing(t *testing.T) {
 		})
 	}
 }
+
+func TestWideCommandGoesBeforeItsClientsBatch(t *testing.T) {
+	for _, policy := range []Policy{Default, {Learn: true, Steal: true}} {
+		t.Run(policy.String(), func(t *testing.T) {
+			c := newContest(t, 1, 4, 1, nil)
+			c.setPolicy(policy, 0)
+			c.submitBatch(100, time.Minute, Submission{Client: "a"})
+			c.submitBatch(1, time.Second, Submission{Client: "a", Slots: 2, Interactive: true})
+			c.check(c.Advance(5 * time.Minute))
+			c.waitOf(isInteractive)
+		})
+	}
+}
+
+func TestBatchLeavesRoomForACommandAtTheLimit(t *testing.T) {
+	c := newContest(t, 1, 4, 0, nil)
+	c.setPolicy(Default, 2)
+	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}}
+	c.submitBatch(100, time.Minute, Submission{Client: "a"})
+	c.submitBatch(100, time.Minute, Submission{Client: "b", Labels: gpu})
+	c.submitBatch(1, time.Second, Submission{Client: "a", Labels: gpu, Interactive: true})
+	c.check(c.Advance(3 * time.Minute))
+	if len(c.finished) < 4 {
+		t.Errorf("only %d jobs have finished while no worker could run the command", len(c.finished))
+	}
+	c.check(c.ConnectWithExtraSlots("gpu", 1, 0, gpu))
+	c.check(c.Advance(10 * time.Minute))
+	c.waitOf(isInteractive)
+}
