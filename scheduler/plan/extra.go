@@ -10,6 +10,10 @@ import (
 // however they were granted, so a new leader needs no record of which job has which slot. Beyond those,
 // they compete for the ordinary slots like all jobs.
 
+// extraSlotWaitLimit is how long, in ms, a job waits for the worker with its workspace while another
+// worker has a free extra slot.
+const extraSlotWaitLimit = 3000
+
 // interactiveSlots returns the slots of the worker's interactive leases and grants in flight.
 func (w *worker) interactiveSlots() int { return w.leasedInteractive + w.pendingInteractive }
 
@@ -92,16 +96,15 @@ func (p *Pool) workersWithExtraSlots() (free []*worker) {
 }
 
 // findExtraSlot returns the worker among free that should run a job, or nil. The job waits for its
-// workspace as usual, but not for a cache.
+// workspace briefly, and not at all for a cache.
 func (p *Pool) findExtraSlot(j *job, free []*worker) (first *worker) {
-	costs := p.history.Costs(j.client, j.hint)
-	if costs.IsWorkspace {
+	if p.history.Costs(j.client, j.hint).IsWorkspace {
 		home := p.findWorkspace(j.hint, j.class, p.lost[j.id])
 		switch {
 		case home == nil:
 		case home.hasExtraSlotsFor(j.class):
 			return home
-		case p.now < j.queuedAt+costs.patience():
+		case p.now < j.queuedAt+extraSlotWaitLimit:
 			return nil
 		}
 	}

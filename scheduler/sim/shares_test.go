@@ -137,9 +137,16 @@ func TestSharesFollowTheRates(t *testing.T) {
 }
 
 // Ten people run commands of 20 s, each about once in ten minutes, while long jobs fill the pool.
+// Shells come and go in two of the extra slots.
 func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
 	c := newContest(t, 5, 8, 1, nil)
 	c.submitBatch(2500, 10*time.Minute, Submission{Client: "ci"})
+	for i := range 40 {
+		c.At(time.Duration(i)*10*time.Minute, func() error {
+			c.submitBatch(1, 20*time.Minute, Submission{Client: "shells", Interactive: true})
+			return nil
+		})
+	}
 	var end time.Duration
 	for person := range 10 {
 		job := Submission{Client: fmt.Sprint("p", person), Hint: fmt.Sprint("weir-workspace/", person), Interactive: true}
@@ -153,7 +160,7 @@ func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
 	c.check(c.Advance(end + time.Minute))
 	quick := 0
 	for _, j := range c.finished {
-		if j.Interactive && j.Last().Started-j.Submitted <= 5000 {
+		if j.Hint != "" && j.Last().Started-j.Submitted <= 5000 {
 			quick++
 		}
 	}
