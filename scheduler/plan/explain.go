@@ -74,7 +74,7 @@ func (p *Pool) explainDetails(j *job) []string {
 		left := max(p.policy.WideAfter-(p.now-j.passedOverAt), 0)
 		return []string{fmt.Sprintf("smaller jobs may go first for another %v; then a worker keeps slots free for this one (--wide-after)", time.Duration(left)*time.Millisecond)}
 	}
-	return slices.Concat(p.explainTurn(j), p.explainAvoided(j.class), p.explainInactiveWorkers())
+	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class), p.explainInactiveWorkers())
 }
 
 // capacity describes the workers that can run a class's jobs, and how busy they are.
@@ -136,6 +136,9 @@ func (p *Pool) explainLimit(j *job) string {
 			}
 		}
 		if s == keyStage {
+			if next := p.nextKeyLane(l.limits[0]); next != nil && next.client != j.client {
+				return fmt.Sprintf("other jobs with concurrency key %q go first; the next is job %d of client %s", j.key, next.firstJob().id, next.client)
+			}
 			return fmt.Sprintf("other jobs with concurrency key %q go first", j.key)
 		}
 		return fmt.Sprintf("other jobs of client %s go first", j.client)

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -137,4 +138,21 @@ func (p *Pool) preferInteractive(w *worker, own *job) *job {
 	}
 	p.tradePlaces(best, own)
 	return best
+}
+
+// explainExtraSlots says why an interactive job has no extra slot.
+func (p *Pool) explainExtraSlots(c *class) []string {
+	if !c.interactive {
+		return nil
+	}
+	workers, _ := p.suitableWorkers(c)
+	all, free := 0, 0
+	for _, w := range workers {
+		all += w.extraSlots
+		free += w.freeExtraSlots()
+	}
+	if all == 0 {
+		return []string{"those workers have no extra slots for commands (weir worker --extra-slots)"}
+	}
+	return []string{fmt.Sprintf("%d of their %s in use", all-free, formatCount(all, "extra slot", "extra slots"))}
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -14,40 +15,60 @@ import (
 
 // division holds what the shares are computed from.
 type division struct {
-	generation uint64  // the Pool.capacityGeneration for which this is valid
-	slots      int     // of the workers that take jobs, without extra slots
-	rates      float64 // the sum for the clients that have jobs
+	generation   uint64 // the Pool.capacityGeneration for which this is valid
+	slotsPerRate float64
 }
 
 // shareOf returns the slots that a client would get if all clients with jobs wanted more.
 func (p *Pool) shareOf(u *usage) float64 {
-	if !u.hasJobs() {
-		return 0
-	}
 	if p.division.generation != p.capacityGeneration {
-		p.division = p.divideSlots()
+		p.division = division{p.capacityGeneration, p.divideSlots()}
 	}
-	return roundToTenth(float64(p.division.slots) * u.rate / max(p.division.rates, u.rate))
+	return roundToTenth(min(p.division.slotsPerRate*u.rate, p.mostSlotsFor(u)))
 }
 
-func (p *Pool) divideSlots() division {
-	d := division{generation: p.capacityGeneration}
+// mostSlotsFor returns the largest share that a client could use. A limit counts as that many slots.
+func (p *Pool) mostSlotsFor(u *usage) float64 {
+	if u.held == 0 && firstMatching(u.jobs, func(j *job) bool { return p.classCapacity(j.class).unavailable == "" }) == nil {
+		return 0
+	}
+	if limit := p.maxRunningFor(u.client); limit > 0 {
+		return float64(max(limit, u.held))
+	}
+	return math.Inf(1)
+}
+
+// divideSlots returns the slots for a rate of 1. What a client cannot use goes to the others.
+func (p *Pool) divideSlots() (slotsPerRate float64) {
+	slots := 0
 	for _, w := range p.workers {
 		if w.isActive() {
-			d.slots += w.slots
+			slots += w.slots
 		}
 	}
-	var rates []float64
+	if p.policy.MaxRunning > 0 {
+		slots = min(slots, max(p.policy.MaxRunning, p.LeasedSlots()))
+	}
+	type demand struct{ most, rate float64 }
+	var demands []demand
 	for _, u := range p.usages {
-		if u.hasJobs() {
-			rates = append(rates, u.rate)
+		demands = append(demands, demand{p.mostSlotsFor(u), u.rate})
+	}
+	slices.SortFunc(demands, func(a, b demand) int {
+		return cmp.Or(cmp.Compare(a.most/a.rate, b.most/b.rate), cmp.Compare(a.rate, b.rate))
+	})
+	left, rates := float64(slots), 0.0
+	for _, d := range demands {
+		rates += d.rate
+	}
+	for _, d := range demands {
+		slotsPerRate = left / rates
+		if slotsPerRate*d.rate <= d.most {
+			break
 		}
+		left, rates = left-d.most, rates-d.rate
 	}
-	slices.Sort(rates) // the order of a sum affects its rounding
-	for _, rate := range rates {
-		d.rates += rate
-	}
-	return d
+	return slotsPerRate
 }
 
 func roundToTenth(n float64) float64 { return math.Round(10*n) / 10 }
@@ -92,6 +113,9 @@ func (p *Pool) describeTurn(j *job, ahead int) string {
 	if !p.policy.ByLoad {
 		return p.describeAhead(j, ahead)
 	}
+	if j.urgent {
+		return "it is urgent, and goes before all jobs that are not"
+	}
 	return fmt.Sprintf("client %s holds %s; its share is %v", j.client, slotCount(j.usage.held), p.shareOf(j.usage))
 }
 
@@ -103,8 +127,23 @@ func (p *Pool) explainTurn(j *job) (lines []string) {
 	if ahead := p.CountAhead(j.id, 0); ahead > 0 {
 		lines = append(lines, fmt.Sprintf("client %s has %s ahead of this one", j.client, jobCount(ahead)))
 	}
+	if j.urgent {
+		return lines
+	}
+	if p.hasUrgentBacklog() {
+		lines = append(lines, "urgent jobs are waiting, and go first")
+	}
 	recent := roundToTenth(j.usage.recentAt(p.now))
 	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", recent))
+}
+
+func (p *Pool) hasUrgentBacklog() bool {
+	for _, c := range p.classes {
+		if j := c.waiting.first(); j != nil && j.urgent && p.classCapacity(c).unavailable == "" {
+			return true
+		}
+	}
+	return false
 }
 
 // expectedOrder returns the jobs that the load rule would start next, if no running job ended.
