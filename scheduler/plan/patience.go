@@ -19,6 +19,8 @@ const (
 	workspaceWaitLimit = 30_000
 	// urgentGuessLimit is how long an urgent job waits on a full pool for a cache of unknown worth, in ms.
 	urgentGuessLimit = 120_000
+	// urgentWaitLimit is how long an urgent job waits for a cache, whatever that saves, in ms.
+	urgentWaitLimit = 240_000
 	// deadlineMargin is how long idle workers may take to notice a deadline, in ms: a search is due
 	// after searchInterval, and begins at the next call of Advance.
 	deadlineMargin = 2 * searchInterval
@@ -50,10 +52,13 @@ func (c Costs) fullPoolPatience(isUrgent bool) int64 {
 		return c.patience()
 	}
 	limit := max(c.maxCacheWait(), c.patience())
-	if isUrgent && !c.Measured {
+	switch {
+	case !isUrgent:
+		return limit
+	case !c.Measured:
 		return min(limit, urgentGuessLimit)
 	}
-	return limit
+	return min(limit, urgentWaitLimit)
 }
 
 // isWorthWaiting reports whether a reserved job that should start after wait leaves an idle worker unused.
@@ -198,7 +203,7 @@ func (p *Pool) explainPatience(j *job) []string {
 	}
 	limit := "it waits for that worker only until another one has room for it"
 	if !p.isOverdue(j) {
-		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it", formatMillis(j.deadline+deadlineMargin-p.now))
+		limit = fmt.Sprintf("it waits at most %v more for that worker; then any worker with room takes it", formatMillis(min(j.deadline, j.waitEnd)+deadlineMargin-p.now))
 	}
 	costs := p.history.Costs(j.client, j.hint)
 	if costs.IsWorkspace {

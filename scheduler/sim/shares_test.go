@@ -259,3 +259,23 @@ func TestBatchLeavesRoomForACommandAtTheLimit(t *testing.T) {
 	c.check(c.Advance(10 * time.Minute))
 	c.waitOf(isInteractive)
 }
+
+func TestUrgentJobWaitsBrieflyForAValuableCache(t *testing.T) {
+	c := newContest(t, 1, 1, 0, nil)
+	build := Submission{Client: "a", Hint: "app", Takes: Takes{Cached: 10 * time.Second, Uncached: 20 * time.Minute}}
+	submitBuild := func() {
+		_, err := c.Submit(build)
+		c.check(err)
+		c.check(c.Advance(25 * time.Minute))
+	}
+	submitBuild()
+	submitBuild()
+	c.submitBatch(1, 45*time.Minute, Submission{Client: "ci"})
+	c.check(c.ConnectWithExtraSlots("other", 1, 0, nil))
+	c.submitBatch(100, 30*time.Second, Submission{Client: "ci"})
+	build.Urgent = true
+	submitBuild()
+	if wait := c.waitOf(func(j *fsm.Job) bool { return j.Urgent }); wait > 5*time.Minute {
+		t.Errorf("the urgent job waited %v", wait)
+	}
+}
