@@ -7,8 +7,8 @@
 //
 // If idle workers steal, a job stays reserved for the worker with its cache only while the wait
 // is worth it. A job whose cache is still being made waits for it while its worker has other
-// work. Urgent jobs go before reserved jobs. If the pool also measures its builds, every wait for a
-// cache has a limit: see patience.go.
+// work. Urgent jobs go before reserved jobs. For the limits on waits for a cache, see
+// patience.go.
 //
 // The package is pure: it has no clock, lock, goroutine or I/O. The same calls always give the
 // same decisions. Each decision is a proposal that the state checks again.
