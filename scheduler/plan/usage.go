@@ -14,6 +14,8 @@ const (
 	recentWeight = 3
 	// ageInterval is how often the averages of all clients are brought up to date, in ms.
 	ageInterval = 5000
+	// ageTimePerClient stretches ageInterval in a pool with thousands of clients, in ms for each.
+	ageTimePerClient = 3
 	// negligibleUsage is the average below which a client without jobs is forgotten.
 	negligibleUsage = 0.005
 )
@@ -143,7 +145,7 @@ func (p *Pool) uncountGrant(j *job) {
 
 // ageUsages updates all averages once per ageInterval, and forgets clients that have long been idle.
 func (p *Pool) ageUsages() {
-	if p.now-p.agedAt < ageInterval {
+	if p.now-p.agedAt < max(ageInterval, ageTimePerClient*int64(len(p.usages))) {
 		return
 	}
 	p.agedAt = p.now
