@@ -87,6 +87,9 @@ func (w *poolAndModel) checkSameDecisions(when string) {
 		if in := w.pool.jobs[j.ID]; in.place != j.place || in.worker != nil && in.worker.name != j.worker.Name {
 			w.t.Fatalf("%s: job %d is in place %d of the pool, %d of the model", when, j.ID, in.place, j.place)
 		}
+		if got := w.pool.jobs[j.ID].blocksOthers; got != j.isPromoted {
+			w.t.Fatalf("%s: job %d is promoted in the pool: %v, in the model: %v", when, j.ID, got, j.isPromoted)
+		}
 	}
 	checkIndexes(w.t, w.pool)
 }

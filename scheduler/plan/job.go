@@ -66,7 +66,9 @@ type job struct {
 	isCounted      bool // its grant counts in usage.held
 	urgent         bool
 	priority       uint32
-	rank           uint32 // among its client's jobs; see fsm.Rank
+	goesFirst      bool   // see Job.GoesFirst
+	blocksOthers   bool   // jobs of other clients have had to wait for it at its concurrency key
+	rank           uint32 // among its client's jobs; see updateRank
 	key            string // concurrency key; empty: none
 	keyMax         int
 	lanes          [stages]*lane
@@ -81,8 +83,16 @@ func (p *Pool) originalJob(j *job) *Job {
 	c := j.class
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
-		GoesFirst: j.rank != fsm.Rank(j.priority, false),
+		GoesFirst: j.goesFirst,
 		Need:      Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive},
+	}
+}
+
+// updateRank refines fsm.Rank: among jobs that are equal there, one that blocks other clients goes first.
+func (j *job) updateRank() {
+	j.rank = 2 * fsm.Rank(j.priority, j.goesFirst)
+	if j.blocksOthers {
+		j.rank++
 	}
 }
 

@@ -46,6 +46,10 @@ func (l *lane) firstJob() *job {
 // lanes admit their first job too, which then waits where its explanation says why.
 func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
 	lanes, turn := key.lanes.Items(), p.nextKeyLane(key)
+	isBlocked := func(l *lane) bool { return l.client != turn.client && !p.isStalled(l) }
+	if turn != nil && !turn.firstJob().blocksOthers && slices.ContainsFunc(lanes, isBlocked) {
+		p.promoteBlocker(turn)
+	}
 	for _, l := range lanes {
 		room := 0
 		if l == turn || p.isStalled(l) {
@@ -54,6 +58,20 @@ func (p *Pool) updateKeyLanes(key *limit) (next []*job) {
 		next = append(next, p.updateAdmitted(l, room)...)
 	}
 	return next
+}
+
+// promoteBlocker puts the first job of a key's lane before its client's other jobs. Otherwise the clients
+// behind it at the key would wait for that client's whole batch. The lane must then admit the job again.
+func (p *Pool) promoteBlocker(l *lane) {
+	j := l.firstJob()
+	p.updateAdmitted(l, 0)
+	p.undoTrade(j)
+	j.usage.jobs.Delete(j)
+	p.uncountPriority(j)
+	j.blocksOthers = true
+	j.updateRank()
+	p.countPriority(j)
+	j.usage.jobs.Set(j)
 }
 
 // nextKeyLane returns the lane with the key's next job, or nil if earlier jobs that are in back-off need

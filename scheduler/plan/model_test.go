@@ -57,6 +57,7 @@ type modelJob struct {
 	at          [stages]limitState
 	awaitsCache bool // until waitEnd
 	isCounted   bool // its grant counts as held slots
+	isPromoted  bool // it has blocked other clients at its key
 
 	stateFairStart int64     // the fair start time in the state; Job.FairStart changes with trades
 	traded         *modelJob // it has traded places with this one

@@ -62,13 +62,31 @@ func (m *model) isRunnable(n Need) bool {
 	return slices.ContainsFunc(m.workers, func(w *modelWorker) bool { return w.Inactive == "" && m.couldRun(w, n) })
 }
 
-// roomInKeyLane returns 1 if a lane has its key's next job, or jobs that could not start anyway.
-func (m *model) roomInKeyLane(l modelLane) int {
+// jobsAtKey returns the jobs that could start if it were their turn at a key, in order.
+func (m *model) jobsAtKey(key string) []*modelJob {
 	all := m.jobsWhere(func(j *modelJob) bool {
-		return j.at[keyStage] != away && j.Concurrency == l.limit && m.isRunnable(j.Need) && !m.isAtLimit("c"+j.Client)
+		return j.at[keyStage] != away && j.Concurrency == key && m.isRunnable(j.Need) && !m.isAtLimit("c"+j.Client)
 	})
 	slices.SortFunc(all, keyOrder)
-	if slices.IndexFunc(all, func(j *modelJob) bool { return m.laneOf(j, keyStage) == l }) > 0 {
+	return all
+}
+
+// promoteBlocker promotes a key's next job if jobs of other clients wait behind it.
+func (m *model) promoteBlocker(key string) {
+	all := m.jobsAtKey(key)
+	if !slices.ContainsFunc(all, func(j *modelJob) bool { return j.Client != all[0].Client }) || all[0].isPromoted {
+		return
+	}
+	for _, j := range m.jobsInLane(m.laneOf(all[0], keyStage), open) {
+		m.unadmitJob(j, keyStage)
+	}
+	m.untrade(all[0])
+	all[0].isPromoted = true
+}
+
+// roomInKeyLane returns 1 if a lane has its key's next job, or jobs that could not start anyway.
+func (m *model) roomInKeyLane(l modelLane) int {
+	if slices.IndexFunc(m.jobsAtKey(l.limit), func(j *modelJob) bool { return m.laneOf(j, keyStage) == l }) > 0 {
 		return 0
 	}
 	return 1
@@ -241,6 +259,9 @@ func (m *model) rebalance(limit string) {
 	type opened struct {
 		*modelJob
 		stage int
+	}
+	if limit[0] == 'k' && !m.isAtLimit(limit) {
+		m.promoteBlocker(limit[1:])
 	}
 	var next []opened
 	for _, l := range m.lanesWhere(func(l modelLane) bool { return slices.Contains(m.limitsAt(l), limit) }) {

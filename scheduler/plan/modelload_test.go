@@ -159,7 +159,7 @@ func (m *model) classHeads(w *modelWorker, perClient bool) (heads []*modelJob) {
 // nextByLoad chooses between a worker's own queue and the backlog.
 func (m *model) nextByLoad(w *modelWorker) *modelJob {
 	free, queue := m.free(w), m.reservedFor(w)
-	prioritized := slices.DeleteFunc(slices.Clone(queue), func(j *modelJob) bool { return j.Priority == 0 })
+	prioritized := slices.DeleteFunc(slices.Clone(queue), func(j *modelJob) bool { return j.rank() == 0 })
 	slices.SortFunc(prioritized, func(a, b *modelJob) int { return cmp.Or(cmp.Compare(a.Client, b.Client), clientOrder(a, b)) })
 	var own *modelJob
 	for _, j := range slices.Concat(prioritized, queue) {
@@ -175,7 +175,7 @@ func (m *model) nextByLoad(w *modelWorker) *modelJob {
 	switch {
 	case own == nil || j == nil:
 		return cmp.Or(own, j, firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free }))
-	case own.Client == j.Client && own.Urgent == j.Urgent && own.Priority == j.Priority, m.turnOrder(own, j) < 0:
+	case own.Client == j.Client && own.Urgent == j.Urgent && own.rank() == j.rank(), m.turnOrder(own, j) < 0:
 		return own
 	}
 	return j

@@ -4,10 +4,17 @@ import (
 	"slices"
 )
 
+func (j *modelJob) rank() int {
+	if j.isPromoted {
+		return 2*int(j.Priority) + 1
+	}
+	return 2 * int(j.Priority)
+}
+
 // clientOrder is the order among the jobs of one client.
 func clientOrder(a, b *modelJob) int {
-	if a.Urgent == b.Urgent && a.Priority != b.Priority {
-		return int(b.Priority) - int(a.Priority)
+	if a.Urgent == b.Urgent && a.rank() != b.rank() {
+		return b.rank() - a.rank()
 	}
 	return jobOrder(a, b)
 }
@@ -17,7 +24,7 @@ func clientOrder(a, b *modelJob) int {
 func (m *model) higherPriorityJob(j *modelJob, could func(*modelJob) bool) *modelJob {
 	best := j
 	for _, o := range m.jobs {
-		if o.Client == j.Client && o.Urgent == j.Urgent && o.Priority > j.Priority && could(o) && clientOrder(o, best) < 0 {
+		if o.Client == j.Client && o.Urgent == j.Urgent && o.rank() > j.rank() && could(o) && clientOrder(o, best) < 0 {
 			best = o
 		}
 	}
@@ -36,7 +43,7 @@ func (m *model) applyPriority(w *modelWorker, j *modelJob) *modelJob {
 
 // inPlaceOf is the job whose place a job has got by its priority.
 func (j *modelJob) inPlaceOf() *modelJob {
-	if j.traded != nil && j.traded.Priority < j.Priority {
+	if j.traded != nil && j.traded.rank() < j.rank() {
 		return j.traded
 	}
 	return nil

@@ -11,7 +11,8 @@ import (
 
 // Priorities order the jobs of one client, and never delay other clients. Under OCluster's rule, when it
 // is a client's turn, its waiting job with the highest rank starts instead. The two jobs trade their
-// fair start times: here at once, and in the state when the grant is applied.
+// fair start times: here at once, and in the state when the grant is applied. The state knows nothing of
+// blocksOthers, so a job that goes first for that reason leaves the other one its place.
 
 // clientPriorityLess orders jobs with a priority by client, then the highest priority first.
 func clientPriorityLess(a, b *job) bool {

@@ -22,14 +22,13 @@ func (p *Pool) addJob(j Job) *job {
 	}
 	r := &job{id: j.ID, urgent: j.Urgent, fairStart: p.rule.placeOf(j.FairStart), stateFairStart: j.FairStart, client: j.Client, hint: j.Hint, class: p.classOf(j.Need),
 		queuedAt: j.QueuedAt, priority: j.Priority, key: j.Concurrency, keyMax: int(j.AtMost),
-		rank: fsm.Rank(j.Priority, j.GoesFirst), usage: p.usageOf(j.Client)}
+		goesFirst: j.GoesFirst, usage: p.usageOf(j.Client)}
+	r.updateRank()
 	r.usage.jobs.Load(r)
 	if r.class.interactive {
 		p.interactive[j.ID] = r
 	}
-	if r.rank > 0 {
-		p.prioritized++
-	}
+	p.countPriority(r)
 	if len(j.Lost) > 0 {
 		p.lost[j.ID] = j.Lost
 	}
@@ -73,6 +72,12 @@ func (p *Pool) forgetJob(j *job) {
 	delete(p.lost, j.id)
 	p.queued--
 	p.uncountPriority(j)
+}
+
+func (p *Pool) countPriority(j *job) {
+	if j.rank > 0 {
+		p.prioritized++
+	}
 }
 
 func (p *Pool) uncountPriority(j *job) {

@@ -279,3 +279,33 @@ func TestUrgentJobWaitsBrieflyForAValuableCache(t *testing.T) {
 		t.Errorf("the urgent job waited %v", wait)
 	}
 }
+
+// underBothRules runs a test in a new pool for each rule.
+func underBothRules(t *testing.T, slots uint32, test func(*contest)) {
+	for _, policy := range []Policy{Default, {Learn: true, Steal: true}} {
+		t.Run(policy.String(), func(t *testing.T) {
+			c := newContest(t, 1, slots, 0, nil)
+			c.setPolicy(policy, 0)
+			test(c)
+		})
+	}
+}
+
+func TestDeploymentDoesNotWaitForAnotherClientsBatch(t *testing.T) {
+	underBothRules(t, 2, func(c *contest) {
+		deploy := &pb.Concurrency{Key: "deploy", Most: 1}
+		c.submitBatch(100, time.Minute, Submission{Client: "docs"})
+		c.submitBatch(1, time.Second, Submission{Client: "docs", Concurrency: deploy})
+		c.submitBatch(1, time.Second, Submission{Client: "app", Concurrency: deploy})
+		c.check(c.Advance(3 * time.Minute))
+		var order []string
+		for _, j := range c.finished {
+			if j.Concurrency != "" {
+				order = append(order, j.Client)
+			}
+		}
+		if !slices.Equal(order, []string{"docs", "app"}) {
+			c.t.Errorf("the deployments of %v have run, want docs and then app", order)
+		}
+	})
+}
