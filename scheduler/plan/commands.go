@@ -39,3 +39,18 @@ func (p *Pool) rebalanceForCommands(client string) {
 		p.rebalanceLimit(own)
 	}
 }
+
+// isLoneCommand reports whether j is its client's only command, and has no priority. Under OCluster's rule
+// such a job trades no places, since that would send its client's oldest job to the end of the queue.
+// Several commands do trade, or a client could pass all others with any number of them.
+func (p *Pool) isLoneCommand(j *job) bool {
+	if !j.goesFirst || j.priority > 0 || j.usage.interactive > 0 {
+		return false
+	}
+	for _, other := range p.interactive { // the order does not matter
+		if other != j && other.client == j.client {
+			return false
+		}
+	}
+	return true
+}

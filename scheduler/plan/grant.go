@@ -14,6 +14,9 @@ func (p *Pool) grantJob(w *worker, j *job) {
 		w.filling += j.slots()
 	}
 	p.unlinkJob(j)
+	if j.tradedWith != nil && p.isLoneCommand(j) {
+		p.undoTrade(j)
+	}
 	p.countGrant(j)
 	for s := range stages {
 		p.leaveLane(j, s)

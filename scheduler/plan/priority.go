@@ -53,6 +53,9 @@ func (p *Pool) describeAhead(j *job, ahead int) string {
 	case nil:
 		return jobCount(ahead) + " ahead"
 	case j:
+		if ahead > 0 && j.class.interactive {
+			return "it starts at the next turn of client " + j.client
+		}
 		if ahead > 0 {
 			return "at most " + jobCount(ahead) + " ahead"
 		}

@@ -309,3 +309,18 @@ func TestDeploymentDoesNotWaitForAnotherClientsBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandKeepsTheOrderOfItsClientsBatch(t *testing.T) {
+	underBothRules(t, 1, func(c *contest) {
+		c.submitBatch(5, time.Minute, Submission{Client: "a"})
+		c.submitBatch(1, time.Second, Submission{Client: "a", Interactive: true})
+		c.check(c.Advance(10 * time.Minute))
+		var order []fsm.JobID
+		for _, j := range c.finished {
+			order = append(order, j.ID)
+		}
+		if want := []fsm.JobID{1, 6, 2, 3, 4, 5}; !slices.Equal(order, want) {
+			c.t.Errorf("the jobs ran in the order %v, want %v", order, want)
+		}
+	})
+}
