@@ -81,12 +81,13 @@ type Pool struct {
 	cacheBuilds map[cacheKey]*lease // the running builds that are creating a cache
 	cacheWaits  *btree.BTreeG[*job] // reserved jobs, by the end of their wait
 
-	usages   map[string]*usage // by client
-	usageNo  uint64
-	rates    map[string]float64 // of the clients whose rate is not 1
-	starts   uint64             // counts grants and leases
-	agedAt   int64              // when all usages were last brought up to date
-	division division           // cached for Why
+	usages       map[string]*usage // by client
+	usageNo      uint64
+	rates        map[string]float64 // of the clients whose rate is not 1
+	starts       uint64             // counts grants and leases
+	watchedSince int64              // when the first usage was created
+	agedAt       int64              // when all usages were last brought up to date
+	division     division           // cached for Why
 
 	interactive      map[fsm.JobID]*job // the interactive ones among jobs
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
@@ -197,7 +198,7 @@ func (p *Pool) setTimeBack(by int64) {
 			}
 		}
 	}
-	shift(&p.now, &p.agedAt, &p.searchedAt, &p.gatheredAt)
+	shift(&p.now, &p.watchedSince, &p.agedAt, &p.searchedAt, &p.gatheredAt)
 	for _, j := range p.jobs {
 		shift(&j.queuedAt, &j.reservedAt, &j.deadline, &j.waitEnd, &j.passedOverAt)
 	}

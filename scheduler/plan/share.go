@@ -71,6 +71,16 @@ func (p *Pool) divideSlots() (slotsPerRate float64) {
 	return slotsPerRate
 }
 
+// averageHeld returns the slots that a client has recently held. It leaves out the time before this leader
+// began to watch, which usage.recent counts as idle for all clients alike.
+func (p *Pool) averageHeld(u *usage) float64 {
+	watched := ageAverage(0, 1, p.now-p.watchedSince)
+	if watched <= 0 {
+		return float64(u.held)
+	}
+	return roundToTenth(u.recentAt(p.now) / watched)
+}
+
 func roundToTenth(n float64) float64 { return math.Round(10*n) / 10 }
 
 // ShowShares lists the jobs, shares and slots of all clients in a pool.
@@ -82,7 +92,7 @@ func (p *Pool) ShowShares(s *fsm.State, pool string) (shares []*pb.ShareView) {
 			v.Rate = c.In(pool).Rate
 		}
 		if u, ok := p.usages[h.Client]; ok {
-			v.ShareSlots, v.HeldSlots, v.RecentSlots = p.shareOf(u), int64(u.held), roundToTenth(u.recentAt(p.now))
+			v.ShareSlots, v.HeldSlots, v.RecentSlots = p.shareOf(u), int64(u.held), p.averageHeld(u)
 		}
 		if !p.policy.ByLoad {
 			v.AheadMs = max(h.Next-s.Now(), 0)
@@ -133,8 +143,7 @@ func (p *Pool) explainTurn(j *job) (lines []string) {
 	if p.hasUrgentBacklog() {
 		lines = append(lines, "urgent jobs are waiting, and go first")
 	}
-	recent := roundToTenth(j.usage.recentAt(p.now))
-	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", recent))
+	return append(lines, fmt.Sprintf("it has recently held %v on average; a free slot goes to the client that uses least of its share", p.averageHeld(j.usage)))
 }
 
 func (p *Pool) hasUrgentBacklog() bool {

@@ -49,3 +49,14 @@ func TestExplanationNamesWhatGoesFirst(t *testing.T) {
 	checkExplanation(t, p, 3, "the next is job 2 of client docs")
 	checkExplanation(t, p, 4, "1 of their 1 extra slot in use")
 }
+
+func TestRecentAverageCoversOnlyTheLeadersTime(t *testing.T) {
+	p := newFullPool()
+	p.Queue(Job{ID: 1, Client: "app"})
+	checkExplanation(t, p, 1, "recently held 5 on average")
+	p.Advance(40_000)
+	checkExplanation(t, p, 1, "recently held 5 on average")
+	p.RemoveLease(2)
+	p.Advance(80_000)
+	checkExplanation(t, p, 1, "recently held 4.5 on average")
+}

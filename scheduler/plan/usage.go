@@ -89,6 +89,9 @@ func (u *usage) updateLoad() {
 func (p *Pool) usageOf(client string) *usage {
 	u, ok := p.usages[client]
 	if !ok {
+		if p.usageNo == 0 {
+			p.watchedSince = p.now
+		}
 		p.usageNo++
 		u = &usage{client: client, no: p.usageNo, asOf: p.now, rate: p.rateOf(client), jobs: newTree(rankLess)}
 		p.usages[client] = u
