@@ -33,6 +33,19 @@ func (u *usage) usageOn(w *worker) *labelUsage {
 	return part
 }
 
+// countLeasesByLabels catches up with the leases that a new leader added before their worker had connected.
+func (p *Pool) countLeasesByLabels(w *worker) {
+	for _, l := range w.held {
+		if l.labelUsage == nil {
+			u := p.usageOf(l.client)
+			u.ageTo(p.now)
+			l.labelUsage = u.usageOn(w)
+			l.labelUsage.held += l.slots
+			u.updateLoad()
+		}
+	}
+}
+
 // loadFor returns the client's load without its use of workers that lack a class's labels.
 func (u *usage) loadFor(c *class) float64 {
 	load := u.load

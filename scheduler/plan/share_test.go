@@ -60,3 +60,18 @@ func TestRecentAverageCoversOnlyTheLeadersTime(t *testing.T) {
 	p.Advance(80_000)
 	checkExplanation(t, p, 1, "recently held 4.5 on average")
 }
+
+func TestLeasesFromBeforeAnElectionDoNotCountAtALabel(t *testing.T) {
+	p := New(Policy{ByLoad: true}, fixedHistory{fakeHints{}, Costs{Cached: 1000, Uncached: 1000}})
+	gpu := []fsm.Label{{Name: "gpu", Value: "yes"}}
+	p.AddLease(Lease{ID: 1, Job: 101, Worker: "plain", Slots: 4, Client: "app"})
+	p.AddLease(Lease{ID: 2, Job: 102, Worker: "gpu", Slots: 1, Client: "docs"})
+	p.Queue(Job{ID: 1, Client: "docs", Need: Need{Labels: gpu}})
+	p.Queue(Job{ID: 2, Client: "app", Need: Need{Labels: gpu}})
+	p.Resume()
+	p.Join(Worker{Name: "plain", Slots: 4})
+	p.Join(Worker{Name: "gpu", Slots: 2, Labels: gpu})
+	if grants := p.TakeGrants(); len(grants) != 1 || grants[0].Job != 2 {
+		t.Errorf("got %v, want a grant of job 2", grants)
+	}
+}

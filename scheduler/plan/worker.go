@@ -85,6 +85,7 @@ func (p *Pool) Join(offer Worker) {
 	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
 	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
 	w.setMaxJobs(offer.MaxJobs)
+	p.countLeasesByLabels(w)
 	p.updateAlternatives(w)
 	for _, c := range p.classes {
 		if c.fitsWorker(w) {
