@@ -8,6 +8,7 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/seal"
 	"github.com/weirbuild/weir/workerd"
 )
 
@@ -33,11 +34,17 @@ func TestSharesAndExtraSlotsAfterAnUpgrade(t *testing.T) {
 
 	c.NewPool("new", nil)
 	const load, ocluster = pb.ShareRule_SHARE_RULE_LOAD, pb.ShareRule_SHARE_RULE_OCLUSTER
+	key, err := seal.NewKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.NewPool("imported", &pb.PoolConfig{Recipient: key.Recipient()}) // as release 0.4.0 imports it
 	for _, step := range []struct {
 		update *pb.UpdatePoolRequest
 		want   pb.ShareRule
 	}{
 		{&pb.UpdatePoolRequest{Name: "new", Config: &pb.PoolConfig{Attempts: 5}}, load},
+		{&pb.UpdatePoolRequest{Name: "imported", Config: &pb.PoolConfig{Attempts: 5}}, ocluster},
 		{&pb.UpdatePoolRequest{Name: "old", Config: &pb.PoolConfig{Attempts: 5}}, ocluster},
 		{&pb.UpdatePoolRequest{Name: "old", Config: &pb.PoolConfig{Shares: load}}, load},
 		{&pb.UpdatePoolRequest{Name: "old", Config: &pb.PoolConfig{Shares: ocluster}}, ocluster},

@@ -153,6 +153,13 @@ func (s *Server) chooseShareRule(ctx context.Context, asked pb.ShareRule) pb.Sha
 	return asked
 }
 
+// isFromOlderImport recognises how releases up to 0.4.0 import a pool from OCluster, which names no rule.
+// No other command gives a pool a key for secrets without making a capability for its workers.
+func isFromOlderImport(req *pb.CreatePoolRequest) bool {
+	recipient := req.Config.GetRecipient()
+	return recipient != "" && len(req.WorkerTokenSha256) == 0 && proto.Equal(req.Config, &pb.PoolConfig{Recipient: recipient})
+}
+
 // resetFields clears the settings that the request resets. Zero means the default.
 func resetFields(config *pb.PoolConfig, req *pb.UpdatePoolRequest) error {
 	r := config.ProtoReflect()

@@ -32,6 +32,9 @@ func (s *Server) addClient(ctx context.Context, req *pb.AddClientRequest, rate f
 // createPool creates a pool, or finds the one that an earlier try created.
 func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) error {
 	config := withExplicitDefaults(req.Config)
+	if isFromOlderImport(req) {
+		config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
+	}
 	config.Shares = s.chooseShareRule(ctx, config.Shares)
 	create := &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: req.Name, Config: config}}
 	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: createLevel(config), Op: create})
