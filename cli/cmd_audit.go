@@ -92,9 +92,6 @@ func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Clie
 	}
 }
 
-// switches rewrites on/off values to the spelling that weir pool set uses.
-var switches = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
-
 func changeLine(c *pb.Change) string {
 	who := c.Who
 	if c.KnownAs != "" {
@@ -106,7 +103,7 @@ func changeLine(c *pb.Change) string {
 	}
 	line := []string{formatDateTime(c.AtMs), who, c.From, strings.TrimSpace(what + " " + c.Target)}
 	if c.Detail != "" {
-		line = append(line, "- "+switches.Replace(c.Detail))
+		line = append(line, "- "+ui.AuditDetail(c.Detail))
 	}
 	return ui.Clean(strings.Join(line, "  "))
 }

@@ -154,9 +154,6 @@ func (n *nodeRow) applyReport(r client.NodeReport) {
 
 const eventsShown = 200
 
-// switchNames spells switch values as `weir pool set` does.
-var switchNames = strings.NewReplacer("SWITCH_ON", "on", "SWITCH_OFF", "off")
-
 // eventsData is a list of events and the filter that selected them.
 type eventsData struct {
 	Events     []*pb.Event
