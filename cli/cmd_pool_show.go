@@ -21,8 +21,9 @@ func newPoolShow(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "show NAME", Short: "Show a pool's settings, queue, workers and clients",
 		Long: "Show a pool's settings, the waiting jobs and why they wait, the jobs that its workers run or have reserved, and " +
-			"each client's share of the slots, beside those that it holds and has recently held. With a submit capability or --stale, only the settings and " +
-			"counts are shown.",
+			"its clients. With a submit capability or --stale, only the settings and counts are shown.\n\n" +
+			"SHARE is the slots that a client's rate gives it among the clients whose jobs can run. HOLDS is the slots of its running jobs, and " +
+			"RECENTLY their average over the last minutes. With --shares ocluster, AHEAD says how far a client has run ahead of its rate.",
 		Args: cobra.ExactArgs(1), ValidArgsFunction: e.completePools,
 		RunE: func(c *cobra.Command, args []string) error {
 			out, err := e.outputPrinter()

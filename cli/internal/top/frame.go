@@ -32,7 +32,7 @@ func Frame(s Sample, width, height int) []string {
 		share[i] = countLines(list)
 	}
 	if height > 0 {
-		share = divideLines(height-len(lines)-(len(lists)-1), share...) // with empty lines between
+		share = divideLines(height-len(lines)-(len(lists)-1), lists) // with empty lines between
 	}
 	for i, list := range lists {
 		if i > 0 {
@@ -50,20 +50,22 @@ func Frame(s Sample, width, height int) []string {
 
 func countLines(list []string) int { return strings.Count(strings.Join(list, "\n"), "\n") + 1 }
 
-// divideLines divides lines among lists: none gets more than it needs.
-func divideLines(left int, needs ...int) []int {
-	share := make([]int, len(needs))
-	for left > 0 {
-		given := false
-		for i := range needs {
-			if share[i] < needs[i] && left > 0 {
-				share[i]++
-				left--
-				given = true
+// divideLines divides lines among lists. Each first gets enough to show one item, and none gets more than
+// it needs.
+func divideLines(left int, lists [][]string) []int {
+	share, least, most := make([]int, len(lists)), make([]int, len(lists)), make([]int, len(lists))
+	for i, list := range lists {
+		most[i] = countLines(list)
+		least[i] = min(countLines(list[:min(len(list), 2)])+1, most[i]) // the titles, an item, and moreFormat
+	}
+	for _, needs := range [][]int{least, most} {
+		for left > 0 && !slices.Equal(share, needs) {
+			for i := range needs {
+				if share[i] < needs[i] && left > 0 {
+					share[i]++
+					left--
+				}
 			}
-		}
-		if !given {
-			break
 		}
 	}
 	return share

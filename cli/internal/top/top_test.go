@@ -61,6 +61,20 @@ func TestFrameFits(t *testing.T) {
 	}
 }
 
+func TestFrameShowsSharesAndAWaitingJobOnASmallTerminal(t *testing.T) {
+	view := &pb.PoolView{}
+	s := Sample{At: time.UnixMilli(1), Pools: []*pb.Pool{{Name: "p", Queued: 30, Running: 9}}, Queue: map[string]*pb.PoolView{"p": view}}
+	for i, client := range []string{"app", "docs", "ops"} {
+		view.Shares = append(view.Shares, &pb.ShareView{Client: client, Waiting: 10})
+		view.Queue = append(view.Queue, &pb.JobView{Job: uint64(701 + i), Why: strings.Repeat("why ", 25)})
+		s.Workers = append(s.Workers, &pb.Worker{Pool: "p", Name: "w"})
+		s.Running = append(s.Running, &pb.Job{Id: 7, Pool: "p", Attempts: []*pb.Attempt{{Worker: "w"}}})
+	}
+	if text := strings.Join(Frame(s, 80, 24), "\n"); !strings.Contains(text, "\n701 ") || !strings.Contains(text, "\nops ") {
+		t.Errorf("\n%s", text)
+	}
+}
+
 // The frame never claims that no jobs are waiting just because no queue could be listed.
 func TestFrameCountsUnlistedJobs(t *testing.T) {
 	s := Sample{At: time.UnixMilli(1), Pools: []*pb.Pool{{Name: "p", Queued: 2}}}
