@@ -57,19 +57,22 @@ func (u *usage) loadFor(c *class) float64 {
 	return load
 }
 
-// takeTurn passes j's turn to a job with the same labels, if its client has a lower load on the workers
-// that have those.
+// takeTurn passes j's turn to another job with labels, if its client has a lower load on the workers with
+// j's labels, and no higher one on those with its own.
 func (loadRule) takeTurn(w *worker, j *job) *job {
 	if j == nil || j.urgent || j.place != waiting || len(j.class.labels) == 0 || w.claim != nil {
 		return j
 	}
 	best, least := j, j.usage.loadFor(j.class)
 	for _, c := range w.fits { // the order does not matter
-		if c.slots > w.freeSlots() || !slices.Equal(c.labels, j.class.labels) {
+		if c.slots > w.freeSlots() || len(c.labels) == 0 {
 			continue
 		}
 		for _, q := range c.waiting.(*loadBacklog).firstQueues() {
-			load := q.head.usage.loadFor(c)
+			if q.head.usage.loadFor(c) > j.usage.loadFor(c) {
+				continue
+			}
+			load := q.head.usage.loadFor(j.class)
 			if load < least || load == least && best != j && turnLess(q.head, best) {
 				best, least = q.head, load
 			}

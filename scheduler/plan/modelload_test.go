@@ -34,11 +34,11 @@ func (u *modelUsage) partFor(labels []fsm.Label) *labelUsage {
 	return u.byLabels[slices.IndexFunc(u.byLabels, hasLabels)]
 }
 
-// loadFor returns the load of a job's client on the workers that have the job's labels.
-func (m *model) loadFor(j *modelJob) float64 {
+// loadFor returns the load of a job's client on the workers that have the labels of a need.
+func (m *model) loadFor(j *modelJob, n Need) float64 {
 	load := m.loadOf(j.Client)
 	for _, part := range m.usages[j.Client].byLabels {
-		if slices.ContainsFunc(j.Need.Labels, func(l fsm.Label) bool { return !slices.Contains(part.labels, l) }) {
+		if slices.ContainsFunc(n.Labels, func(l fsm.Label) bool { return !slices.Contains(part.labels, l) }) {
 			load -= (float64(m.heldOn(part)) + recentWeight*part.recent) / cmp.Or(m.rates[j.Client], 1)
 		}
 	}
@@ -50,12 +50,14 @@ func (m *model) passTurn(w *modelWorker, j *modelJob) *modelJob {
 	if j == nil || j.Urgent || j.place != waiting || len(j.Need.Labels) == 0 {
 		return j
 	}
+	best := j
 	for _, o := range m.classHeads(w, true) {
-		if o.Need.slotsNeeded() <= m.free(w) && slices.Equal(o.Need.Labels, j.Need.Labels) && m.loadFor(o) < m.loadFor(j) {
-			j = o
+		competes := o.Need.slotsNeeded() <= m.free(w) && len(o.Need.Labels) > 0 && m.loadFor(o, o.Need) <= m.loadFor(j, o.Need)
+		if competes && m.loadFor(o, j.Need) < m.loadFor(best, j.Need) {
+			best = o
 		}
 	}
-	return j
+	return best
 }
 
 func (m *model) heldBy(client string) (slots int) {

@@ -172,9 +172,9 @@ func TestExtraSlotsStartCommandsOnAFullPool(t *testing.T) {
 
 func TestSlotsOnOtherWorkersDoNotCountAtALabel(t *testing.T) {
 	c := newContest(t, 1, 8, 0, nil)
-	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}}
+	gpu := []*pb.Label{{Name: "gpu", Value: "yes"}, {Name: "memory", Value: "large"}}
 	c.check(c.ConnectWithExtraSlots("gpu", 2, 0, gpu))
-	c.submitBatch(100, time.Minute, Submission{Client: "a", Labels: gpu})
+	c.submitBatch(100, time.Minute, Submission{Client: "a", Labels: gpu[:1]})
 	c.submitBatch(100, time.Minute, Submission{Client: "b", Labels: gpu})
 	c.submitBatch(100, 5*time.Minute, Submission{Client: "a"})
 	c.check(c.Advance(30 * time.Minute))
