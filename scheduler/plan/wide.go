@@ -152,7 +152,7 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 	if spare == 0 {
 		return nil
 	}
-	ends := func(j *job) bool { return j.slots() <= w.freeSlots() && p.expectedRunTime(w, j) <= spare }
+	ends := func(j *job) bool { return j.slots() <= w.freeSlots() && p.mayBackfill(w, j, spare) }
 	best = firstMatching(w.reserved, ends)
 	for _, c := range w.fits {
 		if c.slots > w.freeSlots() {
@@ -163,6 +163,12 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 		}
 	}
 	return best
+}
+
+// mayBackfill reports whether a job may run in a gathering worker's window. Estimates say nothing about a
+// command, and a person should not wait beside idle slots, so any window will do for it.
+func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
+	return j.class.interactive && window > 0 || p.expectedRunTime(w, j) <= window
 }
 
 // backfillWindow returns how long a gathering worker may run other jobs; 0: not at all. An overdue
@@ -199,7 +205,7 @@ func (p *Pool) offerToGatherer(j *job) {
 	scanned := 0
 	p.gatherers.Scan(func(w *worker) bool {
 		if w.freeSlots() >= j.slots() && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
-			(p.rule.passesClaim(j, w.claim) || p.expectedRunTime(w, j) <= p.backfillWindow(w)) {
+			(p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
 			taker = w
 		}
 		scanned++

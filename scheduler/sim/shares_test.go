@@ -324,3 +324,14 @@ func TestCommandKeepsTheOrderOfItsClientsBatch(t *testing.T) {
 		}
 	})
 }
+
+func TestCommandUsesSlotsThatAreKeptForAWideJob(t *testing.T) {
+	underBothRules(t, 4, func(c *contest) {
+		c.submitBatch(1, 45*time.Minute, Submission{Client: "ci"})
+		c.submitBatch(1, time.Minute, Submission{Client: "ci", Slots: 4})
+		c.check(c.Advance(5 * time.Minute))
+		c.submitBatch(1, time.Second, Submission{Client: "ada", Interactive: true})
+		c.check(c.Advance(5 * time.Second))
+		c.waitOf(isInteractive)
+	})
+}
