@@ -150,6 +150,7 @@ var repeatable = map[string]bool{
 	pb.FileService_ListCaches_FullMethodName:        true,
 	pb.FileService_ClearCaches_FullMethodName:       true,
 	pb.FileService_DeleteArtifacts_FullMethodName:   true,
+	pb.AdminService_ShareJobs_FullMethodName:        true,
 	pb.AdminService_SetCacheReader_FullMethodName:   true,
 	pb.Membership_Status_FullMethodName:             true,
 	pb.Membership_ListMembers_FullMethodName:        true,

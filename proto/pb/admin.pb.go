@@ -779,6 +779,110 @@ func (x *SetCacheReaderRequest) GetReads() string {
 	return ""
 }
 
+type ShareJobsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`                         // whose jobs
+	Viewers       []string               `protobuf:"bytes,2,rep,name=viewers,proto3" json:"viewers,omitempty"`                       // other clients
+	Access        JobAccess              `protobuf:"varint,3,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"` // replaces what they had; unspecified: nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareJobsRequest) Reset() {
+	*x = ShareJobsRequest{}
+	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareJobsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareJobsRequest) ProtoMessage() {}
+
+func (x *ShareJobsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareJobsRequest.ProtoReflect.Descriptor instead.
+func (*ShareJobsRequest) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *ShareJobsRequest) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *ShareJobsRequest) GetViewers() []string {
+	if x != nil {
+		return x.Viewers
+	}
+	return nil
+}
+
+func (x *ShareJobsRequest) GetAccess() JobAccess {
+	if x != nil {
+		return x.Access
+	}
+	return JobAccess_JOB_ACCESS_UNSPECIFIED
+}
+
+type ShareJobsReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cancelled     []uint64               `protobuf:"varint,1,rep,packed,name=cancelled,proto3" json:"cancelled,omitempty"` // the viewers' jobs that needed a right which they have lost
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareJobsReply) Reset() {
+	*x = ShareJobsReply{}
+	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareJobsReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareJobsReply) ProtoMessage() {}
+
+func (x *ShareJobsReply) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareJobsReply.ProtoReflect.Descriptor instead.
+func (*ShareJobsReply) Descriptor() ([]byte, []int) {
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ShareJobsReply) GetCancelled() []uint64 {
+	if x != nil {
+		return x.Cancelled
+	}
+	return nil
+}
+
 type SetCacheGroupRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
@@ -789,7 +893,7 @@ type SetCacheGroupRequest struct {
 
 func (x *SetCacheGroupRequest) Reset() {
 	*x = SetCacheGroupRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	mi := &file_weir_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -801,7 +905,7 @@ func (x *SetCacheGroupRequest) String() string {
 func (*SetCacheGroupRequest) ProtoMessage() {}
 
 func (x *SetCacheGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[14]
+	mi := &file_weir_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -814,7 +918,7 @@ func (x *SetCacheGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroupRequest.ProtoReflect.Descriptor instead.
 func (*SetCacheGroupRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SetCacheGroupRequest) GetClient() string {
@@ -841,7 +945,7 @@ type SetClientRateRequest struct {
 
 func (x *SetClientRateRequest) Reset() {
 	*x = SetClientRateRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	mi := &file_weir_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +957,7 @@ func (x *SetClientRateRequest) String() string {
 func (*SetClientRateRequest) ProtoMessage() {}
 
 func (x *SetClientRateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[15]
+	mi := &file_weir_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +970,7 @@ func (x *SetClientRateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRateRequest.ProtoReflect.Descriptor instead.
 func (*SetClientRateRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SetClientRateRequest) GetName() string {
@@ -895,7 +999,7 @@ type AddClientRequest struct {
 
 func (x *AddClientRequest) Reset() {
 	*x = AddClientRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[16]
+	mi := &file_weir_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -907,7 +1011,7 @@ func (x *AddClientRequest) String() string {
 func (*AddClientRequest) ProtoMessage() {}
 
 func (x *AddClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[16]
+	mi := &file_weir_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -920,7 +1024,7 @@ func (x *AddClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClientRequest.ProtoReflect.Descriptor instead.
 func (*AddClientRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddClientRequest) GetName() string {
@@ -960,7 +1064,7 @@ type RemoveClientRequest struct {
 
 func (x *RemoveClientRequest) Reset() {
 	*x = RemoveClientRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[17]
+	mi := &file_weir_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -972,7 +1076,7 @@ func (x *RemoveClientRequest) String() string {
 func (*RemoveClientRequest) ProtoMessage() {}
 
 func (x *RemoveClientRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[17]
+	mi := &file_weir_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -985,7 +1089,7 @@ func (x *RemoveClientRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClientRequest.ProtoReflect.Descriptor instead.
 func (*RemoveClientRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RemoveClientRequest) GetName() string {
@@ -1004,7 +1108,7 @@ type RemoveClientReply struct {
 
 func (x *RemoveClientReply) Reset() {
 	*x = RemoveClientReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[18]
+	mi := &file_weir_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1016,7 +1120,7 @@ func (x *RemoveClientReply) String() string {
 func (*RemoveClientReply) ProtoMessage() {}
 
 func (x *RemoveClientReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[18]
+	mi := &file_weir_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1029,7 +1133,7 @@ func (x *RemoveClientReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClientReply.ProtoReflect.Descriptor instead.
 func (*RemoveClientReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RemoveClientReply) GetRevoked() []string {
@@ -1048,7 +1152,7 @@ type ListClientsRequest struct {
 
 func (x *ListClientsRequest) Reset() {
 	*x = ListClientsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[19]
+	mi := &file_weir_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1164,7 @@ func (x *ListClientsRequest) String() string {
 func (*ListClientsRequest) ProtoMessage() {}
 
 func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[19]
+	mi := &file_weir_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1177,7 @@ func (x *ListClientsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsRequest.ProtoReflect.Descriptor instead.
 func (*ListClientsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ListClientsRequest) GetStale() bool {
@@ -1092,7 +1196,7 @@ type ListClientsReply struct {
 
 func (x *ListClientsReply) Reset() {
 	*x = ListClientsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[20]
+	mi := &file_weir_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1208,7 @@ func (x *ListClientsReply) String() string {
 func (*ListClientsReply) ProtoMessage() {}
 
 func (x *ListClientsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[20]
+	mi := &file_weir_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1221,7 @@ func (x *ListClientsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListClientsReply.ProtoReflect.Descriptor instead.
 func (*ListClientsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListClientsReply) GetClients() []*Client {
@@ -1140,7 +1244,7 @@ type CreateCapabilityRequest struct {
 
 func (x *CreateCapabilityRequest) Reset() {
 	*x = CreateCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[21]
+	mi := &file_weir_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1152,7 +1256,7 @@ func (x *CreateCapabilityRequest) String() string {
 func (*CreateCapabilityRequest) ProtoMessage() {}
 
 func (x *CreateCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[21]
+	mi := &file_weir_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1165,7 +1269,7 @@ func (x *CreateCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*CreateCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CreateCapabilityRequest) GetKind() CapabilityKind {
@@ -1213,7 +1317,7 @@ type ListCapabilitiesRequest struct {
 
 func (x *ListCapabilitiesRequest) Reset() {
 	*x = ListCapabilitiesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[22]
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1225,7 +1329,7 @@ func (x *ListCapabilitiesRequest) String() string {
 func (*ListCapabilitiesRequest) ProtoMessage() {}
 
 func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[22]
+	mi := &file_weir_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1238,7 +1342,7 @@ func (x *ListCapabilitiesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesRequest.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ListCapabilitiesRequest) GetRevoked() bool {
@@ -1264,7 +1368,7 @@ type ListCapabilitiesReply struct {
 
 func (x *ListCapabilitiesReply) Reset() {
 	*x = ListCapabilitiesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[23]
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1276,7 +1380,7 @@ func (x *ListCapabilitiesReply) String() string {
 func (*ListCapabilitiesReply) ProtoMessage() {}
 
 func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[23]
+	mi := &file_weir_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1289,7 +1393,7 @@ func (x *ListCapabilitiesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCapabilitiesReply.ProtoReflect.Descriptor instead.
 func (*ListCapabilitiesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListCapabilitiesReply) GetCapabilities() []*Capability {
@@ -1308,7 +1412,7 @@ type RevokeCapabilityRequest struct {
 
 func (x *RevokeCapabilityRequest) Reset() {
 	*x = RevokeCapabilityRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1320,7 +1424,7 @@ func (x *RevokeCapabilityRequest) String() string {
 func (*RevokeCapabilityRequest) ProtoMessage() {}
 
 func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[24]
+	mi := &file_weir_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1333,7 +1437,7 @@ func (x *RevokeCapabilityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RevokeCapabilityRequest) GetId() string {
@@ -1352,7 +1456,7 @@ type RevokeCapabilityReply struct {
 
 func (x *RevokeCapabilityReply) Reset() {
 	*x = RevokeCapabilityReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1468,7 @@ func (x *RevokeCapabilityReply) String() string {
 func (*RevokeCapabilityReply) ProtoMessage() {}
 
 func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[25]
+	mi := &file_weir_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1481,7 @@ func (x *RevokeCapabilityReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapabilityReply.ProtoReflect.Descriptor instead.
 func (*RevokeCapabilityReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RevokeCapabilityReply) GetCapability() *Capability {
@@ -1397,7 +1501,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1409,7 +1513,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[26]
+	mi := &file_weir_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1422,7 +1526,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ListWorkersRequest) GetPool() string {
@@ -1448,7 +1552,7 @@ type ListWorkersReply struct {
 
 func (x *ListWorkersReply) Reset() {
 	*x = ListWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1564,7 @@ func (x *ListWorkersReply) String() string {
 func (*ListWorkersReply) ProtoMessage() {}
 
 func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[27]
+	mi := &file_weir_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1577,7 @@ func (x *ListWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersReply.ProtoReflect.Descriptor instead.
 func (*ListWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListWorkersReply) GetWorkers() []*Worker {
@@ -1493,7 +1597,7 @@ type ForgetWorkerRequest struct {
 
 func (x *ForgetWorkerRequest) Reset() {
 	*x = ForgetWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1609,7 @@ func (x *ForgetWorkerRequest) String() string {
 func (*ForgetWorkerRequest) ProtoMessage() {}
 
 func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[28]
+	mi := &file_weir_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1622,7 @@ func (x *ForgetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ForgetWorkerRequest) GetPool() string {
@@ -1543,7 +1647,7 @@ type ForgetWorkerReply struct {
 
 func (x *ForgetWorkerReply) Reset() {
 	*x = ForgetWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1555,7 +1659,7 @@ func (x *ForgetWorkerReply) String() string {
 func (*ForgetWorkerReply) ProtoMessage() {}
 
 func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[29]
+	mi := &file_weir_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1568,7 +1672,7 @@ func (x *ForgetWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorkerReply.ProtoReflect.Descriptor instead.
 func (*ForgetWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 type PauseWorkersRequest struct {
@@ -1585,7 +1689,7 @@ type PauseWorkersRequest struct {
 
 func (x *PauseWorkersRequest) Reset() {
 	*x = PauseWorkersRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1597,7 +1701,7 @@ func (x *PauseWorkersRequest) String() string {
 func (*PauseWorkersRequest) ProtoMessage() {}
 
 func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[30]
+	mi := &file_weir_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1610,7 +1714,7 @@ func (x *PauseWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersRequest.ProtoReflect.Descriptor instead.
 func (*PauseWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *PauseWorkersRequest) GetPool() string {
@@ -1664,7 +1768,7 @@ type PauseWorkersReply struct {
 
 func (x *PauseWorkersReply) Reset() {
 	*x = PauseWorkersReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1676,7 +1780,7 @@ func (x *PauseWorkersReply) String() string {
 func (*PauseWorkersReply) ProtoMessage() {}
 
 func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[31]
+	mi := &file_weir_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1689,7 +1793,7 @@ func (x *PauseWorkersReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkersReply.ProtoReflect.Descriptor instead.
 func (*PauseWorkersReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PauseWorkersReply) GetWorkers() []string {
@@ -1709,7 +1813,7 @@ type ShowPoolRequest struct {
 
 func (x *ShowPoolRequest) Reset() {
 	*x = ShowPoolRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +1825,7 @@ func (x *ShowPoolRequest) String() string {
 func (*ShowPoolRequest) ProtoMessage() {}
 
 func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[32]
+	mi := &file_weir_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +1838,7 @@ func (x *ShowPoolRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowPoolRequest.ProtoReflect.Descriptor instead.
 func (*ShowPoolRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ShowPoolRequest) GetName() string {
@@ -1764,7 +1868,7 @@ type PoolView struct {
 
 func (x *PoolView) Reset() {
 	*x = PoolView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1776,7 +1880,7 @@ func (x *PoolView) String() string {
 func (*PoolView) ProtoMessage() {}
 
 func (x *PoolView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[33]
+	mi := &file_weir_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1789,7 +1893,7 @@ func (x *PoolView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolView.ProtoReflect.Descriptor instead.
 func (*PoolView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *PoolView) GetPool() *Pool {
@@ -1841,7 +1945,7 @@ type JobView struct {
 
 func (x *JobView) Reset() {
 	*x = JobView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1957,7 @@ func (x *JobView) String() string {
 func (*JobView) ProtoMessage() {}
 
 func (x *JobView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[34]
+	mi := &file_weir_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +1970,7 @@ func (x *JobView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobView.ProtoReflect.Descriptor instead.
 func (*JobView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *JobView) GetJob() uint64 {
@@ -1966,7 +2070,7 @@ type WorkerView struct {
 
 func (x *WorkerView) Reset() {
 	*x = WorkerView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1978,7 +2082,7 @@ func (x *WorkerView) String() string {
 func (*WorkerView) ProtoMessage() {}
 
 func (x *WorkerView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[35]
+	mi := &file_weir_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1991,7 +2095,7 @@ func (x *WorkerView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerView.ProtoReflect.Descriptor instead.
 func (*WorkerView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WorkerView) GetWorker() *Worker {
@@ -2046,7 +2150,7 @@ type ShareView struct {
 
 func (x *ShareView) Reset() {
 	*x = ShareView{}
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2058,7 +2162,7 @@ func (x *ShareView) String() string {
 func (*ShareView) ProtoMessage() {}
 
 func (x *ShareView) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[36]
+	mi := &file_weir_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2071,7 +2175,7 @@ func (x *ShareView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShareView.ProtoReflect.Descriptor instead.
 func (*ShareView) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ShareView) GetClient() string {
@@ -2141,7 +2245,7 @@ type ShowWorkerRequest struct {
 
 func (x *ShowWorkerRequest) Reset() {
 	*x = ShowWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2153,7 +2257,7 @@ func (x *ShowWorkerRequest) String() string {
 func (*ShowWorkerRequest) ProtoMessage() {}
 
 func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[37]
+	mi := &file_weir_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2166,7 +2270,7 @@ func (x *ShowWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShowWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ShowWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ShowWorkerRequest) GetPool() string {
@@ -2202,7 +2306,7 @@ type EvictJobsRequest struct {
 
 func (x *EvictJobsRequest) Reset() {
 	*x = EvictJobsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2214,7 +2318,7 @@ func (x *EvictJobsRequest) String() string {
 func (*EvictJobsRequest) ProtoMessage() {}
 
 func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[38]
+	mi := &file_weir_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2227,7 +2331,7 @@ func (x *EvictJobsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsRequest.ProtoReflect.Descriptor instead.
 func (*EvictJobsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *EvictJobsRequest) GetPool() string {
@@ -2267,7 +2371,7 @@ type EvictJobsReply struct {
 
 func (x *EvictJobsReply) Reset() {
 	*x = EvictJobsReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2279,7 +2383,7 @@ func (x *EvictJobsReply) String() string {
 func (*EvictJobsReply) ProtoMessage() {}
 
 func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[39]
+	mi := &file_weir_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2292,7 +2396,7 @@ func (x *EvictJobsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EvictJobsReply.ProtoReflect.Descriptor instead.
 func (*EvictJobsReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *EvictJobsReply) GetJobs() []uint64 {
@@ -2313,7 +2417,7 @@ type UpdateWorkerRequest struct {
 
 func (x *UpdateWorkerRequest) Reset() {
 	*x = UpdateWorkerRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2325,7 +2429,7 @@ func (x *UpdateWorkerRequest) String() string {
 func (*UpdateWorkerRequest) ProtoMessage() {}
 
 func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[40]
+	mi := &file_weir_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2338,7 +2442,7 @@ func (x *UpdateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *UpdateWorkerRequest) GetPool() string {
@@ -2371,7 +2475,7 @@ type UpdateWorkerReply struct {
 
 func (x *UpdateWorkerReply) Reset() {
 	*x = UpdateWorkerReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2383,7 +2487,7 @@ func (x *UpdateWorkerReply) String() string {
 func (*UpdateWorkerReply) ProtoMessage() {}
 
 func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[41]
+	mi := &file_weir_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2396,7 +2500,7 @@ func (x *UpdateWorkerReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdateWorkerReply.ProtoReflect.Descriptor instead.
 func (*UpdateWorkerReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *UpdateWorkerReply) GetOver() bool {
@@ -2414,7 +2518,7 @@ type SetTimeRequest struct {
 
 func (x *SetTimeRequest) Reset() {
 	*x = SetTimeRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2530,7 @@ func (x *SetTimeRequest) String() string {
 func (*SetTimeRequest) ProtoMessage() {}
 
 func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[42]
+	mi := &file_weir_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2543,7 @@ func (x *SetTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeRequest.ProtoReflect.Descriptor instead.
 func (*SetTimeRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 type SetTimeReply struct {
@@ -2452,7 +2556,7 @@ type SetTimeReply struct {
 
 func (x *SetTimeReply) Reset() {
 	*x = SetTimeReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2568,7 @@ func (x *SetTimeReply) String() string {
 func (*SetTimeReply) ProtoMessage() {}
 
 func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[43]
+	mi := &file_weir_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2581,7 @@ func (x *SetTimeReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTimeReply.ProtoReflect.Descriptor instead.
 func (*SetTimeReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *SetTimeReply) GetNowMs() int64 {
@@ -2502,7 +2606,7 @@ type GetSettingsRequest struct {
 
 func (x *GetSettingsRequest) Reset() {
 	*x = GetSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2514,7 +2618,7 @@ func (x *GetSettingsRequest) String() string {
 func (*GetSettingsRequest) ProtoMessage() {}
 
 func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[44]
+	mi := &file_weir_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2527,7 +2631,7 @@ func (x *GetSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSettingsRequest.ProtoReflect.Descriptor instead.
 func (*GetSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type ClusterSettings struct {
@@ -2539,7 +2643,7 @@ type ClusterSettings struct {
 
 func (x *ClusterSettings) Reset() {
 	*x = ClusterSettings{}
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2655,7 @@ func (x *ClusterSettings) String() string {
 func (*ClusterSettings) ProtoMessage() {}
 
 func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[45]
+	mi := &file_weir_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2668,7 @@ func (x *ClusterSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterSettings.ProtoReflect.Descriptor instead.
 func (*ClusterSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClusterSettings) GetWebUrl() string {
@@ -2583,7 +2687,7 @@ type ChangeSettingsRequest struct {
 
 func (x *ChangeSettingsRequest) Reset() {
 	*x = ChangeSettingsRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2595,7 +2699,7 @@ func (x *ChangeSettingsRequest) String() string {
 func (*ChangeSettingsRequest) ProtoMessage() {}
 
 func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[46]
+	mi := &file_weir_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2608,7 +2712,7 @@ func (x *ChangeSettingsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeSettingsRequest.ProtoReflect.Descriptor instead.
 func (*ChangeSettingsRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ChangeSettingsRequest) GetWebUrl() string {
@@ -2631,7 +2735,7 @@ type ListChangesRequest struct {
 
 func (x *ListChangesRequest) Reset() {
 	*x = ListChangesRequest{}
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2747,7 @@ func (x *ListChangesRequest) String() string {
 func (*ListChangesRequest) ProtoMessage() {}
 
 func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[47]
+	mi := &file_weir_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2760,7 @@ func (x *ListChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesRequest.ProtoReflect.Descriptor instead.
 func (*ListChangesRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ListChangesRequest) GetAfter() uint64 {
@@ -2705,7 +2809,7 @@ type ListChangesReply struct {
 
 func (x *ListChangesReply) Reset() {
 	*x = ListChangesReply{}
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2717,7 +2821,7 @@ func (x *ListChangesReply) String() string {
 func (*ListChangesReply) ProtoMessage() {}
 
 func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_admin_proto_msgTypes[48]
+	mi := &file_weir_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2730,7 +2834,7 @@ func (x *ListChangesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListChangesReply.ProtoReflect.Descriptor instead.
 func (*ListChangesReply) Descriptor() ([]byte, []int) {
-	return file_weir_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_weir_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ListChangesReply) GetChanges() []*Change {
@@ -2813,7 +2917,13 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x14_max_urgent_per_hour\"E\n" +
 	"\x15SetCacheReaderRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
-	"\x05reads\x18\x02 \x01(\tR\x05reads\"D\n" +
+	"\x05reads\x18\x02 \x01(\tR\x05reads\"p\n" +
+	"\x10ShareJobsRequest\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
+	"\aviewers\x18\x02 \x03(\tR\aviewers\x12*\n" +
+	"\x06access\x18\x03 \x01(\x0e2\x12.weir.v1.JobAccessR\x06access\".\n" +
+	"\x0eShareJobsReply\x12\x1c\n" +
+	"\tcancelled\x18\x01 \x03(\x04R\tcancelled\"D\n" +
 	"\x14SetCacheGroupRequest\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\">\n" +
@@ -2950,7 +3060,7 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\achanges\x18\x01 \x03(\v2\x0f.weir.v1.ChangeR\achanges\x12\x1d\n" +
 	"\n" +
 	"next_after\x18\x02 \x01(\x04R\tnextAfter\x12\x1c\n" +
-	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xbe\x0f\n" +
+	"\tforgotten\x18\x03 \x01(\x04R\tforgotten2\xff\x0f\n" +
 	"\fAdminService\x12>\n" +
 	"\tAdminInit\x12\x19.weir.v1.AdminInitRequest\x1a\x16.weir.v1.NewCapability\x12B\n" +
 	"\n" +
@@ -2969,7 +3079,8 @@ const file_weir_v1_admin_proto_rawDesc = "" +
 	"\x0eSetClientLimit\x12\x1e.weir.v1.SetClientLimitRequest\x1a\x0f.weir.v1.Client\x12=\n" +
 	"\fSetAllowance\x12\x1c.weir.v1.SetAllowanceRequest\x1a\x0f.weir.v1.Client\x12?\n" +
 	"\rSetCacheGroup\x12\x1d.weir.v1.SetCacheGroupRequest\x1a\x0f.weir.v1.Client\x12A\n" +
-	"\x0eSetCacheReader\x12\x1e.weir.v1.SetCacheReaderRequest\x1a\x0f.weir.v1.Client\x12E\n" +
+	"\x0eSetCacheReader\x12\x1e.weir.v1.SetCacheReaderRequest\x1a\x0f.weir.v1.Client\x12?\n" +
+	"\tShareJobs\x12\x19.weir.v1.ShareJobsRequest\x1a\x17.weir.v1.ShareJobsReply\x12E\n" +
 	"\vListClients\x12\x1b.weir.v1.ListClientsRequest\x1a\x19.weir.v1.ListClientsReply\x12L\n" +
 	"\x10CreateCapability\x12 .weir.v1.CreateCapabilityRequest\x1a\x16.weir.v1.NewCapability\x12T\n" +
 	"\x10ListCapabilities\x12 .weir.v1.ListCapabilitiesRequest\x1a\x1e.weir.v1.ListCapabilitiesReply\x12T\n" +
@@ -2998,7 +3109,7 @@ func file_weir_v1_admin_proto_rawDescGZIP() []byte {
 	return file_weir_v1_admin_proto_rawDescData
 }
 
-var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
+var file_weir_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_weir_v1_admin_proto_goTypes = []any{
 	(*AdminInitRequest)(nil),        // 0: weir.v1.AdminInitRequest
 	(*NewCapability)(nil),           // 1: weir.v1.NewCapability
@@ -3014,132 +3125,138 @@ var file_weir_v1_admin_proto_goTypes = []any{
 	(*SetClientLimitRequest)(nil),   // 11: weir.v1.SetClientLimitRequest
 	(*SetAllowanceRequest)(nil),     // 12: weir.v1.SetAllowanceRequest
 	(*SetCacheReaderRequest)(nil),   // 13: weir.v1.SetCacheReaderRequest
-	(*SetCacheGroupRequest)(nil),    // 14: weir.v1.SetCacheGroupRequest
-	(*SetClientRateRequest)(nil),    // 15: weir.v1.SetClientRateRequest
-	(*AddClientRequest)(nil),        // 16: weir.v1.AddClientRequest
-	(*RemoveClientRequest)(nil),     // 17: weir.v1.RemoveClientRequest
-	(*RemoveClientReply)(nil),       // 18: weir.v1.RemoveClientReply
-	(*ListClientsRequest)(nil),      // 19: weir.v1.ListClientsRequest
-	(*ListClientsReply)(nil),        // 20: weir.v1.ListClientsReply
-	(*CreateCapabilityRequest)(nil), // 21: weir.v1.CreateCapabilityRequest
-	(*ListCapabilitiesRequest)(nil), // 22: weir.v1.ListCapabilitiesRequest
-	(*ListCapabilitiesReply)(nil),   // 23: weir.v1.ListCapabilitiesReply
-	(*RevokeCapabilityRequest)(nil), // 24: weir.v1.RevokeCapabilityRequest
-	(*RevokeCapabilityReply)(nil),   // 25: weir.v1.RevokeCapabilityReply
-	(*ListWorkersRequest)(nil),      // 26: weir.v1.ListWorkersRequest
-	(*ListWorkersReply)(nil),        // 27: weir.v1.ListWorkersReply
-	(*ForgetWorkerRequest)(nil),     // 28: weir.v1.ForgetWorkerRequest
-	(*ForgetWorkerReply)(nil),       // 29: weir.v1.ForgetWorkerReply
-	(*PauseWorkersRequest)(nil),     // 30: weir.v1.PauseWorkersRequest
-	(*PauseWorkersReply)(nil),       // 31: weir.v1.PauseWorkersReply
-	(*ShowPoolRequest)(nil),         // 32: weir.v1.ShowPoolRequest
-	(*PoolView)(nil),                // 33: weir.v1.PoolView
-	(*JobView)(nil),                 // 34: weir.v1.JobView
-	(*WorkerView)(nil),              // 35: weir.v1.WorkerView
-	(*ShareView)(nil),               // 36: weir.v1.ShareView
-	(*ShowWorkerRequest)(nil),       // 37: weir.v1.ShowWorkerRequest
-	(*EvictJobsRequest)(nil),        // 38: weir.v1.EvictJobsRequest
-	(*EvictJobsReply)(nil),          // 39: weir.v1.EvictJobsReply
-	(*UpdateWorkerRequest)(nil),     // 40: weir.v1.UpdateWorkerRequest
-	(*UpdateWorkerReply)(nil),       // 41: weir.v1.UpdateWorkerReply
-	(*SetTimeRequest)(nil),          // 42: weir.v1.SetTimeRequest
-	(*SetTimeReply)(nil),            // 43: weir.v1.SetTimeReply
-	(*GetSettingsRequest)(nil),      // 44: weir.v1.GetSettingsRequest
-	(*ClusterSettings)(nil),         // 45: weir.v1.ClusterSettings
-	(*ChangeSettingsRequest)(nil),   // 46: weir.v1.ChangeSettingsRequest
-	(*ListChangesRequest)(nil),      // 47: weir.v1.ListChangesRequest
-	(*ListChangesReply)(nil),        // 48: weir.v1.ListChangesReply
-	(*Capability)(nil),              // 49: weir.v1.Capability
-	(*PoolConfig)(nil),              // 50: weir.v1.PoolConfig
-	(*Pool)(nil),                    // 51: weir.v1.Pool
-	(*Client)(nil),                  // 52: weir.v1.Client
-	(CapabilityKind)(0),             // 53: weir.v1.CapabilityKind
-	(*Worker)(nil),                  // 54: weir.v1.Worker
-	(*Change)(nil),                  // 55: weir.v1.Change
+	(*ShareJobsRequest)(nil),        // 14: weir.v1.ShareJobsRequest
+	(*ShareJobsReply)(nil),          // 15: weir.v1.ShareJobsReply
+	(*SetCacheGroupRequest)(nil),    // 16: weir.v1.SetCacheGroupRequest
+	(*SetClientRateRequest)(nil),    // 17: weir.v1.SetClientRateRequest
+	(*AddClientRequest)(nil),        // 18: weir.v1.AddClientRequest
+	(*RemoveClientRequest)(nil),     // 19: weir.v1.RemoveClientRequest
+	(*RemoveClientReply)(nil),       // 20: weir.v1.RemoveClientReply
+	(*ListClientsRequest)(nil),      // 21: weir.v1.ListClientsRequest
+	(*ListClientsReply)(nil),        // 22: weir.v1.ListClientsReply
+	(*CreateCapabilityRequest)(nil), // 23: weir.v1.CreateCapabilityRequest
+	(*ListCapabilitiesRequest)(nil), // 24: weir.v1.ListCapabilitiesRequest
+	(*ListCapabilitiesReply)(nil),   // 25: weir.v1.ListCapabilitiesReply
+	(*RevokeCapabilityRequest)(nil), // 26: weir.v1.RevokeCapabilityRequest
+	(*RevokeCapabilityReply)(nil),   // 27: weir.v1.RevokeCapabilityReply
+	(*ListWorkersRequest)(nil),      // 28: weir.v1.ListWorkersRequest
+	(*ListWorkersReply)(nil),        // 29: weir.v1.ListWorkersReply
+	(*ForgetWorkerRequest)(nil),     // 30: weir.v1.ForgetWorkerRequest
+	(*ForgetWorkerReply)(nil),       // 31: weir.v1.ForgetWorkerReply
+	(*PauseWorkersRequest)(nil),     // 32: weir.v1.PauseWorkersRequest
+	(*PauseWorkersReply)(nil),       // 33: weir.v1.PauseWorkersReply
+	(*ShowPoolRequest)(nil),         // 34: weir.v1.ShowPoolRequest
+	(*PoolView)(nil),                // 35: weir.v1.PoolView
+	(*JobView)(nil),                 // 36: weir.v1.JobView
+	(*WorkerView)(nil),              // 37: weir.v1.WorkerView
+	(*ShareView)(nil),               // 38: weir.v1.ShareView
+	(*ShowWorkerRequest)(nil),       // 39: weir.v1.ShowWorkerRequest
+	(*EvictJobsRequest)(nil),        // 40: weir.v1.EvictJobsRequest
+	(*EvictJobsReply)(nil),          // 41: weir.v1.EvictJobsReply
+	(*UpdateWorkerRequest)(nil),     // 42: weir.v1.UpdateWorkerRequest
+	(*UpdateWorkerReply)(nil),       // 43: weir.v1.UpdateWorkerReply
+	(*SetTimeRequest)(nil),          // 44: weir.v1.SetTimeRequest
+	(*SetTimeReply)(nil),            // 45: weir.v1.SetTimeReply
+	(*GetSettingsRequest)(nil),      // 46: weir.v1.GetSettingsRequest
+	(*ClusterSettings)(nil),         // 47: weir.v1.ClusterSettings
+	(*ChangeSettingsRequest)(nil),   // 48: weir.v1.ChangeSettingsRequest
+	(*ListChangesRequest)(nil),      // 49: weir.v1.ListChangesRequest
+	(*ListChangesReply)(nil),        // 50: weir.v1.ListChangesReply
+	(*Capability)(nil),              // 51: weir.v1.Capability
+	(*PoolConfig)(nil),              // 52: weir.v1.PoolConfig
+	(*Pool)(nil),                    // 53: weir.v1.Pool
+	(JobAccess)(0),                  // 54: weir.v1.JobAccess
+	(*Client)(nil),                  // 55: weir.v1.Client
+	(CapabilityKind)(0),             // 56: weir.v1.CapabilityKind
+	(*Worker)(nil),                  // 57: weir.v1.Worker
+	(*Change)(nil),                  // 58: weir.v1.Change
 }
 var file_weir_v1_admin_proto_depIdxs = []int32{
-	49, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
-	50, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	51, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
+	51, // 0: weir.v1.NewCapability.capability:type_name -> weir.v1.Capability
+	52, // 1: weir.v1.CreatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	53, // 2: weir.v1.CreatePoolReply.pool:type_name -> weir.v1.Pool
 	1,  // 3: weir.v1.CreatePoolReply.worker:type_name -> weir.v1.NewCapability
-	50, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
-	51, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
-	52, // 6: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
-	53, // 7: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
-	49, // 8: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
-	49, // 9: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
-	54, // 10: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
-	51, // 11: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
-	34, // 12: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
-	35, // 13: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
-	36, // 14: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
-	54, // 15: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
-	34, // 16: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
-	34, // 17: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
-	55, // 18: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
-	0,  // 19: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
-	2,  // 20: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
-	4,  // 21: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
-	5,  // 22: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
-	7,  // 23: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
-	9,  // 24: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
-	32, // 25: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
-	10, // 26: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
-	16, // 27: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
-	17, // 28: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
-	15, // 29: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
-	11, // 30: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
-	12, // 31: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
-	14, // 32: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
-	13, // 33: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
-	19, // 34: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
-	21, // 35: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
-	22, // 36: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
-	24, // 37: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
-	26, // 38: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
-	37, // 39: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
-	28, // 40: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
-	30, // 41: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
-	38, // 42: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
-	40, // 43: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
-	42, // 44: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
-	44, // 45: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
-	46, // 46: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
-	47, // 47: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
-	1,  // 48: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
-	3,  // 49: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
-	51, // 50: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
-	6,  // 51: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
-	8,  // 52: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
-	51, // 53: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
-	33, // 54: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
-	51, // 55: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
-	1,  // 56: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
-	18, // 57: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
-	52, // 58: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
-	52, // 59: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
-	52, // 60: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
-	52, // 61: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
-	52, // 62: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
-	20, // 63: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
-	1,  // 64: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
-	23, // 65: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
-	25, // 66: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
-	27, // 67: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
-	35, // 68: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
-	29, // 69: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
-	31, // 70: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
-	39, // 71: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
-	41, // 72: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
-	43, // 73: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
-	45, // 74: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
-	45, // 75: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
-	48, // 76: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
-	48, // [48:77] is the sub-list for method output_type
-	19, // [19:48] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	52, // 4: weir.v1.UpdatePoolRequest.config:type_name -> weir.v1.PoolConfig
+	53, // 5: weir.v1.ListPoolsReply.pools:type_name -> weir.v1.Pool
+	54, // 6: weir.v1.ShareJobsRequest.access:type_name -> weir.v1.JobAccess
+	55, // 7: weir.v1.ListClientsReply.clients:type_name -> weir.v1.Client
+	56, // 8: weir.v1.CreateCapabilityRequest.kind:type_name -> weir.v1.CapabilityKind
+	51, // 9: weir.v1.ListCapabilitiesReply.capabilities:type_name -> weir.v1.Capability
+	51, // 10: weir.v1.RevokeCapabilityReply.capability:type_name -> weir.v1.Capability
+	57, // 11: weir.v1.ListWorkersReply.workers:type_name -> weir.v1.Worker
+	53, // 12: weir.v1.PoolView.pool:type_name -> weir.v1.Pool
+	36, // 13: weir.v1.PoolView.queue:type_name -> weir.v1.JobView
+	37, // 14: weir.v1.PoolView.workers:type_name -> weir.v1.WorkerView
+	38, // 15: weir.v1.PoolView.shares:type_name -> weir.v1.ShareView
+	57, // 16: weir.v1.WorkerView.worker:type_name -> weir.v1.Worker
+	36, // 17: weir.v1.WorkerView.running:type_name -> weir.v1.JobView
+	36, // 18: weir.v1.WorkerView.reserved:type_name -> weir.v1.JobView
+	58, // 19: weir.v1.ListChangesReply.changes:type_name -> weir.v1.Change
+	0,  // 20: weir.v1.AdminService.AdminInit:input_type -> weir.v1.AdminInitRequest
+	2,  // 21: weir.v1.AdminService.CreatePool:input_type -> weir.v1.CreatePoolRequest
+	4,  // 22: weir.v1.AdminService.UpdatePool:input_type -> weir.v1.UpdatePoolRequest
+	5,  // 23: weir.v1.AdminService.DeletePool:input_type -> weir.v1.DeletePoolRequest
+	7,  // 24: weir.v1.AdminService.ListPools:input_type -> weir.v1.ListPoolsRequest
+	9,  // 25: weir.v1.AdminService.GetPool:input_type -> weir.v1.GetPoolRequest
+	34, // 26: weir.v1.AdminService.ShowPool:input_type -> weir.v1.ShowPoolRequest
+	10, // 27: weir.v1.AdminService.PausePool:input_type -> weir.v1.PausePoolRequest
+	18, // 28: weir.v1.AdminService.AddClient:input_type -> weir.v1.AddClientRequest
+	19, // 29: weir.v1.AdminService.RemoveClient:input_type -> weir.v1.RemoveClientRequest
+	17, // 30: weir.v1.AdminService.SetClientRate:input_type -> weir.v1.SetClientRateRequest
+	11, // 31: weir.v1.AdminService.SetClientLimit:input_type -> weir.v1.SetClientLimitRequest
+	12, // 32: weir.v1.AdminService.SetAllowance:input_type -> weir.v1.SetAllowanceRequest
+	16, // 33: weir.v1.AdminService.SetCacheGroup:input_type -> weir.v1.SetCacheGroupRequest
+	13, // 34: weir.v1.AdminService.SetCacheReader:input_type -> weir.v1.SetCacheReaderRequest
+	14, // 35: weir.v1.AdminService.ShareJobs:input_type -> weir.v1.ShareJobsRequest
+	21, // 36: weir.v1.AdminService.ListClients:input_type -> weir.v1.ListClientsRequest
+	23, // 37: weir.v1.AdminService.CreateCapability:input_type -> weir.v1.CreateCapabilityRequest
+	24, // 38: weir.v1.AdminService.ListCapabilities:input_type -> weir.v1.ListCapabilitiesRequest
+	26, // 39: weir.v1.AdminService.RevokeCapability:input_type -> weir.v1.RevokeCapabilityRequest
+	28, // 40: weir.v1.AdminService.ListWorkers:input_type -> weir.v1.ListWorkersRequest
+	39, // 41: weir.v1.AdminService.ShowWorker:input_type -> weir.v1.ShowWorkerRequest
+	30, // 42: weir.v1.AdminService.ForgetWorker:input_type -> weir.v1.ForgetWorkerRequest
+	32, // 43: weir.v1.AdminService.PauseWorkers:input_type -> weir.v1.PauseWorkersRequest
+	40, // 44: weir.v1.AdminService.EvictJobs:input_type -> weir.v1.EvictJobsRequest
+	42, // 45: weir.v1.AdminService.UpdateWorker:input_type -> weir.v1.UpdateWorkerRequest
+	44, // 46: weir.v1.AdminService.SetTime:input_type -> weir.v1.SetTimeRequest
+	46, // 47: weir.v1.AdminService.GetSettings:input_type -> weir.v1.GetSettingsRequest
+	48, // 48: weir.v1.AdminService.ChangeSettings:input_type -> weir.v1.ChangeSettingsRequest
+	49, // 49: weir.v1.AdminService.ListChanges:input_type -> weir.v1.ListChangesRequest
+	1,  // 50: weir.v1.AdminService.AdminInit:output_type -> weir.v1.NewCapability
+	3,  // 51: weir.v1.AdminService.CreatePool:output_type -> weir.v1.CreatePoolReply
+	53, // 52: weir.v1.AdminService.UpdatePool:output_type -> weir.v1.Pool
+	6,  // 53: weir.v1.AdminService.DeletePool:output_type -> weir.v1.DeletePoolReply
+	8,  // 54: weir.v1.AdminService.ListPools:output_type -> weir.v1.ListPoolsReply
+	53, // 55: weir.v1.AdminService.GetPool:output_type -> weir.v1.Pool
+	35, // 56: weir.v1.AdminService.ShowPool:output_type -> weir.v1.PoolView
+	53, // 57: weir.v1.AdminService.PausePool:output_type -> weir.v1.Pool
+	1,  // 58: weir.v1.AdminService.AddClient:output_type -> weir.v1.NewCapability
+	20, // 59: weir.v1.AdminService.RemoveClient:output_type -> weir.v1.RemoveClientReply
+	55, // 60: weir.v1.AdminService.SetClientRate:output_type -> weir.v1.Client
+	55, // 61: weir.v1.AdminService.SetClientLimit:output_type -> weir.v1.Client
+	55, // 62: weir.v1.AdminService.SetAllowance:output_type -> weir.v1.Client
+	55, // 63: weir.v1.AdminService.SetCacheGroup:output_type -> weir.v1.Client
+	55, // 64: weir.v1.AdminService.SetCacheReader:output_type -> weir.v1.Client
+	15, // 65: weir.v1.AdminService.ShareJobs:output_type -> weir.v1.ShareJobsReply
+	22, // 66: weir.v1.AdminService.ListClients:output_type -> weir.v1.ListClientsReply
+	1,  // 67: weir.v1.AdminService.CreateCapability:output_type -> weir.v1.NewCapability
+	25, // 68: weir.v1.AdminService.ListCapabilities:output_type -> weir.v1.ListCapabilitiesReply
+	27, // 69: weir.v1.AdminService.RevokeCapability:output_type -> weir.v1.RevokeCapabilityReply
+	29, // 70: weir.v1.AdminService.ListWorkers:output_type -> weir.v1.ListWorkersReply
+	37, // 71: weir.v1.AdminService.ShowWorker:output_type -> weir.v1.WorkerView
+	31, // 72: weir.v1.AdminService.ForgetWorker:output_type -> weir.v1.ForgetWorkerReply
+	33, // 73: weir.v1.AdminService.PauseWorkers:output_type -> weir.v1.PauseWorkersReply
+	41, // 74: weir.v1.AdminService.EvictJobs:output_type -> weir.v1.EvictJobsReply
+	43, // 75: weir.v1.AdminService.UpdateWorker:output_type -> weir.v1.UpdateWorkerReply
+	45, // 76: weir.v1.AdminService.SetTime:output_type -> weir.v1.SetTimeReply
+	47, // 77: weir.v1.AdminService.GetSettings:output_type -> weir.v1.ClusterSettings
+	47, // 78: weir.v1.AdminService.ChangeSettings:output_type -> weir.v1.ClusterSettings
+	50, // 79: weir.v1.AdminService.ListChanges:output_type -> weir.v1.ListChangesReply
+	50, // [50:80] is the sub-list for method output_type
+	20, // [20:50] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_admin_proto_init() }
@@ -3150,15 +3267,15 @@ func file_weir_v1_admin_proto_init() {
 	file_weir_v1_event_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_admin_proto_msgTypes[12].OneofWrappers = []any{}
-	file_weir_v1_admin_proto_msgTypes[16].OneofWrappers = []any{}
-	file_weir_v1_admin_proto_msgTypes[46].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[18].OneofWrappers = []any{}
+	file_weir_v1_admin_proto_msgTypes[48].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_admin_proto_rawDesc), len(file_weir_v1_admin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   49,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

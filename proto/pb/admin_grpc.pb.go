@@ -36,6 +36,7 @@ const (
 	AdminService_SetAllowance_FullMethodName     = "/weir.v1.AdminService/SetAllowance"
 	AdminService_SetCacheGroup_FullMethodName    = "/weir.v1.AdminService/SetCacheGroup"
 	AdminService_SetCacheReader_FullMethodName   = "/weir.v1.AdminService/SetCacheReader"
+	AdminService_ShareJobs_FullMethodName        = "/weir.v1.AdminService/ShareJobs"
 	AdminService_ListClients_FullMethodName      = "/weir.v1.AdminService/ListClients"
 	AdminService_CreateCapability_FullMethodName = "/weir.v1.AdminService/CreateCapability"
 	AdminService_ListCapabilities_FullMethodName = "/weir.v1.AdminService/ListCapabilities"
@@ -79,6 +80,8 @@ type AdminServiceClient interface {
 	SetCacheGroup(ctx context.Context, in *SetCacheGroupRequest, opts ...grpc.CallOption) (*Client, error)
 	// SetCacheReader lets a client's builds read the caches of another client.
 	SetCacheReader(ctx context.Context, in *SetCacheReaderRequest, opts ...grpc.CallOption) (*Client, error)
+	// ShareJobs lets clients see the jobs of another, or takes that away.
+	ShareJobs(ctx context.Context, in *ShareJobsRequest, opts ...grpc.CallOption) (*ShareJobsReply, error)
 	ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error)
 	CreateCapability(ctx context.Context, in *CreateCapabilityRequest, opts ...grpc.CallOption) (*NewCapability, error)
 	ListCapabilities(ctx context.Context, in *ListCapabilitiesRequest, opts ...grpc.CallOption) (*ListCapabilitiesReply, error)
@@ -262,6 +265,16 @@ func (c *adminServiceClient) SetCacheReader(ctx context.Context, in *SetCacheRea
 	return out, nil
 }
 
+func (c *adminServiceClient) ShareJobs(ctx context.Context, in *ShareJobsRequest, opts ...grpc.CallOption) (*ShareJobsReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ShareJobsReply)
+	err := c.cc.Invoke(ctx, AdminService_ShareJobs_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminServiceClient) ListClients(ctx context.Context, in *ListClientsRequest, opts ...grpc.CallOption) (*ListClientsReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListClientsReply)
@@ -429,6 +442,8 @@ type AdminServiceServer interface {
 	SetCacheGroup(context.Context, *SetCacheGroupRequest) (*Client, error)
 	// SetCacheReader lets a client's builds read the caches of another client.
 	SetCacheReader(context.Context, *SetCacheReaderRequest) (*Client, error)
+	// ShareJobs lets clients see the jobs of another, or takes that away.
+	ShareJobs(context.Context, *ShareJobsRequest) (*ShareJobsReply, error)
 	ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error)
 	CreateCapability(context.Context, *CreateCapabilityRequest) (*NewCapability, error)
 	ListCapabilities(context.Context, *ListCapabilitiesRequest) (*ListCapabilitiesReply, error)
@@ -506,6 +521,9 @@ func (UnimplementedAdminServiceServer) SetCacheGroup(context.Context, *SetCacheG
 }
 func (UnimplementedAdminServiceServer) SetCacheReader(context.Context, *SetCacheReaderRequest) (*Client, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetCacheReader not implemented")
+}
+func (UnimplementedAdminServiceServer) ShareJobs(context.Context, *ShareJobsRequest) (*ShareJobsReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ShareJobs not implemented")
 }
 func (UnimplementedAdminServiceServer) ListClients(context.Context, *ListClientsRequest) (*ListClientsReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListClients not implemented")
@@ -840,6 +858,24 @@ func _AdminService_SetCacheReader_Handler(srv interface{}, ctx context.Context, 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _AdminService_ShareJobs_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ShareJobsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServiceServer).ShareJobs(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: AdminService_ShareJobs_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServiceServer).ShareJobs(ctx, req.(*ShareJobsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _AdminService_ListClients_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListClientsRequest)
 	if err := dec(in); err != nil {
@@ -1158,6 +1194,10 @@ var AdminService_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetCacheReader",
 			Handler:    _AdminService_SetCacheReader_Handler,
+		},
+		{
+			MethodName: "ShareJobs",
+			Handler:    _AdminService_ShareJobs_Handler,
 		},
 		{
 			MethodName: "ListClients",

@@ -326,7 +326,7 @@ func (x *GetJobRequest) GetStale() bool {
 type ListJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"`
+	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"` // for a submit capability: its own (also when empty), or one that shares its jobs with it
 	States        []JobState             `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
 	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
 	Before        uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
@@ -490,8 +490,9 @@ func (x *ListJobsRequest) GetUnrunnable() bool {
 type ListJobsReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Jobs          []*Job                 `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"`    // for the next page; 0: this is the last
-	FilterLevel   uint32                 `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"` // the feature level whose filters were applied; 0: those up to outcomes
+	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"`         // for the next page; 0: this is the last
+	FilterLevel   uint32                 `protobuf:"varint,3,opt,name=filter_level,json=filterLevel,proto3" json:"filter_level,omitempty"`      // the feature level whose filters were applied; 0: those up to outcomes
+	SharedClients []string               `protobuf:"bytes,4,rep,name=shared_clients,json=sharedClients,proto3" json:"shared_clients,omitempty"` // the clients that share their jobs with the caller; sorted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -545,6 +546,13 @@ func (x *ListJobsReply) GetFilterLevel() uint32 {
 		return x.FilterLevel
 	}
 	return 0
+}
+
+func (x *ListJobsReply) GetSharedClients() []string {
+	if x != nil {
+		return x.SharedClients
+	}
+	return nil
 }
 
 type ExplainRequest struct {
@@ -1189,12 +1197,13 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x06worker\x18\x0f \x01(\tR\x06worker\x12\x1e\n" +
 	"\n" +
 	"unrunnable\x18\x10 \x01(\bR\n" +
-	"unrunnable\"u\n" +
+	"unrunnable\"\x9c\x01\n" +
 	"\rListJobsReply\x12 \n" +
 	"\x04jobs\x18\x01 \x03(\v2\f.weir.v1.JobR\x04jobs\x12\x1f\n" +
 	"\vnext_before\x18\x02 \x01(\x04R\n" +
 	"nextBefore\x12!\n" +
-	"\ffilter_level\x18\x03 \x01(\rR\vfilterLevel\" \n" +
+	"\ffilter_level\x18\x03 \x01(\rR\vfilterLevel\x12%\n" +
+	"\x0eshared_clients\x18\x04 \x03(\tR\rsharedClients\" \n" +
 	"\x0eExplainRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\"p\n" +
 	"\fExplainReply\x12\x1e\n" +

@@ -130,6 +130,7 @@ type Command struct {
 	//	*Command_ClearCaches
 	//	*Command_SetCacheReader
 	//	*Command_DeleteArtifacts
+	//	*Command_ShareJobs
 	Op            isCommand_Op `protobuf_oneof:"op"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -596,6 +597,15 @@ func (x *Command) GetDeleteArtifacts() *DeleteArtifacts {
 	return nil
 }
 
+func (x *Command) GetShareJobs() *ShareJobs {
+	if x != nil {
+		if x, ok := x.Op.(*Command_ShareJobs); ok {
+			return x.ShareJobs
+		}
+	}
+	return nil
+}
+
 type isCommand_Op interface {
 	isCommand_Op()
 }
@@ -776,6 +786,10 @@ type Command_DeleteArtifacts struct {
 	DeleteArtifacts *DeleteArtifacts `protobuf:"bytes,53,opt,name=delete_artifacts,json=deleteArtifacts,proto3,oneof"` // from level 13
 }
 
+type Command_ShareJobs struct {
+	ShareJobs *ShareJobs `protobuf:"bytes,54,opt,name=share_jobs,json=shareJobs,proto3,oneof"` // from level 14
+}
+
 func (*Command_SubmitJob) isCommand_Op() {}
 
 func (*Command_GrantLease) isCommand_Op() {}
@@ -863,6 +877,8 @@ func (*Command_ClearCaches) isCommand_Op() {}
 func (*Command_SetCacheReader) isCommand_Op() {}
 
 func (*Command_DeleteArtifacts) isCommand_Op() {}
+
+func (*Command_ShareJobs) isCommand_Op() {}
 
 type Actor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -997,6 +1013,7 @@ type SubmitJob struct {
 	MoreLayers     []string     `protobuf:"bytes,23,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`          // of a spec with layers, upload is the first, and these are the others; from level 13
 	Interactive    bool         `protobuf:"varint,24,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // this and the next as in Job; from level 14
 	GoesFirst      bool         `protobuf:"varint,25,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`
+	SharedUse      *SharedUse   `protobuf:"bytes,26,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"` // from level 14
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1199,6 +1216,75 @@ func (x *SubmitJob) GetGoesFirst() bool {
 	return false
 }
 
+func (x *SubmitJob) GetSharedUse() *SharedUse {
+	if x != nil {
+		return x.SharedUse
+	}
+	return nil
+}
+
+// SharedUse is what a job takes from jobs that other clients share with its own. The job is cancelled
+// when its client loses one of these rights.
+type SharedUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	InputsOf      []string               `protobuf:"bytes,1,rep,name=inputs_of,json=inputsOf,proto3" json:"inputs_of,omitempty"`        // clients whose artifacts it starts with
+	SourceOf      string                 `protobuf:"bytes,2,opt,name=source_of,json=sourceOf,proto3" json:"source_of,omitempty"`        // the client of the job that it looks into, who owns its uploads
+	CopiesKept    bool                   `protobuf:"varint,3,opt,name=copies_kept,json=copiesKept,proto3" json:"copies_kept,omitempty"` // it gets a copy of that job's kept directory
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedUse) Reset() {
+	*x = SharedUse{}
+	mi := &file_weir_v1_command_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedUse) ProtoMessage() {}
+
+func (x *SharedUse) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedUse.ProtoReflect.Descriptor instead.
+func (*SharedUse) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *SharedUse) GetInputsOf() []string {
+	if x != nil {
+		return x.InputsOf
+	}
+	return nil
+}
+
+func (x *SharedUse) GetSourceOf() string {
+	if x != nil {
+		return x.SourceOf
+	}
+	return ""
+}
+
+func (x *SharedUse) GetCopiesKept() bool {
+	if x != nil {
+		return x.CopiesKept
+	}
+	return false
+}
+
 type GrantLease struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1211,7 +1297,7 @@ type GrantLease struct {
 
 func (x *GrantLease) Reset() {
 	*x = GrantLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1223,7 +1309,7 @@ func (x *GrantLease) String() string {
 func (*GrantLease) ProtoMessage() {}
 
 func (x *GrantLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[4]
+	mi := &file_weir_v1_command_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1236,7 +1322,7 @@ func (x *GrantLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLease.ProtoReflect.Descriptor instead.
 func (*GrantLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *GrantLease) GetJob() uint64 {
@@ -1279,7 +1365,7 @@ type Holder struct {
 
 func (x *Holder) Reset() {
 	*x = Holder{}
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1291,7 +1377,7 @@ func (x *Holder) String() string {
 func (*Holder) ProtoMessage() {}
 
 func (x *Holder) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[5]
+	mi := &file_weir_v1_command_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1304,7 +1390,7 @@ func (x *Holder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Holder.ProtoReflect.Descriptor instead.
 func (*Holder) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Holder) GetPool() string {
@@ -1339,7 +1425,7 @@ type FinishAttempt struct {
 
 func (x *FinishAttempt) Reset() {
 	*x = FinishAttempt{}
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1351,7 +1437,7 @@ func (x *FinishAttempt) String() string {
 func (*FinishAttempt) ProtoMessage() {}
 
 func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[6]
+	mi := &file_weir_v1_command_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1364,7 +1450,7 @@ func (x *FinishAttempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAttempt.ProtoReflect.Descriptor instead.
 func (*FinishAttempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FinishAttempt) GetLease() uint64 {
@@ -1402,7 +1488,7 @@ type SealLog struct {
 
 func (x *SealLog) Reset() {
 	*x = SealLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1500,7 @@ func (x *SealLog) String() string {
 func (*SealLog) ProtoMessage() {}
 
 func (x *SealLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[7]
+	mi := &file_weir_v1_command_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1513,7 @@ func (x *SealLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealLog.ProtoReflect.Descriptor instead.
 func (*SealLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SealLog) GetLease() uint64 {
@@ -1483,7 +1569,7 @@ type MoveLog struct {
 
 func (x *MoveLog) Reset() {
 	*x = MoveLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1495,7 +1581,7 @@ func (x *MoveLog) String() string {
 func (*MoveLog) ProtoMessage() {}
 
 func (x *MoveLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[8]
+	mi := &file_weir_v1_command_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1508,7 +1594,7 @@ func (x *MoveLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveLog.ProtoReflect.Descriptor instead.
 func (*MoveLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MoveLog) GetJob() uint64 {
@@ -1542,7 +1628,7 @@ type ExpireLog struct {
 
 func (x *ExpireLog) Reset() {
 	*x = ExpireLog{}
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1640,7 @@ func (x *ExpireLog) String() string {
 func (*ExpireLog) ProtoMessage() {}
 
 func (x *ExpireLog) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[9]
+	mi := &file_weir_v1_command_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1653,7 @@ func (x *ExpireLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLog.ProtoReflect.Descriptor instead.
 func (*ExpireLog) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ExpireLog) GetJob() uint64 {
@@ -1595,7 +1681,7 @@ type ExpireLease struct {
 
 func (x *ExpireLease) Reset() {
 	*x = ExpireLease{}
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1607,7 +1693,7 @@ func (x *ExpireLease) String() string {
 func (*ExpireLease) ProtoMessage() {}
 
 func (x *ExpireLease) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[10]
+	mi := &file_weir_v1_command_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1620,7 +1706,7 @@ func (x *ExpireLease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireLease.ProtoReflect.Descriptor instead.
 func (*ExpireLease) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExpireLease) GetLease() uint64 {
@@ -1654,7 +1740,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1666,7 +1752,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[11]
+	mi := &file_weir_v1_command_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1679,7 +1765,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CancelJob) GetJob() uint64 {
@@ -1706,7 +1792,7 @@ type Trim struct {
 
 func (x *Trim) Reset() {
 	*x = Trim{}
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1718,7 +1804,7 @@ func (x *Trim) String() string {
 func (*Trim) ProtoMessage() {}
 
 func (x *Trim) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[12]
+	mi := &file_weir_v1_command_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1731,7 +1817,7 @@ func (x *Trim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trim.ProtoReflect.Descriptor instead.
 func (*Trim) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Trim) GetJobs() []uint64 {
@@ -1750,7 +1836,7 @@ type Tick struct {
 
 func (x *Tick) Reset() {
 	*x = Tick{}
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1762,7 +1848,7 @@ func (x *Tick) String() string {
 func (*Tick) ProtoMessage() {}
 
 func (x *Tick) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[13]
+	mi := &file_weir_v1_command_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1775,7 +1861,7 @@ func (x *Tick) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tick.ProtoReflect.Descriptor instead.
 func (*Tick) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
 }
 
 type RegisterWorker struct {
@@ -1795,7 +1881,7 @@ type RegisterWorker struct {
 
 func (x *RegisterWorker) Reset() {
 	*x = RegisterWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1807,7 +1893,7 @@ func (x *RegisterWorker) String() string {
 func (*RegisterWorker) ProtoMessage() {}
 
 func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[14]
+	mi := &file_weir_v1_command_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1820,7 +1906,7 @@ func (x *RegisterWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RegisterWorker.ProtoReflect.Descriptor instead.
 func (*RegisterWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RegisterWorker) GetPool() string {
@@ -1896,7 +1982,7 @@ type ForgetWorker struct {
 
 func (x *ForgetWorker) Reset() {
 	*x = ForgetWorker{}
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1908,7 +1994,7 @@ func (x *ForgetWorker) String() string {
 func (*ForgetWorker) ProtoMessage() {}
 
 func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[15]
+	mi := &file_weir_v1_command_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1921,7 +2007,7 @@ func (x *ForgetWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetWorker.ProtoReflect.Descriptor instead.
 func (*ForgetWorker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ForgetWorker) GetPool() string {
@@ -1953,7 +2039,7 @@ type PauseWorkers struct {
 
 func (x *PauseWorkers) Reset() {
 	*x = PauseWorkers{}
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1965,7 +2051,7 @@ func (x *PauseWorkers) String() string {
 func (*PauseWorkers) ProtoMessage() {}
 
 func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[16]
+	mi := &file_weir_v1_command_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1978,7 +2064,7 @@ func (x *PauseWorkers) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PauseWorkers.ProtoReflect.Descriptor instead.
 func (*PauseWorkers) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PauseWorkers) GetPool() string {
@@ -2028,7 +2114,7 @@ type PausePool struct {
 
 func (x *PausePool) Reset() {
 	*x = PausePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2040,7 +2126,7 @@ func (x *PausePool) String() string {
 func (*PausePool) ProtoMessage() {}
 
 func (x *PausePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[17]
+	mi := &file_weir_v1_command_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2053,7 +2139,7 @@ func (x *PausePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PausePool.ProtoReflect.Descriptor instead.
 func (*PausePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *PausePool) GetName() string {
@@ -2091,7 +2177,7 @@ type RecordChange struct {
 
 func (x *RecordChange) Reset() {
 	*x = RecordChange{}
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2189,7 @@ func (x *RecordChange) String() string {
 func (*RecordChange) ProtoMessage() {}
 
 func (x *RecordChange) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[18]
+	mi := &file_weir_v1_command_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2202,7 @@ func (x *RecordChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChange.ProtoReflect.Descriptor instead.
 func (*RecordChange) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *RecordChange) GetAction() string {
@@ -2157,7 +2243,7 @@ type Tell struct {
 
 func (x *Tell) Reset() {
 	*x = Tell{}
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2169,7 +2255,7 @@ func (x *Tell) String() string {
 func (*Tell) ProtoMessage() {}
 
 func (x *Tell) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[19]
+	mi := &file_weir_v1_command_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2182,7 +2268,7 @@ func (x *Tell) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tell.ProtoReflect.Descriptor instead.
 func (*Tell) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Tell) GetHappenings() []*Happening {
@@ -2204,7 +2290,7 @@ type Happening struct {
 
 func (x *Happening) Reset() {
 	*x = Happening{}
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2216,7 +2302,7 @@ func (x *Happening) String() string {
 func (*Happening) ProtoMessage() {}
 
 func (x *Happening) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[20]
+	mi := &file_weir_v1_command_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2229,7 +2315,7 @@ func (x *Happening) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Happening.ProtoReflect.Descriptor instead.
 func (*Happening) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Happening) GetKind() HappeningKind {
@@ -2270,7 +2356,7 @@ type CreatePool struct {
 
 func (x *CreatePool) Reset() {
 	*x = CreatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2368,7 @@ func (x *CreatePool) String() string {
 func (*CreatePool) ProtoMessage() {}
 
 func (x *CreatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[21]
+	mi := &file_weir_v1_command_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2381,7 @@ func (x *CreatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreatePool.ProtoReflect.Descriptor instead.
 func (*CreatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CreatePool) GetName() string {
@@ -2323,7 +2409,7 @@ type UpdatePool struct {
 
 func (x *UpdatePool) Reset() {
 	*x = UpdatePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2335,7 +2421,7 @@ func (x *UpdatePool) String() string {
 func (*UpdatePool) ProtoMessage() {}
 
 func (x *UpdatePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[22]
+	mi := &file_weir_v1_command_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2348,7 +2434,7 @@ func (x *UpdatePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpdatePool.ProtoReflect.Descriptor instead.
 func (*UpdatePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *UpdatePool) GetName() string {
@@ -2381,7 +2467,7 @@ type DeletePool struct {
 
 func (x *DeletePool) Reset() {
 	*x = DeletePool{}
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2393,7 +2479,7 @@ func (x *DeletePool) String() string {
 func (*DeletePool) ProtoMessage() {}
 
 func (x *DeletePool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[23]
+	mi := &file_weir_v1_command_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2406,7 +2492,7 @@ func (x *DeletePool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletePool.ProtoReflect.Descriptor instead.
 func (*DeletePool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *DeletePool) GetName() string {
@@ -2426,7 +2512,7 @@ type AddClient struct {
 
 func (x *AddClient) Reset() {
 	*x = AddClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2438,7 +2524,7 @@ func (x *AddClient) String() string {
 func (*AddClient) ProtoMessage() {}
 
 func (x *AddClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[24]
+	mi := &file_weir_v1_command_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2451,7 +2537,7 @@ func (x *AddClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddClient.ProtoReflect.Descriptor instead.
 func (*AddClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AddClient) GetName() string {
@@ -2477,7 +2563,7 @@ type RemoveClient struct {
 
 func (x *RemoveClient) Reset() {
 	*x = RemoveClient{}
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2489,7 +2575,7 @@ func (x *RemoveClient) String() string {
 func (*RemoveClient) ProtoMessage() {}
 
 func (x *RemoveClient) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[25]
+	mi := &file_weir_v1_command_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2502,7 +2588,7 @@ func (x *RemoveClient) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveClient.ProtoReflect.Descriptor instead.
 func (*RemoveClient) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RemoveClient) GetName() string {
@@ -2522,7 +2608,7 @@ type SetClientRate struct {
 
 func (x *SetClientRate) Reset() {
 	*x = SetClientRate{}
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2620,7 @@ func (x *SetClientRate) String() string {
 func (*SetClientRate) ProtoMessage() {}
 
 func (x *SetClientRate) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[26]
+	mi := &file_weir_v1_command_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2633,7 @@ func (x *SetClientRate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientRate.ProtoReflect.Descriptor instead.
 func (*SetClientRate) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SetClientRate) GetName() string {
@@ -2574,7 +2660,7 @@ type SetClientLimit struct {
 
 func (x *SetClientLimit) Reset() {
 	*x = SetClientLimit{}
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2672,7 @@ func (x *SetClientLimit) String() string {
 func (*SetClientLimit) ProtoMessage() {}
 
 func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[27]
+	mi := &file_weir_v1_command_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2685,7 @@ func (x *SetClientLimit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetClientLimit.ProtoReflect.Descriptor instead.
 func (*SetClientLimit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SetClientLimit) GetName() string {
@@ -2631,7 +2717,7 @@ type SetAllowance struct {
 
 func (x *SetAllowance) Reset() {
 	*x = SetAllowance{}
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2643,7 +2729,7 @@ func (x *SetAllowance) String() string {
 func (*SetAllowance) ProtoMessage() {}
 
 func (x *SetAllowance) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[28]
+	mi := &file_weir_v1_command_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2656,7 +2742,7 @@ func (x *SetAllowance) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAllowance.ProtoReflect.Descriptor instead.
 func (*SetAllowance) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SetAllowance) GetClient() string {
@@ -2713,7 +2799,7 @@ type SetCacheGroup struct {
 
 func (x *SetCacheGroup) Reset() {
 	*x = SetCacheGroup{}
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2725,7 +2811,7 @@ func (x *SetCacheGroup) String() string {
 func (*SetCacheGroup) ProtoMessage() {}
 
 func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[29]
+	mi := &file_weir_v1_command_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2738,7 +2824,7 @@ func (x *SetCacheGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheGroup.ProtoReflect.Descriptor instead.
 func (*SetCacheGroup) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetCacheGroup) GetClient() string {
@@ -2765,7 +2851,7 @@ type SetWebUrl struct {
 
 func (x *SetWebUrl) Reset() {
 	*x = SetWebUrl{}
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2777,7 +2863,7 @@ func (x *SetWebUrl) String() string {
 func (*SetWebUrl) ProtoMessage() {}
 
 func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[30]
+	mi := &file_weir_v1_command_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2790,7 +2876,7 @@ func (x *SetWebUrl) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetWebUrl.ProtoReflect.Descriptor instead.
 func (*SetWebUrl) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SetWebUrl) GetUrl() string {
@@ -2810,7 +2896,7 @@ type SetTime struct {
 
 func (x *SetTime) Reset() {
 	*x = SetTime{}
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2822,7 +2908,7 @@ func (x *SetTime) String() string {
 func (*SetTime) ProtoMessage() {}
 
 func (x *SetTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[31]
+	mi := &file_weir_v1_command_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2835,7 +2921,7 @@ func (x *SetTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTime.ProtoReflect.Descriptor instead.
 func (*SetTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SetTime) GetToMs() int64 {
@@ -2858,7 +2944,7 @@ type ForgetHints struct {
 
 func (x *ForgetHints) Reset() {
 	*x = ForgetHints{}
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2870,7 +2956,7 @@ func (x *ForgetHints) String() string {
 func (*ForgetHints) ProtoMessage() {}
 
 func (x *ForgetHints) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[32]
+	mi := &file_weir_v1_command_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2883,7 +2969,7 @@ func (x *ForgetHints) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetHints.ProtoReflect.Descriptor instead.
 func (*ForgetHints) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ForgetHints) GetPool() string {
@@ -2918,7 +3004,7 @@ type FreePermit struct {
 
 func (x *FreePermit) Reset() {
 	*x = FreePermit{}
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2930,7 +3016,7 @@ func (x *FreePermit) String() string {
 func (*FreePermit) ProtoMessage() {}
 
 func (x *FreePermit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[33]
+	mi := &file_weir_v1_command_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2943,7 +3029,7 @@ func (x *FreePermit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreePermit.ProtoReflect.Descriptor instead.
 func (*FreePermit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *FreePermit) GetLease() uint64 {
@@ -2964,7 +3050,7 @@ type CreateCapability struct {
 
 func (x *CreateCapability) Reset() {
 	*x = CreateCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2976,7 +3062,7 @@ func (x *CreateCapability) String() string {
 func (*CreateCapability) ProtoMessage() {}
 
 func (x *CreateCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[34]
+	mi := &file_weir_v1_command_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2989,7 +3075,7 @@ func (x *CreateCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCapability.ProtoReflect.Descriptor instead.
 func (*CreateCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CreateCapability) GetCapability() *Capability {
@@ -3022,7 +3108,7 @@ type RevokeCapability struct {
 
 func (x *RevokeCapability) Reset() {
 	*x = RevokeCapability{}
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3034,7 +3120,7 @@ func (x *RevokeCapability) String() string {
 func (*RevokeCapability) ProtoMessage() {}
 
 func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[35]
+	mi := &file_weir_v1_command_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3047,7 +3133,7 @@ func (x *RevokeCapability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCapability.ProtoReflect.Descriptor instead.
 func (*RevokeCapability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RevokeCapability) GetId() string {
@@ -3066,7 +3152,7 @@ type SetFeatureLevel struct {
 
 func (x *SetFeatureLevel) Reset() {
 	*x = SetFeatureLevel{}
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3078,7 +3164,7 @@ func (x *SetFeatureLevel) String() string {
 func (*SetFeatureLevel) ProtoMessage() {}
 
 func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[36]
+	mi := &file_weir_v1_command_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3091,7 +3177,7 @@ func (x *SetFeatureLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetFeatureLevel.ProtoReflect.Descriptor instead.
 func (*SetFeatureLevel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SetFeatureLevel) GetLevel() uint32 {
@@ -3113,7 +3199,7 @@ type BumpEpoch struct {
 
 func (x *BumpEpoch) Reset() {
 	*x = BumpEpoch{}
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3125,7 +3211,7 @@ func (x *BumpEpoch) String() string {
 func (*BumpEpoch) ProtoMessage() {}
 
 func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[37]
+	mi := &file_weir_v1_command_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3138,7 +3224,7 @@ func (x *BumpEpoch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BumpEpoch.ProtoReflect.Descriptor instead.
 func (*BumpEpoch) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *BumpEpoch) GetAbove() uint64 {
@@ -3168,7 +3254,7 @@ type StageSnapshot struct {
 
 func (x *StageSnapshot) Reset() {
 	*x = StageSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3180,7 +3266,7 @@ func (x *StageSnapshot) String() string {
 func (*StageSnapshot) ProtoMessage() {}
 
 func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[38]
+	mi := &file_weir_v1_command_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3193,7 +3279,7 @@ func (x *StageSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageSnapshot.ProtoReflect.Descriptor instead.
 func (*StageSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StageSnapshot) GetUpload() uint64 {
@@ -3239,7 +3325,7 @@ type RestoreSnapshot struct {
 
 func (x *RestoreSnapshot) Reset() {
 	*x = RestoreSnapshot{}
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3251,7 +3337,7 @@ func (x *RestoreSnapshot) String() string {
 func (*RestoreSnapshot) ProtoMessage() {}
 
 func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[39]
+	mi := &file_weir_v1_command_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3264,7 +3350,7 @@ func (x *RestoreSnapshot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshot.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshot) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RestoreSnapshot) GetUpload() uint64 {
@@ -3320,7 +3406,7 @@ type NoteBegun struct {
 
 func (x *NoteBegun) Reset() {
 	*x = NoteBegun{}
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3418,7 @@ func (x *NoteBegun) String() string {
 func (*NoteBegun) ProtoMessage() {}
 
 func (x *NoteBegun) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[40]
+	mi := &file_weir_v1_command_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3431,7 @@ func (x *NoteBegun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NoteBegun.ProtoReflect.Descriptor instead.
 func (*NoteBegun) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *NoteBegun) GetLeases() []uint64 {
@@ -3368,7 +3454,7 @@ type BeginBundle struct {
 
 func (x *BeginBundle) Reset() {
 	*x = BeginBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3380,7 +3466,7 @@ func (x *BeginBundle) String() string {
 func (*BeginBundle) ProtoMessage() {}
 
 func (x *BeginBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[41]
+	mi := &file_weir_v1_command_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3393,7 +3479,7 @@ func (x *BeginBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginBundle.ProtoReflect.Descriptor instead.
 func (*BeginBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *BeginBundle) GetBundle() *Bundle {
@@ -3428,7 +3514,7 @@ type CommitBundle struct {
 
 func (x *CommitBundle) Reset() {
 	*x = CommitBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3526,7 @@ func (x *CommitBundle) String() string {
 func (*CommitBundle) ProtoMessage() {}
 
 func (x *CommitBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[42]
+	mi := &file_weir_v1_command_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3539,7 @@ func (x *CommitBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitBundle.ProtoReflect.Descriptor instead.
 func (*CommitBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{42}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CommitBundle) GetId() string {
@@ -3480,7 +3566,7 @@ type UseBundle struct {
 
 func (x *UseBundle) Reset() {
 	*x = UseBundle{}
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3492,7 +3578,7 @@ func (x *UseBundle) String() string {
 func (*UseBundle) ProtoMessage() {}
 
 func (x *UseBundle) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[43]
+	mi := &file_weir_v1_command_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3505,7 +3591,7 @@ func (x *UseBundle) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseBundle.ProtoReflect.Descriptor instead.
 func (*UseBundle) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{43}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *UseBundle) GetId() string {
@@ -3528,7 +3614,7 @@ type ClearCaches struct {
 
 func (x *ClearCaches) Reset() {
 	*x = ClearCaches{}
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3540,7 +3626,7 @@ func (x *ClearCaches) String() string {
 func (*ClearCaches) ProtoMessage() {}
 
 func (x *ClearCaches) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[44]
+	mi := &file_weir_v1_command_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3553,7 +3639,7 @@ func (x *ClearCaches) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearCaches.ProtoReflect.Descriptor instead.
 func (*ClearCaches) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{44}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ClearCaches) GetPool() string {
@@ -3587,7 +3673,7 @@ type DeleteArtifacts struct {
 
 func (x *DeleteArtifacts) Reset() {
 	*x = DeleteArtifacts{}
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3599,7 +3685,7 @@ func (x *DeleteArtifacts) String() string {
 func (*DeleteArtifacts) ProtoMessage() {}
 
 func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[45]
+	mi := &file_weir_v1_command_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3612,7 +3698,7 @@ func (x *DeleteArtifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteArtifacts.ProtoReflect.Descriptor instead.
 func (*DeleteArtifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{45}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DeleteArtifacts) GetJob() uint64 {
@@ -3633,7 +3719,7 @@ type SetCacheReader struct {
 
 func (x *SetCacheReader) Reset() {
 	*x = SetCacheReader{}
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3645,7 +3731,7 @@ func (x *SetCacheReader) String() string {
 func (*SetCacheReader) ProtoMessage() {}
 
 func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_command_proto_msgTypes[46]
+	mi := &file_weir_v1_command_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3658,7 +3744,7 @@ func (x *SetCacheReader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCacheReader.ProtoReflect.Descriptor instead.
 func (*SetCacheReader) Descriptor() ([]byte, []int) {
-	return file_weir_v1_command_proto_rawDescGZIP(), []int{46}
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *SetCacheReader) GetClient() string {
@@ -3675,11 +3761,72 @@ func (x *SetCacheReader) GetReads() string {
 	return ""
 }
 
+// ShareJobs sets how much of a client's jobs other clients may see.
+type ShareJobs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	Viewers       []string               `protobuf:"bytes,2,rep,name=viewers,proto3" json:"viewers,omitempty"`
+	Access        JobAccess              `protobuf:"varint,3,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShareJobs) Reset() {
+	*x = ShareJobs{}
+	mi := &file_weir_v1_command_proto_msgTypes[48]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShareJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShareJobs) ProtoMessage() {}
+
+func (x *ShareJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_command_proto_msgTypes[48]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShareJobs.ProtoReflect.Descriptor instead.
+func (*ShareJobs) Descriptor() ([]byte, []int) {
+	return file_weir_v1_command_proto_rawDescGZIP(), []int{48}
+}
+
+func (x *ShareJobs) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *ShareJobs) GetViewers() []string {
+	if x != nil {
+		return x.Viewers
+	}
+	return nil
+}
+
+func (x *ShareJobs) GetAccess() JobAccess {
+	if x != nil {
+		return x.Access
+	}
+	return JobAccess_JOB_ACCESS_UNSPECIFIED
+}
+
 var File_weir_v1_command_proto protoreflect.FileDescriptor
 
 const file_weir_v1_command_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\x92\x15\n" +
+	"\x15weir/v1/command.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x11weir/v1/job.proto\"\xc7\x15\n" +
 	"\aCommand\x12 \n" +
 	"\fissued_at_ms\x18\x01 \x01(\x03R\n" +
 	"issuedAtMs\x12\x1b\n" +
@@ -3745,7 +3892,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"use_bundle\x182 \x01(\v2\x12.weir.v1.UseBundleH\x00R\tuseBundle\x129\n" +
 	"\fclear_caches\x183 \x01(\v2\x14.weir.v1.ClearCachesH\x00R\vclearCaches\x12C\n" +
 	"\x10set_cache_reader\x184 \x01(\v2\x17.weir.v1.SetCacheReaderH\x00R\x0esetCacheReader\x12E\n" +
-	"\x10delete_artifacts\x185 \x01(\v2\x18.weir.v1.DeleteArtifactsH\x00R\x0fdeleteArtifactsB\x04\n" +
+	"\x10delete_artifacts\x185 \x01(\v2\x18.weir.v1.DeleteArtifactsH\x00R\x0fdeleteArtifacts\x123\n" +
+	"\n" +
+	"share_jobs\x186 \x01(\v2\x12.weir.v1.ShareJobsH\x00R\tshareJobsB\x04\n" +
 	"\x02op\";\n" +
 	"\x05Actor\x12\x1e\n" +
 	"\n" +
@@ -3756,7 +3905,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"RequestKey\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xfd\x05\n" +
+	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\"\xb0\x06\n" +
 	"\tSubmitJob\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12%\n" +
@@ -3786,7 +3935,14 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"moreLayers\x12 \n" +
 	"\vinteractive\x18\x18 \x01(\bR\vinteractive\x12\x1d\n" +
 	"\n" +
-	"goes_first\x18\x19 \x01(\bR\tgoesFirst\"q\n" +
+	"goes_first\x18\x19 \x01(\bR\tgoesFirst\x121\n" +
+	"\n" +
+	"shared_use\x18\x1a \x01(\v2\x12.weir.v1.SharedUseR\tsharedUse\"f\n" +
+	"\tSharedUse\x12\x1b\n" +
+	"\tinputs_of\x18\x01 \x03(\tR\binputsOf\x12\x1b\n" +
+	"\tsource_of\x18\x02 \x01(\tR\bsourceOf\x12\x1f\n" +
+	"\vcopies_kept\x18\x03 \x01(\bR\n" +
+	"copiesKept\"q\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
@@ -3963,7 +4119,11 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\">\n" +
 	"\x0eSetCacheReader\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x14\n" +
-	"\x05reads\x18\x02 \x01(\tR\x05reads*\x8b\x01\n" +
+	"\x05reads\x18\x02 \x01(\tR\x05reads\"i\n" +
+	"\tShareJobs\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x18\n" +
+	"\aviewers\x18\x02 \x03(\tR\aviewers\x12*\n" +
+	"\x06access\x18\x03 \x01(\x0e2\x12.weir.v1.JobAccessR\x06access*\x8b\x01\n" +
 	"\rHappeningKind\x12\x19\n" +
 	"\x15HAPPENING_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18HAPPENING_LEADER_CHANGED\x10\x01\x12\x1e\n" +
@@ -3983,138 +4143,144 @@ func file_weir_v1_command_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_command_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_weir_v1_command_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_weir_v1_command_proto_goTypes = []any{
 	(HappeningKind)(0),       // 0: weir.v1.HappeningKind
 	(*Command)(nil),          // 1: weir.v1.Command
 	(*Actor)(nil),            // 2: weir.v1.Actor
 	(*RequestKey)(nil),       // 3: weir.v1.RequestKey
 	(*SubmitJob)(nil),        // 4: weir.v1.SubmitJob
-	(*GrantLease)(nil),       // 5: weir.v1.GrantLease
-	(*Holder)(nil),           // 6: weir.v1.Holder
-	(*FinishAttempt)(nil),    // 7: weir.v1.FinishAttempt
-	(*SealLog)(nil),          // 8: weir.v1.SealLog
-	(*MoveLog)(nil),          // 9: weir.v1.MoveLog
-	(*ExpireLog)(nil),        // 10: weir.v1.ExpireLog
-	(*ExpireLease)(nil),      // 11: weir.v1.ExpireLease
-	(*CancelJob)(nil),        // 12: weir.v1.CancelJob
-	(*Trim)(nil),             // 13: weir.v1.Trim
-	(*Tick)(nil),             // 14: weir.v1.Tick
-	(*RegisterWorker)(nil),   // 15: weir.v1.RegisterWorker
-	(*ForgetWorker)(nil),     // 16: weir.v1.ForgetWorker
-	(*PauseWorkers)(nil),     // 17: weir.v1.PauseWorkers
-	(*PausePool)(nil),        // 18: weir.v1.PausePool
-	(*RecordChange)(nil),     // 19: weir.v1.RecordChange
-	(*Tell)(nil),             // 20: weir.v1.Tell
-	(*Happening)(nil),        // 21: weir.v1.Happening
-	(*CreatePool)(nil),       // 22: weir.v1.CreatePool
-	(*UpdatePool)(nil),       // 23: weir.v1.UpdatePool
-	(*DeletePool)(nil),       // 24: weir.v1.DeletePool
-	(*AddClient)(nil),        // 25: weir.v1.AddClient
-	(*RemoveClient)(nil),     // 26: weir.v1.RemoveClient
-	(*SetClientRate)(nil),    // 27: weir.v1.SetClientRate
-	(*SetClientLimit)(nil),   // 28: weir.v1.SetClientLimit
-	(*SetAllowance)(nil),     // 29: weir.v1.SetAllowance
-	(*SetCacheGroup)(nil),    // 30: weir.v1.SetCacheGroup
-	(*SetWebUrl)(nil),        // 31: weir.v1.SetWebUrl
-	(*SetTime)(nil),          // 32: weir.v1.SetTime
-	(*ForgetHints)(nil),      // 33: weir.v1.ForgetHints
-	(*FreePermit)(nil),       // 34: weir.v1.FreePermit
-	(*CreateCapability)(nil), // 35: weir.v1.CreateCapability
-	(*RevokeCapability)(nil), // 36: weir.v1.RevokeCapability
-	(*SetFeatureLevel)(nil),  // 37: weir.v1.SetFeatureLevel
-	(*BumpEpoch)(nil),        // 38: weir.v1.BumpEpoch
-	(*StageSnapshot)(nil),    // 39: weir.v1.StageSnapshot
-	(*RestoreSnapshot)(nil),  // 40: weir.v1.RestoreSnapshot
-	(*NoteBegun)(nil),        // 41: weir.v1.NoteBegun
-	(*BeginBundle)(nil),      // 42: weir.v1.BeginBundle
-	(*CommitBundle)(nil),     // 43: weir.v1.CommitBundle
-	(*UseBundle)(nil),        // 44: weir.v1.UseBundle
-	(*ClearCaches)(nil),      // 45: weir.v1.ClearCaches
-	(*DeleteArtifacts)(nil),  // 46: weir.v1.DeleteArtifacts
-	(*SetCacheReader)(nil),   // 47: weir.v1.SetCacheReader
-	(*Backup)(nil),           // 48: weir.v1.Backup
-	(*Autopilot)(nil),        // 49: weir.v1.Autopilot
-	(*Label)(nil),            // 50: weir.v1.Label
-	(*Concurrency)(nil),      // 51: weir.v1.Concurrency
-	(*JobAbout)(nil),         // 52: weir.v1.JobAbout
-	(*Outcome)(nil),          // 53: weir.v1.Outcome
-	(OutcomeKind)(0),         // 54: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 55: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 56: weir.v1.PrunedHint
-	(*Capability)(nil),       // 57: weir.v1.Capability
-	(*Bundle)(nil),           // 58: weir.v1.Bundle
+	(*SharedUse)(nil),        // 5: weir.v1.SharedUse
+	(*GrantLease)(nil),       // 6: weir.v1.GrantLease
+	(*Holder)(nil),           // 7: weir.v1.Holder
+	(*FinishAttempt)(nil),    // 8: weir.v1.FinishAttempt
+	(*SealLog)(nil),          // 9: weir.v1.SealLog
+	(*MoveLog)(nil),          // 10: weir.v1.MoveLog
+	(*ExpireLog)(nil),        // 11: weir.v1.ExpireLog
+	(*ExpireLease)(nil),      // 12: weir.v1.ExpireLease
+	(*CancelJob)(nil),        // 13: weir.v1.CancelJob
+	(*Trim)(nil),             // 14: weir.v1.Trim
+	(*Tick)(nil),             // 15: weir.v1.Tick
+	(*RegisterWorker)(nil),   // 16: weir.v1.RegisterWorker
+	(*ForgetWorker)(nil),     // 17: weir.v1.ForgetWorker
+	(*PauseWorkers)(nil),     // 18: weir.v1.PauseWorkers
+	(*PausePool)(nil),        // 19: weir.v1.PausePool
+	(*RecordChange)(nil),     // 20: weir.v1.RecordChange
+	(*Tell)(nil),             // 21: weir.v1.Tell
+	(*Happening)(nil),        // 22: weir.v1.Happening
+	(*CreatePool)(nil),       // 23: weir.v1.CreatePool
+	(*UpdatePool)(nil),       // 24: weir.v1.UpdatePool
+	(*DeletePool)(nil),       // 25: weir.v1.DeletePool
+	(*AddClient)(nil),        // 26: weir.v1.AddClient
+	(*RemoveClient)(nil),     // 27: weir.v1.RemoveClient
+	(*SetClientRate)(nil),    // 28: weir.v1.SetClientRate
+	(*SetClientLimit)(nil),   // 29: weir.v1.SetClientLimit
+	(*SetAllowance)(nil),     // 30: weir.v1.SetAllowance
+	(*SetCacheGroup)(nil),    // 31: weir.v1.SetCacheGroup
+	(*SetWebUrl)(nil),        // 32: weir.v1.SetWebUrl
+	(*SetTime)(nil),          // 33: weir.v1.SetTime
+	(*ForgetHints)(nil),      // 34: weir.v1.ForgetHints
+	(*FreePermit)(nil),       // 35: weir.v1.FreePermit
+	(*CreateCapability)(nil), // 36: weir.v1.CreateCapability
+	(*RevokeCapability)(nil), // 37: weir.v1.RevokeCapability
+	(*SetFeatureLevel)(nil),  // 38: weir.v1.SetFeatureLevel
+	(*BumpEpoch)(nil),        // 39: weir.v1.BumpEpoch
+	(*StageSnapshot)(nil),    // 40: weir.v1.StageSnapshot
+	(*RestoreSnapshot)(nil),  // 41: weir.v1.RestoreSnapshot
+	(*NoteBegun)(nil),        // 42: weir.v1.NoteBegun
+	(*BeginBundle)(nil),      // 43: weir.v1.BeginBundle
+	(*CommitBundle)(nil),     // 44: weir.v1.CommitBundle
+	(*UseBundle)(nil),        // 45: weir.v1.UseBundle
+	(*ClearCaches)(nil),      // 46: weir.v1.ClearCaches
+	(*DeleteArtifacts)(nil),  // 47: weir.v1.DeleteArtifacts
+	(*SetCacheReader)(nil),   // 48: weir.v1.SetCacheReader
+	(*ShareJobs)(nil),        // 49: weir.v1.ShareJobs
+	(*Backup)(nil),           // 50: weir.v1.Backup
+	(*Autopilot)(nil),        // 51: weir.v1.Autopilot
+	(*Label)(nil),            // 52: weir.v1.Label
+	(*Concurrency)(nil),      // 53: weir.v1.Concurrency
+	(*JobAbout)(nil),         // 54: weir.v1.JobAbout
+	(*Outcome)(nil),          // 55: weir.v1.Outcome
+	(OutcomeKind)(0),         // 56: weir.v1.OutcomeKind
+	(*PoolConfig)(nil),       // 57: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 58: weir.v1.PrunedHint
+	(*Capability)(nil),       // 59: weir.v1.Capability
+	(*Bundle)(nil),           // 60: weir.v1.Bundle
+	(JobAccess)(0),           // 61: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
 	4,  // 1: weir.v1.Command.submit_job:type_name -> weir.v1.SubmitJob
-	5,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
-	7,  // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
-	8,  // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
-	11, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
-	12, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
-	13, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
-	9,  // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
-	10, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
-	14, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
-	15, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
-	16, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
-	22, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
-	23, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
-	24, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
-	25, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
-	26, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
-	27, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
-	35, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
-	36, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
-	37, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
-	38, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
-	17, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
-	18, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
-	19, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
-	20, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
-	32, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
-	34, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
-	28, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
-	29, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
-	33, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
-	30, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
-	41, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
-	31, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
-	39, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
-	40, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
-	48, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
-	49, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
-	42, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
-	43, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
-	44, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
-	45, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
-	47, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
-	46, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
-	3,  // 45: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
-	50, // 46: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
-	51, // 47: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
-	52, // 48: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
-	6,  // 49: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	53, // 50: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	6,  // 51: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	54, // 52: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	50, // 53: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	21, // 54: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 55: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	55, // 56: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	55, // 57: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	55, // 58: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	56, // 59: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	57, // 60: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	58, // 61: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	6,  // 62: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	6,  // 63: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	6,  // 2: weir.v1.Command.grant_lease:type_name -> weir.v1.GrantLease
+	8,  // 3: weir.v1.Command.finish_attempt:type_name -> weir.v1.FinishAttempt
+	9,  // 4: weir.v1.Command.seal_log:type_name -> weir.v1.SealLog
+	12, // 5: weir.v1.Command.expire_lease:type_name -> weir.v1.ExpireLease
+	13, // 6: weir.v1.Command.cancel_job:type_name -> weir.v1.CancelJob
+	14, // 7: weir.v1.Command.trim:type_name -> weir.v1.Trim
+	10, // 8: weir.v1.Command.move_log:type_name -> weir.v1.MoveLog
+	11, // 9: weir.v1.Command.expire_log:type_name -> weir.v1.ExpireLog
+	15, // 10: weir.v1.Command.tick:type_name -> weir.v1.Tick
+	16, // 11: weir.v1.Command.register_worker:type_name -> weir.v1.RegisterWorker
+	17, // 12: weir.v1.Command.forget_worker:type_name -> weir.v1.ForgetWorker
+	23, // 13: weir.v1.Command.create_pool:type_name -> weir.v1.CreatePool
+	24, // 14: weir.v1.Command.update_pool:type_name -> weir.v1.UpdatePool
+	25, // 15: weir.v1.Command.delete_pool:type_name -> weir.v1.DeletePool
+	26, // 16: weir.v1.Command.add_client:type_name -> weir.v1.AddClient
+	27, // 17: weir.v1.Command.remove_client:type_name -> weir.v1.RemoveClient
+	28, // 18: weir.v1.Command.set_client_rate:type_name -> weir.v1.SetClientRate
+	36, // 19: weir.v1.Command.create_capability:type_name -> weir.v1.CreateCapability
+	37, // 20: weir.v1.Command.revoke_capability:type_name -> weir.v1.RevokeCapability
+	38, // 21: weir.v1.Command.set_feature_level:type_name -> weir.v1.SetFeatureLevel
+	39, // 22: weir.v1.Command.bump_epoch:type_name -> weir.v1.BumpEpoch
+	18, // 23: weir.v1.Command.pause_workers:type_name -> weir.v1.PauseWorkers
+	19, // 24: weir.v1.Command.pause_pool:type_name -> weir.v1.PausePool
+	20, // 25: weir.v1.Command.record_change:type_name -> weir.v1.RecordChange
+	21, // 26: weir.v1.Command.tell:type_name -> weir.v1.Tell
+	33, // 27: weir.v1.Command.set_time:type_name -> weir.v1.SetTime
+	35, // 28: weir.v1.Command.free_permit:type_name -> weir.v1.FreePermit
+	29, // 29: weir.v1.Command.set_client_limit:type_name -> weir.v1.SetClientLimit
+	30, // 30: weir.v1.Command.set_allowance:type_name -> weir.v1.SetAllowance
+	34, // 31: weir.v1.Command.forget_hints:type_name -> weir.v1.ForgetHints
+	31, // 32: weir.v1.Command.set_cache_group:type_name -> weir.v1.SetCacheGroup
+	42, // 33: weir.v1.Command.note_begun:type_name -> weir.v1.NoteBegun
+	32, // 34: weir.v1.Command.set_web_url:type_name -> weir.v1.SetWebUrl
+	40, // 35: weir.v1.Command.stage_snapshot:type_name -> weir.v1.StageSnapshot
+	41, // 36: weir.v1.Command.restore_snapshot:type_name -> weir.v1.RestoreSnapshot
+	50, // 37: weir.v1.Command.note_backup:type_name -> weir.v1.Backup
+	51, // 38: weir.v1.Command.set_autopilot:type_name -> weir.v1.Autopilot
+	43, // 39: weir.v1.Command.begin_bundle:type_name -> weir.v1.BeginBundle
+	44, // 40: weir.v1.Command.commit_bundle:type_name -> weir.v1.CommitBundle
+	45, // 41: weir.v1.Command.use_bundle:type_name -> weir.v1.UseBundle
+	46, // 42: weir.v1.Command.clear_caches:type_name -> weir.v1.ClearCaches
+	48, // 43: weir.v1.Command.set_cache_reader:type_name -> weir.v1.SetCacheReader
+	47, // 44: weir.v1.Command.delete_artifacts:type_name -> weir.v1.DeleteArtifacts
+	49, // 45: weir.v1.Command.share_jobs:type_name -> weir.v1.ShareJobs
+	3,  // 46: weir.v1.SubmitJob.key:type_name -> weir.v1.RequestKey
+	52, // 47: weir.v1.SubmitJob.labels:type_name -> weir.v1.Label
+	53, // 48: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
+	54, // 49: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
+	5,  // 50: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
+	7,  // 51: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	55, // 52: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	7,  // 53: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	56, // 54: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	52, // 55: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	22, // 56: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 57: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	57, // 58: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	57, // 59: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	57, // 60: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	58, // 61: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	59, // 62: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	60, // 63: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 64: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 65: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	61, // 66: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }
@@ -4171,15 +4337,16 @@ func file_weir_v1_command_proto_init() {
 		(*Command_ClearCaches)(nil),
 		(*Command_SetCacheReader)(nil),
 		(*Command_DeleteArtifacts)(nil),
+		(*Command_ShareJobs)(nil),
 	}
-	file_weir_v1_command_proto_msgTypes[28].OneofWrappers = []any{}
+	file_weir_v1_command_proto_msgTypes[29].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_command_proto_rawDesc), len(file_weir_v1_command_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   47,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -252,6 +252,56 @@ func (Switch) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
+// JobAccess is how much of its jobs a client shares with another. Each value includes those before it.
+type JobAccess int32
+
+const (
+	JobAccess_JOB_ACCESS_UNSPECIFIED      JobAccess = 0 // nothing
+	JobAccess_JOB_ACCESS_JOBS             JobAccess = 1 // their descriptions, logs and artifacts, and new jobs with their sources
+	JobAccess_JOB_ACCESS_KEPT_DIRECTORIES JobAccess = 2 // also copies of the directories that failed jobs have kept
+)
+
+// Enum value maps for JobAccess.
+var (
+	JobAccess_name = map[int32]string{
+		0: "JOB_ACCESS_UNSPECIFIED",
+		1: "JOB_ACCESS_JOBS",
+		2: "JOB_ACCESS_KEPT_DIRECTORIES",
+	}
+	JobAccess_value = map[string]int32{
+		"JOB_ACCESS_UNSPECIFIED":      0,
+		"JOB_ACCESS_JOBS":             1,
+		"JOB_ACCESS_KEPT_DIRECTORIES": 2,
+	}
+)
+
+func (x JobAccess) Enum() *JobAccess {
+	p := new(JobAccess)
+	*p = x
+	return p
+}
+
+func (x JobAccess) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (JobAccess) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
+}
+
+func (JobAccess) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[4]
+}
+
+func (x JobAccess) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use JobAccess.Descriptor instead.
+func (JobAccess) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+}
+
 type CapabilityKind int32
 
 const (
@@ -297,11 +347,11 @@ func (x CapabilityKind) String() string {
 }
 
 func (CapabilityKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
 }
 
 func (CapabilityKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[4]
+	return &file_weir_v1_job_proto_enumTypes[5]
 }
 
 func (x CapabilityKind) Number() protoreflect.EnumNumber {
@@ -310,7 +360,7 @@ func (x CapabilityKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CapabilityKind.Descriptor instead.
 func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 // JobSpec describes what to build. It never changes after the submit. Nodes and workers
@@ -2391,6 +2441,7 @@ type Job struct {
 	UploadDetails   string                 `protobuf:"bytes,22,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"` // as in SubmitRequest
 	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // it has streams, and may use extra slots; from level 14
 	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // it goes before its client's jobs that have no priority; from level 14
+	Shared          JobAccess              `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`            // only set in replies, if the caller sees the job because its client shares it
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2584,6 +2635,13 @@ func (x *Job) GetGoesFirst() bool {
 		return x.GoesFirst
 	}
 	return false
+}
+
+func (x *Job) GetShared() JobAccess {
+	if x != nil {
+		return x.Shared
+	}
+	return JobAccess_JOB_ACCESS_UNSPECIFIED
 }
 
 // Pool is a named group of workers that share a queue.
@@ -3481,6 +3539,7 @@ type Client struct {
 	CacheGroup       string                 `protobuf:"bytes,8,opt,name=cache_group,json=cacheGroup,proto3" json:"cache_group,omitempty"`                        // clients in the same group share the caches that their builds fill; empty: it shares with nobody
 	FirstJob         uint64                 `protobuf:"varint,9,opt,name=first_job,json=firstJob,proto3" json:"first_job,omitempty"`                             // jobs with lower ids belong to an earlier client with this name
 	ReadsCachesOf    string                 `protobuf:"bytes,10,opt,name=reads_caches_of,json=readsCachesOf,proto3" json:"reads_caches_of,omitempty"`            // a client whose caches its builds may read, but not write
+	Sees             []*SharedJobs          `protobuf:"bytes,11,rep,name=sees,proto3" json:"sees,omitempty"`                                                     // the clients that share their jobs with it; sorted; from level 14
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -3585,6 +3644,66 @@ func (x *Client) GetReadsCachesOf() string {
 	return ""
 }
 
+func (x *Client) GetSees() []*SharedJobs {
+	if x != nil {
+		return x.Sees
+	}
+	return nil
+}
+
+// SharedJobs is a client's right to the jobs of another.
+type SharedJobs struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Client        string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"` // whose jobs
+	Access        JobAccess              `protobuf:"varint,2,opt,name=access,proto3,enum=weir.v1.JobAccess" json:"access,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SharedJobs) Reset() {
+	*x = SharedJobs{}
+	mi := &file_weir_v1_job_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SharedJobs) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SharedJobs) ProtoMessage() {}
+
+func (x *SharedJobs) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
+func (*SharedJobs) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *SharedJobs) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *SharedJobs) GetAccess() JobAccess {
+	if x != nil {
+		return x.Access
+	}
+	return JobAccess_JOB_ACCESS_UNSPECIFIED
+}
+
 // ClientInPool holds a client's rate and limits in one pool. Zero: its general value.
 type ClientInPool struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -3599,7 +3718,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3611,7 +3730,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3624,7 +3743,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3674,7 +3793,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3686,7 +3805,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3699,7 +3818,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3732,7 +3851,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3744,7 +3863,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3757,7 +3876,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Capability) GetId() string {
@@ -3998,7 +4117,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
-	"\x05times\x18\x05 \x01(\fR\x05times\"\xb2\x06\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\"\xde\x06\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -4026,7 +4145,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x0eupload_details\x18\x16 \x01(\tR\ruploadDetails\x12 \n" +
 	"\vinteractive\x18\x17 \x01(\bR\vinteractive\x12\x1d\n" +
 	"\n" +
-	"goes_first\x18\x18 \x01(\bR\tgoesFirst\"\xd5\x03\n" +
+	"goes_first\x18\x18 \x01(\bR\tgoesFirst\x12*\n" +
+	"\x06shared\x18\x19 \x01(\x0e2\x12.weir.v1.JobAccessR\x06shared\"\xd5\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -4123,7 +4243,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"size_bytes\x18\x02 \x01(\x03R\tsizeBytes\"E\n" +
 	"\bRevision\x12\x16\n" +
 	"\x06commit\x18\x01 \x01(\tR\x06commit\x12!\n" +
-	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xd1\x02\n" +
+	"\fcommitted_ms\x18\x02 \x01(\x03R\vcommittedMs\"\xfa\x02\n" +
 	"\x06Client\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -4139,7 +4259,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"cacheGroup\x12\x1b\n" +
 	"\tfirst_job\x18\t \x01(\x04R\bfirstJob\x12&\n" +
 	"\x0freads_caches_of\x18\n" +
-	" \x01(\tR\rreadsCachesOf\"\xa5\x01\n" +
+	" \x01(\tR\rreadsCachesOf\x12'\n" +
+	"\x04sees\x18\v \x03(\v2\x13.weir.v1.SharedJobsR\x04sees\"P\n" +
+	"\n" +
+	"SharedJobs\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12*\n" +
+	"\x06access\x18\x02 \x01(\x0e2\x12.weir.v1.JobAccessR\x06access\"\xa5\x01\n" +
 	"\fClientInPool\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04rate\x18\x02 \x01(\x01R\x04rate\x12\x1d\n" +
@@ -4190,7 +4315,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x12SWITCH_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tSWITCH_ON\x10\x01\x12\x0e\n" +
 	"\n" +
-	"SWITCH_OFF\x10\x02*\xb5\x01\n" +
+	"SWITCH_OFF\x10\x02*]\n" +
+	"\tJobAccess\x12\x1a\n" +
+	"\x16JOB_ACCESS_UNSPECIFIED\x10\x00\x12\x13\n" +
+	"\x0fJOB_ACCESS_JOBS\x10\x01\x12\x1f\n" +
+	"\x1bJOB_ACCESS_KEPT_DIRECTORIES\x10\x02*\xb5\x01\n" +
 	"\x0eCapabilityKind\x12\x1a\n" +
 	"\x16CAPABILITY_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10CAPABILITY_ADMIN\x10\x01\x12\x17\n" +
@@ -4212,108 +4341,113 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 	return file_weir_v1_job_proto_rawDescData
 }
 
-var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 5)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
 	(ShareRule)(0),          // 2: weir.v1.ShareRule
 	(Switch)(0),             // 3: weir.v1.Switch
-	(CapabilityKind)(0),     // 4: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 5: weir.v1.JobSpec
-	(*Terminal)(nil),        // 6: weir.v1.Terminal
-	(*WindowSize)(nil),      // 7: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 8: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 9: weir.v1.Workspace
-	(*Service)(nil),         // 10: weir.v1.Service
-	(*ServiceFile)(nil),     // 11: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 12: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 13: weir.v1.JobSummary
-	(*Limits)(nil),          // 14: weir.v1.Limits
-	(*Concurrency)(nil),     // 15: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 16: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 17: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 18: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 19: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 20: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 21: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 22: weir.v1.EnvVar
-	(*Label)(nil),           // 23: weir.v1.Label
-	(*GitContext)(nil),      // 24: weir.v1.GitContext
-	(*Outcome)(nil),         // 25: weir.v1.Outcome
-	(*Phase)(nil),           // 26: weir.v1.Phase
-	(*Attempt)(nil),         // 27: weir.v1.Attempt
-	(*LogInfo)(nil),         // 28: weir.v1.LogInfo
-	(*Job)(nil),             // 29: weir.v1.Job
-	(*Pool)(nil),            // 30: weir.v1.Pool
-	(*PoolConfig)(nil),      // 31: weir.v1.PoolConfig
-	(*Pause)(nil),           // 32: weir.v1.Pause
-	(*Worker)(nil),          // 33: weir.v1.Worker
-	(*ClientIsolation)(nil), // 34: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 35: weir.v1.MissingFeature
-	(*Disk)(nil),            // 36: weir.v1.Disk
-	(*Revision)(nil),        // 37: weir.v1.Revision
-	(*Client)(nil),          // 38: weir.v1.Client
-	(*ClientInPool)(nil),    // 39: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 40: weir.v1.PrunedHint
-	(*Capability)(nil),      // 41: weir.v1.Capability
-	(*Artifacts)(nil),       // 42: weir.v1.Artifacts
-	(CacheSharing)(0),       // 43: weir.v1.CacheSharing
+	(JobAccess)(0),          // 4: weir.v1.JobAccess
+	(CapabilityKind)(0),     // 5: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 6: weir.v1.JobSpec
+	(*Terminal)(nil),        // 7: weir.v1.Terminal
+	(*WindowSize)(nil),      // 8: weir.v1.WindowSize
+	(*UploadLayers)(nil),    // 9: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 10: weir.v1.Workspace
+	(*Service)(nil),         // 11: weir.v1.Service
+	(*ServiceFile)(nil),     // 12: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 13: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 14: weir.v1.JobSummary
+	(*Limits)(nil),          // 15: weir.v1.Limits
+	(*Concurrency)(nil),     // 16: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 17: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 18: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 19: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 20: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 21: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 22: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 23: weir.v1.EnvVar
+	(*Label)(nil),           // 24: weir.v1.Label
+	(*GitContext)(nil),      // 25: weir.v1.GitContext
+	(*Outcome)(nil),         // 26: weir.v1.Outcome
+	(*Phase)(nil),           // 27: weir.v1.Phase
+	(*Attempt)(nil),         // 28: weir.v1.Attempt
+	(*LogInfo)(nil),         // 29: weir.v1.LogInfo
+	(*Job)(nil),             // 30: weir.v1.Job
+	(*Pool)(nil),            // 31: weir.v1.Pool
+	(*PoolConfig)(nil),      // 32: weir.v1.PoolConfig
+	(*Pause)(nil),           // 33: weir.v1.Pause
+	(*Worker)(nil),          // 34: weir.v1.Worker
+	(*ClientIsolation)(nil), // 35: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 36: weir.v1.MissingFeature
+	(*Disk)(nil),            // 37: weir.v1.Disk
+	(*Revision)(nil),        // 38: weir.v1.Revision
+	(*Client)(nil),          // 39: weir.v1.Client
+	(*SharedJobs)(nil),      // 40: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 41: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 42: weir.v1.PrunedHint
+	(*Capability)(nil),      // 43: weir.v1.Capability
+	(*Artifacts)(nil),       // 44: weir.v1.Artifacts
+	(CacheSharing)(0),       // 45: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	17, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	18, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	19, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	20, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	21, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	24, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	23, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	16, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	15, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	14, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	10, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	8,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	9,  // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	6,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	7,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	22, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	11, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	22, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	17, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	22, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	18, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	19, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	20, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	21, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	22, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	25, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	24, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	17, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	16, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	15, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	11, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	9,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	10, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	7,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	8,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	23, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	12, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	23, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	18, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	23, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	26, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	25, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	28, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	5,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	27, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	26, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	29, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	6,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
 	0,  // 25: weir.v1.Job.state:type_name -> weir.v1.JobState
-	25, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	27, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	15, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	42, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	12, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	13, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	31, // 32: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	32, // 33: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	31, // 34: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	3,  // 35: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	3,  // 36: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	43, // 37: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	3,  // 38: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	2,  // 39: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	23, // 40: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	32, // 41: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	37, // 42: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	36, // 43: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	35, // 44: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	34, // 45: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	39, // 46: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	4,  // 47: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	26, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	28, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	16, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	44, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	13, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	14, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	4,  // 32: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	32, // 33: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	33, // 34: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	32, // 35: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	3,  // 36: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	3,  // 37: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	45, // 38: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	3,  // 39: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	2,  // 40: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	24, // 41: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	33, // 42: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	38, // 43: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	37, // 44: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	36, // 45: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	35, // 46: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	41, // 47: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	40, // 48: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	4,  // 49: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	5,  // 50: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4339,8 +4473,8 @@ func file_weir_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
-			NumEnums:      5,
-			NumMessages:   37,
+			NumEnums:      6,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

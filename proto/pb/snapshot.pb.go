@@ -1044,6 +1044,7 @@ type JobRecord struct {
 	InputBundles   []string               `protobuf:"bytes,16,rep,name=input_bundles,json=inputBundles,proto3" json:"input_bundles,omitempty"`
 	DetailsBundle  string                 `protobuf:"bytes,17,opt,name=details_bundle,json=detailsBundle,proto3" json:"details_bundle,omitempty"`
 	LayerBundles   []string               `protobuf:"bytes,19,rep,name=layer_bundles,json=layerBundles,proto3" json:"layer_bundles,omitempty"`
+	SharedUse      *SharedUse             `protobuf:"bytes,20,opt,name=shared_use,json=sharedUse,proto3" json:"shared_use,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1200,6 +1201,13 @@ func (x *JobRecord) GetDetailsBundle() string {
 func (x *JobRecord) GetLayerBundles() []string {
 	if x != nil {
 		return x.LayerBundles
+	}
+	return nil
+}
+
+func (x *JobRecord) GetSharedUse() *SharedUse {
+	if x != nil {
+		return x.SharedUse
 	}
 	return nil
 }
@@ -1508,7 +1516,7 @@ var File_weir_v1_snapshot_proto protoreflect.FileDescriptor
 
 const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\n" +
-	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x13weir/v1/event.proto\x1a\x11weir/v1/job.proto\"\xd5\x05\n" +
+	"\x16weir/v1/snapshot.proto\x12\aweir.v1\x1a\x17weir/v1/autopilot.proto\x1a\x14weir/v1/backup.proto\x1a\x14weir/v1/bundle.proto\x1a\x13weir/v1/event.proto\x1a\x15weir/v1/command.proto\x1a\x11weir/v1/job.proto\"\xd5\x05\n" +
 	"\x0eSnapshotRecord\x121\n" +
 	"\x06header\x18\x01 \x01(\v2\x17.weir.v1.SnapshotHeaderH\x00R\x06header\x12)\n" +
 	"\x04pool\x18\x02 \x01(\v2\x13.weir.v1.PoolRecordH\x00R\x04pool\x12/\n" +
@@ -1602,7 +1610,7 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\x04hint\x18\x02 \x01(\tR\x04hint\x12\x16\n" +
 	"\x06worker\x18\x03 \x01(\tR\x06worker\x12\x17\n" +
 	"\aused_ms\x18\x04 \x01(\x03R\x06usedMs\x12\x14\n" +
-	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\xdc\x04\n" +
+	"\x05lease\x18\x05 \x01(\x04R\x05lease\"\x8f\x05\n" +
 	"\tJobRecord\x12\x1e\n" +
 	"\x03job\x18\x01 \x01(\v2\f.weir.v1.JobR\x03job\x12\x12\n" +
 	"\x04spec\x18\x02 \x01(\fR\x04spec\x12\x1f\n" +
@@ -1624,7 +1632,9 @@ const file_weir_v1_snapshot_proto_rawDesc = "" +
 	"\rsource_bundle\x18\x0f \x01(\tR\fsourceBundle\x12#\n" +
 	"\rinput_bundles\x18\x10 \x03(\tR\finputBundles\x12%\n" +
 	"\x0edetails_bundle\x18\x11 \x01(\tR\rdetailsBundle\x12#\n" +
-	"\rlayer_bundles\x18\x13 \x03(\tR\flayerBundles\"\x93\x01\n" +
+	"\rlayer_bundles\x18\x13 \x03(\tR\flayerBundles\x121\n" +
+	"\n" +
+	"shared_use\x18\x14 \x01(\v2\x12.weir.v1.SharedUseR\tsharedUse\"\x93\x01\n" +
 	"\tKeyRecord\x12\x16\n" +
 	"\x06client\x18\x01 \x01(\tR\x06client\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\x12\x10\n" +
@@ -1693,6 +1703,7 @@ var file_weir_v1_snapshot_proto_goTypes = []any{
 	(*Worker)(nil),           // 22: weir.v1.Worker
 	(*Job)(nil),              // 23: weir.v1.Job
 	(*Label)(nil),            // 24: weir.v1.Label
+	(*SharedUse)(nil),        // 25: weir.v1.SharedUse
 }
 var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	1,  // 0: weir.v1.SnapshotRecord.header:type_name -> weir.v1.SnapshotHeader
@@ -1720,11 +1731,12 @@ var file_weir_v1_snapshot_proto_depIdxs = []int32{
 	22, // 22: weir.v1.WorkerRecord.worker:type_name -> weir.v1.Worker
 	23, // 23: weir.v1.JobRecord.job:type_name -> weir.v1.Job
 	24, // 24: weir.v1.JobRecord.labels:type_name -> weir.v1.Label
-	25, // [25:25] is the sub-list for method output_type
-	25, // [25:25] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	25, // 25: weir.v1.JobRecord.shared_use:type_name -> weir.v1.SharedUse
+	26, // [26:26] is the sub-list for method output_type
+	26, // [26:26] is the sub-list for method input_type
+	26, // [26:26] is the sub-list for extension type_name
+	26, // [26:26] is the sub-list for extension extendee
+	0,  // [0:26] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_snapshot_proto_init() }
@@ -1736,6 +1748,7 @@ func file_weir_v1_snapshot_proto_init() {
 	file_weir_v1_backup_proto_init()
 	file_weir_v1_bundle_proto_init()
 	file_weir_v1_event_proto_init()
+	file_weir_v1_command_proto_init()
 	file_weir_v1_job_proto_init()
 	file_weir_v1_snapshot_proto_msgTypes[0].OneofWrappers = []any{
 		(*SnapshotRecord_Header)(nil),

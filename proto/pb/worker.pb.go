@@ -1285,6 +1285,7 @@ type GrantFiles struct {
 	UploadDetails      string                 `protobuf:"bytes,9,opt,name=upload_details,json=uploadDetails,proto3" json:"upload_details,omitempty"`                     // id of the bundle with the source's UploadDetails; empty: there is none
 	Cleared            []*ClearedCache        `protobuf:"bytes,10,rep,name=cleared,proto3" json:"cleared,omitempty"`                                                     // single caches of both scopes that were cleared since all were
 	MoreLayers         []string               `protobuf:"bytes,11,rep,name=more_layers,json=moreLayers,proto3" json:"more_layers,omitempty"`                             // ids of the bundles of JobSpec.layers after the first, which is source
+	KeptOwner          *KeptOwner             `protobuf:"bytes,12,opt,name=kept_owner,json=keptOwner,proto3" json:"kept_owner,omitempty"`                                // present: the job gets a copy of the directory that this other client's job has kept
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1396,6 +1397,82 @@ func (x *GrantFiles) GetMoreLayers() []string {
 	return nil
 }
 
+func (x *GrantFiles) GetKeptOwner() *KeptOwner {
+	if x != nil {
+		return x.KeptOwner
+	}
+	return nil
+}
+
+// KeptOwner says how to find the kept directory of another client's job. The fields are that client's, as in Grant and GrantFiles.
+type KeptOwner struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Client         string                 `protobuf:"bytes,1,opt,name=client,proto3" json:"client,omitempty"`
+	CacheScope     string                 `protobuf:"bytes,2,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`
+	ClearedAtLease uint64                 `protobuf:"varint,3,opt,name=cleared_at_lease,json=clearedAtLease,proto3" json:"cleared_at_lease,omitempty"`
+	Cleared        []*ClearedCache        `protobuf:"bytes,4,rep,name=cleared,proto3" json:"cleared,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *KeptOwner) Reset() {
+	*x = KeptOwner{}
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptOwner) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptOwner) ProtoMessage() {}
+
+func (x *KeptOwner) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptOwner.ProtoReflect.Descriptor instead.
+func (*KeptOwner) Descriptor() ([]byte, []int) {
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *KeptOwner) GetClient() string {
+	if x != nil {
+		return x.Client
+	}
+	return ""
+}
+
+func (x *KeptOwner) GetCacheScope() string {
+	if x != nil {
+		return x.CacheScope
+	}
+	return ""
+}
+
+func (x *KeptOwner) GetClearedAtLease() uint64 {
+	if x != nil {
+		return x.ClearedAtLease
+	}
+	return 0
+}
+
+func (x *KeptOwner) GetCleared() []*ClearedCache {
+	if x != nil {
+		return x.Cleared
+	}
+	return nil
+}
+
 // ClearedCache voids some caches of a scope.
 type ClearedCache struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1408,7 +1485,7 @@ type ClearedCache struct {
 
 func (x *ClearedCache) Reset() {
 	*x = ClearedCache{}
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1420,7 +1497,7 @@ func (x *ClearedCache) String() string {
 func (*ClearedCache) ProtoMessage() {}
 
 func (x *ClearedCache) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[15]
+	mi := &file_weir_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1433,7 +1510,7 @@ func (x *ClearedCache) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClearedCache.ProtoReflect.Descriptor instead.
 func (*ClearedCache) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ClearedCache) GetScope() string {
@@ -1468,7 +1545,7 @@ type Stop struct {
 
 func (x *Stop) Reset() {
 	*x = Stop{}
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1480,7 +1557,7 @@ func (x *Stop) String() string {
 func (*Stop) ProtoMessage() {}
 
 func (x *Stop) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[16]
+	mi := &file_weir_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1493,7 +1570,7 @@ func (x *Stop) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stop.ProtoReflect.Descriptor instead.
 func (*Stop) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Stop) GetLease() uint64 {
@@ -1528,7 +1605,7 @@ type HeartbeatAck struct {
 
 func (x *HeartbeatAck) Reset() {
 	*x = HeartbeatAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1540,7 +1617,7 @@ func (x *HeartbeatAck) String() string {
 func (*HeartbeatAck) ProtoMessage() {}
 
 func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[17]
+	mi := &file_weir_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1553,7 +1630,7 @@ func (x *HeartbeatAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatAck.ProtoReflect.Descriptor instead.
 func (*HeartbeatAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HeartbeatAck) GetSeq() uint64 {
@@ -1589,7 +1666,7 @@ type FinishAck struct {
 
 func (x *FinishAck) Reset() {
 	*x = FinishAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1601,7 +1678,7 @@ func (x *FinishAck) String() string {
 func (*FinishAck) ProtoMessage() {}
 
 func (x *FinishAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[18]
+	mi := &file_weir_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1614,7 +1691,7 @@ func (x *FinishAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishAck.ProtoReflect.Descriptor instead.
 func (*FinishAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *FinishAck) GetLease() uint64 {
@@ -1647,7 +1724,7 @@ type Probe struct {
 
 func (x *Probe) Reset() {
 	*x = Probe{}
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1659,7 +1736,7 @@ func (x *Probe) String() string {
 func (*Probe) ProtoMessage() {}
 
 func (x *Probe) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[19]
+	mi := &file_weir_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1672,7 +1749,7 @@ func (x *Probe) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Probe.ProtoReflect.Descriptor instead.
 func (*Probe) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Probe) GetNonce() uint64 {
@@ -1693,7 +1770,7 @@ type LogUp struct {
 
 func (x *LogUp) Reset() {
 	*x = LogUp{}
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1705,7 +1782,7 @@ func (x *LogUp) String() string {
 func (*LogUp) ProtoMessage() {}
 
 func (x *LogUp) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[20]
+	mi := &file_weir_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1718,7 +1795,7 @@ func (x *LogUp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogUp.ProtoReflect.Descriptor instead.
 func (*LogUp) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *LogUp) GetHello() *LogHello {
@@ -1754,7 +1831,7 @@ type LogHello struct {
 
 func (x *LogHello) Reset() {
 	*x = LogHello{}
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1843,7 @@ func (x *LogHello) String() string {
 func (*LogHello) ProtoMessage() {}
 
 func (x *LogHello) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[21]
+	mi := &file_weir_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1856,7 @@ func (x *LogHello) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogHello.ProtoReflect.Descriptor instead.
 func (*LogHello) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LogHello) GetPool() string {
@@ -1822,7 +1899,7 @@ type LogOffer struct {
 
 func (x *LogOffer) Reset() {
 	*x = LogOffer{}
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1834,7 +1911,7 @@ func (x *LogOffer) String() string {
 func (*LogOffer) ProtoMessage() {}
 
 func (x *LogOffer) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[22]
+	mi := &file_weir_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1847,7 +1924,7 @@ func (x *LogOffer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogOffer.ProtoReflect.Descriptor instead.
 func (*LogOffer) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *LogOffer) GetLease() uint64 {
@@ -1885,7 +1962,7 @@ type LogChunk struct {
 
 func (x *LogChunk) Reset() {
 	*x = LogChunk{}
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1897,7 +1974,7 @@ func (x *LogChunk) String() string {
 func (*LogChunk) ProtoMessage() {}
 
 func (x *LogChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[23]
+	mi := &file_weir_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1910,7 +1987,7 @@ func (x *LogChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogChunk.ProtoReflect.Descriptor instead.
 func (*LogChunk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogChunk) GetLease() uint64 {
@@ -1968,7 +2045,7 @@ type LogEnd struct {
 
 func (x *LogEnd) Reset() {
 	*x = LogEnd{}
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1980,7 +2057,7 @@ func (x *LogEnd) String() string {
 func (*LogEnd) ProtoMessage() {}
 
 func (x *LogEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[24]
+	mi := &file_weir_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1993,7 +2070,7 @@ func (x *LogEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogEnd.ProtoReflect.Descriptor instead.
 func (*LogEnd) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogEnd) GetBytes() int64 {
@@ -2027,7 +2104,7 @@ type LogDown struct {
 
 func (x *LogDown) Reset() {
 	*x = LogDown{}
-	mi := &file_weir_v1_worker_proto_msgTypes[25]
+	mi := &file_weir_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2116,7 @@ func (x *LogDown) String() string {
 func (*LogDown) ProtoMessage() {}
 
 func (x *LogDown) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[25]
+	mi := &file_weir_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2129,7 @@ func (x *LogDown) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDown.ProtoReflect.Descriptor instead.
 func (*LogDown) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LogDown) GetRedirect() *Redirect {
@@ -2083,7 +2160,7 @@ type LogAck struct {
 
 func (x *LogAck) Reset() {
 	*x = LogAck{}
-	mi := &file_weir_v1_worker_proto_msgTypes[26]
+	mi := &file_weir_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2095,7 +2172,7 @@ func (x *LogAck) String() string {
 func (*LogAck) ProtoMessage() {}
 
 func (x *LogAck) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_worker_proto_msgTypes[26]
+	mi := &file_weir_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2108,7 +2185,7 @@ func (x *LogAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogAck.ProtoReflect.Descriptor instead.
 func (*LogAck) Descriptor() ([]byte, []int) {
-	return file_weir_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LogAck) GetLease() uint64 {
@@ -2269,7 +2346,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	" \x01(\x03R\aleashMs\x12)\n" +
 	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\x12\x1b\n" +
 	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\x12\x16\n" +
-	"\x06client\x18\x0e \x01(\tR\x06client\"\xbf\x03\n" +
+	"\x06client\x18\x0e \x01(\tR\x06client\"\xf2\x03\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2285,7 +2362,15 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\acleared\x18\n" +
 	" \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\x12\x1f\n" +
 	"\vmore_layers\x18\v \x03(\tR\n" +
-	"moreLayers\"N\n" +
+	"moreLayers\x121\n" +
+	"\n" +
+	"kept_owner\x18\f \x01(\v2\x12.weir.v1.KeptOwnerR\tkeptOwner\"\x9f\x01\n" +
+	"\tKeptOwner\x12\x16\n" +
+	"\x06client\x18\x01 \x01(\tR\x06client\x12\x1f\n" +
+	"\vcache_scope\x18\x02 \x01(\tR\n" +
+	"cacheScope\x12(\n" +
+	"\x10cleared_at_lease\x18\x03 \x01(\x04R\x0eclearedAtLease\x12/\n" +
+	"\acleared\x18\x04 \x03(\v2\x15.weir.v1.ClearedCacheR\acleared\"N\n" +
 	"\fClearedCache\x12\x14\n" +
 	"\x05scope\x18\x01 \x01(\tR\x05scope\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -2360,7 +2445,7 @@ func file_weir_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_weir_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_weir_v1_worker_proto_goTypes = []any{
 	(StopReason)(0),         // 0: weir.v1.StopReason
 	(*WorkerMessage)(nil),   // 1: weir.v1.WorkerMessage
@@ -2378,26 +2463,27 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Redirect)(nil),        // 13: weir.v1.Redirect
 	(*Grant)(nil),           // 14: weir.v1.Grant
 	(*GrantFiles)(nil),      // 15: weir.v1.GrantFiles
-	(*ClearedCache)(nil),    // 16: weir.v1.ClearedCache
-	(*Stop)(nil),            // 17: weir.v1.Stop
-	(*HeartbeatAck)(nil),    // 18: weir.v1.HeartbeatAck
-	(*FinishAck)(nil),       // 19: weir.v1.FinishAck
-	(*Probe)(nil),           // 20: weir.v1.Probe
-	(*LogUp)(nil),           // 21: weir.v1.LogUp
-	(*LogHello)(nil),        // 22: weir.v1.LogHello
-	(*LogOffer)(nil),        // 23: weir.v1.LogOffer
-	(*LogChunk)(nil),        // 24: weir.v1.LogChunk
-	(*LogEnd)(nil),          // 25: weir.v1.LogEnd
-	(*LogDown)(nil),         // 26: weir.v1.LogDown
-	(*LogAck)(nil),          // 27: weir.v1.LogAck
-	(*PrunedHint)(nil),      // 28: weir.v1.PrunedHint
-	(*Label)(nil),           // 29: weir.v1.Label
-	(*Revision)(nil),        // 30: weir.v1.Revision
-	(*MissingFeature)(nil),  // 31: weir.v1.MissingFeature
-	(*ClientIsolation)(nil), // 32: weir.v1.ClientIsolation
-	(*Disk)(nil),            // 33: weir.v1.Disk
-	(*Outcome)(nil),         // 34: weir.v1.Outcome
-	(CacheSharing)(0),       // 35: weir.v1.CacheSharing
+	(*KeptOwner)(nil),       // 16: weir.v1.KeptOwner
+	(*ClearedCache)(nil),    // 17: weir.v1.ClearedCache
+	(*Stop)(nil),            // 18: weir.v1.Stop
+	(*HeartbeatAck)(nil),    // 19: weir.v1.HeartbeatAck
+	(*FinishAck)(nil),       // 20: weir.v1.FinishAck
+	(*Probe)(nil),           // 21: weir.v1.Probe
+	(*LogUp)(nil),           // 22: weir.v1.LogUp
+	(*LogHello)(nil),        // 23: weir.v1.LogHello
+	(*LogOffer)(nil),        // 24: weir.v1.LogOffer
+	(*LogChunk)(nil),        // 25: weir.v1.LogChunk
+	(*LogEnd)(nil),          // 26: weir.v1.LogEnd
+	(*LogDown)(nil),         // 27: weir.v1.LogDown
+	(*LogAck)(nil),          // 28: weir.v1.LogAck
+	(*PrunedHint)(nil),      // 29: weir.v1.PrunedHint
+	(*Label)(nil),           // 30: weir.v1.Label
+	(*Revision)(nil),        // 31: weir.v1.Revision
+	(*MissingFeature)(nil),  // 32: weir.v1.MissingFeature
+	(*ClientIsolation)(nil), // 33: weir.v1.ClientIsolation
+	(*Disk)(nil),            // 34: weir.v1.Disk
+	(*Outcome)(nil),         // 35: weir.v1.Outcome
+	(CacheSharing)(0),       // 36: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2406,45 +2492,47 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	4,  // 3: weir.v1.WorkerMessage.status:type_name -> weir.v1.WorkerStatus
 	7,  // 4: weir.v1.WorkerMessage.probe_reply:type_name -> weir.v1.ProbeReply
 	8,  // 5: weir.v1.WorkerMessage.pages:type_name -> weir.v1.Page
-	28, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
-	29, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
+	29, // 6: weir.v1.WorkerMessage.pruned:type_name -> weir.v1.PrunedHint
+	30, // 7: weir.v1.WorkerHello.labels:type_name -> weir.v1.Label
 	3,  // 8: weir.v1.WorkerHello.running:type_name -> weir.v1.RunningAttempt
 	4,  // 9: weir.v1.WorkerHello.status:type_name -> weir.v1.WorkerStatus
-	30, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
-	31, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
-	32, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
-	33, // 13: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	34, // 14: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	31, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
+	32, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
+	33, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
+	34, // 13: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	35, // 14: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
 	12, // 15: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
 	13, // 16: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
 	14, // 17: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	17, // 18: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	18, // 19: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	19, // 20: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	20, // 21: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	18, // 18: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	19, // 19: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	20, // 20: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	21, // 21: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
 	11, // 22: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
 	10, // 23: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	28, // 24: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	29, // 24: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
 	15, // 25: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	35, // 26: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	16, // 27: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	0,  // 28: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	34, // 29: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	22, // 30: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	23, // 31: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	24, // 32: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	25, // 33: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 34: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	27, // 35: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 36: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	21, // 37: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 38: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	26, // 39: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	38, // [38:40] is the sub-list for method output_type
-	36, // [36:38] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	36, // 26: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	17, // 27: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	16, // 28: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
+	17, // 29: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
+	0,  // 30: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	35, // 31: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	23, // 32: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	24, // 33: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	25, // 34: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	26, // 35: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 36: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	28, // 37: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 38: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	22, // 39: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 40: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	27, // 41: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	40, // [40:42] is the sub-list for method output_type
+	38, // [38:40] is the sub-list for method input_type
+	38, // [38:38] is the sub-list for extension type_name
+	38, // [38:38] is the sub-list for extension extendee
+	0,  // [0:38] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }
@@ -2461,7 +2549,7 @@ func file_weir_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_worker_proto_rawDesc), len(file_weir_v1_worker_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
