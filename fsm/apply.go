@@ -160,6 +160,8 @@ func (s *State) dispatchCommand(c *pb.Command) Result {
 		return s.deleteArtifacts(op.DeleteArtifacts)
 	case *pb.Command_ClearCaches:
 		return s.clearCaches(op.ClearCaches)
+	case *pb.Command_ShareJobs:
+		return s.shareJobs(op.ShareJobs)
 	case *pb.Command_SetCacheReader:
 		return s.setCacheReader(op.SetCacheReader)
 	default:

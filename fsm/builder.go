@@ -244,6 +244,9 @@ func (b *builder) finishState() (*State, error) {
 		if _, ok := b.s.Client(c.ReadsCachesOf); c.ReadsCachesOf != "" && !ok {
 			return nil, fmt.Errorf("client %s reads the caches of %s, which does not exist", c.Name, quote(c.ReadsCachesOf))
 		}
+		if err := b.s.checkSees(c); err != nil {
+			return nil, err
+		}
 	}
 	if err := b.s.checkJobFiles(); err != nil {
 		return nil, err

@@ -31,8 +31,8 @@ func (s *State) addClient(c *pb.AddClient) Result {
 	return Result{}
 }
 
-// removeClient removes a client and revokes its capabilities. Its jobs stay and run; an
-// operator can cancel them.
+// removeClient removes a client and revokes its capabilities. Its jobs stay and run, unless they
+// need shared jobs; an operator can cancel them.
 func (s *State) removeClient(c *pb.RemoveClient) Result {
 	client, ok := s.Client(c.GetName())
 	if !ok {
@@ -43,6 +43,7 @@ func (s *State) removeClient(c *pb.RemoveClient) Result {
 			s.markRevoked(cp)
 		}
 	}
+	s.dropSharing(client)
 	s.clients.del(client.Name)
 	s.dropClientCaches(client)
 	if s.level >= OwnerLevel {

@@ -78,7 +78,7 @@ func newJob(c *pb.SubmitJob) (*Job, error) {
 		Submission: &Submission{
 			Client: c.GetClient(), Spec: c.GetSpec(), SpecSHA256: sum,
 			RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), About: KnownAbout(c.GetAbout()), UploadDetails: c.GetUploadDetails(),
-			Slots: max(c.GetSlots(), 1), WaitLimit: c.GetWaitLimitMs(),
+			Slots: max(c.GetSlots(), 1), WaitLimit: c.GetWaitLimitMs(), SharedUse: c.GetSharedUse(),
 			Terms: Terms{
 				Labels: labelsOf(c.GetLabels()), Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),
@@ -96,6 +96,9 @@ func (s *State) admitJob(j *Job, sliding bool) (*Pool, *Client, *Refusal) {
 	client, ok := s.Client(j.Client)
 	if !ok {
 		return nil, nil, noClient(j.Client)
+	}
+	if r := client.checkSharedUse(j); r != nil {
+		return nil, nil, r
 	}
 	own := client.limitsIn(p)
 	if waiting := p.Queued + p.Backoff; waiting >= int(p.Limits().MaxQueued) {

@@ -1,6 +1,7 @@
 package fsm
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -82,16 +83,21 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 	return files, nil
 }
 
-// findUpload returns the id of the submitter's upload with a digest, or "" for no digest.
+// findUpload returns the id of the upload with a digest, or "" for no digest. It is the submitter's, or that
+// of the shared job that the new one looks into.
 func (s *State) findUpload(c *pb.SubmitJob, digest string) (string, *Refusal) {
 	if digest == "" {
 		return "", nil
 	}
-	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: sourceKind, pool: c.GetPool(), owner: c.GetClient(), name: digest}})
-	if !ok || !b.Committed {
-		return "", refusal(NotFound, "client %s has no uploaded directory %s in pool %s: it has expired, or was never uploaded; upload it again", c.GetClient(), quote(digest), c.GetPool())
+	owner := cmp.Or(c.GetSharedUse().GetSourceOf(), c.GetClient())
+	b, ok := s.bundlesByKey.get(&Bundle{key: bundleKey{kind: sourceKind, pool: c.GetPool(), owner: owner, name: digest}})
+	switch {
+	case ok && b.Committed:
+		return b.Id, nil
+	case owner != c.GetClient():
+		return "", refusal(NotFound, "the directory that client %s uploaded for that job has expired: let it run the job again", owner)
 	}
-	return b.Id, nil
+	return "", refusal(NotFound, "client %s has no uploaded directory %s in pool %s: it has expired, or was never uploaded; upload it again", owner, quote(digest), c.GetPool())
 }
 
 // ArtifactsOf returns the artifacts of a finished job, or says why there are none.
@@ -214,11 +220,17 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	}
 	if s.cleared.len() > 0 {
 		m.ClearedAtLease = uint64(s.clearedAt(j.Pool, s.CacheScope(j)))
-		for _, c := range slices.Concat(s.clearedByName(j.Pool, s.CacheScope(j)), s.clearedByName(j.Pool, m.ReadScope)) {
-			m.Cleared = append(m.Cleared, &pb.ClearedCache{Scope: c.scope, Name: c.name, Lease: uint64(c.lease)})
-		}
+		m.Cleared = clearedPB(slices.Concat(s.clearedByName(j.Pool, s.CacheScope(j)), s.clearedByName(j.Pool, m.ReadScope)))
 	}
+	m.KeptOwner = s.keptOwner(j)
 	return m
+}
+
+func clearedPB(list []clearedCaches) (out []*pb.ClearedCache) {
+	for _, c := range list {
+		out = append(out, &pb.ClearedCache{Scope: c.scope, Name: c.name, Lease: uint64(c.lease)})
+	}
+	return out
 }
 
 // jobFilesOf returns the files of a job in a snapshot.

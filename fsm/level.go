@@ -66,6 +66,7 @@ const (
 
 	ShareRuleLevel   = 14 // a pool can share its slots by load
 	InteractiveLevel = 14 // interactive jobs go first, and workers have extra slots for them
+	SharedJobsLevel  = 14 // clients can see each other's jobs
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

@@ -67,7 +67,7 @@ func ClientPB(c *Client) *pb.Client {
 	return &pb.Client{
 		Name: c.Name, Rate: c.Rate, CreatedMs: c.Created, MaxRunning: int64(c.MaxRunning), MaxQueued: int64(c.MaxQueued),
 		MaxUrgentPerHour: c.MaxUrgentPerHour, Pools: allowancesPB(c.Pools), CacheGroup: c.CacheGroup, FirstJob: uint64(c.FirstJob),
-		ReadsCachesOf: c.ReadsCachesOf,
+		ReadsCachesOf: c.ReadsCachesOf, Sees: sharedJobsPB(c.Sees),
 	}
 }
 

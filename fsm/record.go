@@ -60,10 +60,11 @@ type Submission struct {
 	RequestKey    string // empty: none
 	Hint          string // cache hint; empty: none
 	Submitted     int64
-	WaitLimit     int64        // ms, applied to each wait separately; 0: none
-	Slots         uint32       // at least 1
-	About         *pb.JobAbout // nil: it has no name, ref or link
-	UploadDetails string       // as in pb.SubmitRequest
+	WaitLimit     int64         // ms, applied to each wait separately; 0: none
+	Slots         uint32        // at least 1
+	About         *pb.JobAbout  // nil: it has no name, ref or link
+	UploadDetails string        // as in pb.SubmitRequest
+	SharedUse     *pb.SharedUse // nil: it takes nothing from shared jobs
 	Terms
 }
 
@@ -211,7 +212,8 @@ type Client struct {
 	CacheGroup string // clients with the same group share caches; empty: it shares with nobody
 	FirstJob   JobID  // earlier jobs with its name belong to a removed client; 0: there are none
 
-	ReadsCachesOf string // a client whose caches it may read; empty: none
+	ReadsCachesOf string       // a client whose caches it may read; empty: none
+	Sees          []SharedJobs // the clients that share their jobs with it; sorted
 }
 
 // Share is a client's part of a pool.

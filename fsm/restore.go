@@ -268,7 +268,7 @@ func jobOf(m *pb.JobRecord) (*Job, error) {
 		Submission: &Submission{
 			Client: v.GetClient(), Spec: m.GetSpec(), SpecSHA256: sum,
 			RequestKey: m.GetRequestKey(), Hint: v.GetCacheHint(), About: KnownAbout(v.GetAbout()), UploadDetails: v.GetUploadDetails(),
-			Slots: v.GetSlots(), Submitted: v.GetSubmittedMs(), WaitLimit: m.GetWaitLimitMs(),
+			Slots: v.GetSlots(), Submitted: v.GetSubmittedMs(), WaitLimit: m.GetWaitLimitMs(), SharedUse: m.GetSharedUse(),
 			Terms: Terms{
 				Labels: labelsOf(m.GetLabels()), Concurrency: v.GetConcurrency().GetKey(), AtMost: v.GetConcurrency().GetMost(),
 				Priority: v.GetPriority(), RetryExits: m.GetRetryExitCodes(), Interactive: v.GetInteractive(), GoesFirst: v.GetGoesFirst(),
@@ -312,9 +312,13 @@ func poolOf(m *pb.PoolRecord) *Pool {
 }
 
 func clientOf(m *pb.Client) *Client {
-	return &Client{Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), CacheGroup: m.GetCacheGroup(), ReadsCachesOf: m.GetReadsCachesOf(), FirstJob: JobID(m.GetFirstJob()), Allowance: Allowance{
-		Rate: m.GetRate(), MaxQueued: int(m.GetMaxQueued()), MaxRunning: int(m.GetMaxRunning()), MaxUrgentPerHour: m.GetMaxUrgentPerHour(),
-	}}
+	return &Client{
+		Name: m.GetName(), Created: m.GetCreatedMs(), Pools: allowancesOf(m.GetPools()), FirstJob: JobID(m.GetFirstJob()),
+		CacheGroup: m.GetCacheGroup(), ReadsCachesOf: m.GetReadsCachesOf(), Sees: sharedJobsOf(m.GetSees()),
+		Allowance: Allowance{
+			Rate: m.GetRate(), MaxQueued: int(m.GetMaxQueued()), MaxRunning: int(m.GetMaxRunning()), MaxUrgentPerHour: m.GetMaxUrgentPerHour(),
+		},
+	}
 }
 
 func shareOf(m *pb.ShareRecord) *Share {

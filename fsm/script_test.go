@@ -178,6 +178,9 @@ func showState(s *fsm.State, words []string) (string, error) {
 			if c.CacheGroup != "" || c.FirstJob != 0 {
 				fmt.Fprintf(&b, " cache-group=%s first-job=%v", c.CacheGroup, c.FirstJob)
 			}
+			for _, shared := range c.Sees {
+				fmt.Fprintf(&b, " sees=%s:%d", shared.Client, shared.Access)
+			}
 			b.WriteByte('\n')
 			for _, p := range c.Pools {
 				fmt.Fprintf(&b, "  in %s: %+v\n", p.Pool, p.Allowance)

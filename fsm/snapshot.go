@@ -116,6 +116,7 @@ func (s *State) writeJobs(e *encoder) {
 		if j.Files != nil {
 			m.SourceBundle, m.DetailsBundle, m.LayerBundles, m.InputBundles = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 		}
+		m.SharedUse = j.SharedUse
 		m.CancelReason = ""
 		if j.Cancel != nil {
 			m.CancelReason = j.Cancel.Reason

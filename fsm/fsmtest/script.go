@@ -22,6 +22,7 @@ import (
 //	client-limit NAME most=N                     free LEASE
 //	allow CLIENT POOL rate=R queued=N running=N urgent=N          POOL may be missing
 //	cache-group CLIENT group=NAME
+//	share CLIENT with=A,B access=N
 //	pruned POOL WORKER HINT LEASE ..
 //	grant JOB WORKER renewal=MS for=JOB                             forget POOL WORKER
 //	finish LEASE POOL WORKER OUTCOME exit=1 message="no space" output=X key=other
@@ -83,6 +84,10 @@ var verbs = map[string]func(*words) *pb.Command{
 	"allow": parseAllowance,
 	"cache-group": func(w *words) *pb.Command {
 		return &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: &pb.Command_SetCacheGroup{SetCacheGroup: &pb.SetCacheGroup{Client: w.nextArg(), Group: w.takeText("group")}}}
+	},
+	"share": func(w *words) *pb.Command {
+		share := &pb.ShareJobs{Client: w.nextArg(), Viewers: w.takeList("with"), Access: pb.JobAccess(w.takeNumber("access"))}
+		return &pb.Command{MinLevel: fsm.SharedJobsLevel, Op: &pb.Command_ShareJobs{ShareJobs: share}}
 	},
 	"pruned": func(w *words) *pb.Command {
 		c := &pb.ForgetHints{Pool: w.nextArg(), Worker: w.nextArg()}
