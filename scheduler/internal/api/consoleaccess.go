@@ -41,11 +41,8 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	if r == nil {
 		return nil, invalidError("a console's first message must say what to attach to")
 	}
-	job, refusal := s.localJob(r.Job)
-	if refusal != nil {
-		return nil, refusal
-	}
-	if err := auth.From(ctx).MaySee(job); err != nil { // only submit capabilities get here
+	job, err := s.findJobFor(r.Job, auth.From(ctx).MayControl) // only submit capabilities get here
+	if err != nil {
 		return nil, err
 	}
 	var spec pb.JobSpec

@@ -164,7 +164,7 @@ func (r *eventReader) maySee(e *state.Past) bool {
 		return r.id.Kind != auth.Submit && len(r.id.Pools) == 0
 	}
 	if e.Job != 0 {
-		return r.id.SeesJob(e.Job, e.Client, e.Pool)
+		return r.id.CoversJob(e.Job, e.Client, e.Pool)
 	}
 	return r.id.Kind != auth.Submit && r.id.InPool(e.Pool)
 }

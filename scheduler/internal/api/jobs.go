@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -32,16 +33,24 @@ func (s *Server) readState(ctx context.Context, stale bool, f func(*fsm.State)) 
 
 // GetJob returns one job.
 func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, error) {
-	var job *fsm.Job
-	var missing error
-	err := s.readState(ctx, req.Stale, func(st *fsm.State) { job, missing = st.Job(fsm.JobID(req.Id)) })
-	if err := errors.Join(err, missing); err != nil {
+	if err := s.readState(ctx, req.Stale, func(*fsm.State) {}); err != nil {
 		return nil, err
 	}
-	if err := auth.From(ctx).MaySee(job); err != nil {
+	job, err := s.findJobFor(req.Id, auth.From(ctx).MaySee)
+	if err != nil {
 		return nil, err
 	}
-	return showJob(job, true), nil
+	return s.showJob(auth.From(ctx), job, true), nil
+}
+
+// findJobFor finds a job in this node's own state. check is the caller's MaySee or MayControl.
+func (s *Server) findJobFor(id uint64, check func(*fsm.State, *fsm.Job) error) (job *fsm.Job, err error) {
+	s.Store.View(func(st *fsm.State) {
+		if job, err = st.Job(fsm.JobID(id)); err == nil {
+			err = check(st, job)
+		}
+	})
+	return job, err
 }
 
 // ListJobs returns a page of jobs, newest first. A page may be short or empty although more
@@ -55,14 +64,18 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	if req.MaxAgeMs > 0 {
 		filter.Since = max(s.Store.Now()-req.MaxAgeMs, 0)
 	}
+	reply := &pb.ListJobsReply{FilterLevel: fsm.AboutLevel}
 	known := true
+	var refused error
 	err = s.readState(ctx, req.Stale, func(st *fsm.State) {
 		// Between two pages a deleted pool may lose its last jobs: that is the end of the list.
 		known = req.Pool == "" || req.Before > 0 || hasPool(st, req.Pool)
+		filter.Client, refused = id.ListsJobsOf(st, req.Client)
+		reply.SharedClients = id.SharedClients(st)
 	})
 	switch {
-	case err != nil:
-		return nil, err
+	case err != nil || refused != nil:
+		return nil, cmp.Or(err, refused)
 	case !known:
 		return nil, noPool(req.Pool)
 	}
@@ -71,10 +84,10 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 		return nil, err
 	}
 	page, next := scanJobs(s.Store.View, filter, isWanted)
-	reply := &pb.ListJobsReply{NextBefore: uint64(next), FilterLevel: fsm.AboutLevel}
+	reply.NextBefore = uint64(next)
 	size := 0
 	for _, job := range page {
-		shown := showJob(job, false)
+		shown := s.showJob(id, job, false)
 		reply.Jobs = append(reply.Jobs, shown)
 		if size += proto.Size(shown); size > maxPageBytes {
 			reply.NextBefore = shown.Id
@@ -94,13 +107,26 @@ func (s *Server) jobSelector(ctx context.Context, req *pb.ListJobsRequest) (_ fu
 	}
 	id, extra := auth.From(ctx), extraFilterOf(req)
 	return func(j *fsm.Job) bool {
-		return (!req.Unrunnable || unrunnable[j.ID] != "") && id.SeesJob(j.ID, j.Client, j.Pool) && (extra == nil || extra(j))
+		return (!req.Unrunnable || unrunnable[j.ID] != "") && (extra == nil || extra(j)) && s.isVisible(id, j)
 	}, nil
 }
 
-// showJob returns a job as clients see it, with the summary of its spec.
-func showJob(j *fsm.Job, withSpec bool) *pb.Job {
+// isVisible reports whether the caller may see a job. It reads the state only for the jobs of others.
+func (s *Server) isVisible(id auth.Identity, j *fsm.Job) bool {
+	return id.CoversJob(j.ID, j.Client, j.Pool) || s.sharedAccess(id, j) != pb.JobAccess_JOB_ACCESS_UNSPECIFIED
+}
+
+func (s *Server) sharedAccess(id auth.Identity, j *fsm.Job) (access pb.JobAccess) {
+	if id.Kind == auth.Submit && id.Client != j.Client {
+		s.Store.View(func(st *fsm.State) { access = id.SharedAccess(st, j) })
+	}
+	return access
+}
+
+// showJob returns a job as the caller sees it, with the summary of its spec.
+func (s *Server) showJob(id auth.Identity, j *fsm.Job, withSpec bool) *pb.Job {
 	shown := fsm.JobPB(j, true)
+	shown.Shared = s.sharedAccess(id, j)
 	if shown.Spec != nil {
 		shown.Summary = kinds.Summarize(shown.Spec)
 	}
@@ -119,18 +145,11 @@ func hasPool(st *fsm.State, name string) bool {
 
 func listFilter(id auth.Identity, req *pb.ListJobsRequest) (fsm.Filter, error) {
 	f := fsm.Filter{
-		Pool: req.Pool, Client: req.Client, States: req.States,
+		Pool: req.Pool, States: req.States,
 		Before: fsm.JobID(req.Before), Limit: int(min(req.Limit, maxPage)), Hint: req.CacheHint,
 	}
 	if err := checkSearch(req.Search); err != nil {
 		return f, err
-	}
-	if id.Kind == auth.Submit {
-		client, err := id.SubmitsFor(req.Client)
-		if err != nil {
-			return f, err
-		}
-		f.Client = client
 	}
 	if f.Pool != "" {
 		return f, id.MayUsePool(f.Pool)
@@ -160,11 +179,7 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 // Cancel ends a waiting job, and asks the worker to stop a running one.
 func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
 	id := auth.From(ctx)
-	job, refusal := s.localJob(req.Id)
-	if refusal != nil {
-		return nil, refusal
-	}
-	if err := id.MaySee(job); err != nil {
+	if _, err := s.findJobFor(req.Id, id.MayControl); err != nil {
 		return nil, err
 	}
 	_, err := s.Store.Propose(ctx, &pb.Command{
@@ -174,10 +189,11 @@ func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, er
 	if err != nil {
 		return nil, err
 	}
-	if job, refusal = s.localJob(req.Id); refusal != nil {
+	job, refusal := s.localJob(req.Id)
+	if refusal != nil {
 		return nil, refusal
 	}
-	return showJob(job, true), nil
+	return s.showJob(id, job, true), nil
 }
 
 // localJob finds a job in this node's own state.

@@ -38,7 +38,8 @@ func checkKept(s *pb.JobSpec) error {
 }
 
 // checkKeptRights refuses kept directories to all but a job's own client, and a job that would wait for a
-// worker which takes none. The worker gives a directory only to the client whose job has left it.
+// worker which takes none. The worker gives a directory only to the client whose job has left it, and a copy only
+// if the grant says so.
 func (s *Server) checkKeptRights(id auth.Identity, req *pb.SubmitRequest) error {
 	switch name := req.Spec.KeptOn; {
 	case id.Kind != auth.Submit && (req.Spec.KeepFailedMs != 0 || name != ""):

@@ -9,12 +9,12 @@ import (
 )
 
 // ReadLog sends a log from any node that stores it. A node whose state may be too old,
-// or that does not know the caller's capability yet, asks the leader.
+// or that does not know the caller's capability or right yet, asks the leader.
 func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServer[pb.LogData]) error {
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
-	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && !isAttemptFixed(job, req.Attempt)) {
+	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && (!isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job))) {
 		name := pb.JobService_ReadLog_FullMethodName
 		to, err := s.Forwarder.awaitLeader(ctx)
 		if err != nil {
@@ -37,7 +37,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	if refusal != nil {
 		return refusal
 	}
-	if err := id.MaySee(job); err != nil {
+	if err := auth.AdmitReader(ctx, id, job); err != nil {
 		return err
 	}
 	if id.Kind != auth.Node { // only nodes may set these

@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"crypto/sha256"
-	"fmt"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -73,10 +72,11 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			return submission{}, err
 		}
 	}
-	if err := s.checkKeptRights(id, req); err != nil {
+	sharedUse, err := s.findSharedUse(id, req)
+	if err != nil {
 		return submission{}, err
 	}
-	if err := s.checkMaySeeInputs(id, req.Spec.Inputs); err != nil {
+	if err := s.checkKeptRights(id, req); err != nil {
 		return submission{}, err
 	}
 	slots, about := max(req.Spec.Slots, 1), fsm.KnownAbout(req.About)
@@ -86,6 +86,9 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	}
 	if req.UploadDetails != "" {
 		level = max(level, fsm.UploadDetailsLevel)
+	}
+	if sharedUse != nil {
+		level = max(level, fsm.SharedJobsLevel)
 	}
 	isInteractive := req.Spec.Streams && s.hasLevel(fsm.InteractiveLevel)
 	if isInteractive {
@@ -111,7 +114,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 			GrantTo: worker, Sealed: req.Spec.Sealed.GetBox(), WaitLimitMs: req.Spec.WaitLimitMs,
 			Concurrency: req.Spec.Concurrency, Priority: req.Spec.Priority, RetryExitCodes: req.Spec.RetryExitCodes,
 			SlidingHour: req.Spec.Urgent, Upload: uploads[0], MoreLayers: uploads[1:], Inputs: req.Spec.Inputs,
-			About: about, UploadDetails: req.UploadDetails,
+			About: about, UploadDetails: req.UploadDetails, SharedUse: sharedUse,
 			Interactive: isInteractive, GoesFirst: isInteractive && req.Spec.Priority == 0 && !req.ExplicitPriority,
 		}}},
 	}, nil
@@ -121,23 +124,6 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 func (s *Server) hasLevel(level uint32) (has bool) {
 	s.Store.View(func(st *fsm.State) { has = st.FeatureLevel() >= level })
 	return has
-}
-
-// checkMaySeeInputs refuses inputs whose artifacts the caller may not read. An input that has been
-// removed is left to the state, which still answers a repeated submit.
-func (s *Server) checkMaySeeInputs(id auth.Identity, inputs []uint64) error {
-	for _, input := range inputs {
-		job, refusal := s.localJob(input)
-		switch {
-		case refusal == nil:
-			if err := id.MaySee(job); err != nil {
-				return err
-			}
-		case refusal.Kind != fsm.Expired:
-			return &fsm.Refusal{Kind: refusal.Kind, Message: fmt.Sprintf("--input %d: %s", input, refusal.Message)}
-		}
-	}
-	return nil
 }
 
 func submitLevel(spec *pb.JobSpec) uint32 {

@@ -20,7 +20,7 @@ func (s *Server) addUnrunnable(id auth.Identity, p *pb.Pool) {
 	}
 	jobs, _ := s.Leader.Unrunnable(p.Name) // none if the leadership has just ended
 	for job, client := range jobs {
-		if id.SeesJob(job, client, p.Name) {
+		if id.CoversJob(job, client, p.Name) {
 			p.Unrunnable++
 		}
 	}

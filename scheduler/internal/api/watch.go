@@ -46,20 +46,24 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 	if job, refusal := s.localJob(uint64(w.id)); refusal == nil && job.Waiting() {
 		_ = s.Leader.AwaitPlanner(ctx) // otherwise the first event may lack the reason, which a later one brings
 	}
+	id := auth.From(ctx)
 	for since := time.Now(); ; since = s.watches.lastRefresh() {
 		job, refusal := s.localJob(uint64(w.id))
 		if refusal != nil {
 			return refusal
 		}
-		if err := auth.From(ctx).MaySee(job); err != nil {
+		if err := auth.AdmitReader(ctx, id, job); err != nil {
 			return err
 		}
 		if keep && !w.keeps {
+			if _, err := s.findJobFor(uint64(w.id), id.MayControl); err != nil {
+				return err
+			}
 			s.watches.markKeepAlive(w)
 		}
 		s.watches.setWaiting(w, job.Pool, job.Waiting())
 		if now := s.seeJob(job, since); now != w.seen {
-			event := &pb.JobEvent{Job: showJob(job, true), Ahead: now.ahead, Why: now.why}
+			event := &pb.JobEvent{Job: s.showJob(id, job, true), Ahead: now.ahead, Why: now.why}
 			if err := stream.Send(event); err != nil {
 				return err
 			}

@@ -3,40 +3,11 @@ package auth
 import (
 	"strings"
 
-	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
 // These methods decide what a capability may do within a method that its kind may
 // call. Their errors are refusals for the caller.
-
-// SeesJob reports whether the job of a client in a pool may be shown.
-func (id Identity) SeesJob(job fsm.JobID, client, pool string) bool {
-	if id.Kind == Submit {
-		return id.ownsJob(job, client) && id.InPool(pool)
-	}
-	return id.Kind&(readers|Node) != 0 && id.InPool(pool)
-}
-
-// ownsJob reports whether a job belongs to the client, and not to an earlier one with the same
-// name.
-func (id Identity) ownsJob(job fsm.JobID, client string) bool {
-	return client == id.Client && job >= id.FirstJob
-}
-
-// MaySee refuses a job of another client, or in another pool.
-func (id Identity) MaySee(job *fsm.Job) error {
-	if id.SeesJob(job.ID, job.Client, job.Pool) {
-		return nil
-	}
-	if id.Kind == Submit && job.Client == id.Client && !id.ownsJob(job.ID, job.Client) {
-		return newRefusal(reason.Denied, "job %v belongs to a removed client that was also named %s: use a read capability to see it", job.ID, id.Client)
-	}
-	if id.Kind == Submit && job.Client != id.Client {
-		return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or a read capability to see it", job.ID, id.Client)
-	}
-	return newRefusal(reason.Denied, "job %v is in pool %s, but the capability is for %s: ask for a capability that includes the pool (weir cap create)", job.ID, job.Pool, strings.Join(id.Pools, ", "))
-}
 
 // SeesChange reports whether the caller may see the audit's entries on a pool or, with an empty
 // name, on the whole cluster.

@@ -17,7 +17,7 @@ var actionWords = map[string]string{
 	"ListPools": "listing pools", "GetPool": "reading pools", "ShowPool": "showing a pool's queue and workers",
 	"AddClient": "adding clients", "RemoveClient": "removing clients", "ListClients": "listing clients",
 	"SetClientRate": "changing clients", "SetClientLimit": "changing clients", "SetAllowance": "changing clients",
-	"SetCacheGroup": "changing clients", "SetCacheReader": "changing clients",
+	"SetCacheGroup": "changing clients", "SetCacheReader": "changing clients", "ShareJobs": "sharing a client's jobs",
 	"CreateCapability": "creating capabilities", "ListCapabilities": "listing capabilities", "RevokeCapability": "revoking capabilities",
 	"ListWorkers": "listing workers", "ShowWorker": "showing workers", "EvictJobs": "evicting jobs", "ForgetWorker": "forgetting workers",
 	"PauseWorkers": "pausing and unpausing workers", "UpdateWorker": "updating workers",

@@ -50,9 +50,9 @@ var accessRows = map[string][]string{
 		pb.AdminService_SetTime_FullMethodName, pb.AdminService_ChangeSettings_FullMethodName,
 	},
 	"read the nodes' own logs, collect diagnostics": {pb.Membership_ReadNodeLog_FullMethodName, pb.Membership_Diagnose_FullMethodName},
-	"capabilities: create, list, revoke; remove clients": {
+	"capabilities: create, list, revoke; remove clients; share their jobs": {
 		pb.AdminService_CreateCapability_FullMethodName, pb.AdminService_ListCapabilities_FullMethodName,
-		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName,
+		pb.AdminService_RevokeCapability_FullMethodName, pb.AdminService_RemoveClient_FullMethodName, pb.AdminService_ShareJobs_FullMethodName,
 	},
 	"save snapshots":              {pb.BackupService_Save_FullMethodName, pb.BackupService_Note_FullMethodName},
 	"restore snapshots":           {pb.BackupService_Restore_FullMethodName},

@@ -216,10 +216,10 @@ func TestAccessWithinMethods(t *testing.T) {
 		"outside of a call":  {From(context.Background()), false, false},
 		"nobody of a client": {Identity{Client: "ci"}, false, false},
 	} {
-		if got := c.id.MaySee(mine) == nil; got != c.seesMine {
+		if got := c.id.MaySee(fsm.New(), mine) == nil; got != c.seesMine {
 			t.Errorf("%s sees job 1: %v", name, got)
 		}
-		if got := c.id.MaySee(theirs) == nil; got != c.seesOwn {
+		if got := c.id.MaySee(fsm.New(), theirs) == nil; got != c.seesOwn {
 			t.Errorf("%s sees job 2: %v", name, got)
 		}
 	}

@@ -24,7 +24,7 @@ func (g *Guard) Stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInf
 	if err != nil {
 		return err
 	}
-	s := newStream(ss, id)
+	s := newStream(ss, id, g.State)
 	s.restores = info.FullMethod == pb.BackupService_Restore_FullMethodName
 	defer s.end(context.Canceled)
 	defer g.streams.registerStream(id.Capability, s)()

@@ -9,9 +9,10 @@ import (
 )
 
 // Run ends the streams of capabilities as they are revoked, until ctx ends, and calls onRevoked with
-// each capability's id. It also writes the summaries of repeated refusals.
+// each capability's id. It also ends those of jobs that are no longer shared, and writes the summaries of
+// repeated refusals.
 func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capability string)) error {
-	sub := store.Subscribe("revocations", fsm.CapabilityRevoked)
+	sub := store.Subscribe("revocations", fsm.CapabilityRevoked, fsm.ClientChanged, fsm.StateRestored)
 	defer sub.Close()
 	counts := time.NewTicker(refusalWindow / 6)
 	defer counts.Stop()
@@ -31,8 +32,11 @@ func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capa
 			g.EndRevokedStreams()
 		}
 		for _, e := range events {
-			g.EndStreamsOf(e.Capability)
-			onRevoked(e.Capability)
+			if e.Kind == fsm.CapabilityRevoked {
+				g.EndStreamsOf(e.Capability)
+				onRevoked(e.Capability)
+			}
 		}
+		g.endUnsharedStreams()
 	}
 }

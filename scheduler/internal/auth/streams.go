@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 
@@ -26,6 +27,9 @@ type stream struct {
 	ctx context.Context
 	end context.CancelCauseFunc
 
+	state  State
+	shared atomic.Pointer[sharedRead] // nil: it sends no shared job
+
 	restores   bool   // it restores a snapshot, and must answer even if that removes its capability
 	capability string // its key in streams.open; guarded by streams.mu
 }
@@ -39,8 +43,8 @@ func (e *endedError) Unwrap() error { return e.err }
 
 type streamKey struct{}
 
-func newStream(ss grpc.ServerStream, id Identity) *stream {
-	s := &stream{ServerStream: ss}
+func newStream(ss grpc.ServerStream, id Identity, state State) *stream {
+	s := &stream{ServerStream: ss, state: state}
 	ctx, end := context.WithCancelCause(With(ss.Context(), id))
 	s.ctx, s.end = context.WithValue(ctx, streamKey{}, s), end
 	return s

@@ -32,7 +32,7 @@ func TestEndRevokedStreamsAfterRestore(t *testing.T) {
 		"the restore itself":          {capability.NewToken(), "cap-98", true, true},
 	} {
 		md, _ := metadata.FromOutgoingContext(contextWithToken(t, c.token))
-		s := newStream(openStream{ctx: metadata.NewIncomingContext(t.Context(), md)}, Identity{})
+		s := newStream(openStream{ctx: metadata.NewIncomingContext(t.Context(), md)}, Identity{}, nil)
 		s.restores = c.restores
 		remove := f.guard.streams.registerStream(c.id, s)
 		f.guard.EndRevokedStreams()

@@ -59,6 +59,7 @@ var methodRules = map[string]rule{
 	pb.AdminService_SetClientLimit_FullMethodName:   {may: operators, change: true},
 	pb.AdminService_SetCacheGroup_FullMethodName:    {may: operators, change: true},
 	pb.AdminService_SetCacheReader_FullMethodName:   {may: operators, change: true},
+	pb.AdminService_ShareJobs_FullMethodName:        {may: Admin, change: true},
 	pb.AdminService_SetAllowance_FullMethodName:     {may: operators, change: true},
 	pb.AdminService_ListClients_FullMethodName:      {may: operators | Read},
 	pb.AdminService_CreateCapability_FullMethodName: {may: Admin, change: true},

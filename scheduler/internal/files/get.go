@@ -28,8 +28,11 @@ func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPie
 	if err != nil {
 		return err
 	}
-	p, err := s.awaitPiece(ctx, req.Ref, c.mayRead)
+	p, err := s.awaitReadablePiece(ctx, req.Ref, c)
 	if err != nil {
+		return err
+	}
+	if err := s.admitDownload(ctx, c, p.bundle); err != nil {
 		return err
 	}
 	if c.Kind != auth.Node {

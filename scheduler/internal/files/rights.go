@@ -148,7 +148,7 @@ func (c caller) findArtifacts(st *fsm.State, id fsm.JobID) (*fsm.Bundle, error) 
 	if err != nil {
 		return nil, err
 	}
-	if err := c.MaySee(j); err != nil {
+	if err := c.MaySee(st, j); err != nil {
 		return nil, err
 	}
 	b, refused := st.ArtifactsOf(id)
@@ -156,6 +156,19 @@ func (c caller) findArtifacts(st *fsm.State, id fsm.JobID) (*fsm.Bundle, error) 
 		return nil, refused
 	}
 	return b, nil
+}
+
+// admitDownload makes a client's download of artifacts end when their job is no longer shared with it.
+func (s *Service) admitDownload(ctx context.Context, c caller, b *fsm.Bundle) (err error) {
+	if c.Kind != auth.Submit {
+		return nil
+	}
+	var j *fsm.Job
+	s.Store.View(func(st *fsm.State) { j, err = st.Job(fsm.JobID(b.Job)) })
+	if err != nil {
+		return err
+	}
+	return auth.AdmitReader(ctx, c.Identity, j)
 }
 
 func unknownBundle(id string) error {
@@ -196,6 +209,16 @@ func (s *Service) awaitBundle(ctx context.Context, id string, check rightsCheck)
 		}
 	}
 	return b, err
+}
+
+// awaitReadablePiece is awaitPiece for a download. Before it refuses a client, it makes sure that this node knows
+// what is shared with it.
+func (s *Service) awaitReadablePiece(ctx context.Context, ref *pb.PieceRef, c caller) (pieceID, error) {
+	p, err := s.awaitPiece(ctx, ref, c.mayRead)
+	if r, ok := errors.AsType[*fsm.Refusal](err); ok && r.Kind == reason.Denied && c.Kind == auth.Submit && s.catchUp(ctx) == nil {
+		return s.awaitPiece(ctx, ref, c.mayRead)
+	}
+	return p, err
 }
 
 // awaitPiece returns a piece that the caller may use, and that this node can reach.

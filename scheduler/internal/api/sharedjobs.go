@@ -1,0 +1,109 @@
+package api
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/internal/auth"
+)
+
+// ShareJobs lets clients see the jobs of another, or takes that away.
+func (s *Server) ShareJobs(ctx context.Context, req *pb.ShareJobsRequest) (*pb.ShareJobsReply, error) {
+	if err := auth.From(ctx).MayRunCluster(); err != nil {
+		return nil, err
+	}
+	share := &pb.Command_ShareJobs{ShareJobs: &pb.ShareJobs{Client: req.Client, Viewers: req.Viewers, Access: req.Access}}
+	result, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: fsm.SharedJobsLevel, Op: share})
+	if err != nil {
+		return nil, err
+	}
+	reply := &pb.ShareJobsReply{}
+	for _, e := range result.Events {
+		if e.Kind == fsm.CancelRequested || e.Kind == fsm.JobSettled && e.Outcome == pb.OutcomeKind_OUTCOME_CANCELLED {
+			reply.Cancelled = append(reply.Cancelled, uint64(e.Job))
+		}
+	}
+	slices.Sort(reply.Cancelled)
+	return reply, nil
+}
+
+// findSharedUse checks that the caller may read the inputs of a new job, and returns what that job takes from
+// shared jobs, or nil.
+func (s *Server) findSharedUse(id auth.Identity, req *pb.SubmitRequest) (_ *pb.SharedUse, err error) {
+	if len(req.Spec.Inputs) == 0 && req.Spec.Reopens == 0 {
+		return nil, nil
+	}
+	use := &pb.SharedUse{}
+	s.Store.View(func(st *fsm.State) {
+		if use.InputsOf, err = findInputOwners(st, id, req.Spec.Inputs); err == nil {
+			err = addSharedSource(use, st, id, req)
+		}
+	})
+	if err != nil || use.SourceOf == "" && len(use.InputsOf) == 0 {
+		return nil, err
+	}
+	return use, nil
+}
+
+// findInputOwners refuses inputs whose artifacts the caller may not read, and returns the clients that share
+// some. An input that has been removed is left to the state, which still answers a repeated submit.
+func findInputOwners(st *fsm.State, id auth.Identity, inputs []uint64) (owners []string, _ error) {
+	for _, input := range inputs {
+		job, err := st.Job(fsm.JobID(input))
+		if refusal, ok := errors.AsType[*fsm.Refusal](err); ok {
+			if refusal.Kind == fsm.Expired {
+				continue
+			}
+			return nil, &fsm.Refusal{Kind: refusal.Kind, Message: fmt.Sprintf("--input %d: %s", input, refusal.Message)}
+		}
+		if err := id.MaySee(st, job); err != nil {
+			return nil, err
+		}
+		if id.SharedAccess(st, job) != pb.JobAccess_JOB_ACCESS_UNSPECIFIED && !slices.Contains(owners, job.Client) {
+			owners = append(owners, job.Client)
+		}
+	}
+	return owners, nil
+}
+
+// addSharedSource lets a job that looks into a shared one, and has its source, use that job's uploads and
+// kept directory. Any other job finds only those of its own client.
+//
+// A kept directory is refused as expired, since clients of all releases then start from the source.
+func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb.SubmitRequest) error {
+	old, err := st.Job(fsm.JobID(req.Spec.Reopens))
+	if err != nil {
+		return nil
+	}
+	access, oldSpec := id.SharedAccess(st, old), new(pb.JobSpec)
+	if access == pb.JobAccess_JOB_ACCESS_UNSPECIFIED || proto.Unmarshal(old.Spec, oldSpec) != nil || !hasSameSource(req, old, oldSpec) {
+		return nil
+	}
+	const keptAccess = pb.JobAccess_JOB_ACCESS_KEPT_DIRECTORIES
+	switch {
+	case req.Spec.Workspace != nil:
+		return invalidError("a job that looks into another client's job has no workspace")
+	case req.Spec.KeptOn == "":
+	case oldSpec.Sealed != nil:
+		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d had secrets or credentials, so only client %s gets its kept directory", old.ID, old.Client)}
+	case access < keptAccess:
+		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d has a kept directory, but for a copy an admin must run `%s`",
+			old.ID, fsm.ShareCommand(old.Client, id.Client, keptAccess))}
+	}
+	use.SourceOf, use.CopiesKept = old.Client, req.Spec.KeptOn != ""
+	return nil
+}
+
+// hasSameSource reports whether a new job starts from the uploads or the commits of an old one.
+func hasSameSource(req *pb.SubmitRequest, old *fsm.Job, oldSpec *pb.JobSpec) bool {
+	git, oldGit := req.Spec.GetGit(), oldSpec.GetGit()
+	return req.Pool == old.Pool && req.UploadDetails == old.UploadDetails &&
+		req.Spec.Upload == oldSpec.Upload && proto.Equal(req.Spec.Layers, oldSpec.Layers) &&
+		git.GetUrl() == oldGit.GetUrl() && slices.Equal(git.GetCommits(), oldGit.GetCommits()) && git.GetNoHistory() == oldGit.GetNoHistory()
+}

@@ -1,0 +1,47 @@
+package auth
+
+import (
+	"context"
+	"errors"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// sharedRead is a job that a stream may send only while its client shares it.
+type sharedRead struct {
+	viewer Identity
+	job    *fsm.Job
+}
+
+// AdmitReader is MaySee for the stream with the context ctx, which from then on ends as soon as the job is no
+// longer shared with its caller.
+func AdmitReader(ctx context.Context, id Identity, job *fsm.Job) error {
+	if id.CoversJob(job.ID, job.Client, job.Pool) {
+		return nil
+	}
+	s, ok := ctx.Value(streamKey{}).(*stream)
+	if !ok {
+		return errors.New("check the right to a job: the call is not a stream")
+	}
+	s.shared.Store(&sharedRead{id, job})
+	return s.checkShared()
+}
+
+// checkShared returns a refusal if the stream sends a job that is no longer shared with its caller.
+func (s *stream) checkShared() (err error) {
+	if read := s.shared.Load(); read != nil {
+		s.state.View(func(st *fsm.State) { err = read.viewer.MaySee(st, read.job) })
+	}
+	return err
+}
+
+// endUnsharedStreams ends the streams whose jobs are no longer shared with their callers.
+func (g *Guard) endUnsharedStreams() {
+	for _, capability := range g.streams.capabilityIDs() {
+		for _, s := range g.streams.streamsOf(capability) {
+			if err := s.checkShared(); err != nil {
+				s.end(&endedError{err})
+			}
+		}
+	}
+}
