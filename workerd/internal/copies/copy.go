@@ -48,6 +48,13 @@ type Record struct {
 	IsRetired bool `json:"retired,omitempty"`
 	// Expires is set for the kept directory of a failed job.
 	Expires time.Time `json:"expires,omitzero"`
+	// Shareable is set if other clients may get copies of that directory. Release 0.4.0 never sets it.
+	Shareable *Shareable `json:"shareable,omitempty"`
+}
+
+// Shareable says what a copy of a kept directory must leave out.
+type Shareable struct {
+	Caches []string `json:"caches,omitempty"` // paths in the tree
 }
 
 // NewestLease returns the lease after which a saved version has something that the copy lacks.

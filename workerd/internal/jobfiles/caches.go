@@ -67,7 +67,11 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 		if err != nil {
 			return nil, err
 		}
-		if a.kept == nil || p.inCheckout == "" { // a kept checkout still has its own
+		if !p.isMount {
+			a.cacheDirs = append(a.cacheDirs, p.path)
+		}
+		// A kept checkout still has its own. In a copy of one, outputs from other sources would pass for new.
+		if a.kept == nil && !a.hasKeptCopy || p.inCheckout == "" {
 			paths = append(paths, p)
 		}
 	}

@@ -35,7 +35,7 @@ func (p KeptPlace) listDirs() map[string]string {
 	return map[string]string{CheckoutName: p.Checkout, "home": "home", "tmp": "tmp"}
 }
 
-// keptKey returns the key of a job's directory. Only the same client finds it, and only for the same kind of
+// keptKey returns the key of a job's directory. Only the same client finds it (but see reopenedKey), and only for the same kind of
 // job: what root has made in a container, such as a device, must not reach a job on the host.
 func (a *Attempt) keptKey(job uint64) copies.Key {
 	spec := a.grant.Spec
@@ -51,7 +51,7 @@ func (a *Attempt) FindKeptPath() string {
 	if !a.isReopening() {
 		return ""
 	}
-	key := a.keptKey(a.grant.Spec.Reopens)
+	key := a.reopenedKey()
 	_, record := a.manager.store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
 	return record.Project
 }
@@ -94,6 +94,7 @@ func (a *Attempt) KeepDirectory(p KeptPlace, log io.Writer) {
 	kept, err := a.manager.store.NewCopy(a.keptKey(job), 0)
 	if err == nil {
 		kept.Project, kept.Expires = p.SeenAs, time.Now().Add(keepFor)
+		kept.Shareable = &copies.Shareable{}
 		err = a.putKept(kept, p)
 	}
 	if err != nil {
@@ -118,6 +119,7 @@ func (a *Attempt) putKept(kept *copies.Copy, p KeptPlace) error {
 		err = kept.MoveIn(p.Dir, dirs)
 	}
 	kept.Contents = nil // see measureKept
+	kept.Shareable = a.updateShareable(kept.Shareable)
 	if err == nil {
 		err = store.PutCopy(kept)
 	}
@@ -133,23 +135,14 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 	if !a.isReopening() || a.grant.Spec.KeptOn == "" {
 		return false, nil
 	}
-	tellUser := func(format string, args ...any) {
-		writeLine(log, "Kept directory: "+format, args...)
-		notice(fmt.Sprintf(format, args...))
-	}
+	tellUser := newKeptTeller(notice, log)
 	store, job := a.manager.store, a.grant.Spec.Reopens
 	key := a.keptKey(job)
 	a.discardCleared()
 	store.DiscardSurplus()
 	kept := store.TakeCopy(func(c *copies.Copy) bool { return c.Key == key })
 	if kept == nil {
-		why := cmp.Or(store.TakeNote(key), "; it has expired, was cleared, or was never kept")
-		if store.HasCache(key.ID()) {
-			why = "; another command is using it"
-		} else if keptOn := a.grant.Spec.KeptOn; keptOn != a.grant.Proof.GetWorker() {
-			why = fmt.Sprintf("; it is on worker %s, which has stopped taking jobs", keptOn)
-		}
-		tellUser("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), job, why)
+		tellUser("%s", a.explainMissingKept(key, store.TakeNote(key)))
 		return false, nil
 	}
 	if _, err := kept.MoveOut(p.Dir, p.listDirs(), p.Owner); err != nil {
@@ -161,14 +154,40 @@ func (a *Attempt) OpenKept(p KeptPlace, notice func(line string), log io.Writer)
 		state = "as your last command there left it"
 	}
 	tellUser("this is the directory of job %d %s", job, state)
+	a.describeDifferences(tellUser, p, kept.Project)
+	a.kept, kept.UsedBy = kept, a.grant.Proof.GetLease()
+	return true, nil
+}
+
+// keptTeller tells the user and the log about a kept directory.
+type keptTeller func(format string, args ...any)
+
+func newKeptTeller(notice func(line string), log io.Writer) keptTeller {
+	return func(format string, args ...any) {
+		writeLine(log, "Kept directory: "+format, args...)
+		notice(fmt.Sprintf(format, args...))
+	}
+}
+
+// explainMissingKept says why the store has no idle directory with a key. note is from the store, and may be empty.
+func (a *Attempt) explainMissingKept(key copies.Key, note string) string {
+	why := cmp.Or(note, "; it has expired, was cleared, or was never kept")
+	if a.manager.store.HasCache(key.ID()) {
+		why = "; another command is using it"
+	} else if keptOn := a.grant.Spec.KeptOn; keptOn != a.grant.Proof.GetWorker() {
+		why = fmt.Sprintf("; it is on worker %s, which has stopped taking jobs", keptOn)
+	}
+	return fmt.Sprintf("%s does not have the directory of job %d%s: starting from the job's source", a.grant.Proof.GetWorker(), a.grant.Spec.Reopens, why)
+}
+
+// describeDifferences says what is not as it was for the failed job.
+func (a *Attempt) describeDifferences(tellUser keptTeller, p KeptPlace, oldPath string) {
 	if len(a.grant.Spec.GetServices()) > 0 {
 		tellUser("its services start again, without their earlier data")
 	}
-	if p.SeenAs != kept.Project {
-		tellUser("its path was %s, and is now %s", kept.Project, p.SeenAs)
+	if p.SeenAs != oldPath {
+		tellUser("its path was %s, and is now %s", oldPath, p.SeenAs)
 	}
-	a.kept, kept.UsedBy = kept, a.grant.Proof.GetLease()
-	return true, nil
 }
 
 // CloseKept puts a directory from OpenKept back, until it expires. None of the job's processes may be left.

@@ -94,13 +94,15 @@ type Grant struct {
 
 // Attempt handles the files of one attempt. A nil Attempt has no source, inputs or caches.
 type Attempt struct {
-	manager    *Manager
-	grant      Grant
-	project    string            // after UnpackSource: see pb.UploadDetails
-	inputFiles map[string]bool   // the XML files of its inputs, by their names in the checkout
-	update     *workspace.Update // of an upload in layers
-	workspace  *openWorkspace
-	kept       *copies.Copy // the failed job's directory that it has opened
+	manager     *Manager
+	grant       Grant
+	project     string            // after UnpackSource: see pb.UploadDetails
+	inputFiles  map[string]bool   // the XML files of its inputs, by their names in the checkout
+	update      *workspace.Update // of an upload in layers
+	workspace   *openWorkspace
+	kept        *copies.Copy // the failed job's directory that it has opened
+	hasKeptCopy bool         // it runs in a copy of another client's
+	cacheDirs   []string     // the paths of its caches in the attempt's directory
 
 	mu            sync.Mutex
 	saves         []*saveRequest // for Finish

@@ -20,7 +20,12 @@ import (
 // regular file, it calls note, which may be nil, with the file's path in the tree and the path
 // of the copy.
 func Copy(from, to string, note func(path, copied string) error) error {
-	c := &copier{from: from, to: to, links: map[inode]string{}, onFile: note}
+	return CopyExcept(from, to, nil, note)
+}
+
+// CopyExcept is Copy without the directories for whose paths in the tree skip, which may be nil, returns true.
+func CopyExcept(from, to string, skip func(path string) bool, note func(path, copied string) error) error {
+	c := &copier{from: from, to: to, links: map[inode]string{}, skip: skip, onFile: note}
 	if err := c.copyDir("."); err != nil {
 		return fmt.Errorf("copy tree: %w", err)
 	}
@@ -32,6 +37,7 @@ type inode struct{ dev, ino uint64 }
 type copier struct {
 	from, to string
 	links    map[inode]string // copies of files with several names
+	skip     func(path string) bool
 	onFile   func(path, copied string) error
 }
 
@@ -51,6 +57,8 @@ func (c *copier) copyDir(path string) error {
 func (c *copier) copyEntry(path string, kind fs.FileMode) error {
 	from, to := filepath.Join(c.from, path), filepath.Join(c.to, path)
 	switch {
+	case kind.IsDir() && c.skip != nil && c.skip(path):
+		return nil
 	case kind.IsDir():
 		if err := os.Mkdir(to, 0o700); err != nil {
 			return err

@@ -17,13 +17,18 @@ import (
 // to, with their modes, owners and times. After each regular file, it calls note, which may be nil,
 // with the file's path in the tree and the path of the copy.
 func Copy(from, to string, note func(path, copied string) error) error {
-	if err := copyDir(from, to, ".", note); err != nil {
+	return CopyExcept(from, to, nil, note)
+}
+
+// CopyExcept is Copy without the directories for whose paths in the tree skip, which may be nil, returns true.
+func CopyExcept(from, to string, skip func(path string) bool, note func(path, copied string) error) error {
+	if err := copyDir(from, to, ".", skip, note); err != nil {
 		return fmt.Errorf("copy tree: %w", err)
 	}
 	return nil
 }
 
-func copyDir(from, to, dir string, note func(path, copied string) error) error {
+func copyDir(from, to, dir string, skip func(path string) bool, note func(path, copied string) error) error {
 	entries, err := os.ReadDir(filepath.Join(from, dir))
 	if err != nil {
 		return err
@@ -33,8 +38,11 @@ func copyDir(from, to, dir string, note func(path, copied string) error) error {
 		source, target := filepath.Join(from, path), filepath.Join(to, path)
 		switch e.Type() {
 		case fs.ModeDir:
+			if skip != nil && skip(path) {
+				continue
+			}
 			if err = os.Mkdir(target, 0o700); err == nil {
-				err = copyDir(from, to, path, note)
+				err = copyDir(from, to, path, skip, note)
 			}
 		case fs.ModeSymlink:
 			err = copyLink(source, target)

@@ -1,0 +1,103 @@
+package jobfiles
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/container/tree"
+	"github.com/weirbuild/weir/workerd/internal/copies"
+)
+
+// A client may share the kept directories of its jobs. Another client's job then gets a copy without the
+// caches, which ends with that job. The directory itself stays as it is.
+
+// CopiesKept reports whether the job gets a copy of the directory that another client's job has kept.
+func (a *Attempt) CopiesKept() bool { return a.isReopening() && a.grant.Files.GetKeptOwner() != nil }
+
+// reopenedKey returns the key of the directory that the job opens or copies.
+func (a *Attempt) reopenedKey() copies.Key {
+	g := a.grant
+	if owner := g.Files.GetKeptOwner(); owner != nil {
+		g.Client, g.CacheScope = owner.Client, owner.CacheScope
+		g.Files = &pb.GrantFiles{ClearedAtLease: owner.ClearedAtLease, Cleared: owner.Cleared}
+	}
+	return (&Attempt{grant: g}).keptKey(g.Spec.Reopens)
+}
+
+// updateShareable returns what others may get of a kept directory after this job has run in it, or nil for nothing.
+func (a *Attempt) updateShareable(before *copies.Shareable) *copies.Shareable {
+	if before == nil || a.grant.Spec.GetSealed() != nil {
+		return nil
+	}
+	caches := slices.Concat(before.Caches, a.cacheDirs)
+	slices.Sort(caches)
+	return &copies.Shareable{Caches: slices.Compact(caches)}
+}
+
+// CopyKept is OpenKept for a job that CopiesKept. There is nothing to close.
+func (a *Attempt) CopyKept(ctx context.Context, p KeptPlace, notice func(line string), log io.Writer) (isCopied bool, err error) {
+	tellUser := newKeptTeller(notice, log)
+	store, job, key := a.manager.store, a.grant.Spec.Reopens, a.reopenedKey()
+	store.DiscardSurplus()
+	kept, record := store.FindIdle(func(c *copies.Copy) bool { return c.Key == key })
+	switch {
+	case kept == nil:
+		tellUser("%s", a.explainMissingKept(key, ""))
+		return false, nil
+	case record.Shareable == nil:
+		tellUser("the directory of job %d is not shared, since a job with secrets has run in it, or an older release has kept it: starting from the job's source", job)
+		return false, nil
+	}
+	scratch, err := store.MakeScratchDir()
+	if err != nil {
+		return false, fmt.Errorf("copy the directory of job %d: %w", job, err)
+	}
+	defer store.DiscardDir(scratch)
+	own := &copies.Copy{Dir: scratch}
+	err = store.ReadCopy(ctx, func(c *copies.Copy) bool { return c == kept }, func(ctx context.Context, dir string) error {
+		return copyWithoutCaches(ctx, dir, own.TreeDir(), record.Shareable.Caches)
+	})
+	switch {
+	case ctx.Err() != nil:
+		return false, context.Cause(ctx)
+	case errors.Is(err, copies.ErrTaken):
+		tellUser("%s", a.explainMissingKept(key, ""))
+		return false, nil
+	case err != nil:
+		tellUser("the directory of job %d cannot be copied (%v): starting from the job's source", job, err)
+		return false, nil
+	}
+	if _, err := own.MoveOut(p.Dir, p.listDirs(), p.Owner); err != nil {
+		return false, fmt.Errorf("copy the directory of job %d: %w", job, err)
+	}
+	tellUser("this is a copy of the directory of job %d, without its caches; your changes end with this job", job)
+	a.describeDifferences(tellUser, p, record.Project)
+	a.hasKeptCopy = true
+	return true, nil
+}
+
+// copyWithoutCaches copies the tree of a kept directory. It knows caches by their directories, since a file
+// system may have several spellings for a path.
+func copyWithoutCaches(ctx context.Context, from, to string, caches []string) error {
+	var cacheDirs []fs.FileInfo
+	for _, name := range caches {
+		if info, err := os.Lstat(filepath.Join(from, name)); err == nil {
+			cacheDirs = append(cacheDirs, info)
+		}
+	}
+	isCache := func(name string) bool {
+		info, err := os.Lstat(filepath.Join(from, name))
+		return err != nil || slices.ContainsFunc(cacheDirs, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) })
+	}
+	if err := os.Mkdir(to, 0o700); err != nil {
+		return err
+	}
+	return tree.CopyExcept(from, to, isCache, func(string, string) error { return context.Cause(ctx) })
+}
