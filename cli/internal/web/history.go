@@ -41,6 +41,7 @@ func (s *Server) readJobHistory(ctx context.Context, v *viewer, j *pb.Job) *hist
 	if q.Name == "" && j.CacheHint != "" {
 		q = jobsQuery{Hint: j.CacheHint}
 	}
+	q.Client = sharingClient(j)
 	h := s.readHistory(ctx, v, q, j.Id)
 	if h != nil {
 		h.List = s.root + q.path()

@@ -200,9 +200,10 @@ func typicalDuration(ctx context.Context, a *connection, j *pb.Job) (string, err
 	if j.CacheHint == "" {
 		return "", nil
 	}
-	list, err := queryOrStale(ctx, a, "hint "+j.Pool+" "+j.CacheHint, func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
+	list, err := queryOrStale(ctx, a, fmt.Sprintf("hint %q %q %q", j.Pool, sharingClient(j), j.CacheHint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
 		return cl.Jobs().ListJobs(ctx, &pb.ListJobsRequest{
-			Pool: j.Pool, CacheHint: j.CacheHint, Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
+			Pool: j.Pool, Client: sharingClient(j), CacheHint: j.CacheHint,
+			Outcomes: []pb.OutcomeKind{pb.OutcomeKind_OUTCOME_SUCCEEDED}, Limit: typicalSampleSize, Stale: stale,
 		})
 	})
 	if err != nil {

@@ -20,12 +20,13 @@ type jobLine struct {
 	Repo, ShortRepo        string // empty without a repository
 	Ref, ShortCommit, Hint string
 	RerunOf                uint64
+	SharedBy               string // see sharingClient
 }
 
 func newJobLine(p *page, j *pb.Job) jobLine {
 	l := jobLine{
 		Root: p.Root, ID: j.Id, Title: ui.JobTitle(j), Named: j.GetAbout().GetName() != "", Repo: j.GetSummary().GetRepository(),
-		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(),
+		Ref: j.GetAbout().GetRef(), ShortCommit: ui.ShortCommit(j), Hint: j.CacheHint, RerunOf: j.GetAbout().GetRerunOf(), SharedBy: sharingClient(j),
 	}
 	if l.Title == "" {
 		l.Title = fmt.Sprint("job ", j.Id)

@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/internal/duration"
 	"github.com/weirbuild/weir/proto/client"
@@ -26,11 +27,15 @@ type jobsData struct {
 	Jobs    []*pb.Job
 	History *history
 	Pools   []string
+	Sharing []string // the clients that share their jobs with the viewer
 	Query   jobsQuery
 	Next    string // path of the next page; empty on the last page
 	Filter  bool   // whether any filter is set
 	Err     string // what is wrong with the filter
 }
+
+// IsShared reports whether the list has another client's jobs, which the viewer can only read.
+func (d *jobsData) IsShared() bool { return slices.Contains(d.Sharing, d.Query.Client) }
 
 // jobsQuery is the filter form. Its parameters are named after the flags of `weir jobs`.
 type jobsQuery struct {
@@ -86,7 +91,7 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	data.Jobs = list.Jobs
+	data.Jobs, data.Sharing = list.Jobs, list.SharedClients
 	if q.Before == 0 {
 		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q.withCommonName(list.Jobs), 0)
 	}
@@ -248,6 +253,7 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 			return nil, err
 		}
 		found.Jobs, found.NextBefore = append(found.Jobs, page.Jobs...), page.NextBefore
+		found.SharedClients = page.SharedClients
 		if page.NextBefore == 0 || len(found.Jobs) >= want {
 			break
 		}
@@ -260,6 +266,15 @@ func findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (
 type redirectError struct{ path string }
 
 func (e *redirectError) Error() string { return "see " + e.path }
+
+// sharingClient returns the client of a job that the viewer sees only because it is shared, or else "". Lists
+// have such jobs only if they name their client.
+func sharingClient(j *pb.Job) string {
+	if jobspec.IsShared(j) {
+		return j.Client
+	}
+	return ""
+}
 
 // lastAttempt returns the job's last attempt, or nil if it has none.
 func lastAttempt(j *pb.Job) *pb.Attempt {

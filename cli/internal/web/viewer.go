@@ -29,8 +29,8 @@ type viewer struct {
 	release       func()
 }
 
-// OwnJobsOnly reports whether the viewer has a submit capability, which reads only its client's jobs, and
-// neither workers, queues nor the audit.
+// OwnJobsOnly reports whether the viewer has a submit capability, which reads only its client's jobs and
+// shared ones, and neither workers, queues nor the audit.
 func (v *viewer) OwnJobsOnly() bool { return v.holder().kind == "submit" }
 
 // CanOperate reports whether to offer the controls for pools and workers. The cluster makes the real check.

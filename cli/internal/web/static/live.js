@@ -17,6 +17,7 @@
     r.setRequestHeader("Accept", "text/html");
     r.onload = () => {
       if (r.responseXML?.getElementById("capability")) location.reload(); // signed out: the header changes too
+      else if (r.status === 403) location.reload(); // no longer shared
       else if (r.status === 200 && r.responseXML) done(r.responseXML);
       else failed(new Error(r.responseXML?.querySelector("h1")?.textContent || "HTTP " + r.status));
     };
