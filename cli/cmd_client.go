@@ -16,7 +16,7 @@ func newClient(e *env) *cobra.Command {
 	c := &cobra.Command{Use: "client", Short: "Add, list and remove build clients, and set their rates and limits", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	e.addClientFlags(c)
-	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientRemove(e))
+	c.AddCommand(newClientAdd(e), newClientList(e), newClientRate(e), newClientLimit(e), newClientLimits(e), newClientCacheGroup(e), newClientCacheReader(e), newClientShare(e), newClientRemove(e))
 	return c
 }
 
@@ -243,7 +243,7 @@ func newClientList(e *env) *cobra.Command {
 	return c
 }
 
-// showClients lists clients, each followed by its per-pool overrides.
+// showClients lists clients, each followed by its per-pool overrides, and then who sees whose jobs.
 func showClients(t *ui.Table, clients []*pb.Client) {
 	most := func(n int64) string { return formatJobLimit(n, "-") }
 	t.Row("CLIENT", "RATE", "MOST QUEUED", "RUNNING", "URGENT/H", "AGE", "CACHE GROUP")
@@ -255,6 +255,15 @@ func showClients(t *ui.Table, clients []*pb.Client) {
 		t.Row(t.Clip(k.Name, 20), k.Rate, most(k.MaxQueued), most(k.MaxRunning), most(k.MaxUrgentPerHour), t.Ago(k.CreatedMs), caches)
 		for _, p := range k.Pools {
 			t.Row("  in "+p.Pool, rateOrInherited(formatRate(p.Rate), p.Rate == 0), most(p.MaxQueued), most(p.MaxRunning), most(p.MaxUrgentPerHour), "-", "-")
+		}
+	}
+	for _, k := range clients {
+		for _, shared := range k.Sees {
+			what := "jobs"
+			if shared.Access == pb.JobAccess_JOB_ACCESS_KEPT_DIRECTORIES {
+				what = "jobs and kept directories"
+			}
+			t.Line("%s sees the %s of %s", k.Name, what, shared.Client)
 		}
 	}
 }

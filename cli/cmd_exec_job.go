@@ -45,7 +45,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 		return err
 	case jobspec.CommandOf(job.Spec) == nil:
 		return refusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
-	case job.State == pb.JobState_JOB_STATE_SETTLED:
+	case job.State == pb.JobState_JOB_STATE_SETTLED, jobspec.IsShared(job):
 		return o.reopenJob(c, e, cl, job, argv)
 	case job.State != pb.JobState_JOB_STATE_RUNNING:
 		return refusedError("job %d is %s: try again when it runs or has finished (see `weir job explain %[1]d`)", id, ui.State(job))
@@ -66,7 +66,7 @@ func findGivenFlagExcept(flags *pflag.FlagSet, names string) (found string) {
 	return found
 }
 
-// reopenJob runs a command in a new job that is like a finished one.
+// reopenJob runs a command in a new job that is like a finished one, or like one of another client.
 func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old *pb.Job, argv []string) error {
 	isShell := len(argv) == 0
 	if isShell {
@@ -128,8 +128,12 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 
 // introduceShell says what the finished job ran, and what its shell lacks.
 func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][]byte) {
-	e.printStatus("job %d %s%s; its command was:\n  %s", old.Id, ui.Outcome(old.Outcome), ui.Why(old.Outcome),
-		ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv)))
+	command := ui.Clean(ui.CommandLine(jobspec.CommandOf(old.Spec).Argv))
+	if old.Outcome == nil {
+		e.printStatus("job %d is %s; its command is:\n  %s", old.Id, ui.State(old), command)
+	} else {
+		e.printStatus("job %d %s%s; its command was:\n  %s", old.Id, ui.Outcome(old.Outcome), ui.Why(old.Outcome), command)
+	}
 	var flags []string
 	for _, id := range old.Spec.Sealed.GetIds() {
 		switch {
@@ -140,7 +144,9 @@ func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][
 			flags = append(flags, "--secret "+ui.Clean(id)+":FILE")
 		}
 	}
-	if len(flags) > 0 {
+	if len(flags) > 0 && jobspec.IsShared(old) {
+		e.printStatus("its secrets are not shared; pass your own with --allow-shell %s", strings.Join(flags, " "))
+	} else if len(flags) > 0 {
 		e.printStatus("its secrets are not here; pass them again with --allow-shell %s", strings.Join(flags, " "))
 	}
 	if limit := time.Duration(spec.TimeLimitMs) * time.Millisecond; limit > 0 {
@@ -153,6 +159,8 @@ func explainFreshStart(old *pb.Job) string {
 	switch {
 	case !jobspec.KeptUntil(old).IsZero():
 		return fmt.Sprintf("the directory of job %d has expired: starting from its source", old.Id)
+	case jobspec.IsShared(old):
+		return fmt.Sprintf("starting a job of your own from the source of job %d, which client %s shares", old.Id, old.Client)
 	case old.Spec.Workspace != nil:
 		return fmt.Sprintf("starting from the source of job %d; what it built is in your workspace (`weir shell`)", old.Id)
 	}
@@ -164,7 +172,9 @@ func (e *env) showShellOffer(ctx context.Context, cl *client.Client, t *ui.Table
 	offer := jobspec.OfferShell(j, e.now(), func() (*pb.Pool, error) {
 		return cl.Admin().GetPool(ctx, &pb.GetPoolRequest{Name: j.Pool, Stale: true})
 	})
-	if offer != nil {
+	if offer != nil && jobspec.IsShared(j) {
+		t.Line("\n%s: %s", offer.What, offer.Command)
+	} else if offer != nil {
 		t.Line("\n%s, as client %s: %s", offer.What, j.Client, offer.Command)
 	}
 }

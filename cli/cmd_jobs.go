@@ -42,7 +42,7 @@ func newJobs(e *env) *cobra.Command {
 	e.addOutputFlag(c, &pb.ListJobsReply{})
 	e.addStaleFlag(c)
 	c.Flags().StringVar(&o.pool, "pool", "", "only jobs of this `pool`")
-	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`")
+	c.Flags().StringVar(&o.client, "client", "", "only jobs of this `client`, which may be one that shares its jobs with yours")
 	c.Flags().StringVar(&o.state, "state", "", "only jobs in this `state`: "+strings.Join(jobStateNames, ", ")+
 		"; failed means neither succeeded nor cancelled, and unrunnable that no worker can run them")
 	c.Flags().StringVar(&o.search, "search", "", "only jobs that match all of these `words`: each is an id, the beginning of a commit, or part of a name, ref, repository, hint or command")
@@ -93,6 +93,9 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 		if err != nil {
 			return err
 		}
+		if len(list.SharedClients) > 0 && o.client == "" && terminalWidth(e.stderr) > 0 {
+			defer e.printStatus("these are your own jobs; for shared ones, add --client %s", strings.Join(list.SharedClients, " or "))
+		}
 		if len(list.Jobs) == 0 && terminalWidth(e.stderr) > 0 {
 			defer e.printStatus("%s", o.describeEmptyList()) // below the heading
 		}
@@ -129,7 +132,7 @@ func findJobsWhere(ctx context.Context, cl *client.Client, req *pb.ListJobsReque
 		if err != nil {
 			return nil, err
 		}
-		found.NextBefore = page.NextBefore
+		found.NextBefore, found.SharedClients = page.NextBefore, page.SharedClients
 		for _, j := range page.Jobs {
 			if isWanted(j) {
 				found.Jobs = append(found.Jobs, j)

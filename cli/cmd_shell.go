@@ -14,7 +14,8 @@ func newShell(e *env) *cobra.Command {
 		Long: "Open bash, or sh if there is none, in the workspace of `weir exec`, or in one of your jobs (see docs/shell.md).\n\n" +
 			"A running job must be from `weir exec`, or have --allow-shell. For a finished job, weir starts a new one with the " +
 			"same source, image, variables, services, inputs and limits, but without its secrets. If the job failed with " +
-			"--keep-failed, you get its directory as the failure left it.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
+			"--keep-failed, you get its directory as the failure left it.\n\n" +
+			"For a job that another client shares with yours, weir always starts a new job of your own.\n\n" + escapeHelp + "\n\n" + attachedExitHelp,
 		Example:           "  weir shell\n  weir shell 42",
 		Args:              cobra.MaximumNArgs(1),
 		ValidArgsFunction: e.completeJobs,

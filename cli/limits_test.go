@@ -57,6 +57,7 @@ func TestLimitsAreDocumented(t *testing.T) {
 		{"free disk space that a worker needs to start jobs", sizeOf(worker.MinFree), "`weir worker --min-free`"},
 		{"gRPC message; command in the Raft log", fmt.Sprintf("%s; %s", sizeOf(scheduler.MaxMessage), sizeOf(raftnode.MaxCommand)), ""},
 		{"pools, clients, capabilities", fmt.Sprintf("%s, %s, %s", number(fsm.MaxPools), number(fsm.MaxClients), number(fsm.MaxCapability)), ""},
+		{"clients that share their jobs with one client", number(fsm.MaxSharedClients), ""},
 		{"workers of a pool", number(fsm.MaxWorkers), ""},
 		{"caches that a pool remembers", number(fsm.MaxHints) + " pairs of worker and hint", ""},
 		{"output of an attempt; message about its end", fmt.Sprintf("%s, %s", sizeOf(longoutput.MaxBytes), sizeOf(fsm.MaxReasonLen)), ""},

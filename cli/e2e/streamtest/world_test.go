@@ -131,8 +131,8 @@ func (w *world) dial(file string) *client.Client {
 	return cl
 }
 
-func (w *world) startWorker(name string, slots int) {
-	flags := []string{"--pool", "p", "--slots", fmt.Sprint(slots), "--allow-command", "--health-check", "0"}
+func (w *world) startWorker(name string, slots int, more ...string) {
+	flags := append([]string{"--pool", "p", "--slots", fmt.Sprint(slots), "--allow-command", "--health-check", "0"}, more...)
 	if os.Geteuid() == 0 {
 		flags = append(flags, "--job-user", "nobody")
 	}

@@ -37,7 +37,10 @@ func KeptUntil(j *pb.Job) time.Time {
 	return time.UnixMilli(j.SettledMs + j.Spec.KeepFailedMs)
 }
 
-// ShellOffer is a command with which a job's client gets into the job.
+// IsShared reports whether the caller sees a job only because its client shares it.
+func IsShared(j *pb.Job) bool { return j.GetShared() != pb.JobAccess_JOB_ACCESS_UNSPECIFIED }
+
+// ShellOffer is a command with which a job's client, or one that it shares with, gets into the job.
 type ShellOffer struct{ Command, What string }
 
 // OfferShell returns the offer for a job that runs or has failed; nil if the command would not work.
@@ -46,13 +49,15 @@ func OfferShell(j *pb.Job, now time.Time, readPool func() (*pb.Pool, error)) *Sh
 	switch left := KeptUntil(j).Sub(now); {
 	case CommandOf(j.Spec) == nil:
 		return nil
-	case j.State == pb.JobState_JOB_STATE_RUNNING && jobkind.TakesGuests(j.Spec):
+	case j.State == pb.JobState_JOB_STATE_RUNNING && jobkind.TakesGuests(j.Spec) && !IsShared(j):
 		offer.What = "a shell in the running job"
 	case !hasFailedItself(j), hasFailedBeforeCommand(j), j.Spec.Reopens != 0:
 		return nil
 	case j.Spec.Upload != "" && now.Sub(time.UnixMilli(j.SettledMs)) > uploadRetention:
 		return nil
-	case left > 0:
+	case left > 0 && j.Shared == pb.JobAccess_JOB_ACCESS_KEPT_DIRECTORIES && j.Spec.Sealed == nil:
+		offer.What = fmt.Sprintf("a shell in a copy of its directory (%s left)", ui.Short(left))
+	case left > 0 && !IsShared(j):
 		offer.What = fmt.Sprintf("a shell in its directory (%s left)", ui.Short(left))
 	default:
 		offer.What = "a shell with its source and settings"
