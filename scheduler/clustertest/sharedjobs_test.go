@@ -332,7 +332,10 @@ func TestSharingIsReplicated(t *testing.T) {
 
 	c.share(jobsAccess)
 	c.Transfer(c.Client(c.Admin), c.Followers()[0])
-	snapshot, running := c.saveSnapshot(), c.startAttempt(c.ci)
+	running := c.startAttempt(c.ci)
+	shell, err := c.submitSpec(c.viewer, waitingJob(func(s *pb.JobSpec) { s.Reopens = running.Job }))
+	c.must(err)
+	snapshot := c.saveSnapshot()
 	endings := c.openSharedStreams(c.Followers()[0], running.Job)
 	c.share(noAccess)
 	for _, what := range []string{"log", "watch"} { // a follower may hear of it after the download is over
@@ -340,6 +343,9 @@ func TestSharingIsReplicated(t *testing.T) {
 	}
 	c.finishAttempt(running)
 	c.restoreSnapshot(snapshot)
-	c.must(errorOf(c.jobs().ListJobs(c.Context(), &pb.ListJobsRequest{Client: "ci"})))
+	c.must(c.getJob(running.Job))
+	if cancelled := c.share(noAccess).Cancelled; !slices.Equal(cancelled, []uint64{shell}) {
+		t.Errorf("after the restore, %v are cancelled; want job %d", cancelled, shell)
+	}
 	c.CheckStates()
 }

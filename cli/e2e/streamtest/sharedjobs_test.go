@@ -70,19 +70,19 @@ func testSharedShellGetsNoSecrets(w *world) {
 
 func testSharedKeptDirectory(w *world) {
 	job := w.failJob("--keep-failed 10m --cache build", "touch built build/cached")
-	look := fmt.Sprintf(`weir exec --job %d -- sh -c 'ls; touch mine'`, job)
+	look := fmt.Sprintf(`weir exec --job %d -- sh -c 'find . -type f ! -path "*/.git/*" | sort; touch mine'`, job)
 	dan := w.shareWith("dan")
-	dan.expect(look, result{out: "sub\n", err: "weir client share me --with dan --kept-directories"})
+	dan.expect(look, result{out: "./sub/file\n", err: "weir client share me --with dan --kept-directories"})
 	w.runAsAdmin("client", "share", "me", "--with", "dan", "--kept-directories")
 	dan.expectOffer(job, "in a copy of its directory")
-	dan.expect(look, result{out: "built\nsub\n", err: "a copy of the directory"})
-	w.expect(look, result{out: "build\nbuilt\nsub\n", err: "as the failure left it"})
+	dan.expect(look, result{out: "./built\n./sub/file\n", err: "a copy of the directory"})
+	w.expect(look, result{out: "./build/cached\n./built\n./sub/file\n", err: "as the failure left it"})
 	w.expect(`weir cache clear >/dev/null 2>&1`, result{})
-	dan.expect(look, result{out: "sub\n", err: "was cleared"})
+	dan.expect(look, result{out: "./sub/file\n", err: "was cleared"})
 }
 
 func testSharedShellGetsNoWorkspace(w *world) {
-	w.expect(`weir exec -- touch ../home/note`, result{})
+	w.expect(`weir exec -- sh -c 'touch ~/note'`, result{})
 	job := w.findLastJob().Id
 	w.shareWith("eve", "--kept-directories").expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'ls; ls ~'`, job), result{out: "sub\n", err: "a job of your own"})
 }
@@ -132,7 +132,7 @@ func testSharedShellUsesOwnCredentials(w *world) {
 	hal := w.shareWith("hal", "--kept-directories")
 	look := fmt.Sprintf(`weir exec --job %d %%s -- ls`, job.Id)
 	hal.expect(fmt.Sprintf(look, ""), result{code: 255, err: "may not use the worker's credentials"})
-	hal.expect(fmt.Sprintf(look, "--allow-shell --git-credentials "+login), result{out: "built\ncode\n", err: "a copy of the directory"})
+	hal.expect(fmt.Sprintf(look, "--allow-shell --git-credentials <(echo user:the-password)"), result{out: "built\ncode\n", err: "a copy of the directory"})
 	w.runAsAdmin("client", "share", "me", "--with", "hal")
 	hal.expect(fmt.Sprintf(look, ""), result{code: 255, err: "may not use the worker's credentials"})
 	w.runAsAdmin("worker", "pause", "p", "lender")
