@@ -5,7 +5,9 @@ package git
 import (
 	"errors"
 	"fmt"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -47,6 +49,9 @@ func TestTagsAreThoseOfAClone(t *testing.T) {
 					t.Errorf("%s: tags\n%s\nwant\n%s\nlog %s", when, got, want, log)
 				}
 				gitOutput(t, dir, "fsck", "--strict")
+				if log, err := os.ReadFile(filepath.Join(dir, ".git", "logs", "HEAD")); !strings.Contains(string(log), second) {
+					t.Errorf("%s: the log of HEAD, which version stamps watch, has %q: %v", when, log, err)
+				}
 			}
 			tag("-a", "-m", "v1.0", "v1.0", first)
 			tag("light", release)
