@@ -15,7 +15,7 @@ const (
 	// IndexDir is the directory in a .git whose files list the entries of git's index, as git ls-files -z --stage -v
 	// does. The tag N stands for git add -N. It comes in parts, so that git add changes only a small file.
 	IndexDir = "weir-index"
-	// MissedHistory is the file that appears in a .git when git was changing files, and lacked an object that was not sent.
+	// MissedHistory is the file that appears in a .git when git has asked for an object that was not sent.
 	MissedHistory = "weir-missed-history"
 
 	// ChangesDir is the directory in a job's artifacts with what the job has changed in its workspace.

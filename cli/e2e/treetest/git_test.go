@@ -81,7 +81,8 @@ var gitActions = []string{
 // gitActionsOnOldFiles may fail instead, and then change no file of the user's.
 var gitActionsOnOldFiles = []string{
 	"restore --source=HEAD~4 .", "checkout -q HEAD~3 -- .", "checkout -qf HEAD~5", "reset -q --hard HEAD~6", "revert -n HEAD~2", "cherry-pick -n HEAD~3",
-	"read-tree -u --reset HEAD~4", "restore --source=$(git rev-list main | head -3 | tail -1) .", "restore --source=$(git rev-list origin/main | head -2 | tail -1) .",
+	"show HEAD~5:d/b >d/b", "submodule -q foreach git restore --source=HEAD~2 .", "read-tree -u --reset HEAD~4",
+	"restore --source=$(git rev-list main | head -3 | tail -1) .", "restore --source=$(git rev-list origin/main | head -2 | tail -1) .",
 }
 
 // usersSteps may fail. $N is a new number.

@@ -191,21 +191,24 @@ func (x *export) addConfig() {
 }
 
 // missingRemote makes the copy a partial clone. In any other repository, some commands take a missing tree for an
-// empty one. Here git asks this remote for it, which runs missingScript.
+// empty one. Here git asks this remote for it, which runs missingScript. git submodule would forbid its protocol.
 const missingRemote = `[remote "weir"]
 	url = .
 	uploadpack = sh .git/weir-missing
 	promisor = true
 	partialCloneFilter = blob:none
 	skipDefaultUpdate = true
+[protocol "file"]
+	allow = always
 `
 
-// missingScript says why an object is missing. A git that has locked the index is changing files, and may have deleted
-// some already. Before version 2.39 it would even go on and succeed, unless it loses its lock. That file then keeps the
-// worker from sending the changes back. For a worker of release 0.4.0, the log of the stash does that.
+// missingScript says why an object is missing, and leaves a mark for the worker. A git that has locked the index is changing
+// files, and may have deleted some already. Before version 2.39 it would even go on and succeed, unless it loses its lock.
+// A worker of release 0.4.0 knows no mark, but withholds the changes of a command that has made a log of the stash.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
 echo 'weir: see docs/reference/exec.md#git' >&2
-if mv .git/index.lock .git/` + layers.MissedHistory + ` 2>&-; then
+: >>.git/` + layers.MissedHistory + `
+if rm .git/index.lock 2>&-; then
 	mkdir -p .git/logs/refs && : >>.git/logs/refs/stash
 fi
 exit 1

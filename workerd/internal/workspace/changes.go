@@ -23,7 +23,7 @@ type Changes struct {
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
-	// HasMissedHistory means that git lacked an object while it changed files, so it may have deleted some.
+	// HasMissedHistory means that git has lacked an object, which may be why files are gone or empty, or HEAD has moved.
 	HasMissedHistory bool
 }
 
@@ -44,14 +44,16 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		return nil, err
 	}
 	changes := &Changes{}
+	hasLackedObject, hasLostContent := false, false
 	u.IsIndexStale = hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
-			changes.HasMissedHistory = changes.HasMissedHistory || path.Base(name) == layers.MissedHistory
+			hasLackedObject = hasLackedObject || path.Base(name) == layers.MissedHistory
 			continue
 		}
+		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size == 0)
 		if old != nil && (f == nil || f.Type != old.Type) {
 			changes.Removed = append(changes.Removed, old.Name)
 		}
@@ -68,6 +70,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
+	changes.HasMissedHistory = hasLackedObject && (hasLostContent || changes.HasMovedHead)
 	u.files = files
 	u.HasChanges = !changes.IsEmpty()
 	u.Ended, err = filetimes.Now(clockDir)
