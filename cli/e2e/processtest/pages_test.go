@@ -47,7 +47,8 @@ func newRunbook(w *world) *runbook {
 				continue
 			}
 			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
-				if !strings.HasPrefix(found[1], "weir setup ssh ") { // cli/release/packages runs these
+				// cli/release/packages runs the first, and the second is for developers.
+				if !strings.HasPrefix(found[1], "weir setup ssh ") && found[1] != "weir exec" {
 					r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
 				}
 			}
