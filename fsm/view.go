@@ -73,6 +73,22 @@ func (s *State) Jobs(f Filter) (page []*Job, next JobID) {
 	return page, 0
 }
 
+// LastFinished returns up to f.Limit jobs of f.Pool that have finished at f.Since or later, the latest
+// first. It looks at a limited number of records.
+func (s *State) LastFinished(f Filter) (jobs []*Job) {
+	scanned := 0
+	for e := range s.finished.descendFrom(finishedJob{pool: f.Pool, at: math.MaxInt64}) {
+		if e.pool != f.Pool || e.at < f.Since || len(jobs) == f.Limit || scanned == maxScan {
+			break
+		}
+		scanned++
+		if j, ok := s.jobs.get(e.id); ok && f.matches(j) {
+			jobs = append(jobs, j)
+		}
+	}
+	return jobs
+}
+
 func (f *Filter) matches(j *Job) bool {
 	return (f.Pool == "" || f.Pool == j.Pool) &&
 		(f.Client == "" || f.Client == j.Client) &&

@@ -324,25 +324,28 @@ func (x *GetJobRequest) GetStale() bool {
 }
 
 type ListJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pool          string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
-	Client        string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"` // for a submit capability: its own (also when empty), or one that shares its jobs with it
-	States        []JobState             `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
-	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
-	Before        uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
-	Stale         bool                   `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
-	CacheHint     string                 `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
-	Repository    string                 `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
-	Commit        string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
-	MaxAgeMs      int64                  `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // since the submit
-	Outcomes      []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only jobs that settled with one of these
-	Search        string                 `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
-	Name          string                 `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
-	Ref           string                 `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
-	Worker        string                 `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
-	Unrunnable    bool                   `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Pool       string                 `protobuf:"bytes,1,opt,name=pool,proto3" json:"pool,omitempty"`
+	Client     string                 `protobuf:"bytes,2,opt,name=client,proto3" json:"client,omitempty"` // for a submit capability: its own (also when empty), or one that shares its jobs with it
+	States     []JobState             `protobuf:"varint,3,rep,packed,name=states,proto3,enum=weir.v1.JobState" json:"states,omitempty"`
+	Limit      uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // default 50, at most 1,000
+	Before     uint64                 `protobuf:"varint,5,opt,name=before,proto3" json:"before,omitempty"` // only jobs with lower ids; newest first
+	Stale      bool                   `protobuf:"varint,6,opt,name=stale,proto3" json:"stale,omitempty"`
+	CacheHint  string                 `protobuf:"bytes,7,opt,name=cache_hint,json=cacheHint,proto3" json:"cache_hint,omitempty"`
+	Repository string                 `protobuf:"bytes,8,opt,name=repository,proto3" json:"repository,omitempty"`                               // git URL, exactly as submitted
+	Commit     string                 `protobuf:"bytes,9,opt,name=commit,proto3" json:"commit,omitempty"`                                       // one of the job's commits, or a prefix
+	MaxAgeMs   int64                  `protobuf:"varint,10,opt,name=max_age_ms,json=maxAgeMs,proto3" json:"max_age_ms,omitempty"`               // since the submit
+	Outcomes   []OutcomeKind          `protobuf:"varint,11,rep,packed,name=outcomes,proto3,enum=weir.v1.OutcomeKind" json:"outcomes,omitempty"` // only jobs that settled with one of these
+	Search     string                 `protobuf:"bytes,12,opt,name=search,proto3" json:"search,omitempty"`                                      // words that must each be the job's id, a prefix of a commit, or part of its name, ref, repository, hint or command
+	Name       string                 `protobuf:"bytes,13,opt,name=name,proto3" json:"name,omitempty"`                                          // JobAbout.name, exactly
+	Ref        string                 `protobuf:"bytes,14,opt,name=ref,proto3" json:"ref,omitempty"`                                            // JobAbout.ref, exactly
+	Worker     string                 `protobuf:"bytes,15,opt,name=worker,proto3" json:"worker,omitempty"`                                      // only jobs with an attempt on this worker
+	Unrunnable bool                   `protobuf:"varint,16,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                             // only jobs that Pool.unrunnable counts
+	// Nodes of 0.4.0 and older ignore the next two.
+	RequestKeyPrefix string `protobuf:"bytes,17,opt,name=request_key_prefix,json=requestKeyPrefix,proto3" json:"request_key_prefix,omitempty"` // only jobs whose request key begins with this; they then have Job.request_key
+	LastFinished     bool   `protobuf:"varint,18,opt,name=last_finished,json=lastFinished,proto3" json:"last_finished,omitempty"`              // one page of the jobs that finished last, the latest first; max_age_ms counts from their end
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *ListJobsRequest) Reset() {
@@ -483,6 +486,20 @@ func (x *ListJobsRequest) GetWorker() string {
 func (x *ListJobsRequest) GetUnrunnable() bool {
 	if x != nil {
 		return x.Unrunnable
+	}
+	return false
+}
+
+func (x *ListJobsRequest) GetRequestKeyPrefix() string {
+	if x != nil {
+		return x.RequestKeyPrefix
+	}
+	return ""
+}
+
+func (x *ListJobsRequest) GetLastFinished() bool {
+	if x != nil {
+		return x.LastFinished
 	}
 	return false
 }
@@ -1173,7 +1190,7 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x05retry\x18\x03 \x01(\bR\x05retry\"5\n" +
 	"\rGetJobRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
-	"\x05stale\x18\x02 \x01(\bR\x05stale\"\xc9\x03\n" +
+	"\x05stale\x18\x02 \x01(\bR\x05stale\"\x9c\x04\n" +
 	"\x0fListJobsRequest\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06client\x18\x02 \x01(\tR\x06client\x12)\n" +
@@ -1197,7 +1214,9 @@ const file_weir_v1_client_proto_rawDesc = "" +
 	"\x06worker\x18\x0f \x01(\tR\x06worker\x12\x1e\n" +
 	"\n" +
 	"unrunnable\x18\x10 \x01(\bR\n" +
-	"unrunnable\"\x9c\x01\n" +
+	"unrunnable\x12,\n" +
+	"\x12request_key_prefix\x18\x11 \x01(\tR\x10requestKeyPrefix\x12#\n" +
+	"\rlast_finished\x18\x12 \x01(\bR\flastFinished\"\x9c\x01\n" +
 	"\rListJobsReply\x12 \n" +
 	"\x04jobs\x18\x01 \x03(\v2\f.weir.v1.JobR\x04jobs\x12\x1f\n" +
 	"\vnext_before\x18\x02 \x01(\x04R\n" +

@@ -2442,6 +2442,8 @@ type Job struct {
 	Interactive     bool                   `protobuf:"varint,23,opt,name=interactive,proto3" json:"interactive,omitempty"`                         // it has streams, and may use extra slots; from level 14
 	GoesFirst       bool                   `protobuf:"varint,24,opt,name=goes_first,json=goesFirst,proto3" json:"goes_first,omitempty"`            // it goes before its client's jobs that have no priority; from level 14
 	Shared          JobAccess              `protobuf:"varint,25,opt,name=shared,proto3,enum=weir.v1.JobAccess" json:"shared,omitempty"`            // only set in replies, if the caller sees the job because its client shares it
+	RequestKey      string                 `protobuf:"bytes,26,opt,name=request_key,json=requestKey,proto3" json:"request_key,omitempty"`          // only set in listings by request_key_prefix
+	FirstError      *FirstError            `protobuf:"bytes,27,opt,name=first_error,json=firstError,proto3" json:"first_error,omitempty"`          // only set by weir job show, which searches the log of a failed build
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2644,6 +2646,81 @@ func (x *Job) GetShared() JobAccess {
 	return JobAccess_JOB_ACCESS_UNSPECIFIED
 }
 
+func (x *Job) GetRequestKey() string {
+	if x != nil {
+		return x.RequestKey
+	}
+	return ""
+}
+
+func (x *Job) GetFirstError() *FirstError {
+	if x != nil {
+		return x.FirstError
+	}
+	return nil
+}
+
+// FirstError is the part of a log that best explains why the build failed.
+type FirstError struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Line          uint32                 `protobuf:"varint,1,opt,name=line,proto3" json:"line,omitempty"`  // of the log, from 1
+	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`   // that line and those that belong to it
+	Place         string                 `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"` // FILE:LINE, as the tool named it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FirstError) Reset() {
+	*x = FirstError{}
+	mi := &file_weir_v1_job_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FirstError) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FirstError) ProtoMessage() {}
+
+func (x *FirstError) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
+func (*FirstError) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *FirstError) GetLine() uint32 {
+	if x != nil {
+		return x.Line
+	}
+	return 0
+}
+
+func (x *FirstError) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *FirstError) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
 // Pool is a named group of workers that share a queue.
 type Pool struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -2668,7 +2745,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2680,7 +2757,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2693,7 +2770,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Pool) GetName() string {
@@ -2833,7 +2910,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2922,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2935,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3068,7 +3145,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3157,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3170,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -3141,7 +3218,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3230,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3243,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Worker) GetPool() string {
@@ -3333,7 +3410,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3345,7 +3422,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3358,7 +3435,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3379,7 +3456,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3391,7 +3468,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3404,7 +3481,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3432,7 +3509,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3444,7 +3521,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3457,7 +3534,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3485,7 +3562,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3497,7 +3574,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3510,7 +3587,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3546,7 +3623,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3635,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3648,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Client) GetName() string {
@@ -3662,7 +3739,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3674,7 +3751,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3687,7 +3764,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -3718,7 +3795,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3730,7 +3807,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3743,7 +3820,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3793,7 +3870,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3882,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3895,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3851,7 +3928,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3863,7 +3940,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3876,7 +3953,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Capability) GetId() string {
@@ -4117,7 +4194,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
 	"\aholders\x18\x03 \x03(\tR\aholders\x12\x18\n" +
 	"\aexpired\x18\x04 \x01(\bR\aexpired\x12\x14\n" +
-	"\x05times\x18\x05 \x01(\fR\x05times\"\xde\x06\n" +
+	"\x05times\x18\x05 \x01(\fR\x05times\"\xb5\a\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x16\n" +
@@ -4146,7 +4223,16 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vinteractive\x18\x17 \x01(\bR\vinteractive\x12\x1d\n" +
 	"\n" +
 	"goes_first\x18\x18 \x01(\bR\tgoesFirst\x12*\n" +
-	"\x06shared\x18\x19 \x01(\x0e2\x12.weir.v1.JobAccessR\x06shared\"\xd5\x03\n" +
+	"\x06shared\x18\x19 \x01(\x0e2\x12.weir.v1.JobAccessR\x06shared\x12\x1f\n" +
+	"\vrequest_key\x18\x1a \x01(\tR\n" +
+	"requestKey\x124\n" +
+	"\vfirst_error\x18\x1b \x01(\v2\x13.weir.v1.FirstErrorR\n" +
+	"firstError\"J\n" +
+	"\n" +
+	"FirstError\x12\x12\n" +
+	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
+	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xd5\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -4342,7 +4428,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -4375,21 +4461,22 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Attempt)(nil),         // 28: weir.v1.Attempt
 	(*LogInfo)(nil),         // 29: weir.v1.LogInfo
 	(*Job)(nil),             // 30: weir.v1.Job
-	(*Pool)(nil),            // 31: weir.v1.Pool
-	(*PoolConfig)(nil),      // 32: weir.v1.PoolConfig
-	(*Pause)(nil),           // 33: weir.v1.Pause
-	(*Worker)(nil),          // 34: weir.v1.Worker
-	(*ClientIsolation)(nil), // 35: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 36: weir.v1.MissingFeature
-	(*Disk)(nil),            // 37: weir.v1.Disk
-	(*Revision)(nil),        // 38: weir.v1.Revision
-	(*Client)(nil),          // 39: weir.v1.Client
-	(*SharedJobs)(nil),      // 40: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 41: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 42: weir.v1.PrunedHint
-	(*Capability)(nil),      // 43: weir.v1.Capability
-	(*Artifacts)(nil),       // 44: weir.v1.Artifacts
-	(CacheSharing)(0),       // 45: weir.v1.CacheSharing
+	(*FirstError)(nil),      // 31: weir.v1.FirstError
+	(*Pool)(nil),            // 32: weir.v1.Pool
+	(*PoolConfig)(nil),      // 33: weir.v1.PoolConfig
+	(*Pause)(nil),           // 34: weir.v1.Pause
+	(*Worker)(nil),          // 35: weir.v1.Worker
+	(*ClientIsolation)(nil), // 36: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 37: weir.v1.MissingFeature
+	(*Disk)(nil),            // 38: weir.v1.Disk
+	(*Revision)(nil),        // 39: weir.v1.Revision
+	(*Client)(nil),          // 40: weir.v1.Client
+	(*SharedJobs)(nil),      // 41: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 42: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 43: weir.v1.PrunedHint
+	(*Capability)(nil),      // 44: weir.v1.Capability
+	(*Artifacts)(nil),       // 45: weir.v1.Artifacts
+	(CacheSharing)(0),       // 46: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	18, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -4421,33 +4508,34 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	26, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	28, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	16, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	44, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	45, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	13, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	14, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	4,  // 32: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	32, // 33: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	33, // 34: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	32, // 35: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	3,  // 36: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	3,  // 37: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	45, // 38: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	3,  // 39: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	2,  // 40: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	24, // 41: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	33, // 42: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	38, // 43: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	37, // 44: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	36, // 45: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	35, // 46: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	41, // 47: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	40, // 48: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	4,  // 49: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	5,  // 50: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	31, // 33: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	33, // 34: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	34, // 35: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	33, // 36: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	3,  // 37: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	3,  // 38: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	46, // 39: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	3,  // 40: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	2,  // 41: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	24, // 42: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	34, // 43: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	39, // 44: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	38, // 45: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	37, // 46: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	36, // 47: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	42, // 48: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	41, // 49: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	4,  // 50: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	5,  // 51: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4474,7 +4562,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   38,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

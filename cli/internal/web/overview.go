@@ -91,8 +91,12 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 		return err
 	})
 	g.Go(func() error {
-		r, err := findJobs(asking, cl, &pb.ListJobsRequest{Limit: jobsShown, States: stateFilters["settled"], MaxAgeMs: time.Hour.Milliseconds() * 24, Stale: stale})
+		r, err := findJobs(asking, cl, &pb.ListJobsRequest{
+			Limit: jobsShown, States: stateFilters["settled"], LastFinished: true, MaxAgeMs: time.Hour.Milliseconds() * 24, Stale: stale,
+		})
 		d.Recent = r.GetJobs()
+		// Older nodes list by id.
+		slices.SortStableFunc(d.Recent, func(a, b *pb.Job) int { return cmp.Compare(b.SettledMs, a.SettledMs) })
 		return err
 	})
 	g.Go(func() error {

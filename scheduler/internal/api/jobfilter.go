@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,7 +17,7 @@ const specGit = protowire.Number(10)
 
 // extraFilterOf returns the filters of a listing that the state does not apply itself, or nil.
 func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
-	if len(req.Outcomes) == 0 && cmp.Or(req.Repository, req.Commit, req.Search, req.Name, req.Ref, req.Worker) == "" {
+	if len(req.Outcomes) == 0 && cmp.Or(req.Repository, req.Commit, req.Search, req.Name, req.Ref, req.Worker, req.RequestKeyPrefix) == "" {
 		return nil
 	}
 	search, commit := newJobSearch(req.Search), []byte(req.Commit)
@@ -24,6 +25,7 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
 	return func(j *fsm.Job) bool {
 		return (len(req.Outcomes) == 0 || j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind)) &&
+			strings.HasPrefix(j.RequestKey, req.RequestKeyPrefix) &&
 			(req.Name == "" || req.Name == j.About.GetName()) &&
 			(req.Ref == "" || req.Ref == j.About.GetRef()) &&
 			(req.Worker == "" || slices.ContainsFunc(j.Attempts, isOnWorker)) &&
@@ -58,4 +60,26 @@ func scanJobs(view func(func(*fsm.State)), f fsm.Filter, isWanted func(*fsm.Job)
 			return page, f.Before
 		}
 	}
+}
+
+// scanLastFinished returns the jobs that match f and isWanted and have finished last, the latest first.
+// It examines one batch of each pool, and there is no next page.
+func scanLastFinished(view func(func(*fsm.State)), f fsm.Filter, isWanted func(*fsm.Job) bool) (page []*fsm.Job, next fsm.JobID) {
+	pools := []string{f.Pool}
+	if f.Pool == "" {
+		view(func(st *fsm.State) { pools = slices.Collect(st.RetentionPools()) })
+	}
+	limit := cmp.Or(f.Limit, defaultPage)
+	f.Limit = scanBatch
+	for _, pool := range pools {
+		f.Pool = pool
+		var batch []*fsm.Job
+		view(func(st *fsm.State) { batch = st.LastFinished(f) })
+		batch = slices.DeleteFunc(batch, func(j *fsm.Job) bool { return !isWanted(j) })
+		page = append(page, batch[:min(len(batch), limit)]...)
+	}
+	slices.SortFunc(page, func(a, b *fsm.Job) int {
+		return cmp.Or(cmp.Compare(b.Settled, a.Settled), cmp.Compare(b.ID, a.ID))
+	})
+	return page[:min(len(page), limit)], 0
 }

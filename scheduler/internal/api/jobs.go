@@ -83,16 +83,26 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 	if err != nil {
 		return nil, err
 	}
-	page, next := scanJobs(s.Store.View, filter, isWanted)
+	scan := scanJobs
+	if req.LastFinished {
+		scan = scanLastFinished
+	}
+	page, next := scan(s.Store.View, filter, isWanted)
 	reply.NextBefore = uint64(next)
 	size := 0
 	for _, job := range page {
 		shown := s.showJob(id, job, false)
+		if req.RequestKeyPrefix != "" {
+			shown.RequestKey = job.RequestKey
+		}
 		reply.Jobs = append(reply.Jobs, shown)
 		if size += proto.Size(shown); size > maxPageBytes {
 			reply.NextBefore = shown.Id
 			break
 		}
+	}
+	if req.LastFinished {
+		reply.NextBefore = 0 // ids do not follow this order
 	}
 	return reply, nil
 }

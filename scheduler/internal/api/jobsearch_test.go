@@ -85,6 +85,34 @@ func TestScanPagesMissAndRepeatNoJob(t *testing.T) {
 	}
 }
 
+func TestLastFinishedJobsAreInTheOrderOfTheirEnds(t *testing.T) {
+	view := stateWithJobs(t, 20)
+	view(func(s *fsm.State) {
+		for i, id := range []uint64{20, 7, 19, 18, 2, 1} {
+			if r := s.Apply(&pb.Command{IssuedAtMs: int64(i+1) * 1000, Op: &pb.Command_CancelJob{CancelJob: &pb.CancelJob{Job: id}}}); r.Refusal != nil {
+				t.Fatal(r.Refusal)
+			}
+		}
+	})
+	for _, c := range []struct {
+		filter fsm.Filter
+		want   []fsm.JobID
+	}{
+		{fsm.Filter{Limit: 4}, []fsm.JobID{1, 18, 19, 7}},
+		{fsm.Filter{Pool: "p", Since: 4000}, []fsm.JobID{1, 18}},
+		{fsm.Filter{Client: "other"}, nil},
+	} {
+		page, _ := scanLastFinished(view, c.filter, func(j *fsm.Job) bool { return j.ID != 2 })
+		var got []fsm.JobID
+		for _, j := range page {
+			got = append(got, j.ID)
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%+v: got %v, want %v", c.filter, got, c.want)
+		}
+	}
+}
+
 // BenchmarkSearch looks at all of 100,000 jobs.
 func BenchmarkSearch(b *testing.B) {
 	view := stateWithJobs(b, 100_000)
