@@ -46,6 +46,9 @@ func (r *rule) startCandidate(f *Finder, line rawLine) *candidate {
 			return nil
 		}
 	}
+	if r.hidesHeader {
+		from++
+	}
 	for _, l := range append(before[from:], line.copyToLine()) {
 		c.addLine(l)
 	}

@@ -3,7 +3,7 @@
 //
 // It reads a log once, with bounded memory. All text that it returns is safe to show on a terminal.
 // It knows the usual output of Go, gotestsum, gcc, clang, AddressSanitizer, cargo, cargo-nextest, pytest,
-// node:test, Jest, Mocha and dune. For anything else it returns the last lines.
+// unittest, node:test, Jest, Mocha and dune. For anything else it returns the last lines.
 package failure
 
 import (

@@ -23,6 +23,7 @@ type rule struct {
 	lookBack       int
 	needsHeader    bool
 	provenByHeader bool
+	hidesHeader    bool // it is only a ruler
 
 	anchor *lazyregexp.Regexp // the line that matters most, which may come much later
 	chain  *lazyregexp.Regexp // says that the error so far was caught, and that another follows
@@ -98,6 +99,7 @@ var rules = []*rule{
 	},
 	{prefix: "FAILED ", start: pytestSummary, proven: true, stop: pytestEnd},
 	{prefix: "ERROR ", start: pytestSummary, proven: true, stop: pytestEnd},
+	unittestRule("FAIL: "), unittestRule("ERROR: "),
 	{ // node:test, and others that speak TAP
 		prefix: "not ok ", start: re(`^ *not ok \d+( [^#]*(\\#[^#]*)*)?$`), proven: true, stop: re(`^ *(\.\.\.$|(not )?ok \d|# Subtest|1\.\.\d)`), place: scriptPlace,
 	},
@@ -132,6 +134,16 @@ func nextestRule(status string) *rule {
 		anchor: re(`^ *(thread '.*' .*panicked at |Error: )`), place: rustPlace,
 		skip: re(`^( +(std(out|err) ─+|running 1 test|test .* \.\.\. FAILED|failures:|test result: .*)| {8}[\w:]+)$`),
 		stop: re(`^ *([A-Z][A-Z\d+ /-]+ \[[ >\d.]+s\] |─+$|Cancell?ing |stack backtrace:|note: run with |error: test run failed)`),
+	}
+}
+
+// unittestRule returns the rule for the tests to which Python's unittest gives a status. Of several
+// tracebacks, the last one counts.
+func unittestRule(status string) *rule {
+	return &rule{
+		prefix: status, start: re(`^[A-Z]+: \S+ \(`), header: re(`^={70}$`), lookBack: 1, needsHeader: true, hidesHeader: true, proven: true,
+		anchor: re(`^[A-Za-z_][\w.<>]*(: |$)`), chain: re(`^Traceback \(most recent call last\):$`),
+		skip: re(`^-{70}$`), stop: re(`^(={70}$|Ran \d+ tests? in |Std(out|err):$)`), place: re(`^  File "([^"]+)", line (\d+)`),
 	}
 }
 
