@@ -33,6 +33,9 @@ func newJobShow(e *env) *cobra.Command {
 				return err
 			}
 			e.fillOutput(c.Context(), cl, j)
+			if e.output != "text" {
+				e.fillFirstError(c.Context(), cl, j)
+			}
 			return out.Print(j, func(t *ui.Table) {
 				showJob(t, j)
 				e.showWhyWaiting(c.Context(), cl, t, j)

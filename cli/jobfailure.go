@@ -3,12 +3,14 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/failure"
 	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -19,8 +21,8 @@ const failureTimeout = 10 * time.Second
 // showFailure adds why a job failed: the first error in its log, and the failed tests in its reports.
 // The rest of `weir job show` is useful without them, so it only notes what it cannot read.
 func (e *env) showFailure(ctx context.Context, cl *client.Client, t *ui.Table, j *pb.Job) {
-	if a := lastAttempt(j); failure.IsBuildFailure(a.GetOutcome()) && !a.Log.GetExpired() {
-		excerpt, err := readExcerpt(ctx, cl, &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Stale: e.stale})
+	if hasLogOfFailure(j) {
+		excerpt, err := e.readExcerpt(ctx, cl, j)
 		switch {
 		case errors.Is(err, context.DeadlineExceeded):
 			t.Line("\nthe log was not searched to its end within %v: see `weir logs %d`", failureTimeout, j.Id)
@@ -46,7 +48,33 @@ func (e *env) showFailure(ctx context.Context, cl *client.Client, t *ui.Table, j
 	showReport(t, report)
 }
 
-func readExcerpt(ctx context.Context, cl *client.Client, req *pb.ReadLogRequest) (failure.Excerpt, error) {
+// fillFirstError adds the first error in its log to a failed job, for JSON.
+func (e *env) fillFirstError(ctx context.Context, cl *client.Client, j *pb.Job) {
+	if !hasLogOfFailure(j) {
+		return
+	}
+	excerpt, err := e.readExcerpt(ctx, cl, j)
+	if err != nil {
+		e.printStatus("could not search the log for the first error: %s", client.Message(err))
+	}
+	if !excerpt.IsError {
+		return
+	}
+	text := strings.Join(excerpt.Texts(), "\n")
+	j.FirstError = &pb.FirstError{Line: uint32(excerpt.Line), Text: strings.ToValidUTF8(text, "\uFFFD")}
+	if excerpt.File != "" {
+		j.FirstError.Place = fmt.Sprintf("%s:%d", strings.ToValidUTF8(excerpt.File, "\uFFFD"), excerpt.FileLine)
+	}
+}
+
+func hasLogOfFailure(j *pb.Job) bool {
+	a := lastAttempt(j)
+	return failure.IsBuildFailure(a.GetOutcome()) && !a.Log.GetExpired()
+}
+
+// readExcerpt searches the log of a job's last attempt.
+func (e *env) readExcerpt(ctx context.Context, cl *client.Client, j *pb.Job) (failure.Excerpt, error) {
+	req := &pb.ReadLogRequest{Job: j.Id, Attempt: lastAttempt(j).Number, Stale: e.stale}
 	ctx, cancel := context.WithTimeout(ctx, failureTimeout)
 	defer cancel()
 	var finder failure.Finder
@@ -91,10 +119,22 @@ func showReport(t *ui.Table, r *failure.Report) {
 	}
 }
 
-// adviseShell explains a command that was not found because it is a whole line for a shell, as ssh takes one.
+// adviseShell explains a command that was not found because it is meant for a shell: a whole line, as ssh
+// takes one, or a command after variables.
 func (e *env) adviseShell(spec *pb.JobSpec, job *pb.Job) {
 	argv := jobspec.CommandOf(spec).GetArgv()
-	if o := job.GetOutcome(); o.GetExitCode() == 127 && strings.Contains(o.Message, "command not found") && len(argv) == 1 && strings.Contains(argv[0], " ") {
+	outcome := job.GetOutcome()
+	if len(argv) == 0 || outcome.GetExitCode() != 127 {
+		return
+	}
+	isLine := len(argv) == 1 && strings.Contains(argv[0], " ")
+	switch {
+	case isLine && strings.Contains(outcome.Message, "command not found"):
 		e.printStatus("to have a shell run this line, write: -- %s", ui.Clean(ui.CommandLine([]string{"sh", "-c", argv[0]})))
+	case !isLine && shellAssignment.MatchString(argv[0]):
+		name, _, _ := strings.Cut(argv[0], "=") // the value may be a secret
+		e.printStatus("no shell reads the command: to set %s, put --env %[1]s=VALUE before the --", name)
 	}
 }
+
+var shellAssignment = lazyregexp.New(`^[A-Za-z_]\w*=`)
