@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"io"
 	"io/fs"
@@ -45,29 +46,60 @@ type ciSystem struct {
 	begin    func(c *ciLog, title, mark string, open bool) // a section of the log
 	end      func(c *ciLog, mark string, open bool)
 	fail     func(c *ciLog, title, text string, at failure.Excerpt)
+	warn     func(c *ciLog, text string) // in the log and on the run's page
+	outputs  string                      // the variable that names the file of the step's outputs
 }
 
 var ciSystems = map[string]ciSystem{
-	"github":    {variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub},
+	"github":    {variable: "GITHUB_ACTIONS", begin: beginGitHub, end: endGitHub, fail: failGitHub, warn: warnGitHub, outputs: "GITHUB_OUTPUT"},
 	"gitlab":    {variable: "GITLAB_CI", begin: beginGitLab, end: endGitLab},
-	"buildkite": {variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite},
+	"buildkite": {variable: "BUILDKITE", begin: beginBuildkite, fail: failBuildkite, warn: warnBuildkite},
 }
 
 var ciNames = []string{"auto", "github", "gitlab", "buildkite", "none"}
 
-// useCI formats all further output for a CI system, if there is one.
-func (e *env) useCI(name string) error {
-	if !slices.Contains(ciNames, name) {
+// useCI formats all further output for a CI system, if there is one. If the job is detached, the
+// standard output is for its id alone.
+func (e *env) useCI(name string, detached bool) error {
+	if !detached && !slices.Contains(ciNames, name) {
 		return usageError("unknown CI system %q: use %s", name, strings.Join(ciNames, ", "))
 	}
 	for each, system := range ciSystems {
 		if name == each || name == "auto" && os.Getenv(system.variable) == "true" {
-			e.ci = &ciLog{system: system, now: e.now, to: e.stdout}
-			e.stdout, e.stderr = e.ci, e.ci
+			e.ci = &ciLog{system: system, now: e.now, to: e.stderr}
+			if !detached {
+				e.ci.to = e.stdout
+				e.stdout, e.stderr = e.ci, e.ci
+			}
 			return nil
 		}
 	}
 	return nil
+}
+
+// warnOnRunPage shows a warning where people see it without opening the log, if the CI system has
+// such a place. Call it before beginJob.
+func (e *env) warnOnRunPage(text string) {
+	if e.ci == nil || e.ci.system.warn == nil {
+		e.printStatus("warning: %s", text)
+		return
+	}
+	e.ci.system.warn(e.ci, text)
+}
+
+// setJobOutput gives the step the output "job", if the CI system has outputs.
+func (e *env) setJobOutput(job uint64) {
+	if e.ci == nil || os.Getenv(e.ci.system.outputs) == "" {
+		return
+	}
+	file, err := os.OpenFile(os.Getenv(e.ci.system.outputs), os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o666)
+	if err == nil {
+		_, err = fmt.Fprintf(file, "job=%d\n", job)
+		err = errors.Join(err, file.Close())
+	}
+	if err != nil {
+		e.warnOnRunPage(fmt.Sprintf("The step does not get the output \"job\": %v", err))
+	}
 }
 
 // Write implements io.Writer.
@@ -159,18 +191,25 @@ func endGitHub(c *ciLog, mark string, open bool) {
 	}
 }
 
+func escapeForGitHub(text string) string {
+	return strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace(text)
+}
+
+func warnGitHub(c *ciLog, text string) {
+	c.writeCommand("::warning title=weir::%s", escapeForGitHub(text))
+}
+
 // failGitHub names the source file only if it is in the repository.
 func failGitHub(c *ciLog, title, text string, at failure.Excerpt) {
-	escape := strings.NewReplacer("%", "%25", "\r", "%0D", "\n", "%0A").Replace
 	var checkout fs.FS
 	if dir := cmp.Or(c.upload, os.Getenv("GITHUB_WORKSPACE")); dir != "" {
 		checkout = os.DirFS(dir)
 	}
 	if file := at.RepositoryFile(c.spec, checkout); file != "" {
-		file = strings.NewReplacer(":", "%3A", ",", "%2C").Replace(escape(file))
+		file = strings.NewReplacer(":", "%3A", ",", "%2C").Replace(escapeForGitHub(file))
 		title += fmt.Sprintf(",file=%s,line=%d", file, at.FileLine)
 	}
-	c.writeCommand("::error title=%s::%s", title, escape(text))
+	c.writeCommand("::error title=%s::%s", title, escapeForGitHub(text))
 }
 
 // GitLab's sections have names, so a build cannot end ours.
@@ -194,11 +233,21 @@ func beginBuildkite(c *ciLog, title, _ string, open bool) {
 	}
 }
 
-// failBuildkite annotates the build through the agent's program. Indented text stays plain.
 func failBuildkite(c *ciLog, title, text string, _ failure.Excerpt) {
+	annotateBuildkite(c, "error", strings.ReplaceAll(title, " ", "-"), title, text)
+}
+
+func warnBuildkite(c *ciLog, text string) {
+	c.writeCommand("weir: warning: %s", text)
+	annotateBuildkite(c, "warning", "weir-"+rand.Text(), "weir", text)
+}
+
+// annotateBuildkite annotates the build through the agent's program, in place of an earlier annotation
+// with that id. Indented text stays plain.
+func annotateBuildkite(c *ciLog, style, id, title, text string) {
 	ctx, stop := context.WithTimeout(context.Background(), 10*time.Second)
 	defer stop()
-	cmd := exec.CommandContext(ctx, "buildkite-agent", "annotate", "--style", "error", "--context", strings.ReplaceAll(title, " ", "-"))
+	cmd := exec.CommandContext(ctx, "buildkite-agent", "annotate", "--style", style, "--context", id)
 	cmd.Stdin = strings.NewReader(title + "\n\n    " + strings.ReplaceAll(text, "\n", "\n    ") + "\n")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.writeCommand("weir: could not annotate the build: buildkite-agent: %v %s", err, ui.Clip(string(out), 200))

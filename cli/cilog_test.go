@@ -21,7 +21,7 @@ func shownBy(t *testing.T, variable string) string {
 	t.Setenv(variable, "true")
 	var out, errOut bytes.Buffer
 	e := &env{stdout: &out, stderr: &errOut, now: func() time.Time { return time.Unix(7, 0) }}
-	if err := e.useCI("auto"); err != nil {
+	if err := e.useCI("auto", false); err != nil {
 		t.Fatal(err)
 	}
 	e.ci.beginJob(3, nil, "")
@@ -95,13 +95,13 @@ func TestCILogIsPlainWithoutACISystem(t *testing.T) {
 		t.Setenv(s.variable, "")
 	}
 	e := &env{}
-	if err := e.useCI("auto"); err != nil || e.ci != nil {
+	if err := e.useCI("auto", false); err != nil || e.ci != nil {
 		t.Errorf("%v, %v", e.ci, err)
 	}
 	e.ci.beginJob(1, nil, "") // nothing happens
 	e.ci.recordLog(&pb.LogData{Data: []byte("x")})
 	e.ci.finishJob(nil)
-	if err := e.useCI("travis"); err == nil {
+	if err := e.useCI("travis", false); err == nil {
 		t.Error("an unknown system is accepted")
 	}
 }

@@ -297,10 +297,8 @@ func runSubmit(c *cobra.Command, e *env, o submitOptions, argv []string) (err er
 	if err := o.files.chooseDestination(o.detach); err != nil {
 		return err
 	}
-	if !o.detach {
-		if err := e.useCI(o.ci); err != nil {
-			return err
-		}
+	if err := e.useCI(o.ci, o.detach); err != nil {
+		return err
 	}
 	secrets, err := o.secrets.readSecrets(e)
 	if err == nil {
@@ -343,6 +341,10 @@ func (o *submitOptions) submitAndFollow(ctx context.Context, e *env, cl *client.
 	if err != nil {
 		return err
 	}
+	if reply.Repeat && (o.ciStep != "" || o.requestKey != "") {
+		e.noteOldResult(ctx, cl, reply.Job)
+	}
+	e.setJobOutput(reply.Job)
 	if o.detach {
 		return e.printSubmitted(reply)
 	}
@@ -367,7 +369,7 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 	go func() { // ends with the call, which giveUp ends
 		defer close(answered)
 		if o.ciStep != "" {
-			reply, err = e.submitStep(ctx, cl, req)
+			reply, err = e.submitStep(ctx, cl, req, len(o.secrets.sortedIDs()) > 0)
 		} else {
 			reply, err = cl.Submit(ctx, req)
 		}

@@ -4,9 +4,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"os"
+	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -26,9 +30,114 @@ func stepKey(step string, req *pb.SubmitRequest, secretIDs []string) (string, er
 	return fmt.Sprintf("step-%x", sum[:16]), nil
 }
 
-// submitStep returns the job of a CI step: an earlier try's job if it is unfinished or has succeeded,
-// otherwise a new one. It leaves the last key that it used in req.
-func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
+// entryKey returns the request key of the build with a name, among those that share stepKey.
+func entryKey(stepKey, name string) string {
+	if name == "" {
+		return stepKey
+	}
+	sum := sha256.Sum256([]byte(name))
+	return fmt.Sprintf("%s/name-%x", stepKey, sum[:16])
+}
+
+// isFirstAttempt reports whether the CI system says that this step has not been retried.
+func isFirstAttempt() bool {
+	return os.Getenv("GITHUB_RUN_ATTEMPT") == "1" || os.Getenv("BUILDKITE_RETRY_COUNT") == "0"
+}
+
+// variablesAdvice names the usual reason why the entries of a matrix submit equal builds.
+const variablesAdvice = "the step's variables reach the job only with --env NAME=VALUE."
+
+// submitStep returns the job of a CI step, whose stepKey is in req. Builds with different names are
+// separate, except that a retry under a new name finds the step's only build. A build with secrets
+// is found only under its own name: the values may differ, as between staging and production.
+func (e *env) submitStep(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, hasSecrets bool) (*pb.SubmitReply, error) {
+	step, name := req.Key.Id, req.About.GetName()
+	req.Key.Id = entryKey(step, name)
+	if !isFirstAttempt() {
+		earlier, err := listStepJobs(ctx, cl, req, step)
+		if err != nil {
+			return nil, err
+		}
+		only := onlyEntryKey(earlier)
+		if only != "" && (!hasSecrets || earlier[0].About.GetName() == name) {
+			req.Key.Id = only
+		}
+		if only != "" && earlier[0].About.GetName() != name {
+			e.warnOfTwin(earlier[0], name)
+		}
+		return e.submitOrReplace(ctx, cl, req)
+	}
+	reply, err := e.submitOrReplace(ctx, cl, req)
+	if err != nil {
+		return nil, err
+	}
+	// Of two entries that submit at the same moment, at least one sees the other here.
+	jobs, _ := listStepJobs(ctx, cl, req, step) // the job exists, and must be followed
+	twin := slices.IndexFunc(jobs, func(j *pb.Job) bool { return j.Id != reply.Job })
+	switch {
+	case reply.Repeat:
+		e.warnOfTwin(&pb.Job{Id: reply.Job, About: req.About}, name)
+	case twin >= 0:
+		e.warnOfTwin(jobs[twin], name)
+	}
+	return reply, nil
+}
+
+// warnOfTwin says that the step has already submitted the same build as twin.
+func (e *env) warnOfTwin(twin *pb.Job, name string) {
+	text := fmt.Sprintf("This step has already submitted the same build, as job %d", twin.Id)
+	if other := twin.About.GetName(); other != name {
+		text += fmt.Sprintf(" with the name %q", other)
+	}
+	e.warnOnRunPage(text + ". If they should differ: " + variablesAdvice)
+}
+
+// listStepJobs returns the jobs whose request keys begin with stepKey, the newest first.
+func listStepJobs(ctx context.Context, cl *client.Client, req *pb.SubmitRequest, stepKey string) (jobs []*pb.Job, err error) {
+	list := &pb.ListJobsRequest{Pool: req.Pool, Client: req.Client, RequestKeyPrefix: stepKey}
+	for {
+		page, err := cl.Jobs().ListJobs(ctx, list)
+		switch {
+		case client.Refused(err): // the submit will say why
+			return nil, nil
+		case err != nil:
+			return nil, err
+		case len(page.Jobs) > 0 && page.Jobs[0].RequestKey == "": // an older node has ignored the prefix
+			return nil, nil
+		}
+		jobs = append(jobs, page.Jobs...)
+		if page.NextBefore == 0 {
+			return jobs, nil
+		}
+		list.Before = page.NextBefore
+	}
+}
+
+// onlyEntryKey returns the key under which all the jobs were first submitted, or "" if there is no such key.
+func onlyEntryKey(jobs []*pb.Job) (only string) {
+	for _, j := range jobs {
+		key := fsm.OriginalKey(j.RequestKey)
+		if only != "" && key != only {
+			return ""
+		}
+		only = key
+	}
+	return only
+}
+
+// noteOldResult says so if the job that a request key has found is over, so that nothing will be built.
+func (e *env) noteOldResult(ctx context.Context, cl *client.Client, id uint64) {
+	j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
+	if err != nil || j.State != pb.JobState_JOB_STATE_SETTLED { // following the job reports the error
+		return
+	}
+	age := ui.Short(e.now().Sub(time.UnixMilli(j.SettledMs)))
+	e.warnOnRunPage(fmt.Sprintf("Nothing runs again: this is the old result of job %d, which finished %s ago.", id, age))
+}
+
+// submitOrReplace returns an earlier try's job if it is unfinished or has succeeded, otherwise a new
+// one. It leaves the last key that it used in req.
+func (e *env) submitOrReplace(ctx context.Context, cl *client.Client, req *pb.SubmitRequest) (*pb.SubmitReply, error) {
 	first := req.Key.Id
 	for {
 		reply, err := cl.Submit(ctx, req)

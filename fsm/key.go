@@ -18,6 +18,12 @@ func SuccessorKey(id string, replaced JobID) string {
 	return id + successorMark + strconv.FormatUint(uint64(replaced), 10)
 }
 
+// OriginalKey returns the key from which a SuccessorKey was made, and any other key unchanged.
+func OriginalKey(id string) string {
+	original, _, _ := strings.Cut(id, successorMark)
+	return original
+}
+
 // checkKey answers a submit whose request key is known, and refuses one whose key is too old.
 // Keys are forgotten only when they would be refused as too old, so a repeated submit never
 // creates a second job.

@@ -25,6 +25,7 @@ func TestFileCommands(t *testing.T) {
 	all.worker("files", "w1", workerCap, 2)
 	for name, test := range map[string]func(*world, string){
 		"artifacts": testArtifactCommands, "run": testRunCommand, "caches": testCacheCommands, "retries": testRepeatedUploads,
+		"matrix": testMatrixEntries, "failures": testFailureAdvice,
 	} {
 		t.Run(name, func(t *testing.T) { test(all.forSubtest(t), ci) })
 	}
