@@ -29,8 +29,14 @@ jobs:
           # For this event, GITHUB_SHA does not contain the pull request, so the worker merges it.
           BASE_SHA: ${{ github.event.pull_request.base.sha }}
           HEAD_SHA: ${{ github.event.pull_request.head.sha }}
-        # exec, because GitHub signals only the step's own process when the run is cancelled.
+        shell: bash
         run: |
-          exec weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
+          build() { # runs on the worker, and gets only the variables that --env names
+            make test
+          }
+          weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
             --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$BASE_SHA" --commit "$HEAD_SHA" \
-            --cache-hint "$GITHUB_REPOSITORY" -- make test
+            --cache-hint "$GITHUB_REPOSITORY" \
+            -- bash -euo pipefail -c "$(declare -f build); build" &
+          trap 'kill $!; wait $!' INT TERM # passes a cancellation on
+          wait $!

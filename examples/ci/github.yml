@@ -27,12 +27,18 @@ jobs:
         env:
           WEIR_CAPABILITY: ${{ secrets.WEIR_CAPABILITY }}
           WEIR_POOL: ${{ vars.WEIR_POOL }}
-        # exec, because GitHub signals only the step's own process when the run is cancelled.
+        shell: bash
         run: |
-          exec weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
+          build() { # runs on the worker, and gets only the variables that --env names
+            make test
+          }
+          weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
             --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$GITHUB_SHA" \
             --cache-hint "$GITHUB_REPOSITORY" --cache='~/.cache' --cache-key "$GITHUB_JOB" \
-            --artifact reports --download artifacts -- make test
+            --artifact reports --download artifacts \
+            -- bash -euo pipefail -c "$(declare -f build); build" &
+          trap 'kill $!; wait $!' INT TERM # passes a cancellation on
+          wait $!
       - uses: actions/upload-artifact@v4
         if: ${{ !cancelled() }}
         with:

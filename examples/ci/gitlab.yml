@@ -11,11 +11,19 @@ build:
     - echo "$WEIR_SHA256  weir.tar.gz" | sha256sum -c
     - tar -xzf weir.tar.gz
     - chmod 600 "$WEIR_CAPABILITY" # runners make files of type File readable for all users
-    - >-
-      exec "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect
-      --ci-step "$CI_PIPELINE_ID/$CI_JOB_NAME" --pool "$WEIR_POOL"
-      --repo "$CI_PROJECT_URL.git" --commit "$CI_COMMIT_SHA" --cache-hint "$CI_PROJECT_PATH"
-      --cache '~/.cache' --cache-key "$CI_JOB_NAME" --artifact reports --download artifacts -- make test
+    - |
+      # The lines before END run on the worker, and get only the variables that --env names.
+      build=$(cat <<'END'
+      make test
+      END
+      )
+      "weir_${WEIR_VERSION}_linux_amd64/weir" submit --ci auto --cancel-on-disconnect \
+        --ci-step "$CI_PIPELINE_ID/$CI_JOB_NAME" --pool "$WEIR_POOL" \
+        --repo "$CI_PROJECT_URL.git" --commit "$CI_COMMIT_SHA" --cache-hint "$CI_PROJECT_PATH" \
+        --cache '~/.cache' --cache-key "$CI_JOB_NAME" --artifact reports --download artifacts \
+        -- bash -euo pipefail -c "$build" &
+      trap 'kill $!; wait $!' INT TERM # passes a cancellation on
+      wait $!
   artifacts:
     when: always
     paths: [artifacts/reports]

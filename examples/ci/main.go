@@ -7,6 +7,7 @@ package main
 import (
 	"crypto/sha256"
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -15,7 +16,13 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+var (
+	giteaProgram  = flag.String("gitea", "", "instead, run the workflows for GitHub on this Gitea `program`")
+	runnerProgram = flag.String("runner", "", "the `program` of Gitea's runner")
+)
+
 func main() {
+	flag.Parse()
 	dir, err := os.MkdirTemp("", "ci")
 	if err == nil {
 		err = errors.Join(check(dir), os.RemoveAll(dir))
@@ -24,13 +31,16 @@ func main() {
 		fmt.Fprintln(os.Stderr, "ci:", err)
 		os.Exit(1)
 	}
-	fmt.Println("ci: the steps for GitHub, GitLab, Buildkite and Jenkins build, fail, retry and cancel as documented")
+	fmt.Println("ci: the steps build, fail, retry and cancel as documented")
 }
 
 func check(dir string) error {
 	env, err := prepare(dir)
 	if err != nil {
 		return err
+	}
+	if *giteaProgram != "" {
+		return checkOnGitea(dir, env)
 	}
 	repo, err := serveRepository(dir)
 	if err != nil {

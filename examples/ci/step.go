@@ -33,24 +33,29 @@ func (s step) with(env ...string) step {
 
 // try is one run of a step, and what to expect of it.
 type try struct {
-	build  string    // replaces make test
-	after  string    // when the log has this text,
-	signal os.Signal // the step's own process gets this signal
-	code   int
-	words  []string // in the log
+	build   string         // replaces make test
+	after   string         // when the log has this text,
+	signal  syscall.Signal // the step's own process gets this signal,
+	toGroup bool           // or all its processes do
+	code    int
+	words   []string // in the log
 }
 
 var jobNumber = regexp.MustCompile(`weir: job (\d+)`)
 
 // run runs the step, checks the result, and returns the number of the job.
 func (s step) run(t try) (job string, err error) {
-	if t.build != "" && !strings.Contains(s.script, "-- make test") {
+	if t.build != "" && !strings.Contains(s.script, "make test") {
 		return "", fmt.Errorf("%s builds nothing", s.name)
 	}
-	cmd := exec.Command(s.shell, "-ec", strings.ReplaceAll(s.script, "-- make test", "-- "+t.build))
+	cmd := exec.Command(s.shell, "-ec", strings.ReplaceAll(s.script, "make test", t.build))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, time.Second
 	out := &watched{on: t.after}
-	if t.signal != nil {
+	switch {
+	case t.toGroup:
+		out.then = func() error { return syscall.Kill(-cmd.Process.Pid, t.signal) }
+	case t.signal != 0:
 		out.then = func() error { return cmd.Process.Signal(t.signal) }
 	}
 	cmd.Stdout, cmd.Stderr = out, out
@@ -108,11 +113,26 @@ func (s step) checkReports() error {
 	return nil
 }
 
+// checkEdits checks that all of an edited build runs on the worker, and that each part can fail the step.
+func (s step) checkEdits() error {
+	const onWorker = `test -n "$WEIR_JOB_ID"`
+	errs := []error{
+		s.check(try{build: "true && " + onWorker + " && echo 'the second' && false", code: 1, words: []string{"the second\n"}}),
+		s.check(try{build: "# it's a comment\necho 'one line'\n" + onWorker + "\necho \"$((1 + 1)) lines\"", words: []string{"one line\n2 lines\n"}}),
+		s.check(try{build: "false\ntrue", code: 1}),
+		s.check(try{build: "false | cat", code: 1}),
+		s.with("DB=postgres").check(try{build: `test "$DB" != sqlite`, code: 1, words: []string{"DB: unbound variable"}}),
+		s.check(try{build: lasting + " # interrupted", after: "lasts long", signal: syscall.SIGINT, code: 5, words: []string{"cancelled"}}),
+	}
+	s.script += "\nexit 9" // a line that is added to the step runs too
+	return errors.Join(append(errs, s.check(try{build: "echo added", code: 9}))...)
+}
+
 // checkRetries fails, loses and cancels the step, and retries it each time. variables returns those
 // that differ between the tries. failure lists what the log of a failed build must have.
 func (s step) checkRetries(variables func(retries int) []string, failure ...string) error {
 	fail := try{build: failing, code: 1, words: append(failure, "failed (exit code 3)")}
-	lose := try{build: lasting, after: "lasts long", signal: syscall.SIGKILL, code: -1}
+	lose := try{build: lasting, after: "lasts long", signal: syscall.SIGKILL, toGroup: true, code: -1}
 	cancel := try{build: lasting, after: "lasts long", signal: syscall.SIGTERM, code: 5, words: []string{"cancelled"}}
 	var jobs []string
 	for i, t := range []struct {

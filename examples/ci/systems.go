@@ -48,6 +48,7 @@ func github(s step, r *repository) error {
 	return errors.Join(
 		s.with("GITHUB_SHA="+r.serverMerge).check(try{build: bothSides, words: []string{"::group::weir job", "::stop-commands::"}}),
 		s.checkReports(),
+		s.checkEdits(),
 		s.checkRetries(func(n int) []string { return []string{fmt.Sprint("GITHUB_RUN_ATTEMPT=", n+1)} }, "\n::error title=weir job "),
 	)
 }
@@ -57,7 +58,8 @@ func githubFork(s step, r *repository) error {
 	if err != nil {
 		return err
 	}
-	return s.with("BASE_SHA="+r.base, "HEAD_SHA="+r.head).check(try{build: bothSides})
+	s = s.with("BASE_SHA="+r.base, "HEAD_SHA="+r.head)
+	return errors.Join(s.check(try{build: bothSides}), s.checkEdits())
 }
 
 func gitlab(s step, r *repository) error {
@@ -72,6 +74,7 @@ func gitlab(s step, r *repository) error {
 	return errors.Join(
 		s.checkStaleReports(),
 		s.checkReports(),
+		s.checkEdits(),
 		s.checkRetries(func(n int) []string { return []string{fmt.Sprint("CI_JOB_ID=", 100+n)} }, "section_start:"),
 	)
 }
@@ -97,6 +100,7 @@ func buildkite(s step, r *repository) error {
 	return errors.Join(
 		s.checkStaleReports(),
 		s.checkReports(),
+		s.checkEdits(),
 		s.with("BUILDKITE_COMMIT=HEAD").check(try{build: "ls base"}),
 		s.with("BUILDKITE_COMMIT="+r.head).check(try{build: "ls head"}),
 		checkSSHAddress(s, "BUILDKITE_REPO", "buildkite"),
@@ -119,6 +123,7 @@ func jenkins(s step, r *repository) error {
 	s.script = stages[1][1]
 	return errors.Join(
 		s.checkReports(),
+		s.checkEdits(),
 		s.checkRetries(func(int) []string { return nil }),
 		s.with("GIT_COMMIT="+r.agentMerge).check(try{build: bothSides}),
 		s.with("GIT_COMMIT="+r.serverMerge).check(try{build: "git rev-parse HEAD", words: []string{"\n" + r.serverMerge + "\n"}}),

@@ -1,0 +1,199 @@
+//go:build linux
+
+package main
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/cookiejar"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+)
+
+const giteaUser = "ada"
+
+const giteaConfig = `WORK_PATH = %s
+I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
+[server]
+HTTP_ADDR = 127.0.0.1
+HTTP_PORT = %d
+ROOT_URL = http://127.0.0.1:%[2]d/
+DISABLE_SSH = true
+OFFLINE_MODE = true
+[database]
+DB_TYPE = sqlite3
+[security]
+INSTALL_LOCK = true
+PASSWORD_HASH_ALGO = pbkdf2_v1
+[cron.update_checker]
+ENABLED = false
+[log]
+LEVEL = Warn
+`
+
+const runnerConfig = `runner:
+  capacity: 2
+  fetch_interval: 1s
+  labels: ["ubuntu-latest:host"]
+cache:
+  enabled: false
+host:
+  workdir_parent: %s/work
+`
+
+// gitea is a Gitea server on loopback, with one user and a runner that runs steps on this machine.
+type gitea struct {
+	dir, url, password string
+	env                []string
+	browser            *http.Client // has the user's session
+	processes          []*exec.Cmd
+}
+
+func (g *gitea) start() error {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	port := listener.Addr().(*net.TCPAddr).Port
+	token := rand.Text() + rand.Text()
+	g.url, g.password = fmt.Sprintf("http://127.0.0.1:%d", port), rand.Text()
+	g.env = append(g.env, "GITEA_WORK_DIR="+g.dir, "GITEA_RUNNER_REGISTRATION_TOKEN="+token)
+	err = errors.Join(listener.Close(),
+		os.WriteFile(filepath.Join(g.dir, "app.ini"), fmt.Appendf(nil, giteaConfig, g.dir, port), 0o600),
+		os.WriteFile(filepath.Join(g.dir, "runner.yml"), fmt.Appendf(nil, runnerConfig, g.dir), 0o600))
+	if err != nil {
+		return err
+	}
+	config := "--config=" + filepath.Join(g.dir, "app.ini")
+	if err := g.run(*giteaProgram, config, "migrate"); err != nil {
+		return err
+	}
+	err = g.run(*giteaProgram, config, "admin", "user", "create", "--username", giteaUser, "--password", g.password,
+		"--email", "ada@example.org", "--must-change-password=false")
+	if err != nil {
+		return err
+	}
+	if err := g.startProcess(*giteaProgram, config, "web"); err != nil {
+		return err
+	}
+	if err := waitFor("Gitea to answer", func() error { return g.call("GET", "/version", nil, nil) }); err != nil {
+		return err
+	}
+	if err := g.run(*runnerProgram, "register", "--config", "runner.yml", "--no-interactive", "--instance", g.url, "--token", token); err != nil {
+		return err
+	}
+	return errors.Join(g.startProcess(*runnerProgram, "daemon", "--config", "runner.yml"), g.signIn())
+}
+
+func (g *gitea) stop() {
+	for _, cmd := range g.processes {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		_ = cmd.Wait()
+	}
+}
+
+func (g *gitea) run(program string, args ...string) error {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = g.dir, g.env
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w: %s", program, err, out)
+	}
+	return nil
+}
+
+func (g *gitea) startProcess(program string, args ...string) error {
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Env = g.dir, g.env
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	g.processes = append(g.processes, cmd)
+	return nil
+}
+
+// call calls Gitea's API. It decodes the answer as JSON, unless reply is a *string or nil.
+func (g *gitea) call(method, path string, request, reply any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequest(method, g.url+"/api/v1"+path, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.SetBasicAuth(giteaUser, g.password)
+	req.Header.Set("Content-Type", "application/json")
+	answer, err := readAnswer(http.DefaultClient.Do(req))
+	if err != nil || reply == nil {
+		return err
+	}
+	if text, ok := reply.(*string); ok {
+		*text = string(answer)
+		return nil
+	}
+	return json.Unmarshal(answer, reply)
+}
+
+func (g *gitea) signIn() error {
+	jar, err := cookiejar.New(nil)
+	if err != nil {
+		return err
+	}
+	g.browser = &http.Client{Jar: jar}
+	return g.submitForm("/user/login", url.Values{"user_name": {giteaUser}, "password": {g.password}})
+}
+
+// submitForm presses a button on Gitea's pages. Its API can neither cancel nor repeat a run.
+func (g *gitea) submitForm(path string, form url.Values) error {
+	home, err := g.browser.Get(g.url)
+	if _, err := readAnswer(home, err); err != nil {
+		return err
+	}
+	for _, cookie := range g.browser.Jar.Cookies(home.Request.URL) {
+		if cookie.Name == "_csrf" {
+			form.Set("_csrf", cookie.Value)
+		}
+	}
+	_, err = readAnswer(g.browser.PostForm(g.url+path, form))
+	return err
+}
+
+func readAnswer(resp *http.Response, err error) ([]byte, error) {
+	if err != nil {
+		return nil, err
+	}
+	defer resp.Body.Close()
+	body, err := io.ReadAll(resp.Body)
+	if err == nil && resp.StatusCode >= 300 {
+		err = fmt.Errorf("%s: %s: %.300s", resp.Request.URL.Path, resp.Status, strings.TrimSpace(string(body)))
+	}
+	return body, err
+}
+
+// waitFor calls check until it returns nil.
+func waitFor(what string, check func() error) error {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	deadline := time.Now().Add(5 * time.Minute)
+	for {
+		err := check()
+		if err == nil {
+			return nil
+		}
+		if now := <-tick.C; now.After(deadline) {
+			return fmt.Errorf("waiting for %s: %w", what, err)
+		}
+	}
+}
