@@ -114,7 +114,9 @@ func checkEntry(e *Entry, earlier []Entry) error {
 	if compareNames(last.Name, e.Name) >= 0 {
 		return errors.New("is out of order or listed twice")
 	}
-	if dir, _ := splitName(e.Name); dir != "" && (!tree.IsWithin(last.Name, dir) || last.Name == dir && last.Type != Dir) {
+	dir, _ := splitName(e.Name)
+	followsItsDir := tree.IsWithin(last.Name, dir) && (last.Name != dir || last.Type == Dir)
+	if dir != "" && !followsItsDir {
 		return errors.New("is not in a directory of the bundle")
 	}
 	valid := false

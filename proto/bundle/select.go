@@ -255,7 +255,8 @@ func (s *selector) addEntry(name string, info fs.FileInfo) error {
 		s.skipName(name, "it is "+describeSpecialFile(mode))
 		return nil
 	}
-	if parent, _ := splitName(name); !s.getsParents && !tree.IsWithin(s.lastName(), parent) {
+	parent, _ := splitName(name)
+	if !s.getsParents && !tree.IsWithin(s.lastName(), parent) {
 		if err := s.addParent(parent); err != nil {
 			return err
 		}

@@ -109,7 +109,8 @@ func renameOver(dir *os.Root, from, to string) error {
 	if err == nil {
 		return nil
 	}
-	if info, statErr := dir.Lstat(to); statErr != nil || !info.IsDir() {
+	info, statErr := dir.Lstat(to)
+	if statErr != nil || !info.IsDir() {
 		return err
 	}
 	if err := dir.Remove(to); errors.Is(err, fs.ErrExist) {

@@ -74,7 +74,8 @@ func (c *Client) beginUpload(ctx context.Context, req *pb.BeginUploadRequest, pa
 		}
 	}
 	begun, err := c.Files().BeginUpload(ctx, req)
-	if _, isDown := errors.AsType[*UnavailableError](err); err != nil && !isDown {
+	_, isDown := errors.AsType[*UnavailableError](err)
+	if err != nil && !isDown {
 		return nil, cmp.Or(c.checkStoresFiles(ctx, req.Proof), err)
 	}
 	return begun, err
