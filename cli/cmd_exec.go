@@ -1,7 +1,8 @@
 package cli
 
 import (
-	"fmt"
+	"cmp"
+	"runtime"
 	"slices"
 	"strings"
 
@@ -156,21 +157,29 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 // translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such
 // paths in the output too. Otherwise it says that they will not work.
 func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
-	translates := o.console.localPaths || spec.Terminal != nil || tty.File(e.stdout) != nil
-	argv, top := jobspec.CommandOf(spec).GetArgv(), o.files.tree.top
-	var note string
-	for i, argument := range argv {
-		relative := localpaths.MakeRelative(argument, top, o.files.tree.jobDir)
-		switch {
-		case relative != argument && translates:
-			argv[i] = relative
-		case relative != argument:
-			note = fmt.Sprintf("%s is a path on this machine; --local-paths translates it for the command", displayName(argument))
-		case note == "" && localpaths.Mentions(argument, top):
-			note = fmt.Sprintf("the command has your tree at another path than %s; --local-paths translates only whole arguments", displayName(top))
+	command, top := jobspec.CommandOf(spec), o.files.tree.top
+	var firstPath string
+	hasOtherMention := false
+	for _, argument := range command.GetArgv() {
+		if localpaths.IsPathInTree(argument, top) {
+			firstPath = cmp.Or(firstPath, argument)
 		}
+		hasOtherMention = hasOtherMention || localpaths.LeavesMention(argument, top)
 	}
-	if note != "" {
-		e.printStatus("%s", note)
+	isOnTerminal := spec.Terminal != nil || tty.File(e.stdout) != nil
+	mayLackShell := runtime.GOOS == "windows" && spec.GetSandbox() == nil // the worker may well run Windows too
+	translates := o.console.localPaths || isOnTerminal && !mayLackShell
+	switch {
+	case firstPath == "":
+	case !translates:
+		e.printStatus("%s is a path on this machine; --local-paths translates it for the command", displayName(firstPath))
+		return
+	case spec.GetSandbox() != nil:
+		command.Argv = localpaths.TranslateForContainer(command.Argv, top)
+	default:
+		command.Argv = localpaths.TranslateForHost(command.Argv, top)
+	}
+	if hasOtherMention {
+		e.printStatus("the command has your tree at another path than %s; --local-paths translates only whole arguments", displayName(top))
 	}
 }

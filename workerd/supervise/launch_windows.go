@@ -96,6 +96,8 @@ func (c Command) adviseOnMissingProgram() string {
 	switch isPath := strings.ContainsAny(name, `/\:`); {
 	case !isPath && c.findProgram(name, []string{""}) != "":
 		return "; a program in the working directory needs a path: write ./" + name
+	case name == "/bin/sh":
+		return "; Windows has none, and weir exec needs it for an absolute path into your tree: give a relative one"
 	case slices.Contains(cmdBuiltins, strings.ToLower(name)):
 		return "; it is built into cmd.exe: put cmd /c before it"
 	case strings.ContainsAny(name, "&|<>") || hasSpace && (!strings.ContainsAny(firstWord, `/\:`) || c.findProgram(firstWord, []string{""}) != ""):
