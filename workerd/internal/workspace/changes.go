@@ -54,6 +54,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 			continue
 		}
 		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size == 0)
+		u.Departed.noteDeparture(old, f)
 		if old != nil && (f == nil || f.Type != old.Type) {
 			changes.Removed = append(changes.Removed, old.Name)
 		}

@@ -29,6 +29,7 @@ type State struct {
 	IsIndexStale bool `json:"index_stale"` // git's
 	// Overrides are the files of the upload in whose place the directory has a refused change.
 	Overrides []layers.Refusal `json:"overrides"`
+	Departed  departures       `json:"departed"`
 
 	// In a container:
 	ImageDigest string   `json:"image_digest"`

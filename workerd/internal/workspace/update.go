@@ -73,6 +73,7 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 		return nil, ErrOtherFiles
 	}
 	u.recordStaying(p.staying)
+	u.updateDepartures(last)
 	return u, nil
 }
 
