@@ -68,7 +68,19 @@ func (w *writeBack) applyChanges(ctx context.Context, artifacts *bundle.Reader, 
 	if len(early) > 0 { // an interruption must not leave it at that
 		ctx = context.WithoutCancel(ctx)
 	}
-	return w.commitChanges(ctx, append(writes, late...), c.written)
+	if err := w.commitChanges(ctx, writes, c.written); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx) // nor at half a move
+	late, err = w.keepMovedFiles(ctx, late, staged)
+	if err != nil {
+		return err
+	}
+	if err := w.commitChanges(ctx, late, nil); err != nil {
+		return err
+	}
+	w.noteRemainingDirs(late)
+	return nil
 }
 
 // findNamesInTheWay returns a function that reports whether a name is above or within a written one, in any spelling.
@@ -219,6 +231,11 @@ func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
 		return nil, nil
 	case local.Type != tree.Regular || next.Type != tree.Regular:
 		return change, nil
+	}
+	if local.Digest == next.Digest { // only the mode is new, which must not make a generated file look up to date
+		if err := w.root.Chtimes(next.temp, time.Time{}, time.Unix(0, stat.Modified)); err != nil {
+			return nil, err
+		}
 	}
 	mode := stat.Mode.Perm()
 	if next.IsExecutable && !local.IsExecutable {

@@ -62,9 +62,10 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 }
 
 // applyByRules refuses the names that git ignores both before and after the other changes, which may include a .gitignore.
-func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, changes changeList) error {
+func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, changes changeList) (err error) {
 	names := changes.listNames()
-	if err := w.findIgnored(ctx, names); err != nil {
+	w.isIgnored, err = w.findIgnored(ctx, names)
+	if err != nil {
 		return err
 	}
 	if err := w.checkWritable(names); err != nil {
@@ -78,7 +79,8 @@ func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, 
 	if err := w.applyChanges(ctx, artifacts, others); err != nil {
 		return err
 	}
-	if err := w.findIgnored(ctx, ignored.listNames()); err != nil {
+	w.isIgnored, err = w.findIgnored(ctx, ignored.listNames())
+	if err != nil {
 		return err
 	}
 	return w.applyChanges(ctx, artifacts, ignored)
@@ -196,7 +198,7 @@ func (w *writeBack) findBareSubmodules(ctx context.Context) error {
 }
 
 // findIgnored asks git which of some names it would not add: those of --include, unless the worker errs.
-func (w *writeBack) findIgnored(ctx context.Context, names []string) error {
+func (w *writeBack) findIgnored(ctx context.Context, names []string) (map[string]bool, error) {
 	asked := map[*repository][]string{}
 	for _, name := range names {
 		// git refuses to look behind a link. One that the job has replaced with a directory was not ignored.
@@ -205,17 +207,17 @@ func (w *writeBack) findIgnored(ctx context.Context, names []string) error {
 			asked[r] = append(asked[r], name[len(r.prefix):])
 		}
 	}
-	w.isIgnored = map[string]bool{}
+	isIgnored := map[string]bool{}
 	for r, names := range asked {
-		isIgnored, err := tree.FindIgnored(ctx, r.dir, names)
+		found, err := tree.FindIgnored(ctx, r.dir, names)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		for name := range isIgnored {
-			w.isIgnored[r.prefix+name] = true
+		for name := range found {
+			isIgnored[r.prefix+name] = true
 		}
 	}
-	return nil
+	return isIgnored, nil
 }
 
 // checkWritable fails if one of the names is in a directory that the user may not change. A write-back that stopped
