@@ -27,9 +27,35 @@ func TestOrdinaryHabits(t *testing.T) {
 			w = w.inNewTree("echo lock >.gitignore" + commitAll)
 			w.expect(`weir exec -- sh -c ': >.gitignore; echo 1 >lock' && cat lock`, result{out: "1\n", err: "changed .gitignore; made lock"})
 		},
+		"a moved directory with a tracked file that git would ignore": func(w *world) {
+			w = w.inNewTree("mkdir -p old/data && echo 1 >old/a && echo 2 >old/data/b && echo data >old/.gitignore && git add -f ." + commitAll)
+			w.expect(`weir exec -- git mv old new && cat new/a old/data/b`, result{out: "1\n2\n", err: `moved it to "new/data/b"`})
+		},
+		"a move to a name that the user has taken": func(w *world) {
+			w = w.inNewTree("echo 1 >a && echo 2 >b")
+			w.expect(`weir exec -- sh -c 'cat >/dev/null; mv a b' < <(head -c 1M /dev/zero; echo mine >b) && cat a b`, result{out: "1\nmine\n", err: `moved it to "b"`})
+		},
+		"an old file under the name of a deleted one": func(w *world) {
+			w = w.inNewTree("echo out >.gitignore && echo 1 >a && echo 2 >b && echo 3 >c && touch -d 2020-01-01 b c")
+			const build = `weir exec -- sh -c 'test out -nt a || cp a out; cat out'`
+			w.expect(build+` && rm a && weir exec -- true`, result{out: "1\n"})
+			w.expect(`mv b a && `+build+` && weir exec -- rm a`, result{out: "2\n", err: "has an old time"})
+			w.expect(`mv c a && `+build, result{out: "3\n", err: "has an old time"})
+		},
+		"a moved directory with the user's ignored files": func(w *world) {
+			w = w.inNewTree("mkdir old && echo '*.o' >.gitignore && touch old/a old/a.o")
+			w.expect(`weir exec -- mv old new && ls old`, result{out: "a.o\n", err: "it stays for files that were not sent"})
+		},
+		"a new mode keeps the time": func(w *world) {
+			w = w.inNewTree("touch -d 2020-01-01 made && touch -d 2021-01-01 input")
+			w.expect(`weir exec -- chmod +x made && test -x made -a made -ot input`, result{err: "changed made"})
+		},
 		"absolute paths as arguments": func(w *world) {
 			w = w.inNewTree("mkdir sub && echo 1 >a")
+			w.expect(`weir exec --local-paths -- true "$PWD/a:$PWD/b"`, result{err: "only whole arguments"})
 			w.expect(`cd sub && weir exec --local-paths -- cat "$OLDPWD/a"`, result{out: "1\n"})
+			w.expect(`weir exec --local-paths -- env -C / cat "$PWD/a"`, result{out: "1\n"})
+			w.expect(`weir exec --local-paths -- sh -c 'ln -s "$1" sub/link && cat sub/link; rm sub/link' sh "$PWD/a"`, result{out: "1\n"})
 			w.expect(`test "$(weir exec -- echo "$PWD/a")" = "$PWD/a"`, result{err: "--local-paths"})
 		},
 		"downloads keep a copy": func(w *world) {

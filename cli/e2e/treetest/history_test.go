@@ -80,6 +80,8 @@ type history struct {
 	actor  string // of the steps
 	counts map[string]int
 
+	hasExisted map[string]bool // the names that any command has found or left
+
 	top       string
 	store     *memoryStore
 	workspace *workspacetest.Workspace
@@ -97,7 +99,7 @@ type history struct {
 func newHistory(t *testing.T, seed uint64) *history {
 	dir := makeScratchDir(t)
 	h := &history{
-		t: t, random: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{},
+		t: t, random: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{}, hasExisted: map[string]bool{},
 		top: filepath.Join(dir, "app"), store: &memoryStore{}, workspace: &workspacetest.Workspace{Dir: dir},
 		now:  time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC).UnixNano(),
 		user: files{}, cameBack: files{}, isTracked: map[string]bool{}, model: model{refused: files{}},

@@ -43,6 +43,9 @@ func (h *history) expectFiles(sent files, said notes, real files) files {
 		h.model = model{refused: files{}}
 	}
 	next := files{}
+	for name := range h.local {
+		h.hasExisted[name] = true
+	}
 	hasOldArrival := false
 	for name, n := range sent {
 		old := h.local[name]
@@ -56,10 +59,11 @@ func (h *history) expectFiles(sent files, said notes, real files) files {
 		default:
 			n.latest = h.now
 			n.isVague = old.isVague && n.hasSameContent(old)
-			hasOldArrival = hasOldArrival || n.kind == tree.Regular && n.time < h.lastCommandAt && old.kind != tree.Absent
+			hasOldArrival = hasOldArrival || n.kind == tree.Regular && n.time < h.lastCommandAt && h.hasExisted[name]
 			delete(h.refused, name)
 		}
 		next[name] = n
+		h.hasExisted[name] = true
 	}
 	for _, name := range h.local.listNames() {
 		if _, isSent := sent[name]; isSent {
@@ -207,6 +211,8 @@ func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]boo
 		isAbsolute := left[name].kind == tree.Symlink && path.IsAbs(left[name].content)
 		isIgnored := h.user.isIgnored(name, false) && after.isIgnored(name, false) && !h.isTracked[name]
 		switch {
+		case !left[name].isFile() && strings.Contains(s.Reason, "moved it to"): // and that name has not come back
+		case !left[name].isDir() && after[name].isDir() && strings.Contains(s.Reason, "it stays for files"):
 		case isUsersOwn && strings.Contains(s.Reason, "meanwhile"):
 		case isAbsolute || isIgnored || after[name].isDir() || after.hasFileAbove(name):
 			refused = append(refused, name)
