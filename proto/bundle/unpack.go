@@ -28,6 +28,7 @@ type UnpackOptions struct {
 	Skip func(name string) (reason string)
 	// KeepLocal is for a directory in which somebody works. Files with equal content stay untouched, a
 	// replaced file gains no permission, and no link gives way to a directory, nor a link to a directory to a file.
+	// A file is skipped if a directory with content has its name.
 	// Skip is then also asked about a file where a directory belongs, and again just before each replacement.
 	KeepLocal bool
 	// MakeBackupDir, if set, makes replacements safe. It returns an empty directory, which gets the old versions of the

@@ -52,10 +52,26 @@ func (u *unpacker) findReasonToSkip(e *Entry) string {
 			mayReplace = true
 		}
 	}
+	if u.options.KeepLocal && e.Type != Dir && u.isDirWithFiles(e.Name) {
+		return "it is a directory with files here; move that away, or download to another directory"
+	}
 	if mayReplace && u.options.Skip != nil {
 		return u.options.Skip(e.Name)
 	}
 	return ""
+}
+
+func (u *unpacker) isDirWithFiles(name string) bool {
+	if info, err := u.root.Lstat(name); err != nil || !info.IsDir() {
+		return false
+	}
+	dir, err := tree.OpenDir(u.root, name)
+	if err != nil {
+		return false
+	}
+	defer dir.Close()
+	names, _ := dir.ListNames() // replacing it then says what is wrong
+	return len(names) > 0
 }
 
 // leadsToDir also follows links that leave the root. It only looks.
