@@ -14,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
@@ -53,53 +52,7 @@ func (a *Attempt) UnpackSource(ctx context.Context, dir string, sources *filetim
 	if a.grant.Spec.GetLayers() != nil {
 		return a.unpackLayers(ctx, dir, sources, log)
 	}
-	details, err := a.readDetails(ctx, log)
-	if err != nil {
-		return err
-	}
-	options, digests := bundle.UnpackOptions{KeepOutsideLinks: true}, digestList{}
-	if a.HasCaches() {
-		options.Digested = digests.addDigest
-	}
-	entries, err := a.unpackNeeded(ctx, a.grant.Files.Source, "the uploaded directory", Tree{Root: dir}, options, log)
-	if err != nil || !a.HasCaches() && len(details.TimeSteps) == 0 {
-		return err
-	}
-	a.project = details.Project
-	if len(details.TimeSteps) != 0 && len(details.TimeSteps) != len(entries) {
-		return newFailure("the job has the times of %d files, but its uploaded directory has %d: upload it again", len(details.TimeSteps), len(entries))
-	}
-	var order int64
-	for i, e := range entries {
-		if len(details.TimeSteps) > 0 {
-			order += details.TimeSteps[i]
-		}
-		sources.Add(digests.describeEntry(e, ".", filetimes.Upload, order))
-	}
-	return nil
-}
-
-// maxDetailsBytes is enough for the times of bundle.MaxFiles.
-const maxDetailsBytes = 32 << 20
-
-// readDetails returns what the client has said about its uploaded directory. Older ones say nothing.
-func (a *Attempt) readDetails(ctx context.Context, log io.Writer) (*pb.UploadDetails, error) {
-	details := &pb.UploadDetails{}
-	if a.grant.Files.UploadDetails == "" {
-		return details, nil
-	}
-	return details, a.readNeeded(ctx, a.grant.Files.UploadDetails, "the uploaded directory", log, func(ctx context.Context, reader *bundle.Reader) error {
-		file, _, err := reader.OpenFile(ctx, bundle.DetailsFile)
-		if err != nil {
-			return err
-		}
-		defer file.Close()
-		content, err := io.ReadAll(io.LimitReader(file, maxDetailsBytes))
-		if err != nil {
-			return err
-		}
-		return proto.Unmarshal(content, details)
-	})
+	return a.unpackSingleBundle(ctx, dir, sources, log)
 }
 
 // digestList has the digests of unpacked files, by name.
