@@ -49,6 +49,14 @@ type File struct {
 	Time   int64  // of modification where the file comes from, in nanoseconds
 	Stamp  uint64 // see Stat.Stamp; 0: only the content can tell whether it has changed
 	Digest Digest // of a file's content or a link's target
+
+	OnDisk Attributes // as Scan has last seen them; a stored list does not have them
+}
+
+// Attributes are what may change about a file while its content stays.
+type Attributes struct {
+	Modified int64
+	Mode     fs.FileMode
 }
 
 // Digest is a SHA-256.

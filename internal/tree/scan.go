@@ -91,7 +91,7 @@ func (s *scanner) scanEntry(above openDir, name string) error {
 	case fileType == Directory:
 		return s.scanDirectory(above, name, stat, old)
 	case old != nil && old.Stamp == stat.Stamp():
-		s.files = append(s.files, *old)
+		s.addFile(*old, stat)
 		return nil
 	}
 	f, err := describeEntry(above.dir, relative, name, stat)
@@ -105,8 +105,13 @@ func (s *scanner) scanEntry(above openDir, name string) error {
 		f = *old
 		f.Stamp = stat.Stamp()
 	}
-	s.files = append(s.files, f)
+	s.addFile(f, stat)
 	return nil
+}
+
+func (s *scanner) addFile(f File, stat Stat) {
+	f.OnDisk = stat.Attributes()
+	s.files = append(s.files, f)
 }
 
 // maxPathBytes is the length of a name that every system accepts below an open directory.
@@ -118,7 +123,7 @@ func (s *scanner) scanDirectory(above openDir, name string, stat Stat, old *File
 		f = *old
 	}
 	position := len(s.files)
-	s.files = append(s.files, f)
+	s.addFile(f, stat)
 	var hasAll bool
 	if f.Stamp == stat.Stamp() && len(name)-len(above.name) < maxPathBytes {
 		// In a large tree, opening all directories would take most of the time.

@@ -34,6 +34,9 @@ type Stat struct {
 // file system's clock may go unnoticed, so only the stamp of an older file can be trusted.
 func (s Stat) Stamp() uint64 { return fsutil.Stamp(s.Size, s.Modified, s.Changed, s.Inode) }
 
+// Attributes returns the part for File.OnDisk.
+func (s Stat) Attributes() Attributes { return Attributes{Modified: s.Modified, Mode: s.Mode} }
+
 // toNanoseconds keeps the order of the times that a number of nanoseconds cannot hold.
 func toNanoseconds(seconds, nanoseconds int64) int64 {
 	const second = int64(time.Second)

@@ -543,8 +543,13 @@ func (x *LayerListing) GetTimeSteps() []int64 {
 
 // WorkspaceChanges lists what a job has done to its workspace, beside the files that it has written.
 type WorkspaceChanges struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Removed       [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Removed [][]byte               `protobuf:"bytes,1,rep,name=removed,proto3" json:"removed,omitempty"`
+	// Releases before 0.5.0 neither write nor read the rest.
+	MadeDirs      [][]byte       `protobuf:"bytes,2,rep,name=made_dirs,json=madeDirs,proto3" json:"made_dirs,omitempty"`             // those that are empty
+	Touched       []*FileTime    `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                               // files with only a new time, by the worker's clock
+	OldFiles      []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`             // written or touched files that are older than the job, by the client's clock
+	IgnoredMoves  []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // of removed files
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,6 +591,140 @@ func (x *WorkspaceChanges) GetRemoved() [][]byte {
 	return nil
 }
 
+func (x *WorkspaceChanges) GetMadeDirs() [][]byte {
+	if x != nil {
+		return x.MadeDirs
+	}
+	return nil
+}
+
+func (x *WorkspaceChanges) GetTouched() []*FileTime {
+	if x != nil {
+		return x.Touched
+	}
+	return nil
+}
+
+func (x *WorkspaceChanges) GetOldFiles() []*FileTime {
+	if x != nil {
+		return x.OldFiles
+	}
+	return nil
+}
+
+func (x *WorkspaceChanges) GetIgnoredMoves() []*IgnoredMove {
+	if x != nil {
+		return x.IgnoredMoves
+	}
+	return nil
+}
+
+// FileTime is when a file was modified.
+type FileTime struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	TimeNs        int64                  `protobuf:"zigzag64,2,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FileTime) Reset() {
+	*x = FileTime{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FileTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FileTime) ProtoMessage() {}
+
+func (x *FileTime) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
+func (*FileTime) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *FileTime) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *FileTime) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+// IgnoredMove says that a job has moved a file to a name that git ignores.
+type IgnoredMove struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	OldName       []byte                 `protobuf:"bytes,1,opt,name=old_name,json=oldName,proto3" json:"old_name,omitempty"`
+	NewName       []byte                 `protobuf:"bytes,2,opt,name=new_name,json=newName,proto3" json:"new_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *IgnoredMove) Reset() {
+	*x = IgnoredMove{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *IgnoredMove) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*IgnoredMove) ProtoMessage() {}
+
+func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
+func (*IgnoredMove) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *IgnoredMove) GetOldName() []byte {
+	if x != nil {
+		return x.OldName
+	}
+	return nil
+}
+
+func (x *IgnoredMove) GetNewName() []byte {
+	if x != nil {
+		return x.NewName
+	}
+	return nil
+}
+
 // Artifacts describes the files that a finished job has produced.
 type Artifacts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -599,7 +738,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +750,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +763,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -699,9 +838,19 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\",\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xe1\x01\n" +
 	"\x10WorkspaceChanges\x12\x18\n" +
-	"\aremoved\x18\x01 \x03(\fR\aremoved\"i\n" +
+	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x1b\n" +
+	"\tmade_dirs\x18\x02 \x03(\fR\bmadeDirs\x12+\n" +
+	"\atouched\x18\x03 \x03(\v2\x11.weir.v1.FileTimeR\atouched\x12.\n" +
+	"\told_files\x18\x04 \x03(\v2\x11.weir.v1.FileTimeR\boldFiles\x129\n" +
+	"\rignored_moves\x18\x05 \x03(\v2\x14.weir.v1.IgnoredMoveR\fignoredMoves\"7\n" +
+	"\bFileTime\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x17\n" +
+	"\atime_ns\x18\x02 \x01(\x12R\x06timeNs\"C\n" +
+	"\vIgnoredMove\x12\x19\n" +
+	"\bold_name\x18\x01 \x01(\fR\aoldName\x12\x19\n" +
+	"\bnew_name\x18\x02 \x01(\fR\anewName\"i\n" +
 	"\tArtifacts\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05files\x18\x02 \x01(\x03R\x05files\x12\x14\n" +
@@ -732,7 +881,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -742,17 +891,22 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
 	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
 	(*WorkspaceChanges)(nil), // 7: weir.v1.WorkspaceChanges
-	(*Artifacts)(nil),        // 8: weir.v1.Artifacts
+	(*FileTime)(nil),         // 8: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 9: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 10: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3, // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
 	0, // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
 	2, // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	8, // 3: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	8, // 4: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	9, // 5: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -766,7 +920,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
