@@ -81,6 +81,9 @@ func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request
 	return w.update.BeginJob(ctx, root, w.Dir, nil, false)
 }
 
+// HasChangedFiles reports whether the command that has ended has written or removed a source.
+func (w *Workspace) HasChangedFiles() bool { return w.update.HasChanges }
+
 // End ends a command. It packs its changes into scratch, or returns nil if none come back.
 func (w *Workspace) End(ctx context.Context, job uint64, request *pb.Workspace, scratch *os.File) (*bundle.Packed, error) {
 	root, err := os.OpenRoot(w.Checkout())

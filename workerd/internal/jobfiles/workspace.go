@@ -268,7 +268,8 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 		if hasEnded && w.request.WriteBack {
 			return newFailure("could not find out which files the command has changed: %v", err)
 		}
-	case changes.IsEmpty() || !w.request.WriteBack:
+	case !w.request.WriteBack:
+	case !changes.HasFiles() && (changes.HasMissedHistory || changes.HasMovedHead || !hasEnded): // new times and empty directories stay here
 	case changes.HasMissedHistory:
 		w.tellUser(log, "git has lacked history, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case changes.HasMovedHead:
@@ -276,7 +277,12 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	case !hasEnded:
 		w.tellUser(log, "the command was stopped, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	default:
-		w.changes = changes
+		for _, note := range changes.Notes {
+			w.tellUser(log, "%s", note)
+		}
+		if !changes.IsEmpty() {
+			w.changes = changes
+		}
 	}
 	return nil
 }

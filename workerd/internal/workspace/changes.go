@@ -13,6 +13,7 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/filetimes"
 )
 
@@ -20,15 +21,24 @@ import (
 type Changes struct {
 	Written []bundle.Entry // files and links, in order
 	Removed []string       // in order, with directories
+	// Notes tell the user of changes that cannot come back.
+	Notes []string
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
 	// HasMissedHistory means that git has lacked an object, which may be why files are gone or empty, or HEAD has moved.
 	HasMissedHistory bool
+
+	details pb.WorkspaceChanges // all but Removed
 }
 
-// IsEmpty reports whether no file has changed.
-func (c *Changes) IsEmpty() bool { return len(c.Written)+len(c.Removed) == 0 }
+// HasFiles reports whether a file was written or removed. Only such changes are undone if they do not come back.
+func (c *Changes) HasFiles() bool { return len(c.Written)+len(c.Removed) > 0 }
+
+// IsEmpty reports whether there is nothing to bring back.
+func (c *Changes) IsEmpty() bool {
+	return !c.HasFiles() && len(c.details.Touched)+len(c.details.MadeDirs) == 0
+}
 
 // EndJob looks at the directory after the job. It brings the record up to date, and returns the job's changes.
 func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
@@ -44,6 +54,11 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		return nil, err
 	}
 	changes := &Changes{}
+	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 has no report, and takes only files
+	if takesDetails {
+		changes.details.MadeDirs = markMadeDirs(files)
+	}
+	files = dropOutputDirs(files)
 	hasLackedObject, hasLostContent := false, false
 	u.IsIndexStale = hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
@@ -72,8 +87,16 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.Written = append(changes.Written, entry)
 	}
 	changes.HasMissedHistory = hasLackedObject && (hasLostContent || changes.HasMovedHead)
+	changes.notePermissions(u.files, files)
+	if takesDetails {
+		u.describeTimes(files, &changes.details)
+		changes.details.IgnoredMoves, err = u.findIgnoredMoves(root, files)
+		if err != nil {
+			return nil, err
+		}
+	}
 	u.files = files
-	u.HasChanges = !changes.IsEmpty()
+	u.HasChanges = changes.HasFiles()
 	u.Ended, err = filetimes.Now(clockDir)
 	return changes, err
 }
@@ -97,6 +120,7 @@ func (r *Record) Refresh(root *os.Root) error {
 	if err != nil {
 		return err
 	}
+	files = dropOutputDirs(files)
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	r.IsIndexStale = r.IsIndexStale || hasTouchedIndex(disk, r.files, r.Ended+1)
@@ -130,17 +154,33 @@ func scanFiles(root *os.Root, previous []tree.File, read readFunc) ([]tree.File,
 			f.Flags = replacesSent
 		}
 	}
-	return dropEmptyDirs(files), nil
+	return files, nil
 }
 
-// dropEmptyDirs takes out the directories that a job has made and that have no recorded file. git knows nothing of
-// them, so they are outputs.
-func dropEmptyDirs(files []tree.File) []tree.File {
+func isMadeDir(f *tree.File) bool {
+	return f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
+}
+
+// markMadeDirs returns the directories that a job has made and left empty.
+func markMadeDirs(files []tree.File) (names [][]byte) {
+	for i := range files {
+		f := &files[i]
+		hasNoOutputs := f.Stamp != 0
+		if hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0 {
+			f.Flags |= byLastCommand
+			names = append(names, []byte(f.Name))
+		}
+	}
+	return names
+}
+
+// dropOutputDirs takes out the directories that a job has made, unless they or something in them comes back.
+// One such as __pycache__, which has only outputs, is an output itself.
+func dropOutputDirs(files []tree.File) []tree.File {
 	next := "" // the name after f that stays
 	for i := range slices.Backward(files) {
 		f := &files[i]
-		isMadeDir := f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
-		if !isMadeDir || tree.IsWithin(next, f.Name) {
+		if !isMadeDir(f) || f.Flags&byLastCommand != 0 || tree.IsWithin(next, f.Name) {
 			next = f.Name
 			continue
 		}

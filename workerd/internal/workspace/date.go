@@ -41,8 +41,9 @@ func describeSource(f *tree.File) filetimes.Source {
 
 // arrival is a file or link that needs a time, since it was written or the user has touched it.
 type arrival struct {
-	name          string
-	isReplacement bool // of other content, from which outputs may have been built
+	name            string
+	isReplacement   bool // of other content, from which outputs may have been built
+	isBackUnchanged bool // even in its time, after commands that did not have it
 }
 
 // isComparedByMake reports whether the order of a file's time matters.
@@ -73,6 +74,7 @@ func (u *Update) DateChanges(ctx context.Context, root *os.Root, clockDir string
 		if err := u.placeOldFiles(root, movable, isRenewed); err != nil {
 			return err
 		}
+		u.explainReturns(isRenewed)
 		u.addFollowers(isRenewed)
 	}
 	return u.renewFiles(ctx, root, clockDir, isRenewed)
@@ -130,6 +132,20 @@ func (u *Update) placeOldFiles(root *os.Root, movable []*tree.File, isRenewed ma
 		u.noteRedated(f)
 	}
 	return nil
+}
+
+// explainReturns tells of the files that are renewed although a local make would take them for old.
+func (u *Update) explainReturns(isRenewed map[*tree.File]bool) {
+	var names []string
+	for _, a := range u.arrivals {
+		f := tree.Find(u.files, a.name)
+		if a.isBackUnchanged && isRenewed[f] && isComparedByMake(f) {
+			names = append(names, a.name)
+		}
+	}
+	if len(names) > 0 {
+		u.addNote("what the last command did not have counts as changed: %s", describeNames(names[0], len(names)))
+	}
 }
 
 // addFollowers keeps the user's order when an old file has to be renewed: it may be generated, and would otherwise

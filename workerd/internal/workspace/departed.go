@@ -15,8 +15,13 @@ const maxDepartures = 10_000
 
 // departures remembers the sources that have left a directory.
 type departures struct {
-	Contents     map[uint64]uint64 `json:"contents,omitempty"`   // the beginnings of the digests, by those of the names
-	IsIncomplete bool              `json:"incomplete,omitempty"` // there were too many
+	Files        map[uint64]departedFile `json:"files,omitempty"`      // by the hashes of their names
+	IsIncomplete bool                    `json:"incomplete,omitempty"` // there were too many
+}
+
+type departedFile struct {
+	Content uint64 `json:"c"` // the beginning of its digest
+	Time    int64  `json:"t"`
 }
 
 func shortenDigest(digest tree.Digest) uint64 { return binary.BigEndian.Uint64(digest[:]) }
@@ -29,25 +34,29 @@ func (d *departures) noteDeparture(old, next *tree.File) {
 	if old == nil || old.Type == tree.Directory || isReplaced || tree.IsInGit(old.Name) {
 		return
 	}
-	if len(d.Contents) >= maxDepartures {
+	if len(d.Files) >= maxDepartures {
 		d.IsIncomplete = true
 		return
 	}
-	if d.Contents == nil {
-		d.Contents = map[uint64]uint64{}
+	if d.Files == nil {
+		d.Files = map[uint64]departedFile{}
 	}
-	d.Contents[hashName(old.Name)] = shortenDigest(old.Digest)
+	d.Files[hashName(old.Name)] = departedFile{Content: shortenDigest(old.Digest), Time: old.Time}
 }
 
-// noteReturn forgets the name of a file that has arrived, and reports whether it may have had other content.
-func (d *departures) noteReturn(f *tree.File) bool {
+// noteReturn forgets the name of a file that has arrived, and notes in the arrival how it compares with what has left.
+func (d *departures) noteReturn(a *arrival, f *tree.File) {
 	key := hashName(f.Name)
-	content, hasDeparted := d.Contents[key]
-	if !hasDeparted {
-		return d.IsIncomplete
+	departed, hasDeparted := d.Files[key]
+	delete(d.Files, key)
+	switch {
+	case !hasDeparted:
+		a.isReplacement = a.isReplacement || d.IsIncomplete
+	case departed.Content != shortenDigest(f.Digest):
+		a.isReplacement = true
+	default:
+		a.isBackUnchanged = departed.Time == f.Time
 	}
-	delete(d.Contents, key)
-	return content != shortenDigest(f.Digest)
 }
 
 // updateDepartures marks the arrivals that replace a departed source, and remembers the sources that leave now.
@@ -56,8 +65,7 @@ func (u *Update) updateDepartures(last *Record) {
 		a := &u.arrivals[i]
 		old := tree.Find(last.files, a.name)
 		if old == nil || old.Type == tree.Directory {
-			hadOtherContent := u.Departed.noteReturn(tree.Find(u.files, a.name))
-			a.isReplacement = a.isReplacement || hadOtherContent
+			u.Departed.noteReturn(a, tree.Find(u.files, a.name))
 		}
 	}
 	for old, f := range tree.Diff(last.files, u.files) {

@@ -12,7 +12,6 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/layers"
-	"github.com/weirbuild/weir/proto/pb"
 )
 
 // OpenFunc is bundle.PackOptions.Open.
@@ -22,7 +21,7 @@ type OpenFunc = func(*bundle.Entry) (io.ReadCloser, error)
 // bundle.Pack finds the latter. openChanged opens a file by its name in the checkout. Without forWriteBack, the
 // changes are only there for the user to look at.
 func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool, openChanged func(name string) (io.ReadCloser, error)) (*bundle.Selection, OpenFunc, error) {
-	list := &pb.WorkspaceChanges{}
+	list := proto.CloneOf(&c.details)
 	for _, name := range c.Removed {
 		list.Removed = append(list.Removed, []byte(name))
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io/fs"
+	"os"
 	"path"
 	"slices"
 
@@ -29,6 +30,7 @@ type plan struct {
 	staying []tree.File  // recorded files that stay in place of the upload's, or beside them
 
 	overrides      []layers.Refusal
+	hidden         [][]byte // see State.Hidden
 	clearedDirs    []string // those of removed that have outputs
 	hasLostChanges bool     // see Update.HasLostChanges
 }
@@ -40,15 +42,16 @@ type planner struct {
 	upload  *layers.Tree
 	request *pb.Workspace
 
-	hasArrived bool              // the last command's changes have reached the user's tree
-	refused    map[string]string // the version of the upload that each refused change was made to
-	isIgnored  map[string]bool   // see layers.Report.Ignored
-	before     *gitView          // of the directory as it is
-	after      *gitView          // of the upload
+	isWrittenBack bool              // the last command has had a write-back
+	hasArrived    bool              // the files that it has changed, if any, have reached the user's tree
+	refused       map[string]string // the version of the upload that each refused change was made to
+	isIgnored     map[string]bool   // see layers.Report.Ignored
+	before        *gitView          // of the directory as it is
+	after         *gitView          // of the upload
 }
 
 // makePlan also copies what is known of the unchanged files into the upload's list.
-func makePlan(ctx context.Context, disk readFunc, last *Record, upload *layers.Tree, request *pb.Workspace) (*plan, error) {
+func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree, request *pb.Workspace) (*plan, error) {
 	p := &planner{last: last, upload: upload, request: request}
 	if err := digestDoubtful(ctx, last, upload); err != nil {
 		return nil, err
@@ -61,18 +64,32 @@ func makePlan(ctx context.Context, disk readFunc, last *Record, upload *layers.T
 		return nil, err
 	}
 	leaving, err := p.compareFiles()
-	if err == nil && len(leaving) > 0 {
-		err = p.openViews(ctx, disk)
+	if err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = p.planLeaving(leaving)
+	hasNewRules := slices.ContainsFunc(p.written, decidesWhatBelongs) || slices.ContainsFunc(leaving, decidesWhatBelongs)
+	if len(leaving) > 0 || hasNewRules && len(last.Hidden) > 0 {
+		if err := p.openViews(ctx, readFromDisk(root)); err != nil {
+			return nil, err
+		}
 	}
-	return &p.plan, err
+	if err := p.planLeaving(leaving); err != nil {
+		return nil, err
+	}
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	return &p.plan, p.planHidden(disk, hasNewRules)
+}
+
+// decidesWhatBelongs reports whether a gitView reads a file.
+func decidesWhatBelongs(f *tree.File) bool {
+	return f.Type == tree.Regular && (isIgnoreFile(f.Name) || isGitSetting(f.Name) || isIndexPart(f.Name))
 }
 
 // readReport finds out what has become of the last command's changes. Most commands need not fetch the report.
 func (p *planner) readReport(ctx context.Context, hasLeavers bool) error {
-	p.hasArrived = !p.last.HasChanges || p.request.GetWrittenBack() == p.last.Command
+	p.isWrittenBack = p.request.GetWrittenBack() == p.last.Command
+	p.hasArrived = p.isWrittenBack || !p.last.HasChanges
 	p.refused = map[string]string{}
 	p.isIgnored = map[string]bool{}
 	p.addRefusals(p.last.Overrides)
@@ -85,6 +102,7 @@ func (p *planner) readReport(ctx context.Context, hasLeavers bool) error {
 	}
 	for _, receipt := range report.Receipts {
 		if receipt.Job == p.last.Job && p.last.HasChanges {
+			p.isWrittenBack = true
 			p.hasArrived = true
 			p.addRefusals(receipt.Refused)
 		}
@@ -141,9 +159,10 @@ func (p *planner) compareFiles() (leaving []*tree.File, err error) {
 
 func (p *planner) keepUnchanged(old, f *tree.File) {
 	f.Stamp = old.Stamp
+	f.OnDisk = old.OnDisk
 	f.GitID = old.GitID
 	f.Flags = old.Flags & (byCommand | hasOldTime)
-	hasTimeOfWriteBack := old.Flags&byLastCommand != 0 && layers.IsTimeOfWriteBack(f.Time, p.request.GetWrittenBackNs())
+	hasTimeOfWriteBack := old.Flags&(byLastCommand|touchedByLastCommand) != 0 && layers.IsTimeOfWriteBack(f.Time, p.request.GetWrittenBackNs())
 	if f.Type == tree.Regular && f.Time != old.Time && !hasTimeOfWriteBack && !tree.IsInGit(f.Name) {
 		p.touched = append(p.touched, f)
 	}
@@ -160,7 +179,7 @@ func (p *planner) keepOnlyHere(old *tree.File, flags uint8) {
 func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 	var needed []*tree.File
 	for _, f := range p.written {
-		if f.Type == tree.Regular && (isIgnoreFile(f.Name) || isGitSetting(f.Name) || isIndexPart(f.Name)) {
+		if decidesWhatBelongs(f) {
 			needed = append(needed, f)
 		}
 	}
@@ -202,6 +221,9 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 			removedDir = old.Name
 			p.planRemoval(old)
 		case becomeOutput:
+			if p.wasInUsersTree(old) {
+				p.hideName(old.Name)
+			}
 			p.markIncomplete(path.Dir(old.Name))
 		case stayOnlyHere:
 			p.keepOnlyHere(old, 0)
@@ -246,9 +268,11 @@ func (p *planner) chooseFate(old *tree.File) fate {
 
 func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 	below := tree.Below(p.last.files, dir.Name)
-	wasInUsersTree := dir.Layer != noLayer || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
+	wasInUsersTree := p.wasInUsersTree(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
 	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
 	switch {
+	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges: // it is empty, and comes back next time
+		return becomeOutput
 	case !wasInUsersTree || p.isIgnored[dir.Name+"/"]:
 		return lookInside
 	case belongs || !hasCommandsWork:
@@ -265,7 +289,7 @@ func (p *planner) wasInUsersTree(old *tree.File) bool {
 		return true
 	}
 	_, isRefused := p.refused[old.Name]
-	return old.Flags&byLastCommand != 0 && p.hasArrived && !isRefused
+	return old.Flags&byLastCommand != 0 && p.isWrittenBack && !isRefused
 }
 
 // hasOutputs reports whether a recorded directory has files that the user's tree has never had.

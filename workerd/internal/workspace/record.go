@@ -30,6 +30,8 @@ type State struct {
 	// Overrides are the files of the upload in whose place the directory has a refused change.
 	Overrides []layers.Refusal `json:"overrides"`
 	Departed  departures       `json:"departed"`
+	// Hidden are the outputs that the user's tree has had, before git began to ignore them.
+	Hidden [][]byte `json:"hidden,omitempty"`
 
 	// In a container:
 	ImageDigest string   `json:"image_digest"`
@@ -44,8 +46,10 @@ const (
 	byCommand     = 1  // a command has written its content
 	byLastCommand = 2  // the last one has
 	onlyHere      = 8  // it stays although the upload does not have it, by rule 4
-	hasOldTime    = 16 // a command has moved or unpacked it, so it is older here than for the user
+	hasOldTime    = 16 // a command has given it an old time that no source had, so it is older here than for the user
 	replacesSent  = 32 // it has taken the place of a file of the upload
+
+	touchedByLastCommand = 64 // it has given it only a new time
 )
 
 // noLayer is the layer of a file that does not come from an upload.

@@ -49,14 +49,16 @@ func Apply(ctx context.Context, root *os.Root, last *Record, upload *layers.Tree
 		f := &upload.Files[i]
 		f.Stamp = 0
 		f.Flags = 0
+		f.OnDisk = tree.Attributes{}
 	}
-	p, err := makePlan(ctx, readFromDisk(root), last, upload, request)
+	p, err := makePlan(ctx, root, last, upload, request)
 	if err != nil {
 		return nil, err
 	}
 	u := &Update{Record: &Record{State: last.State, files: upload.Files}, request: request, isCold: last.Ended == 0, hasLostChanges: p.hasLostChanges}
 	u.Layers = upload.Layers
 	u.Overrides = p.overrides
+	u.Hidden = p.hidden
 	u.IsIndexStale = u.IsIndexStale || slices.ContainsFunc(p.removed, isIndexPart) ||
 		slices.ContainsFunc(p.written, func(f *tree.File) bool { return isIndexPart(f.Name) })
 	if !u.isCold {
@@ -230,14 +232,18 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	}
 	for i := range u.files {
 		f := &u.files[i]
-		if f.Type == tree.Directory || f.Stamp != 0 && !isReowned {
+		isKnown := f.OnDisk != tree.Attributes{} && (f.Stamp != 0 || f.Type == tree.Directory)
+		if isKnown && !isReowned {
 			continue
 		}
 		stat, err := disk.Stat(f.Name)
 		if err != nil && !tree.IsGone(err) {
 			return err
 		}
-		f.Stamp = stat.Stamp()
+		f.OnDisk = stat.Attributes()
+		if f.Type != tree.Directory { // see tree.Scan
+			f.Stamp = stat.Stamp()
+		}
 	}
 	now, err := filetimes.Now(clockDir)
 	if err == nil {

@@ -1,0 +1,85 @@
+package workspace
+
+import (
+	"fmt"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/filetimes"
+)
+
+// describeTimes lets the user's tree get the order of times that a job has left, by rule 3. It lists the files that
+// the job has touched, and dates those that it has left with an old time, as mv, chmod and tar do.
+func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
+	var oldFiles []*tree.File
+	for before, f := range tree.Pair(u.files, files) {
+		if f == nil || f.Type != tree.Regular {
+			continue
+		}
+		isWritten := f.Flags&byLastCommand != 0
+		isTouched := !isWritten && before != nil && before.OnDisk.Modified != f.OnDisk.Modified && isComparedByMake(f)
+		if isTouched {
+			f.Flags = f.Flags&^hasOldTime | touchedByLastCommand
+			list.Touched = append(list.Touched, &pb.FileTime{Name: []byte(f.Name), TimeNs: f.OnDisk.Modified})
+		}
+		if (isWritten || isTouched) && f.OnDisk.Modified < u.startedAt {
+			f.Flags |= hasOldTime
+			oldFiles = append(oldFiles, f)
+		}
+	}
+	if len(oldFiles) > 0 {
+		list.OldFiles = u.dateOldFiles(oldFiles)
+	}
+}
+
+// dateOldFiles gives files the user's time of the source whose time they have here, or else their place among the
+// sources. It leaves out those that are newer than all sources.
+func (u *Update) dateOldFiles(oldFiles []*tree.File) (dated []*pb.FileTime) {
+	sourceAt := map[int64]*tree.File{}
+	var marks []filetimes.Mark
+	for i := range u.files {
+		source := &u.files[i]
+		if isComparedByMake(source) {
+			sourceAt[source.OnDisk.Modified] = source
+			marks = append(marks, filetimes.Mark{Order: source.OnDisk.Modified, Time: source.Time})
+		}
+	}
+	var orders []int64
+	for _, f := range oldFiles {
+		if sourceAt[f.OnDisk.Modified] == nil {
+			orders = append(orders, f.OnDisk.Modified)
+		}
+	}
+	places := filetimes.FindPlaces(marks, orders)
+	for _, f := range oldFiles {
+		source := sourceAt[f.OnDisk.Modified]
+		place, hasPlace := places[f.OnDisk.Modified]
+		switch {
+		case source != nil:
+			f.Time = source.Time
+			f.Flags = f.Flags&^hasOldTime | source.Flags&hasOldTime
+		case hasPlace:
+			f.Time = place
+		default:
+			continue
+		}
+		dated = append(dated, &pb.FileTime{Name: []byte(f.Name), TimeNs: f.Time})
+	}
+	return dated
+}
+
+// notePermissions tells the user if a job has changed who may read or write a source.
+func (c *Changes) notePermissions(before, after []tree.File) {
+	const watchedBits = 0o644 // the other write permissions change with the umask of whatever replaces a file
+	var names []string
+	for old, f := range tree.Pair(before, after) {
+		isComparable := old != nil && f != nil && old.Type == f.Type && f.Type != tree.Symlink
+		if isComparable && (old.OnDisk.Mode^f.OnDisk.Mode)&watchedBits != 0 && !tree.IsInGit(f.Name) {
+			names = append(names, f.Name)
+		}
+	}
+	if len(names) > 0 {
+		const note = "the command has changed the permissions of %s; only a file's executable bit comes back"
+		c.Notes = append(c.Notes, fmt.Sprintf(note, describeNames(names[0], len(names))))
+	}
+}
