@@ -103,7 +103,7 @@ func (o *fileOptions) writeBack(ctx context.Context, e *env, cl *client.Client, 
 
 func (e *env) printApplied(a *upload.Applied) {
 	var parts []string
-	for i, names := range [][]string{a.Changed, a.Made, a.Deleted} {
+	for i, names := range [][]string{a.Changed, slices.Concat(a.Made, a.MadeDirs), a.Deleted} {
 		if len(names) > 0 {
 			parts = append(parts, []string{"changed ", "made ", "deleted "}[i]+listNames(names))
 		}

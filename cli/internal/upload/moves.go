@@ -3,7 +3,8 @@ package upload
 import (
 	"context"
 	"fmt"
-	"maps"
+	"io"
+	"io/fs"
 	"path"
 	"slices"
 
@@ -13,92 +14,110 @@ import (
 
 // A move comes back as a deletion and a new file. If the new file does not arrive, the deletion alone would lose it.
 
-// keepMovedFiles returns the removals that remain without those of files whose new names the tree has not got.
-func (w *writeBack) keepMovedFiles(ctx context.Context, removals []*tree.Change, staged []*stagedFile) ([]*tree.Change, error) {
-	if len(removals) == 0 || len(staged) == 0 {
-		return removals, nil
+// applyRemovals is the last step, since only then is it known which new names have arrived.
+func (w *writeBack) applyRemovals(ctx context.Context) error {
+	removals := w.keepNeededRules(w.keepMovedFiles(w.removals))
+	slices.SortFunc(removals, func(a, b *tree.Change) int { return tree.CompareNames(b.Name, a.Name) }) // a directory after its files
+	// An interruption must not leave half a move.
+	if err := w.commitChanges(context.WithoutCancel(ctx), removals, nil); err != nil {
+		return err
 	}
+	w.noteRemainingDirs(removals)
+	return nil
+}
+
+// removeRules takes ahead the removals that may make git stop ignoring a written file.
+func (w *writeBack) removeRules(ctx context.Context) error {
+	isRemoved := indexNames(w.removals)
+	var rules, others []*tree.Change
+	for _, c := range w.removals {
+		if isRulesFile(c.Name) && !c.Old.Mode.IsDir() && !isRemoved[path.Dir(c.Name)] {
+			rules = append(rules, c)
+		} else {
+			others = append(others, c)
+		}
+	}
+	w.removals = others
+	return w.commitChanges(ctx, rules, nil)
+}
+
+func indexNames(changes []*tree.Change) map[string]bool {
+	hasName := map[string]bool{}
+	for _, c := range changes {
+		hasName[c.Name] = true
+	}
+	return hasName
+}
+
+func (w *writeBack) describeIgnoredMove(name string) string {
+	return fmt.Sprintf("the command has moved it to %q, which git ignores; move or delete it yourself", w.movedTo[name])
+}
+
+// noteRefusedContent is for a file that is not staged. content is nil for a link.
+func (w *writeBack) noteRefusedContent(name string, content io.Reader) error {
+	if content == nil {
+		return nil
+	}
+	digest, _, err := tree.DigestContent(content)
+	w.skippedAs[digest] = name
+	return err
+}
+
+// keepMovedFiles returns the removals without those of files whose new names the tree has not got.
+func (w *writeBack) keepMovedFiles(removals []*tree.Change) (remaining []*tree.Change) {
 	isSkipped := map[string]bool{}
 	for _, s := range w.Skipped {
 		isSkipped[s.Name] = true
 	}
-	hasArrived, skippedAs := map[tree.Digest]bool{}, map[tree.Digest]string{}
-	for _, f := range staged {
+	hasArrived := map[tree.Digest]bool{}
+	for _, f := range w.staged {
 		if isSkipped[f.Name] {
-			skippedAs[f.Digest] = f.Name
+			w.skippedAs[f.Digest] = f.Name
 		} else {
 			hasArrived[f.Digest] = true
 		}
 	}
-	ignoredAs, err := w.findIgnoredDestinations(ctx, removals, staged)
-	if err != nil {
-		return nil, err
-	}
-	var remaining []*tree.Change
 	for _, c := range removals {
 		digest := w.findSent(c.Name).Digest
-		switch {
-		case ignoredAs[c.Name] != "":
-			w.skipName(c.Name, fmt.Sprintf("the command seems to have moved it to %q, which git ignores; move or delete it yourself", ignoredAs[c.Name]))
-		case skippedAs[digest] != "" && !hasArrived[digest] && c.Old.Size > 0:
-			w.skipName(c.Name, fmt.Sprintf("the command has moved it to %q, which was skipped", skippedAs[digest]))
-		default:
+		hasContent := c.Old.Mode.IsRegular() && c.Old.Size > 0
+		if hasContent && w.skippedAs[digest] != "" && !hasArrived[digest] {
+			w.skipName(c.Name, fmt.Sprintf("the command has moved it to %q, which was skipped", w.skippedAs[digest]))
+		} else {
 			remaining = append(remaining, c)
 		}
 	}
-	return remaining, nil
+	return remaining
 }
 
-// findIgnoredDestinations returns the new names of the files that have moved with their directory to where git
-// ignores them. A worker takes such a file for an output, and reports only the deletion.
-func (w *writeBack) findIgnoredDestinations(ctx context.Context, removals []*tree.Change, staged []*stagedFile) (map[string]string, error) {
-	movedDirs := w.findMovedDirs(removals, staged)
-	oldNames := map[string]string{}
+// keepNeededRules returns the removals without the .gitignore of a directory that the command has removed, but that
+// has to stay. Otherwise the next upload would have the user's ignored files, such as a .env.
+func (w *writeBack) keepNeededRules(removals []*tree.Change) (remaining []*tree.Change) {
+	isRemoved := indexNames(removals)
 	for _, c := range removals {
 		dir := path.Dir(c.Name)
-		for dir != "." && movedDirs[dir] == "" {
-			dir = path.Dir(dir)
-		}
-		if dir != "." && !c.Old.Mode.IsDir() {
-			oldNames[path.Join(movedDirs[dir], c.Name[len(dir):])] = c.Name
-		}
-	}
-	for _, f := range staged {
-		delete(oldNames, f.Name)
-	}
-	isIgnored, err := w.findIgnored(ctx, slices.Sorted(maps.Keys(oldNames)))
-	ignoredAs := map[string]string{}
-	for newName, oldName := range oldNames {
-		if isIgnored[newName] {
-			ignoredAs[oldName] = newName
+		if isRulesFile(c.Name) && isRemoved[dir] && w.hasOtherFiles(dir, isRemoved) {
+			w.skipName(c.Name, "the command has moved or deleted its directory, but that stays for other files, such as your ignored ones")
+		} else {
+			remaining = append(remaining, c)
 		}
 	}
-	return ignoredAs, err
+	return remaining
 }
 
-// findMovedDirs returns the new name of each removed directory from which a file has come back in another one.
-func (w *writeBack) findMovedDirs(removals []*tree.Change, staged []*stagedFile) map[string]string {
-	type identity struct {
-		base   string
-		digest tree.Digest
+// hasOtherFiles reports whether a directory has more than some names. In doubt, it has.
+func (w *writeBack) hasOtherFiles(dir string, isListed map[string]bool) bool {
+	root, err := w.root.OpenRoot(dir)
+	if err != nil {
+		return true
 	}
-	oldNames, isRemovedDir := map[identity]string{}, map[string]bool{}
-	for _, c := range removals {
-		if c.Old.Mode.IsDir() {
-			isRemovedDir[c.Name] = true
-		} else {
-			oldNames[identity{path.Base(c.Name), w.findSent(c.Name).Digest}] = c.Name
+	defer root.Close()
+	err = tree.Walk(root, func(_ tree.Dir, name string, _ tree.Stat) error {
+		if !isListed[path.Join(dir, name)] {
+			return fs.ErrExist
 		}
-	}
-	movedDirs := map[string]string{}
-	for _, f := range staged {
-		from, to := oldNames[identity{path.Base(f.Name), f.Digest}], f.Name
-		for path.Base(from) == path.Base(to) && isRemovedDir[path.Dir(from)] {
-			from, to = path.Dir(from), path.Dir(to)
-			movedDirs[from] = to
-		}
-	}
-	return movedDirs
+		return nil
+	})
+	return err != nil
 }
 
 // noteRemainingDirs tells of the directories that could not be removed, unless it is known what keeps them.

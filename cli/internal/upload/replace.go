@@ -29,10 +29,10 @@ type stagedFile struct {
 	temp string
 }
 
-// applyChanges deletes last, so that a moved file always has one of its names. Only what is in the way goes first.
-func (w *writeBack) applyChanges(ctx context.Context, artifacts *bundle.Reader, c changeList) error {
+// applyWrites leaves deletions to applyRemovals, so that a moved file always has one of its names. Only what is in the way goes first.
+func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c changeList) error {
 	isInTheWay := findNamesInTheWay(c.written)
-	var early, late []*tree.Change
+	var early []*tree.Change
 	for _, name := range slices.Backward(c.removed) { // a directory after its files
 		if _, isReplaced := c.written[name]; isReplaced && !w.wasDir(name) {
 			continue
@@ -45,13 +45,14 @@ func (w *writeBack) applyChanges(ctx context.Context, artifacts *bundle.Reader, 
 		case isInTheWay(name):
 			early = append(early, change)
 		default:
-			late = append(late, change)
+			w.removals = append(w.removals, change)
 		}
 	}
 	staged, err := w.stageFiles(ctx, artifacts, c.written)
 	if err != nil {
 		return err
 	}
+	w.staged = append(w.staged, staged...)
 	if err := w.commitChanges(ctx, early, nil); err != nil {
 		return err
 	}
@@ -68,19 +69,7 @@ func (w *writeBack) applyChanges(ctx context.Context, artifacts *bundle.Reader, 
 	if len(early) > 0 { // an interruption must not leave it at that
 		ctx = context.WithoutCancel(ctx)
 	}
-	if err := w.commitChanges(ctx, writes, c.written); err != nil {
-		return err
-	}
-	ctx = context.WithoutCancel(ctx) // nor at half a move
-	late, err = w.keepMovedFiles(ctx, late, staged)
-	if err != nil {
-		return err
-	}
-	if err := w.commitChanges(ctx, late, nil); err != nil {
-		return err
-	}
-	w.noteRemainingDirs(late)
-	return nil
+	return w.commitChanges(ctx, writes, c.written)
 }
 
 // findNamesInTheWay returns a function that reports whether a name is above or within a written one, in any spelling.
@@ -123,6 +112,9 @@ func (w *writeBack) planRemoval(name string) (*tree.Change, error) {
 	case w.isIgnored[name]:
 		w.refuseName(name, "the command has deleted it, but git ignores it here")
 		return nil, nil
+	case w.movedTo[name] != "":
+		w.skipName(name, w.describeIgnoredMove(name))
+		return nil, nil
 	default:
 		w.removed[local.Digest] = removedFile{stat.Mode.Perm(), local.Flags}
 	}
@@ -135,7 +127,7 @@ func (w *writeBack) stageFiles(ctx context.Context, artifacts *bundle.Reader, wr
 		name := strings.TrimPrefix(e.Name, layers.ChangedFiles+"/")
 		if reason := w.findReasonToRefuse(name, e); reason != "" {
 			w.refuseName(name, reason)
-			return nil
+			return w.noteRefusedContent(name, content)
 		}
 		f := &stagedFile{File: layers.FileOf(e), temp: w.writer.NewTemp(name)}
 		f.Name = name
@@ -163,6 +155,8 @@ func (w *writeBack) findReasonToRefuse(name string, e *bundle.Entry) string {
 		return fmt.Sprintf("it is a link to %q, which may lead out of your working tree", e.Link)
 	case w.isIgnored[name]:
 		return "git ignores it here" + w.adviseDownload()
+	case w.movedTo[name] != "": // and has left a link in its place
+		return w.describeIgnoredMove(name)
 	case !bundle.IsSafeName(name):
 		return w.findObstacle(name)
 	}
@@ -231,11 +225,6 @@ func (w *writeBack) planReplacement(next *stagedFile) (*tree.Change, error) {
 		return nil, nil
 	case local.Type != tree.Regular || next.Type != tree.Regular:
 		return change, nil
-	}
-	if local.Digest == next.Digest { // only the mode is new, which must not make a generated file look up to date
-		if err := w.root.Chtimes(next.temp, time.Time{}, time.Unix(0, stat.Modified)); err != nil {
-			return nil, err
-		}
 	}
 	mode := stat.Mode.Perm()
 	if next.IsExecutable && !local.IsExecutable {

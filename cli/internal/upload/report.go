@@ -23,7 +23,7 @@ const maxOlderNames = 1000
 // writtenFile is a file that has come back from a command.
 type writtenFile struct {
 	Name []byte `json:"name"`
-	At   int64  `json:"at"` // see placeState.WrittenBackNs
+	At   int64  `json:"at"` // the time that it has got
 }
 
 // rememberWriteBack notes what the next report needs to know of a command. applied may be nil.
@@ -36,8 +36,13 @@ func (s *workspaceState) rememberWriteBack(p *placeState, applied *Applied) {
 	var latest []writtenFile
 	isLatest := map[string]bool{}
 	for _, name := range slices.Concat(applied.Made, applied.Changed) {
-		latest = append(latest, writtenFile{[]byte(name), applied.newest.UnixNano()})
+		latest = append(latest, writtenFile{[]byte(name), applied.times[name].UnixNano()})
 		isLatest[name] = true
+	}
+	for i, f := range s.Written {
+		if applied.isTouched[string(f.Name)] {
+			s.Written[i].At = applied.times[string(f.Name)].UnixNano()
+		}
 	}
 	older := slices.DeleteFunc(s.Written, func(f writtenFile) bool { return isLatest[string(f.Name)] })
 	s.Written = append(latest, older...)

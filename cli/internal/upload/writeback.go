@@ -27,20 +27,27 @@ const maxListBytes = 256 << 20
 // Applied says what a write-back has done to the working tree.
 type Applied struct {
 	Changed, Made, Deleted []string
+	MadeDirs               []string // those that are empty
 	Skipped                []bundle.Skipped
 	BackupDir              string // has what was replaced or deleted; "": nothing was
 
 	receipt   layers.Receipt
 	newest    time.Time
+	times     map[string]time.Time // for the files that the job has written or touched
+	isTouched map[string]bool
 	isPartial bool // a change was left out, and not in favour of the user's own
 }
 
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
-	w := &writeBack{Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job, removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{}}
-	changes, err := readChanges(ctx, artifacts)
-	if err != nil || len(changes.written)+len(changes.removed) == 0 {
+	w := &writeBack{
+		Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
+		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
+		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
+	}
+	changes, list, err := readChanges(ctx, artifacts)
+	if err != nil {
 		return w.Applied, err
 	}
 	if w.root, err = os.OpenRoot(r.dir); err != nil {
@@ -55,8 +62,15 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	if err := w.findBareSubmodules(ctx); err != nil {
 		return w.Applied, err
 	}
-	w.chooseTimes(changes.written)
+	w.chooseTimes(changes.written, list)
+	for _, move := range list.IgnoredMoves {
+		w.movedTo[string(move.OldName)] = string(move.NewName)
+	}
 	err = w.applyByRules(ctx, artifacts, changes)
+	if err == nil {
+		w.makeDirs(list.MadeDirs)
+		w.touchFiles(list.Touched)
+	}
 	slices.SortFunc(w.Deleted, tree.CompareNames)
 	return w.Applied, cmp.Or(err, FindWorkspace(r.dir).rememberModes(ctx, w.isExecutable))
 }
@@ -71,20 +85,28 @@ func (w *writeBack) applyByRules(ctx context.Context, artifacts *bundle.Reader, 
 	if err := w.checkWritable(names); err != nil {
 		return err
 	}
-	if !slices.ContainsFunc(names, func(name string) bool { return path.Base(name) == ".gitignore" }) {
-		return w.applyChanges(ctx, artifacts, changes)
+	if slices.ContainsFunc(names, isRulesFile) {
+		ignored := changes.selectNames(func(name string) bool { return w.isIgnored[name] })
+		others := changes.selectNames(func(name string) bool { return !w.isIgnored[name] })
+		if err := w.applyWrites(ctx, artifacts, others); err != nil {
+			return err
+		}
+		if err := w.removeRules(ctx); err != nil {
+			return err
+		}
+		w.isIgnored, err = w.findIgnored(ctx, ignored.listNames())
+		if err != nil {
+			return err
+		}
+		changes = ignored
 	}
-	ignored := changes.selectNames(func(name string) bool { return w.isIgnored[name] })
-	others := changes.selectNames(func(name string) bool { return !w.isIgnored[name] })
-	if err := w.applyChanges(ctx, artifacts, others); err != nil {
+	if err := w.applyWrites(ctx, artifacts, changes); err != nil {
 		return err
 	}
-	w.isIgnored, err = w.findIgnored(ctx, ignored.listNames())
-	if err != nil {
-		return err
-	}
-	return w.applyChanges(ctx, artifacts, ignored)
+	return w.applyRemovals(ctx)
 }
+
+func isRulesFile(name string) bool { return path.Base(name) == ".gitignore" }
 
 // changeList is what a job has changed.
 type changeList struct {
@@ -103,11 +125,11 @@ func (c changeList) selectNames(isWanted func(name string) bool) changeList {
 	return part
 }
 
-func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, error) {
+func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, *pb.WorkspaceChanges, error) {
 	c := changeList{written: map[string]bundle.Entry{}}
 	entries, err := artifacts.Entries(ctx)
 	if err != nil {
-		return c, err
+		return c, nil, err
 	}
 	for _, e := range entries {
 		name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/")
@@ -123,7 +145,7 @@ func readChanges(ctx context.Context, artifacts *bundle.Reader) (changeList, err
 	for _, name := range list.Removed {
 		c.removed = append(c.removed, string(name))
 	}
-	return c, err
+	return c, list, err
 }
 
 type writeBack struct {
@@ -132,7 +154,10 @@ type writeBack struct {
 	job             uint64
 	root            *os.Root
 	writer          *tree.Writer
-	times           map[string]time.Time
+	staged          []*stagedFile
+	removals        []*tree.Change         // that wait until all files are written
+	skippedAs       map[tree.Digest]string // a name under which some content has not arrived
+	movedTo         map[string]string      // the ignored names of removed files
 	isBareSubmodule map[string]bool
 	removed         map[tree.Digest]removedFile
 	isIgnored       map[string]bool
@@ -243,15 +268,24 @@ func (w *writeBack) checkWritable(names []string) error {
 	return nil
 }
 
-// chooseTimes keeps the order in which the job has written the files, which make compares.
-func (w *writeBack) chooseTimes(written map[string]bundle.Entry) {
-	names := slices.SortedFunc(maps.Keys(written), func(a, b string) int { return written[b].ModTime.Compare(written[a].ModTime) })
-	w.times = map[string]time.Time{}
-	t := w.newest
-	for i, name := range names {
-		if i > 0 && !written[name].ModTime.Equal(written[names[i-1]].ModTime) {
-			t = t.Add(-time.Microsecond)
+// makeDirs makes the directories that the job has left empty.
+func (w *writeBack) makeDirs(names [][]byte) {
+	for _, listed := range names {
+		name := string(listed)
+		if reason := w.findObstacle(name); reason != "" {
+			w.skipName(name, reason)
+			continue
 		}
-		w.times[name] = t
+		if info, err := w.root.Lstat(name); err == nil {
+			if !info.IsDir() {
+				w.skipName(name, "the command has made a directory, but it is a link or a file here")
+			}
+			continue
+		}
+		if err := w.root.MkdirAll(name, 0o777); err != nil {
+			w.skipName(name, err.Error())
+			continue
+		}
+		w.MadeDirs = append(w.MadeDirs, name)
 	}
 }
