@@ -50,6 +50,17 @@ func TestOrdinaryHabits(t *testing.T) {
 			w = w.inNewTree("touch -d 2020-01-01 made && touch -d 2021-01-01 input")
 			w.expect(`weir exec -- chmod +x made && test -x made -a made -ot input`, result{err: "changed made"})
 		},
+		"what is no file comes back too, or weir says that it does not": func(w *world) {
+			w = w.inNewTree("touch -d 2020-01-01 input && touch -d 2021-01-01 made")
+			w.expect(`weir exec -- touch input && test input -nt made`, result{})
+			w.expect(`weir exec -- mkdir -p new/empty && test -d new/empty`, result{err: "made new/empty"})
+			w.expect(`weir exec -- chmod 600 made`, result{err: `the permissions of "made"`})
+		},
+		"an artifact in place of a directory": func(w *world) {
+			w = w.inNewTree("mkdir out && echo mine >out/a")
+			w.expect(`weir run --artifact out --artifact z -- sh -c 'rm -r out; echo 1 >out; echo 2 >z' >/dev/null; cat out/a z`,
+				result{out: "mine\n2\n", err: "it is a directory with files here"})
+		},
 		"absolute paths as arguments": func(w *world) {
 			w = w.inNewTree("mkdir sub && echo 1 >a")
 			w.expect(`weir exec --local-paths -- true "$PWD/a:$PWD/b"`, result{err: "only whole arguments"})

@@ -24,7 +24,7 @@ type node struct {
 
 	// Only in the local directory:
 	latest  int64 // weir may treat it as if it had this time, since it has arrived then, or weir has said so
-	isVague bool  // a command has moved it, so the user's copy has a later time
+	isVague bool  // a command has given it a time that the user's copy has not got exactly
 }
 
 func (n node) isDir() bool  { return n.kind == tree.Directory }
@@ -118,7 +118,8 @@ type editor struct {
 	*history
 	top       string
 	files     files
-	isCommand bool // then the real files get the machine's time
+	isCommand bool  // then the real files get the machine's time
+	sent      files // to the command
 }
 
 func (e *editor) realPath(name string) string { return filepath.Join(e.top, name) }
@@ -148,7 +149,7 @@ func (e *editor) writeFile(name, content string, t int64) {
 	if e.files[name].kind != tree.Regular {
 		e.removeName(name)
 	}
-	e.must(os.MkdirAll(filepath.Dir(e.realPath(name)), 0o755)) // empty directories that commands have made are not compared
+	e.must(os.MkdirAll(filepath.Dir(e.realPath(name)), 0o755))
 	e.must(os.WriteFile(e.realPath(name), []byte(content), 0o644))
 	old := e.files[name]
 	e.files[name] = node{kind: tree.Regular, content: content, isExecutable: old.isExecutable}
@@ -167,6 +168,14 @@ func (e *editor) setTime(name string, t int64) {
 	}
 }
 
+// makeAncient dates a file before all others, as touch -d does.
+func (e *editor) makeAncient(name string) {
+	ancient := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
+	n := e.files[name]
+	e.files[name] = node{kind: n.kind, content: n.content, isExecutable: n.isExecutable, time: ancient.UnixNano()}
+	e.must(os.Chtimes(e.realPath(name), time.Time{}, ancient))
+}
+
 func (e *editor) makeLink(name, target string) {
 	e.makeDirs(path.Dir(name))
 	e.removeName(name)
@@ -178,7 +187,6 @@ func (e *editor) makeLink(name, target string) {
 func (e *editor) toggleMode(name string) {
 	n := e.files[name]
 	n.isExecutable = !n.isExecutable
-	n.isVague = e.isCommand // the user's copy is written again
 	e.files[name] = n
 	mode := fs.FileMode(0o644)
 	if n.isExecutable {
@@ -200,7 +208,7 @@ func (e *editor) renameName(from, to string) {
 	for name, n := range maps.Clone(e.files) {
 		if tree.IsWithin(name, from) {
 			delete(e.files, name)
-			n.isVague = e.isCommand
+			n.isVague = n.isVague || e.isCommand && !e.sent[name].hasSameContent(n)
 			e.files[to+name[len(from):]] = n
 		}
 	}

@@ -81,6 +81,7 @@ type history struct {
 	counts map[string]int
 
 	hasExisted map[string]bool // the names that any command has found or left
+	isHidden   map[string]bool // the outputs that the user has had, and the ignored directories above them
 
 	top       string
 	store     *memoryStore
@@ -99,7 +100,7 @@ type history struct {
 func newHistory(t *testing.T, seed uint64) *history {
 	dir := makeScratchDir(t)
 	h := &history{
-		t: t, random: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{}, hasExisted: map[string]bool{},
+		t: t, random: rand.New(rand.NewPCG(seed, 0)), counts: map[string]int{}, hasExisted: map[string]bool{}, isHidden: map[string]bool{},
 		top: filepath.Join(dir, "app"), store: &memoryStore{}, workspace: &workspacetest.Workspace{Dir: dir},
 		now:  time.Date(2020, time.January, 1, 0, 0, 0, 0, time.UTC).UnixNano(),
 		user: files{}, cameBack: files{}, isTracked: map[string]bool{}, model: model{refused: files{}},
@@ -200,12 +201,12 @@ func (h *history) beginCommand(c *command) notes {
 
 func (h *history) runCommand(c *command, real files) {
 	c.left = maps.Clone(c.found)
-	e := &editor{history: h, top: h.workspace.Checkout(), files: c.left, isCommand: true}
+	e := &editor{history: h, top: h.workspace.Checkout(), files: c.left, isCommand: true, sent: c.sent}
 	switch n := h.random.IntN(20); {
-	case n < 8:
-		e.playEdit()
+	case n < 9:
+		e.playCommandsStep()
 		real = h.readFiles(e.top)
-	case n < 9 && h.includes:
+	case n < 10 && h.includes:
 		h.noteStep("edit %s", includedName)
 		e.writeFile(includedName, h.newContent(), h.advanceClock())
 	}
@@ -226,7 +227,8 @@ func (h *history) endCommand(c *command) {
 	h.model = model{local: c.left, shared: maps.Clone(c.sent), refused: h.refused}
 	if h.random.IntN(12) == 0 {
 		h.noteStep("Ctrl-C")
-		h.noteUndone(changes, packed != nil)
+		h.noteUndone(changes, h.workspace.HasChangedFiles())
+		h.blurTouches(c)
 		h.must(c.state.EndCommand(ctx, c.request, "worker", nil))
 		return
 	}
@@ -251,6 +253,13 @@ func (h *history) endCommand(c *command) {
 		}
 	}
 	refused := h.checkWriteBack(applied, changes, c.sent, c.left, after)
+	h.checkNothingIsLost(c, applied, after)
+	h.checkEmptyDirs(c, applied, after)
+	h.checkOrder(c, after)
+	for _, dir := range applied.MadeDirs {
+		h.shared.addWithDirs(dir, after[dir])
+	}
+	h.noteTouches(c, after)
 	h.noteWriteBack(c, slices.Concat(applied.Made, applied.Changed), applied.Deleted, refused, after)
 }
 
@@ -273,6 +282,33 @@ func (h *history) noteUndone(changes map[string]bool, hasChanges bool) {
 	}
 }
 
+// blurTouches is for a stopped command. Its touches may stay in the workspace, or be undone with its other changes.
+func (h *history) blurTouches(c *command) {
+	for name, n := range h.local {
+		n.isVague = n.isVague || c.hasTouched(name)
+		h.local[name] = n
+	}
+}
+
+func (c *command) hasTouched(name string) bool {
+	return c.left[name].hasSameContent(c.found[name]) && c.left[name].time != c.found[name].time
+}
+
+func (h *history) noteTouches(c *command, after files) {
+	for name, n := range h.local {
+		if !c.hasTouched(name) || !c.sent[name].hasSameContent(n) || !after[name].hasSameContent(n) {
+			continue
+		}
+		h.counts["touches"]++
+		h.shared[name] = after[name]
+		if h.cameBack[name] == c.sent[name] {
+			h.cameBack[name] = after[name]
+		}
+		n.isVague = n.isVague || !isNear(n.time, after[name].time)
+		h.local[name] = n
+	}
+}
+
 func (h *history) noteWriteBack(c *command, written, deleted, refused []string, after files) {
 	for _, name := range deleted {
 		delete(h.shared, name)
@@ -282,7 +318,7 @@ func (h *history) noteWriteBack(c *command, written, deleted, refused []string, 
 		h.cameBack[name] = after[name]
 		delete(h.refused, name)
 		n := h.local[name]
-		n.isVague = n.isVague || n.time < c.at
+		n.isVague = n.isVague || !isNear(n.time, after[name].time)
 		h.local[name] = n
 	}
 	for _, name := range refused {

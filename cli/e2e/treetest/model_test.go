@@ -7,10 +7,9 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/layers"
 )
 
 // model is what is known of the last command.
@@ -37,10 +36,11 @@ func (n notes) mention(words string) bool {
 func (h *history) expectFiles(sent files, said notes, real files) files {
 	if said.mention("empty workspace") {
 		h.counts["empty workspaces"]++
-		if !h.hasChanged && !h.hasNewlyIgnored(sent) {
+		if !h.hasChanged && !h.hasNewlyIgnored(sent) && !h.hasRevealedDir(sent) {
 			h.failf("nothing calls for an empty workspace")
 		}
 		h.model = model{refused: files{}}
+		clear(h.isHidden)
 	}
 	next := files{}
 	for name := range h.local {
@@ -77,6 +77,7 @@ func (h *history) expectFiles(sent files, said notes, real files) files {
 			delete(h.refused, name)
 		}
 	}
+	h.updateHidden(sent, next)
 	h.checkRenewal(next, said, hasOldArrival)
 	return next
 }
@@ -91,9 +92,32 @@ func (h *history) hasNewlyIgnored(sent files) bool {
 	return false
 }
 
+// isRevealed reports whether the user's rules have just stopped ignoring an output that the user has had.
+func (h *history) isRevealed(name string, sent files) bool {
+	isDir := h.local[name].isDir()
+	belongs := !h.user.isIgnored(name, isDir) || h.isTracked[name] || isDir && sent[name].isDir()
+	return h.isHidden[name] && belongs && h.local.isIgnored(name, isDir)
+}
+
+func (h *history) hasRevealedDir(sent files) bool {
+	return slices.ContainsFunc(sent.listNames(), func(name string) bool { return sent[name].isDir() && h.isRevealed(name, sent) })
+}
+
+func (h *history) updateHidden(sent, next files) {
+	maps.DeleteFunc(h.isHidden, func(name string, _ bool) bool {
+		return sent[name].kind != tree.Absent || next[name].kind == tree.Absent
+	})
+	for name, n := range h.shared {
+		hasBecomeOutput := sent[name].kind == tree.Absent && next[name].kind == n.kind && next.isIgnored(name, n.isDir())
+		if hasBecomeOutput {
+			h.isHidden[name] = true
+		}
+	}
+}
+
 // staysAsOutput decides about a file that the last command has left, and that is not in the upload.
 func (h *history) staysAsOutput(name string, sent files, said notes, real files) bool {
-	if name == includedName || sent.hasFileAbove(name) {
+	if name == includedName || sent.hasFileAbove(name) || h.isRevealed(name, sent) {
 		return false
 	}
 	for _, dir := range listAbove(name) {
@@ -104,6 +128,8 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 				h.failf("%s has gone with its directory, and weir has not said so", name)
 			}
 			return false
+		case h.isRevealed(dir, sent) && !sent[dir].isDir():
+			return false
 		case hasLeft && said.mention("ignored files in") && real[dir].kind == tree.Absent: // it is ignored, and may be gone
 			return false
 		}
@@ -112,8 +138,8 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 	case h.undone[name]: // a new file may stay if git ignores it by now
 		return !h.shared[name].isFile() && real[name].isFile() && real.isIgnored(name, false) && !h.isTracked[name]
 	case h.shared[name].isFile() && h.cameBack[name].isFile():
-		distance := time.Duration(h.user[name].time - h.cameBack[name].time).Abs() // the files of a write-back are microseconds apart
-		isAsItCame := h.user[name].isFile() && distance < time.Second || h.user[name].kind == tree.Symlink
+		hasItsTime := layers.IsTimeOfWriteBack(h.user[name].time, h.cameBack[name].time)
+		isAsItCame := h.user[name].kind == tree.Regular && hasItsTime || h.user[name].kind == tree.Symlink
 		if isAsItCame && real[name].isFile() && !real.isIgnored(name, false) { // by a rule that only the user has
 			h.refused[name] = node{}
 		}
@@ -175,65 +201,4 @@ func describeNode(n node) string {
 		return "program " + strings.TrimSpace(n.content)
 	}
 	return kinds[n.kind] + " " + strings.TrimSpace(n.content)
-}
-
-// listChanges returns the files that a command has changed and that should come back. Those that it has
-// found count too if git no longer ignores them.
-func (h *history) listChanges(sent, found, left files) map[string]bool {
-	changes := map[string]bool{}
-	sources := left.selectSources(h.isTracked)
-	for name, n := range left {
-		_, isRefused := h.refused[name]
-		isKnown := sent[name].isFile() || isRefused
-		switch {
-		case !n.isFile():
-		case isKnown && n.hasSameContent(found[name]):
-		case sources[name].isFile() || sent[name].kind == n.kind:
-			changes[name] = true
-		}
-	}
-	for name, n := range sent {
-		if n.isFile() && left[name].kind != found[name].kind {
-			changes[name] = true
-		}
-	}
-	return changes
-}
-
-// checkWriteBack fails unless the user's tree has got all changes that it has no reason to refuse, and nothing else.
-// It returns the changes that it has refused.
-func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]bool, sent, left, after files) (refused []string) {
-	isSkipped := map[string]bool{}
-	for _, s := range applied.Skipped {
-		name := s.Name
-		isSkipped[name] = true
-		isUsersOwn := h.user[name] != sent[name]
-		isAbsolute := left[name].kind == tree.Symlink && path.IsAbs(left[name].content)
-		isIgnored := h.user.isIgnored(name, false) && after.isIgnored(name, false) && !h.isTracked[name]
-		switch {
-		case !left[name].isFile() && strings.Contains(s.Reason, "moved it to"): // and that name has not come back
-		case !left[name].isDir() && after[name].isDir() && strings.Contains(s.Reason, "it stays for files"):
-		case isUsersOwn && strings.Contains(s.Reason, "meanwhile"):
-		case isAbsolute || isIgnored || after[name].isDir() || after.hasFileAbove(name):
-			refused = append(refused, name)
-		default:
-			h.failf("%s has not come back: %s", name, s.Reason)
-		}
-	}
-	all := maps.Clone(after)
-	maps.Copy(all, h.user)
-	maps.Copy(all, left)
-	for _, name := range all.listNames() {
-		want := h.user[name]
-		if changes[name] && !isSkipped[name] {
-			want = left[name]
-			if want.isFile() && want.kind != sent[name].kind && left.isIgnored(name, false) && !h.isTracked[name] {
-				want = node{} // what has taken its place is an output
-			}
-		}
-		if (want.isFile() || after[name].isFile()) && !after[name].hasSameContent(want) {
-			h.failf("the user's tree has %s as %s, and should have %s", name, describeNode(after[name]), describeNode(want))
-		}
-	}
-	return refused
 }

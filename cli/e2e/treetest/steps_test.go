@@ -94,6 +94,28 @@ func (e *editor) playEdit() {
 	}
 }
 
+// playCommandsStep changes the workspace, also in ways that only concern that side.
+func (e *editor) playCommandsStep() {
+	file := e.pickExisting(tree.Regular)
+	switch n := e.random.IntN(25); {
+	case n < 2 && file != "":
+		e.noteStep("touch %s", file)
+		e.writeFile(file, e.files[file].content, e.advanceClock())
+	case n < 3 && file != "":
+		e.noteStep("touch -d 2000-01-01 %s", file)
+		e.makeAncient(file)
+	case n < 4:
+		dir := e.pickDirName()
+		e.noteStep("mkdir %s", dir)
+		e.makeDirs(dir)
+	case n < 5 && file != "":
+		e.noteStep("mv %s %[1]s.o", file)
+		e.renameName(file, file+".o")
+	default:
+		e.playEdit()
+	}
+}
+
 func (e *editor) editRules(now int64) {
 	name := path.Join(e.pickFrom(".", e.pickDirName()), ".gitignore")
 	text := e.pickFrom("", "*.tmp\n", "out/\n", "*.tab\n*.gen\n", "*\n")

@@ -1,0 +1,148 @@
+//go:build linux
+
+package treetest
+
+import (
+	"maps"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// listChanges returns the files that a command has changed and that should come back. Those that it has
+// found count too if git no longer ignores them.
+func (h *history) listChanges(sent, found, left files) map[string]bool {
+	changes := map[string]bool{}
+	sources := left.selectSources(h.isTracked)
+	for name, n := range left {
+		_, isRefused := h.refused[name]
+		isKnown := sent[name].isFile() || isRefused
+		switch {
+		case !n.isFile():
+		case isKnown && n.hasSameContent(found[name]):
+		case sources[name].isFile() || sent[name].kind == n.kind:
+			changes[name] = true
+		}
+	}
+	for name, n := range sent {
+		if n.isFile() && left[name].kind != found[name].kind {
+			changes[name] = true
+		}
+	}
+	return changes
+}
+
+// checkWriteBack fails unless the user's tree has got all changes that it has no reason to refuse, and nothing else.
+// It returns the changes that it has refused.
+func (h *history) checkWriteBack(applied *upload.Applied, changes map[string]bool, sent, left, after files) (refused []string) {
+	isSkipped := map[string]bool{}
+	for _, s := range applied.Skipped {
+		name := s.Name
+		isSkipped[name] = true
+		isUsersOwn := h.user[name] != sent[name]
+		isAbsolute := left[name].kind == tree.Symlink && path.IsAbs(left[name].content)
+		isIgnored := h.user.isIgnored(name, false) && after.isIgnored(name, false) && !h.isTracked[name]
+		switch {
+		case !left[name].isFile() && strings.Contains(s.Reason, "moved it to"): // and that name has not come back
+		case !left[name].isDir() && after[name].isDir() && strings.Contains(s.Reason, "it stays for files"):
+		case !left[name].isFile() && path.Base(name) == ".gitignore" && strings.Contains(s.Reason, "its directory"):
+		case isUsersOwn && strings.Contains(s.Reason, "meanwhile"):
+		case isAbsolute || isIgnored || after[name].isDir() || after.hasFileAbove(name):
+			refused = append(refused, name)
+		default:
+			h.failf("%s has not come back: %s", name, s.Reason)
+		}
+	}
+	all := maps.Clone(after)
+	maps.Copy(all, h.user)
+	maps.Copy(all, left)
+	for _, name := range all.listNames() {
+		want := h.user[name]
+		if changes[name] && !isSkipped[name] {
+			want = left[name]
+			if want.isFile() && want.kind != sent[name].kind && left.isIgnored(name, false) && !h.isTracked[name] {
+				want = node{} // what has taken its place is an output
+			}
+		}
+		if (want.isFile() || after[name].isFile()) && !after[name].hasSameContent(want) {
+			h.failf("the user's tree has %s as %s, and should have %s", name, describeNode(after[name]), describeNode(want))
+		}
+	}
+	return refused
+}
+
+// hasWarnedOf reports whether weir has skipped a directory, or something in it or above it.
+func hasWarnedOf(applied *upload.Applied, dir string) bool {
+	return slices.ContainsFunc(applied.Skipped, func(s bundle.Skipped) bool { return tree.IsWithin(s.Name, dir) || tree.IsWithin(dir, s.Name) })
+}
+
+func (f files) countContent(content string) (count int) {
+	for _, n := range f {
+		if n.content == content {
+			count++
+		}
+	}
+	return count
+}
+
+// checkNothingIsLost fails if the user no longer has a file that the command has only moved. What stays of a directory
+// that it has moved or deleted needs a warning, and must not lose the rules that ignore it.
+func (h *history) checkNothingIsLost(c *command, applied *upload.Applied, after files) {
+	for name, n := range c.sent {
+		if c.left[name].kind == n.kind || c.found[name].kind != n.kind {
+			continue
+		}
+		isMoved := n.kind == tree.Regular && c.found[name].content == n.content && c.left.countContent(n.content) == c.found.countContent(n.content)
+		if isMoved && h.user[name] == n && after.countContent(n.content) == 0 {
+			h.failf("the command has moved %s, and the user has it under no name", name)
+		}
+		if n.isDir() && after[name].isDir() && !hasWarnedOf(applied, name) {
+			h.failf("%s has stayed, and weir has not said so", name)
+		}
+		rules := path.Join(name, ".gitignore")
+		if n.isDir() && after[name].isDir() && c.sent[rules].isFile() && !after[rules].isFile() {
+			h.failf("%s has stayed without its .gitignore", name)
+		}
+	}
+}
+
+// checkEmptyDirs fails unless the user has the empty directories that the command has made.
+func (h *history) checkEmptyDirs(c *command, applied *upload.Applied, after files) {
+	real := h.readFiles(h.workspace.Checkout())
+	hasEntries := map[string]bool{}
+	for name := range real {
+		hasEntries[path.Dir(name)] = true
+	}
+	for name, n := range real {
+		isMade := n.isDir() && !hasEntries[name] && !c.sent[name].isDir() && !real.isIgnored(name, true)
+		if isMade && !after[name].isDir() && !hasWarnedOf(applied, name) {
+			h.failf("the empty directory %s has not come back", name)
+		}
+	}
+	h.counts["empty directories"] += len(applied.MadeDirs)
+}
+
+// checkOrder fails if make would skip a generator in the user's tree, or in a new workspace, that it runs locally.
+func (h *history) checkOrder(c *command, after files) {
+	for name, input := range c.left {
+		targetName := withSuffix(name, targetSuffixes[path.Ext(name)])
+		target := c.left[targetName]
+		isComparable := func(name string) bool {
+			n := c.left[name]
+			hasCome := c.sent[name].isFile() || !h.user[name].isFile()
+			return n.kind == tree.Regular && !n.isVague && hasCome && after[name].hasSameContent(n)
+		}
+		isOutOfDate := input.time > target.time && !isNear(input.time, target.time)
+		if isOutOfDate && isComparable(name) && isComparable(targetName) && after[name].time <= after[targetName].time {
+			h.failf("%s looks up to date in the user's tree, and not locally", targetName)
+		}
+	}
+}
+
+// isNear allows for the microseconds that a write-back keeps between files.
+func isNear(a, b int64) bool { return time.Duration(a-b).Abs() <= time.Millisecond }
