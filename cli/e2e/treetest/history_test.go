@@ -153,6 +153,7 @@ type command struct {
 	at      int64
 
 	sent, found, left files
+	realBefore        files // the workspace, as the command has found it
 }
 
 func (h *history) playCommand() {
@@ -168,6 +169,7 @@ func (h *history) playCommand() {
 	}
 	said := h.beginCommand(c)
 	real := h.readFiles(h.workspace.Checkout())
+	c.realBefore = real
 	c.found = h.expectFiles(c.sent, said, real)
 	h.compareFiles(real, c.found)
 	h.runCommand(c, real)

@@ -119,7 +119,7 @@ func (h *history) checkEmptyDirs(c *command, applied *upload.Applied, after file
 		hasEntries[path.Dir(name)] = true
 	}
 	for name, n := range real {
-		isMade := n.isDir() && !hasEntries[name] && !c.sent[name].isDir() && !real.isIgnored(name, true)
+		isMade := n.isDir() && !hasEntries[name] && !c.realBefore[name].isDir() && !real.isIgnored(name, true)
 		if isMade && !after[name].isDir() && !hasWarnedOf(applied, name) {
 			h.failf("the empty directory %s has not come back", name)
 		}

@@ -56,7 +56,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	changes := &Changes{}
 	takesDetails := u.Has(layers.ReportName) // a client of 0.4.0 has no report, and takes only files
 	if takesDetails {
-		changes.details.MadeDirs = markMadeDirs(files)
+		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
 	hasLackedObject, hasLostContent := false, false
@@ -161,17 +161,30 @@ func isMadeDir(f *tree.File) bool {
 	return f.Type == tree.Directory && f.Layer == noLayer && !tree.IsInGit(f.Name)
 }
 
-// markMadeDirs returns the directories that a job has made and left empty.
-func markMadeDirs(files []tree.File) (names [][]byte) {
+// markMadeDirs returns the directories that the job has made and left empty.
+func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]byte) {
 	for i := range files {
 		f := &files[i]
 		hasNoOutputs := f.Stamp != 0
-		if hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0 {
+		if hasNoOutputs && isMadeDir(f) && len(tree.Below(files, f.Name)) == 0 && u.isJobsWork(disk, f.Name) {
 			f.Flags |= byLastCommand
 			names = append(names, []byte(f.Name))
 		}
 	}
 	return names
+}
+
+// isJobsWork reports whether the job has made or moved a new directory, or a new one above it. The worker makes some too, for caches.
+func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
+	for dir := name; dir != "."; dir = path.Dir(dir) {
+		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= u.startedAt {
+			return true
+		}
+		if parent := tree.Find(u.files, path.Dir(dir)); parent != nil && parent.Type == tree.Directory {
+			break
+		}
+	}
+	return false
 }
 
 // dropOutputDirs takes out the directories that a job has made, unless they or something in them comes back.

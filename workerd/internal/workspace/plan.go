@@ -271,7 +271,7 @@ func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 	wasInUsersTree := p.wasInUsersTree(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
 	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
 	switch {
-	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges: // it is empty, and comes back next time
+	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges: // it is empty, and there is nothing else to undo
 		return becomeOutput
 	case !wasInUsersTree || p.isIgnored[dir.Name+"/"]:
 		return lookInside
