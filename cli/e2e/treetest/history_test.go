@@ -303,7 +303,7 @@ func (h *history) noteTouches(c *command, after files) {
 		}
 		h.counts["touches"]++
 		h.shared[name] = after[name]
-		if h.cameBack[name] == c.sent[name] {
+		if h.cameBack[name].isFile() {
 			h.cameBack[name] = after[name]
 		}
 		n.isVague = n.isVague || !isNear(n.time, after[name].time)

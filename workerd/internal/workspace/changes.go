@@ -174,14 +174,11 @@ func (u *Update) markMadeDirs(disk *tree.Cursor, files []tree.File) (names [][]b
 	return names
 }
 
-// isJobsWork reports whether the job has made or moved a new directory, or a new one above it. The worker makes some too, for caches.
+// isJobsWork reports whether the job may have made a directory, or moved it with one above it. The worker makes some too, for caches.
 func (u *Update) isJobsWork(disk *tree.Cursor, name string) bool {
 	for dir := name; dir != "."; dir = path.Dir(dir) {
 		if stat, err := disk.Stat(dir); err == nil && stat.Changed >= u.startedAt {
 			return true
-		}
-		if parent := tree.Find(u.files, path.Dir(dir)); parent != nil && parent.Type == tree.Directory {
-			break
 		}
 	}
 	return false

@@ -229,6 +229,9 @@ func (p *planner) planLeaving(leaving []*tree.File) error {
 			p.keepOnlyHere(old, 0)
 			p.markIncomplete(path.Dir(old.Name))
 		case lookInside:
+			if p.wasDirInUsersTree(old) && !p.after.belongs(old.Name, old.Type) {
+				p.hideName(old.Name)
+			}
 			p.emptied = append(p.emptied, old.Name)
 			p.markIncomplete(path.Dir(old.Name))
 		case unknown:
@@ -268,7 +271,7 @@ func (p *planner) chooseFate(old *tree.File) fate {
 
 func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 	below := tree.Below(p.last.files, dir.Name)
-	wasInUsersTree := p.wasInUsersTree(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
+	wasInUsersTree := p.wasDirInUsersTree(dir)
 	hasCommandsWork := p.hasOutputs(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return f.Flags&byCommand != 0 })
 	switch {
 	case !wasInUsersTree && dir.Flags&byLastCommand != 0 && !p.hasLostChanges: // it is empty, and there is nothing else to undo
@@ -281,6 +284,11 @@ func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 		return lookInside
 	}
 	return unknown
+}
+
+func (p *planner) wasDirInUsersTree(dir *tree.File) bool {
+	below := tree.Below(p.last.files, dir.Name)
+	return p.wasInUsersTree(dir) || slices.ContainsFunc(below, func(f tree.File) bool { return p.wasInUsersTree(&f) })
 }
 
 // wasInUsersTree reports whether a recorded name has come from the user's tree, or has reached it.
