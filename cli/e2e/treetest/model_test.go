@@ -117,7 +117,8 @@ func (h *history) updateHidden(sent, next files) {
 
 // staysAsOutput decides about a file that the last command has left, and that is not in the upload.
 func (h *history) staysAsOutput(name string, sent files, said notes, real files) bool {
-	if name == includedName || sent.hasFileAbove(name) || h.isRevealed(name, sent) {
+	isDeleted := h.isRevealed(name, sent) && !real.isIgnored(name, false) // rules that only the workspace has may still hide it
+	if name == includedName || sent.hasFileAbove(name) || isDeleted {
 		return false
 	}
 	for _, dir := range listAbove(name) {
