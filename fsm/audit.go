@@ -95,8 +95,7 @@ func (s *State) describeChange(c *pb.Command) *pb.Change {
 		return &pb.Change{Action: "client.set-cache-reader", Target: op.SetCacheReader.GetClient(), Detail: "reads=" + op.SetCacheReader.GetReads()}
 	case *pb.Command_ShareJobs:
 		share := op.ShareJobs
-		access := map[pb.JobAccess]string{noAccess: "none", jobsAccess: "jobs", keptAccess: "kept-directories"}[share.GetAccess()]
-		return &pb.Change{Action: "client.share", Target: share.GetClient(), Detail: fmt.Sprintf("access=%s with=%s", access, strings.Join(sortedUnique(share.GetViewers()), ","))}
+		return &pb.Change{Action: "client.share", Target: share.GetClient(), Detail: fmt.Sprintf("access=%s with=%s", accessText(share.GetAccess()), strings.Join(sortedUnique(share.GetViewers()), ","))}
 	case *pb.Command_ClearCaches:
 		return &pb.Change{Action: "cache.clear", Pool: op.ClearCaches.GetPool(), Target: op.ClearCaches.GetClient(), Detail: op.ClearCaches.GetName()}
 	case *pb.Command_DeleteArtifacts:

@@ -176,6 +176,17 @@ func (s *State) checkSees(c *Client) error {
 	return nil
 }
 
+// accessText names a right in the audit.
+func accessText(access pb.JobAccess) string {
+	switch access {
+	case jobsAccess:
+		return "jobs"
+	case keptAccess:
+		return "kept-directories"
+	}
+	return "none"
+}
+
 func sharedJobsPB(list []SharedJobs) (out []*pb.SharedJobs) {
 	for _, s := range list {
 		out = append(out, &pb.SharedJobs{Client: s.Client, Access: s.Access})
