@@ -94,7 +94,7 @@ func runJobs(c *cobra.Command, e *env, o jobsOptions) error {
 			return err
 		}
 		if len(list.SharedClients) > 0 && o.client == "" && terminalWidth(e.stderr) > 0 {
-			defer e.printStatus("these are your own jobs; for shared ones, add --client %s", strings.Join(list.SharedClients, " or "))
+			defer e.printStatus("for the jobs that are shared with you, add --client %s", strings.Join(list.SharedClients, " or "))
 		}
 		if len(list.Jobs) == 0 && terminalWidth(e.stderr) > 0 {
 			defer e.printStatus("%s", o.describeEmptyList()) // below the heading

@@ -40,4 +40,8 @@ func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
 		t.Errorf("%s was fetched again", stored.Name)
 	}
 	w.Run(pinned).Want(files.Succeeded, "", "as the failure left it", "half\n")
+
+	failed = w.Run(job("1000", "echo half | tee build/file /cache/file left; exit 1", 0)).Want(files.Failed, "", "is kept").Job
+	w.Scope, w.Files.KeptOwner = "viewer", &pb.KeptOwner{CacheScope: w.Scope}
+	w.Run(job("1000", "test -O left -a ! -e build/file -a ! -e /cache/file", failed)).Want(files.Succeeded, "", "a copy of the directory")
 }
