@@ -42,7 +42,9 @@ ENABLED = false
 LEVEL = Warn
 `
 
-const runnerConfig = `runner:
+const runnerConfig = `log:
+  level: error
+runner:
   capacity: 2
   fetch_interval: 1s
   labels: ["ubuntu-latest:host"]
@@ -115,6 +117,7 @@ func (g *gitea) run(program string, args ...string) error {
 func (g *gitea) startProcess(program string, args ...string) error {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = g.dir, g.env
+	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Start(); err != nil {
 		return err

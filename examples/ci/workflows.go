@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -118,17 +119,21 @@ func checkOnGitea(dir string, env []string) error {
 
 // startPoolWithKey starts the pool "gitea", which can take secrets, and returns a client's capability.
 func startPoolWithKey(g *gitea, dir string) (capability []byte, err error) {
+	weir, err := exec.LookPath("weir")
+	if err != nil {
+		return nil, err
+	}
 	admin := "--connect=" + os.Getenv("WEIR_ADMIN")
 	worker := []string{"worker", "--connect", "worker.cap", "--name", "gitea", "--slots", "2", "--allow-command",
-		"--state-dir", filepath.Join(dir, "worker"), "--metrics-listen", ""}
+		"--state-dir", filepath.Join(dir, "worker"), "--metrics-listen", "", "--log-level", "error"}
 	if os.Geteuid() == 0 {
 		worker = append(worker, "--job-user", "nobody")
 	}
 	err = errors.Join(
 		os.Chmod(dir, 0o755), // for the job's user
-		g.run("weir", "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
-		g.run("weir", "client", "add", "gitea", "--file", "client.cap", admin),
-		g.startProcess("weir", worker...),
+		g.run(weir, "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
+		g.run(weir, "client", "add", "gitea", "--file", "client.cap", admin),
+		g.startProcess(weir, worker...),
 	)
 	if err != nil {
 		return nil, err
