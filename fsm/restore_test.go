@@ -60,7 +60,7 @@ func joinRecords(t testing.TB, all []*pb.SnapshotRecord) []byte {
 
 // Restore refuses damaged snapshots, says what is wrong and where, and leaves the state unchanged.
 func TestRestoreRefuses(t *testing.T) {
-	good := snapshot(t, busyState(t, 900))
+	good := snapshot(t, busyState(t, 1100))
 	// spoil changes the first record of a section; all is renumbered afterwards.
 	spoil := func(change func(all []*pb.SnapshotRecord) []*pb.SnapshotRecord) []byte {
 		all := change(splitRecords(t, good))

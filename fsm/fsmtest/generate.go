@@ -34,7 +34,7 @@ func NewGenerator(seed uint64) *Generator {
 		{6, g.registerWorker}, {2, g.forgetWorker}, {4, g.createPool}, {3, g.updatePool}, {1, g.deletePool}, {3, g.addClient},
 		{1, g.removeClient}, {2, g.setClientRate}, {3, g.createCapability}, {2, g.revokeCapability}, {2, g.changeEpochOrLevel},
 		{4, g.pauseWorkers}, {2, g.pausePool}, {3, g.freeConcurrencyKey}, {1, g.setClientLimit}, {2, g.setAllowance}, {1, g.setCacheGroup}, {3, g.forgetHints}, {4, g.noteBegun}, {1, g.recordChange}, {2, g.emitHappenings},
-		{1, g.setTime}, {1, g.setWebURL}, {1, g.setAutopilot}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
+		{1, g.setTime}, {3, g.shareJobs}, {1, g.setWebURL}, {1, g.setAutopilot}, {2, g.noteBackup}, {3, g.stageSnapshot}, {1, g.restoreSnapshot},
 	}
 	for _, m := range g.commands {
 		g.total += m.weight
@@ -142,7 +142,7 @@ func (g *Generator) pickHolder(j *fsm.Job) *pb.Holder {
 	return h
 }
 
-func (g *Generator) submitJob(*fsm.State) *pb.Command {
+func (g *Generator) submitJob(s *fsm.State) *pb.Command {
 	key := ""
 	if !g.oneIn(3) {
 		key = g.randomName("key", 60)
@@ -188,10 +188,25 @@ func (g *Generator) submitJob(*fsm.State) *pb.Command {
 		if g.oneIn(3) {
 			c.About = g.randomAbout()
 		}
+		c.SharedUse = g.randomSharedUse(s, c.Client)
 		if g.oneIn(50) {
 			c.CacheHint = "a\x00b"
 		}
 	})
+}
+
+// randomSharedUse usually returns nil, or names a client that shares its jobs with the viewer.
+func (g *Generator) randomSharedUse(s *fsm.State, viewer string) *pb.SharedUse {
+	owner := g.clientName()
+	c, ok := s.Client(viewer)
+	isShared := ok && c.AccessTo(owner) != pb.JobAccess_JOB_ACCESS_UNSPECIFIED
+	switch {
+	case !isShared && !g.oneIn(30):
+		return nil
+	case g.oneIn(3):
+		return &pb.SharedUse{InputsOf: []string{owner}}
+	}
+	return &pb.SharedUse{SourceOf: owner, CopiesKept: g.oneIn(3)}
 }
 
 func (g *Generator) randomAbout() *pb.JobAbout {

@@ -114,6 +114,15 @@ func (g *Generator) setCacheGroup(*fsm.State) *pb.Command {
 	return &pb.Command{MinLevel: fsm.CacheGroupLevel, Op: &pb.Command_SetCacheGroup{SetCacheGroup: c}}
 }
 
+// shareJobs sometimes names no viewer, the owner itself, or an unknown access.
+func (g *Generator) shareJobs(*fsm.State) *pb.Command {
+	c := &pb.ShareJobs{Client: g.clientName(), Access: pb.JobAccess(g.r.IntN(10) / 3)}
+	for range []int{0, 1, 1, 1, 1, 2}[g.r.IntN(6)] {
+		c.Viewers = append(c.Viewers, g.clientName())
+	}
+	return &pb.Command{MinLevel: fsm.SharedJobsLevel, Op: &pb.Command_ShareJobs{ShareJobs: c}}
+}
+
 // forgetHints names hints of a worker, usually with their latest lease.
 func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 	c := &pb.ForgetHints{Pool: g.poolName(), Worker: g.workerName()}

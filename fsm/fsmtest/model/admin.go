@@ -43,6 +43,8 @@ func (m *Model) applyAdmin(c *pb.Command) fsm.Result {
 		return m.setAllowance(op.SetAllowance)
 	case *pb.Command_SetCacheGroup:
 		return m.setCacheGroup(op.SetCacheGroup)
+	case *pb.Command_ShareJobs:
+		return m.shareJobs(op.ShareJobs)
 	case *pb.Command_ForgetHints:
 		return m.forgetHints(op.ForgetHints)
 	case *pb.Command_PausePool:
@@ -203,6 +205,7 @@ func (m *Model) removeClient(c *pb.RemoveClient) fsm.Result {
 			m.markRevoked(cp)
 		}
 	}
+	m.dropSharing(c.GetName())
 	delete(m.clients, c.GetName())
 	delete(m.cacheGroups, c.GetName())
 	delete(m.firstJobs, c.GetName())

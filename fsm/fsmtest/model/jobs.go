@@ -35,6 +35,9 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if !m.clients[c.GetClient()] {
 		return refuse(fsm.NotFound)
 	}
+	if m.explainLackingRight(c.GetClient(), c.GetSharedUse()) != "" {
+		return refuse(fsm.Refused)
+	}
 	limits := m.limitsFor(c.GetClient(), c.GetPool())
 	if m.countJobs(c.GetPool(), "", queued, backoff) >= int(limits.MaxQueued) ||
 		m.countJobs(c.GetPool(), c.GetClient(), queued, backoff) >= int(limits.MaxQueuedPerClient) {
@@ -74,7 +77,7 @@ func (m *Model) acceptJob(c *pb.SubmitJob, limits *pb.PoolConfig) *fsm.Job {
 		ID: m.lastJob, Pool: c.GetPool(), Urgent: c.GetUrgent(), State: queued, Sealed: c.GetSealed(),
 		Submission: &fsm.Submission{
 			Client: c.GetClient(), Spec: c.GetSpec(), RequestKey: c.GetKey().GetId(), Hint: c.GetCacheHint(), Slots: max(c.GetSlots(), 1),
-			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(), About: c.GetAbout(),
+			Submitted: m.now, WaitLimit: c.GetWaitLimitMs(), About: c.GetAbout(), SharedUse: c.GetSharedUse(),
 			Terms: fsm.Terms{
 				Concurrency: c.GetConcurrency().GetKey(), AtMost: c.GetConcurrency().GetMost(),
 				Priority: c.GetPriority(), RetryExits: c.GetRetryExitCodes(), Interactive: c.GetInteractive(), GoesFirst: c.GetGoesFirst(),

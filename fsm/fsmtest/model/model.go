@@ -33,6 +33,7 @@ type Model struct {
 	cacheGroups map[string]string
 	firstJobs   map[string]fsm.JobID
 	allowances  map[[2]string]fsm.Allowance // by client and pool; an empty pool means all pools
+	shared      map[[2]string]pb.JobAccess  // by owner and viewer
 	next        map[[2]string]int64
 	ends        map[fsm.JobID]int64        // where a job's charge ends on its client's share
 	used        map[[2]string]int64        // next, if jobs were charged when they start
@@ -73,6 +74,7 @@ func New() *Model {
 		level: fsm.InitialLevel, pools: map[string]*pool{}, clients: map[string]bool{}, cacheGroups: map[string]string{}, firstJobs: map[string]fsm.JobID{}, allowances: map[[2]string]fsm.Allowance{},
 		next: map[[2]string]int64{}, ends: map[fsm.JobID]int64{}, used: map[[2]string]int64{}, urgents: map[[2]string]*urgentTimes{},
 		workers: map[[2]string]*fsm.Worker{}, hints: map[[3]string]hintUse{}, keys: map[[2]string]*requestKey{}, costs: map[[3]string]*averages{},
+		shared: map[[2]string]pb.JobAccess{},
 	}
 }
 

@@ -76,7 +76,7 @@ func (m *Model) showShares() string {
 }
 
 func showClient(c *fsm.Client) string {
-	return fmt.Sprintf("%s: %v, and %v, cache group %q, first job %v", c.Name, c.Allowance, c.Pools, c.CacheGroup, c.FirstJob)
+	return fmt.Sprintf("%s: %v, and %v, cache group %q, first job %v, sees %v", c.Name, c.Allowance, c.Pools, c.CacheGroup, c.FirstJob, c.Sees)
 }
 
 func (m *Model) showClients() string {
@@ -87,6 +87,7 @@ func (m *Model) showClients() string {
 				c.Pools = append(c.Pools, fsm.PoolAllowance{Pool: pool, Allowance: own})
 			}
 		}
+		c.Sees = m.listSharedWith(name)
 		return showClient(c)
 	})
 }
