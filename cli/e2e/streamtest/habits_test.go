@@ -46,6 +46,12 @@ func TestOrdinaryHabits(t *testing.T) {
 			w = w.inNewTree("mkdir old && echo '*.o' >.gitignore && touch old/a old/a.o")
 			w.expect(`weir exec -- mv old new && ls old`, result{out: "a.o\n", err: "it stays for files that were not sent"})
 		},
+		"a directory that cannot make way keeps its rules and its moved files": func(w *world) {
+			w = w.inNewTree("mkdir d Up && echo .env | tee d/.gitignore >Up/.gitignore && touch d/.env Up/.env && echo 1 >d/a && echo 2 >f")
+			w.expect(`weir exec -- sh -c 'mv d/a a; rm -r d; mv a d' && cat d/.gitignore d/a`, result{out: ".env\n1\n", err: `moved it to "d"`})
+			w.expect(`weir exec -- sh -c 'rm -r d; mv f d; mkdir f; echo 3 >f/b' && cat f`, result{out: "2\n", err: `moved it to "d"`})
+			w.expect(`weir exec -- mv Up up && cat Up/.gitignore`, result{out: ".env\n", err: "Up/.gitignore"})
+		},
 		"a new mode keeps the time": func(w *world) {
 			w = w.inNewTree("touch -d 2020-01-01 made && touch -d 2021-01-01 input")
 			w.expect(`weir exec -- chmod +x made && test -x made -a made -ot input`, result{err: "changed made"})

@@ -26,25 +26,22 @@ import (
 // stagedFile is the job's version of a file or link, under a temporary name.
 type stagedFile struct {
 	tree.File
-	temp string
+	temp     string
+	blockers []*tree.Change
+	change   *tree.Change // nil: the tree has it already, or must keep its own
 }
 
-// applyWrites leaves deletions to applyRemovals, so that a moved file always has one of its names. Only what is in the way goes first.
+// applyWrites leaves deletions to applyRemovals, so that a moved file always has one of its names. Only blockers go first.
 func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c changeList) error {
-	isInTheWay := findNamesInTheWay(c.written)
-	var early []*tree.Change
 	for _, name := range slices.Backward(c.removed) { // a directory after its files
 		if _, isReplaced := c.written[name]; isReplaced && !w.wasDir(name) {
 			continue
 		}
 		change, err := w.planRemoval(name)
-		switch {
-		case err != nil:
+		if err != nil {
 			return fmt.Errorf("delete %q: %w", name, err)
-		case change == nil:
-		case isInTheWay(name):
-			early = append(early, change)
-		default:
+		}
+		if change != nil {
 			w.removals = append(w.removals, change)
 		}
 	}
@@ -53,44 +50,28 @@ func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c
 		return err
 	}
 	w.staged = append(w.staged, staged...)
+	waiting, early, err := w.planWrites(staged)
+	if err != nil {
+		return err
+	}
 	if err := w.commitChanges(ctx, early, nil); err != nil {
 		return err
 	}
+	for _, f := range waiting {
+		if err := w.planWrite(f); err != nil {
+			return err
+		}
+	}
 	var writes []*tree.Change
 	for _, f := range staged {
-		change, err := w.planReplacement(f)
-		if err != nil {
-			return fmt.Errorf("write %q: %w", f.Name, err)
-		}
-		if change != nil {
-			writes = append(writes, change)
+		if f.change != nil {
+			writes = append(writes, f.change)
 		}
 	}
 	if len(early) > 0 { // an interruption must not leave it at that
 		ctx = context.WithoutCancel(ctx)
 	}
 	return w.commitChanges(ctx, writes, c.written)
-}
-
-// findNamesInTheWay returns a function that reports whether a name is above or within a written one, in any spelling.
-func findNamesInTheWay(written map[string]bundle.Entry) func(name string) bool {
-	isWritten, isAbove := map[string]bool{}, map[string]bool{}
-	for name := range written {
-		name = tree.FoldName(name)
-		isWritten[name] = true
-		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
-			isAbove[dir] = true
-		}
-	}
-	return func(name string) bool {
-		name = tree.FoldName(name)
-		for within := name; within != "."; within = path.Dir(within) {
-			if isWritten[within] {
-				return true
-			}
-		}
-		return isAbove[name]
-	}
 }
 
 const changedMeanwhile = "you have changed it meanwhile"
