@@ -52,6 +52,11 @@ func TestOrdinaryHabits(t *testing.T) {
 			w.expect(`weir exec -- sh -c 'rm -r d; mv f d; mkdir f; echo 3 >f/b' && cat f`, result{out: "2\n", err: `moved it to "d"`})
 			w.expect(`weir exec -- mv Up up && cat Up/.gitignore`, result{out: ".env\n", err: "Up/.gitignore"})
 		},
+		"an output that only the user's rules go on ignoring": func(w *world) {
+			w = w.inNewTree("mkdir d && touch .gitignore && weir exec -- sh -c 'mkdir d/out; echo 1 >d/out/a' 2>/dev/null")
+			w.expect(`echo out >.gitignore && weir exec -- cat d/out/a`, result{out: "1\n"})
+			w.expect(`: >.gitignore && echo '*' >d/.gitignore && weir exec -- cat d/out/a`, result{out: "1\n", err: "git ignores it here"})
+		},
 		"a new mode keeps the time": func(w *world) {
 			w = w.inNewTree("touch -d 2020-01-01 made && touch -d 2021-01-01 input")
 			w.expect(`weir exec -- chmod +x made && test -x made -a made -ot input`, result{err: "changed made"})

@@ -56,11 +56,12 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 	if err := digestDoubtful(ctx, last, upload); err != nil {
 		return nil, err
 	}
-	hasLeavers := false
+	hasLeavers, mayRevealHidden := false, false
 	for _, f := range tree.Diff(last.files, upload.Files) {
 		hasLeavers = hasLeavers || f == nil
+		mayRevealHidden = mayRevealHidden || len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f)
 	}
-	if err := p.readReport(ctx, hasLeavers); err != nil {
+	if err := p.readReport(ctx, hasLeavers || mayRevealHidden); err != nil {
 		return nil, err
 	}
 	leaving, err := p.compareFiles()
@@ -87,13 +88,13 @@ func decidesWhatBelongs(f *tree.File) bool {
 }
 
 // readReport finds out what has become of the last command's changes. Most commands need not fetch the report.
-func (p *planner) readReport(ctx context.Context, hasLeavers bool) error {
+func (p *planner) readReport(ctx context.Context, needsIgnored bool) error {
 	p.isWrittenBack = p.request.GetWrittenBack() == p.last.Command
 	p.hasArrived = p.isWrittenBack || !p.last.HasChanges
 	p.refused = map[string]string{}
 	p.isIgnored = map[string]bool{}
 	p.addRefusals(p.last.Overrides)
-	if p.hasArrived && !hasLeavers {
+	if p.hasArrived && !needsIgnored {
 		return nil
 	}
 	report, err := ReadReport(ctx, p.upload)
