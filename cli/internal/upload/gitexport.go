@@ -48,7 +48,7 @@ func exportGit(ctx context.Context, dir string, repositories []repository, repor
 	for _, r := range repositories {
 		x := &export{
 			from: r.dir, to: filepath.Join(dir, filepath.FromSlash(r.prefix), ".git"), settings: r.formatSettings(),
-			hasExcludesFile: r.hasExcludesFile, pinned: pins[r.prefix],
+			hasExcludesFile: r.hasExcludesFile, filters: r.filters, pinned: pins[r.prefix],
 			noteFile: filepath.Join(filepath.Dir(dir), fmt.Sprintf("exported-%.8x", sha256.Sum256([]byte(r.prefix)))),
 		}
 		for _, other := range repositories {
@@ -85,6 +85,7 @@ type export struct {
 	noteFile string   // says what the copy was made from
 	nested   []string // the repositories in it
 	settings string   // see repository.formatSettings
+	filters  []string // see repository.filters
 	pinned   string   // the commit that the outer repository's index has for it; "": none
 	refs     *refs
 	files    map[string][]byte // of the copy, apart from its packs
@@ -125,7 +126,7 @@ func (x *export) updateExport(ctx context.Context) (note exportNote, err error) 
 	shallow, _ := os.ReadFile(x.refs.shallowFile)
 	attributes, _ := os.ReadFile(x.refs.attributesFile)
 	note.Boot = digestValues(bootid.Read())
-	note.History = digestValues(x.refs.listing, x.settings, x.pinned, string(shallow))
+	note.History = digestValues(x.refs.listing, x.settings, x.filters, x.pinned, string(shallow))
 	note.Version = digestValues(note.History, excludes, string(attributes), indexVersion)
 	var last exportNote
 	text, _ := os.ReadFile(x.noteFile)
@@ -283,7 +284,7 @@ func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) 
 	if err != nil {
 		return err
 	}
-	objects, err := x.listHistoryObjects(ctx, h)
+	objects, isPartial, err := x.listHistoryObjects(ctx, h)
 	if err == nil && x.hasTooManyPacks() {
 		err = x.removeOldPacks()
 	}
@@ -292,12 +293,15 @@ func (x *export) writeWithHistory(ctx context.Context, index, shallow []string) 
 	}
 	x.addRefs(h)
 	x.addConfig()
+	if isPartial {
+		x.addMissingRemote()
+	}
 	return x.writeExport(ctx, ".", append(objects, listIndexObjects(index)...))
 }
 
 // writeExport adds x.files and some objects to the copy, and removes the other files in its directory replaced.
 func (x *export) writeExport(ctx context.Context, replaced string, objects []string) error {
-	for _, dir := range []string{packDir, "refs/heads", "refs/tags"} {
+	for _, dir := range []string{packDir, "hooks", "refs/heads", "refs/tags"} {
 		if err := os.MkdirAll(filepath.Join(x.to, dir), 0o700); err != nil {
 			return err
 		}
@@ -323,7 +327,7 @@ func writeIfChanged(file string, content []byte) error {
 
 // removeOthers removes what a directory of the copy has from earlier states, such as the name of another branch.
 func (x *export) removeOthers(top string) error {
-	isWanted := map[string]bool{".": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
+	isWanted := map[string]bool{".": true, "hooks": true, "objects": true, "refs": true, "refs/heads": true, "refs/tags": true}
 	for name := range x.files {
 		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 			isWanted[dir] = true

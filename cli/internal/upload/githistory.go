@@ -10,13 +10,18 @@ import (
 )
 
 // A job gets the real commits of its refs, since git would take the end of a shallow history for the commit that has
-// added all files. Only a few of them come with their files. What git then misses, it asks of missingRemote, and fails.
+// added all files. Unless the history is small, only a few of them come with their files. What git then misses, it
+// asks of missingRemote, and fails.
 
 // These limit how much of a long history is sent.
 var (
 	maxCommits          = 100_000
 	maxCommitsWithNames = 1000 // of their files, for git log -- PATH
+	maxCommitsWithFiles = 5000 // a longer history is not even measured
 )
+
+// maxOlderBytes is the most that the older files of a history may take in git, if the job is to get them.
+const maxOlderBytes = 8 << 20
 
 // history is the part of a repository that a job gets.
 type history struct {

@@ -50,8 +50,9 @@ func describeRandomHistory(random *rand.Rand, commits int) string {
 
 func TestExportOfLongHistoryGivesGitsOwnAnswers(t *testing.T) {
 	const commits = 80
-	defer func(most, withNames int) { maxCommits, maxCommitsWithNames = most, withNames }(maxCommits, maxCommitsWithNames)
-	maxCommits, maxCommitsWithNames = 5, 2
+	most, withNames, withFiles := maxCommits, maxCommitsWithNames, maxCommitsWithFiles
+	defer func() { maxCommits, maxCommitsWithNames, maxCommitsWithFiles = most, withNames, withFiles }()
+	maxCommits, maxCommitsWithNames, maxCommitsWithFiles = 5, 2, 2
 	store, rounds, shortened := newStore(t), 12, 0
 	if testenv.IsShrunk(t) {
 		rounds = 3
@@ -107,6 +108,56 @@ func newRepository(t *testing.T) string {
 	askGit(dir, describeRandomHistory(rand.New(rand.NewPCG(1, 0)), 9), "fast-import", "--quiet")
 	askGit(dir, "", "checkout", "--quiet", "b9")
 	return dir
+}
+
+func TestExportHasOlderFilesWhileTheyAreSmall(t *testing.T) {
+	store, dir := newStore(t), newRepository(t)
+	export := func() string {
+		r, err := Send(t.Context(), store, Options{Dir: dir, WithGit: true})
+		testenv.Must(t, err)
+		return store.unpackTree(t, r.Layers)
+	}
+	whole := export()
+	for _, question := range []string{"log --patch", "remote", "fetch", "bundle create " + filepath.Join(t.TempDir(), "all") + " HEAD"} {
+		if got, want := askGit(whole, "", strings.Fields(question)...), askGit(dir, "", strings.Fields(question)...); got != want {
+			t.Errorf("git %s says %q, want %q", question, got, want)
+		}
+	}
+	large := make([]byte, maxOlderBytes+1)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
+	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
+	askGit(dir, fmt.Sprintf("%sfrom b9^0\nM 644 inline large\ndata %d\n%s\n%[1]sD large\n%[1]s", commit, len(large), large), "fast-import", "--quiet")
+	askGit(dir, "", "update-ref", "refs/remotes/fork/b9", "HEAD")
+	partial := export()
+	if askGit(partial, "", "fetch", "--tags") == "failed" || askGit(partial, "", "push", "--tags") != "failed" {
+		t.Error("git fetches from, or pushes to, the remote that stands for what is missing")
+	}
+	if askGit(partial, "", "cat-file", "-s", "HEAD~2:large") != "failed" {
+		t.Error("the export has the large file")
+	}
+	if _, err := os.Stat(filepath.Join(partial, ".git", layers.MissedHistory)); err != nil {
+		t.Errorf("git has not marked that it lacks a file: %v", err)
+	}
+}
+
+func TestExportHasDeletedFileOnceItWasPushed(t *testing.T) {
+	const commit = "commit refs/heads/b9\ncommitter a <a@localhost> 2000000000 +0000\ndata 0\n"
+	for _, isPushed := range []bool{false, true} {
+		store, dir := newStore(t), newRepository(t)
+		askGit(dir, commit+"from b9^0\nM 644 inline key\ndata 6\nsecret\n"+commit+"D key\n"+commit, "fast-import", "--quiet")
+		if isPushed {
+			askGit(dir, "", "update-ref", "refs/remotes/origin/b9", "HEAD")
+		}
+		r, err := Send(t.Context(), store, Options{Dir: dir, WithGit: true})
+		testenv.Must(t, err)
+		export := store.unpackTree(t, r.Layers)
+		if got := askGit(export, "", "show", "HEAD~2:key"); (got == "secret") != isPushed {
+			t.Errorf("pushed: %v; git show says %q", isPushed, got)
+		}
+		if got, want := askGit(export, "", "log", "--patch", "HEAD~3"), askGit(dir, "", "log", "--patch", "HEAD~3"); got != want {
+			t.Errorf("pushed: %v; git log says %q, want %q", isPushed, got, want)
+		}
+	}
 }
 
 func TestExportHasTheIndexThatIsBeingCommitted(t *testing.T) {

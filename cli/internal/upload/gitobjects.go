@@ -9,6 +9,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
@@ -24,9 +25,9 @@ const (
 	filesPerPack = 3 // with its index, and its mark as a part of a partial clone
 )
 
-// listHistoryObjects returns the ids of the objects that make up a history.
-func (x *export) listHistoryObjects(ctx context.Context, h *history) ([]string, error) {
-	var tagObjects, files, names, tags []string
+// listHistoryObjects returns the ids of the objects that make up a history. isPartial means that older files are left out.
+func (x *export) listHistoryObjects(ctx context.Context, h *history) (ids []string, isPartial bool, err error) {
+	var tagObjects, files, allFiles, names, tags []string
 	for _, t := range h.tags {
 		if t.object != t.commit {
 			tagObjects = append(tagObjects, t.object)
@@ -38,8 +39,8 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) ([]string, 
 			return
 		}
 		lists.Go(func() error {
-			// In a partial clone, this fetches nothing.
-			out, err := x.runGit(ctx, from, slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=allow-any"}, options, []string{"--stdin"})...)
+			// In a partial clone, this fetches nothing. What the user lacks is listed after a question mark.
+			out, err := x.runGit(ctx, from, slices.Concat([]string{"rev-list", "--objects", "--no-object-names", "--missing=print"}, options, []string{"--stdin"})...)
 			*ids = strings.Fields(out)
 			return err
 		})
@@ -47,8 +48,86 @@ func (x *export) listHistoryObjects(ctx context.Context, h *history) ([]string, 
 	listObjects(&files, h.snapshots, "--no-walk")
 	listObjects(&names, strings.Fields(x.refs.head), "--filter=blob:none", fmt.Sprint("--max-count=", maxCommitsWithNames))
 	listObjects(&tags, tagObjects, "--no-walk", "--filter=tree:0") // a tag may be of another tag
-	err := lists.Wait()
-	return slices.Concat(h.commits, files, names, tags), err
+	isShort := len(h.commits) <= maxCommitsWithFiles
+	if isShort {
+		listObjects(&allFiles, h.commits, "--no-walk")
+	}
+	if err := lists.Wait(); err != nil {
+		return nil, false, err
+	}
+	isMissing := func(id string) bool { return id[0] == '?' }
+	ids = slices.Concat(h.commits, files, tags)
+	if isShort && !slices.ContainsFunc(allFiles, isMissing) {
+		older := subtractIDs(allFiles, ids)
+		size, err := x.measureObjects(ctx, older)
+		if err != nil {
+			return nil, false, err
+		}
+		if size <= maxOlderBytes {
+			withdrawn, err := x.listWithdrawnFiles(ctx, h.commits)
+			sent := subtractIDs(older, withdrawn)
+			return append(ids, sent...), len(sent) < len(older), err
+		}
+	}
+	return slices.DeleteFunc(append(ids, names...), isMissing), true, nil
+}
+
+// listWithdrawnFiles returns the ids of the files that commits have added and deleted again without any remote having
+// them. They may be secrets that were committed by mistake.
+func (x *export) listWithdrawnFiles(ctx context.Context, commits []string) (ids []string, err error) {
+	if len(commits) == 0 {
+		return nil, nil
+	}
+	unpushed, err := x.runGit(ctx, commits, "rev-list", "--stdin", "--not", "--remotes")
+	if err != nil || unpushed == "" {
+		return nil, err
+	}
+	out, err := x.runGit(ctx, strings.Fields(unpushed), "diff-tree", "--stdin", "--no-commit-id", "--root", "-r", "-M", "--diff-filter=AMD")
+	if err != nil {
+		return nil, err
+	}
+	versions, isDeleted := map[string][]string{}, map[string]bool{}
+	for line := range strings.Lines(out) {
+		change, name, _ := strings.Cut(line, "\t")
+		fields := strings.Fields(change) // two modes, two ids and a letter
+		if fields[4] == "D" {
+			isDeleted[name] = true
+		} else {
+			versions[name] = append(versions[name], fields[3])
+		}
+	}
+	for name := range isDeleted {
+		ids = append(ids, versions[name]...)
+	}
+	return ids, nil
+}
+
+// subtractIDs removes others from ids, in place.
+func subtractIDs(ids, others []string) []string {
+	isOther := make(map[string]bool, len(others))
+	for _, id := range others {
+		isOther[id] = true
+	}
+	return slices.DeleteFunc(ids, func(id string) bool { return isOther[id] })
+}
+
+// measureObjects returns the space that some objects take in the user's repository.
+func (x *export) measureObjects(ctx context.Context, ids []string) (total int64, err error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	out, err := x.runGit(ctx, ids, "cat-file", "--buffer", "--batch-check=%(objectsize:disk)")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(out) {
+		size, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("git cat-file in %s has answered %q", x.from, line)
+		}
+		total += size
+	}
+	return total, nil
 }
 
 // listIndexObjects returns the ids of the files in the index.
@@ -68,11 +147,7 @@ func (x *export) addObjects(ctx context.Context, needed []string) error {
 	if err != nil {
 		return err
 	}
-	isThere := map[string]bool{}
-	for id := range strings.FieldsSeq(out) {
-		isThere[id] = true
-	}
-	missing := slices.DeleteFunc(needed, func(id string) bool { return isThere[id] })
+	missing := subtractIDs(needed, strings.Fields(out))
 	if len(missing) == 0 {
 		return nil
 	}

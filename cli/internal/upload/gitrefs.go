@@ -184,32 +184,58 @@ func (x *export) addConfig() {
 		config = fmt.Appendf(config, "[remote \"origin\"]\n\tfetch = +refs/heads/*:refs/remotes/origin/*\n[branch \"%s\"]\n\tremote = origin\n\tmerge = \"refs/heads/%s\"\n",
 			quote(strings.TrimPrefix(r.branch, "refs/heads/")), quote(theirs))
 	}
+	if len(x.filters) > 0 { // in a file of their own, so that git lfs install --local finds no conflict
+		config = append(config, "[include]\n\tpath = weir-filters\n"...)
+	}
+	for _, name := range x.filters {
+		x.files["weir-filters"] = fmt.Appendf(x.files["weir-filters"], "[filter \"%s\"]\n\tsmudge = \"%s\"\n", quote(name), missingFilter)
+	}
+	x.files["config"] = config
+}
+
+// missingFilter stands for a filter of the user's, such as LFS or git-crypt. A file that git checks out without it is a
+// pointer or is encrypted, and must not replace the user's. So it leaves the marks of missingScript.
+const missingFilter = "if test -e .git/index.lock; then : >>.git/" + layers.MissedHistory + "; mkdir -p .git/logs/refs; : >>.git/logs/refs/stash; fi; cat"
+
+// addMissingRemote adds missingRemote to the configuration.
+func (x *export) addMissingRemote() {
 	// Most of the libraries that read git's configuration skip this, and so see no remote.
-	x.files["config"] = append(config, "[include]\n\tpath = weir-remote\n"...)
+	x.files["config"] = append(x.files["config"], "[include]\n\tpath = weir-remote\n"...)
 	x.files["weir-remote"] = []byte(missingRemote)
 	x.files["weir-missing"] = []byte(missingScript)
 }
 
 // missingRemote makes the copy a partial clone. In any other repository, some commands take a missing tree for an
 // empty one. Here git asks this remote for it, which runs missingScript. git submodule would forbid its protocol.
+// Without a second remote, git fetch and git push would choose this one. The filter lets pip clone the copy.
 const missingRemote = `[remote "weir"]
 	url = .
-	uploadpack = sh .git/weir-missing
+	uploadpack = exec sh .git/weir-missing
 	promisor = true
 	partialCloneFilter = blob:none
 	skipDefaultUpdate = true
+	receivepack = false
+[remote "weir-unused"]
+	skipDefaultUpdate = true
+[uploadpack]
+	allowFilter = true
 [protocol "file"]
 	allow = always
 `
 
 // missingScript says why an object is missing, and leaves a mark for the worker. A git that has locked the index is changing
-// files, and may have deleted some already. Before version 2.39 it would even go on and succeed, unless it loses its lock.
+// files, and may have deleted some already. Before version 2.39 it would even go on and succeed, so it loses its lock.
+// git restore does not notice that. It is ended, if /proc tells which process has started the fetch that runs the script.
 // A worker of release 0.4.0 knows no mark, but withholds the changes of a command that has made a log of the stash.
 const missingScript = `echo 'weir: git needs older files or other commits than this job was sent' >&2
 echo 'weir: see docs/reference/exec.md#git' >&2
 : >>.git/` + layers.MissedHistory + `
 if rm .git/index.lock 2>&-; then
 	mkdir -p .git/logs/refs && : >>.git/logs/refs/stash
+	if git version | grep -Eq ' 2\.([12][0-9]|3[0-8])\.' && test -e /proc/$PPID/stat; then
+		read -r pid name state asker rest </proc/$PPID/stat
+		grep -qx git /proc/$asker/comm && kill $asker
+	fi
 fi
 exit 1
 `

@@ -24,14 +24,21 @@ type repository struct {
 	ignoresModes     bool   // core.fileMode=false, or Windows
 	ignoresCase      bool   // core.ignoreCase
 	hasExcludesFile  bool   // core.excludesFile
+
+	filters []string // the names of those that git runs when it checks a file out
 }
+
+const settingsPattern = `^core\.(autocrlf|filemode|ignorecase|excludesfile)$|^filter\..+\.(smudge|process)$`
 
 func readRepositories(ctx context.Context, top string, names []string) (all []repository, err error) {
 	for _, name := range names {
 		r := repository{dir: filepath.Join(top, filepath.FromSlash(name)), prefix: strings.TrimPrefix(name+"/", "/")}
-		out, _ := runGit(ctx, r.dir, nil, "config", "--type=bool-or-str", "--get-regexp", `^core\.(autocrlf|filemode|ignorecase|excludesfile)$`) // it fails if none is set
-		for line := range strings.Lines(out) {
-			key, value, _ := strings.Cut(strings.TrimSpace(line), " ")
+		out, _ := runGit(ctx, r.dir, nil, "config", "--null", "--type=bool-or-str", "--get-regexp", settingsPattern) // it fails if none is set
+		for entry := range strings.SplitSeq(out, "\x00") {
+			key, value, _ := strings.Cut(entry, "\n")
+			if strings.HasPrefix(key, "filter.") {
+				r.filters = append(r.filters, key[len("filter."):strings.LastIndex(key, ".")])
+			}
 			switch key {
 			case "core.excludesfile":
 				r.hasExcludesFile = true
@@ -43,6 +50,7 @@ func readRepositories(ctx context.Context, top string, names []string) (all []re
 				r.ignoresCase = value == "true"
 			}
 		}
+		r.filters = slices.Compact(r.filters)
 		r.ignoresModes = r.ignoresModes || runtime.GOOS == "windows"
 		all = append(all, r)
 	}
