@@ -193,7 +193,17 @@ func TestWorkspace(t *testing.T) {
 			w = w.inNewTree(`echo '*.id' >.gitignore && echo 1 >a` + commitAll + ` && echo 2 >a` + commitAll + ` && echo 3 >a` + commitAll)
 			w.expect(`weir exec -- touch x.id && git -c user.name=a -c user.email=a@localhost commit -q --allow-empty -m new &&
 				weir exec -- find .git/index .git/logs/HEAD -newer x.id`, result{out: ".git/index\n.git/logs/HEAD\n"})
-			w.expect(`weir exec -- git restore --source=HEAD~3 . || cat a`, result{out: "3\n", err: "git has lacked history"})
+			w = w.inNewTree(`echo 0 >old && echo 1 >a` + commitAll + ` && git rm -q old` + commitAll + ` && echo 2 >a` + commitAll)
+			w.expect(`weir exec -- git restore --source=HEAD~2 . || cat a`, result{out: "2\n", err: "git has lacked history"})
+			w.expect(`weir exec -- sh -c '{ echo; git show HEAD~2:old; } >a' || cat a`, result{out: "2\n", err: "git has lacked history"})
+			w.expect(`weir exec -- sh -c 'git show HEAD~2:old 2>&- || true'`, result{err: "may have checked nothing"})
+			w.expect(`weir run -- sh -c 'git show HEAD~2:old 2>&- || true' 2>&1 | grep -c 'may have checked nothing'`, result{out: "1\n"})
+		},
+		"keeps files whose filter git lacks, and says that the index stays": func(w *world) {
+			w = w.inNewTree(`git config filter.case.clean 'tr a A' && git config filter.case.smudge 'tr A a' && echo 'f filter=case' >.gitattributes && echo a >f` + commitAll)
+			w.expect(`weir exec -- git checkout -q . && cat f`, result{out: "a\n", err: "git has lacked history or a filter"})
+			w.expect(`weir exec -- sh -c 'mkdir -p .git/lfs/logs && touch .git/lfs/logs/1.log && rm f' && cat f`, result{out: "a\n", err: "git has lacked history or a filter"})
+			w.expect(`weir exec -- sh -c 'test -d .git/hooks && echo 1 >g && git add g'`, result{err: "run git add yourself"})
 		},
 		"starts from caches, and never changes them": func(w *world) {
 			w = w.inNewTree(`echo out >.gitignore`)

@@ -78,7 +78,7 @@ var gitActions = []string{
 	"stash -q", "clean -qfd", "commit -qam job", "submodule -q update", "submodule -q update --init --force", "gc --quiet", "clone -q . ../clone",
 }
 
-// gitActionsOnOldFiles may fail instead, and then change no file of the user's.
+// gitActionsOnOldFiles may fail instead if the history is large, and then change no file of the user's.
 var gitActionsOnOldFiles = []string{
 	"restore --source=HEAD~4 .", "checkout -q HEAD~3 -- .", "checkout -qf HEAD~5", "reset -q --hard HEAD~6", "revert -n HEAD~2", "cherry-pick -n HEAD~3",
 	"show HEAD~5:d/b >d/b", "submodule -q foreach git restore --source=HEAD~2 .", "read-tree -u --reset HEAD~4",
@@ -117,7 +117,7 @@ func TestJobsGitAnswersAsTheUsersDoes(t *testing.T) {
 				}
 				r.compareAnswers()
 				r.compareAction(r.pick(gitActions), false)
-				r.compareAction(r.pick(gitActionsOnOldFiles), true)
+				r.compareAction(r.pick(gitActionsOnOldFiles), r.isLarge)
 			}
 		})
 	}
@@ -132,11 +132,13 @@ type randomRepository struct {
 	store     *memoryStore
 	workspace *workspacetest.Workspace
 	commands  uint64
+	isLarge   bool // too much so for the job to get older files
 }
 
 func newRandomRepository(t *testing.T, seed uint64) *randomRepository {
 	dir := makeScratchDir(t)
 	r := &randomRepository{t: t, random: rand.New(rand.NewPCG(seed, 0)), top: dir, store: &memoryStore{}, workspace: &workspacetest.Workspace{Dir: makeScratchDir(t)}}
+	r.isLarge = seed%2 == 0
 	r.must(os.WriteFile(filepath.Join(dir, "commits"), []byte(r.describeCommits(30)), 0o644))
 	setUp := fmt.Sprintf(`set -e; export GIT_DEFAULT_HASH=%s
 git init -q -b main origin; cd origin; git fast-import --quiet <../commits; git branch main b%d; cd ..
@@ -169,6 +171,11 @@ func (r *randomRepository) describeCommits(count int) string {
 			for _, name := range []string{"a", "c", "d/b", "d/e/f", "run.bat", "an id"} {
 				addFile(name, "$Id$\n")
 			}
+			if r.isLarge {
+				noise := make([]byte, 9<<20)
+				_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
+				addFile("large", string(noise))
+			}
 			continue
 		}
 		first := max(1, i-1-r.random.IntN(3))
@@ -176,6 +183,7 @@ func (r *randomRepository) describeCommits(count int) string {
 		if second := i - 1 - r.random.IntN(8); r.random.IntN(4) == 0 && second > 0 && second != first {
 			fmt.Fprintf(&text, "merge :%d\n", second)
 		}
+		text.WriteString("D large\n")
 		addFile(r.pick([]string{"a", "c", "d/b", "d/e/f", "run.bat", fmt.Sprint("f", i)}), fmt.Sprintln(i))
 		switch name := fmt.Sprintf(r.pick([]string{"v%d", "v%d-rc", "api/%d"}), i); r.random.IntN(6) {
 		case 0:

@@ -71,6 +71,7 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
 		}
+		t.Files.WarnOfLackedObject(attempt.tree, out)
 		t.CollectArtifacts(attempt.tree) // first, since they may be in a cache
 	}
 	isOutOfSpace := hasFailed && (errors.Is(err, syscall.ENOSPC) || diskspace.Full(attempt.Dir) != "")

@@ -46,6 +46,23 @@ func (a *Attempt) unpackLayers(ctx context.Context, dir string, sources *filetim
 	return err
 }
 
+const lackedObjectWarning = "git has lacked files that were not sent, so what has asked it may have checked nothing; see docs/reference/exec.md#git"
+
+// WarnOfLackedObject tells the user if the git of a clean build has missed something. The build may have hidden git's own message.
+func (a *Attempt) WarnOfLackedObject(t Tree, log io.Writer) {
+	if !a.HasUpload() || a.workspace != nil || len(a.grant.Spec.GetLayers().GetGit()) == 0 {
+		return
+	}
+	root, err := t.OpenCheckout()
+	if err != nil { // the job has removed it
+		return
+	}
+	defer root.Close()
+	if _, err := root.Lstat(".git/" + layers.MissedHistory); err == nil {
+		writeLine(&afterOutput{to: log}, "Warning: %s", lackedObjectWarning)
+	}
+}
+
 // FinishSource is the last step before the job uses its checkout, once the sources have their times.
 func (a *Attempt) FinishSource(ctx context.Context, t Tree, owner *bundle.Owner) error {
 	if a == nil || a.update == nil {

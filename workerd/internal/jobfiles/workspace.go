@@ -262,6 +262,9 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	changes, err := a.endUpdate(w)
 	kind := end.Outcome.GetKind()
 	hasEnded := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
+	if err == nil && changes.HasLackedObject && !changes.HasMissedHistory {
+		w.tellUser(log, "%s", lackedObjectWarning)
+	}
 	switch {
 	case err != nil:
 		a.dropWorkspace(w, "the last command left files that the worker could not read")
@@ -271,7 +274,7 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	case !w.request.WriteBack:
 	case !changes.HasFiles() && (changes.HasMissedHistory || changes.HasMovedHead || !hasEnded): // new times and empty directories stay here
 	case changes.HasMissedHistory:
-		w.tellUser(log, "git has lacked history, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
+		w.tellUser(log, "git has lacked history or a filter, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case changes.HasMovedHead:
 		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
 	case !hasEnded:

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -26,7 +27,9 @@ type Changes struct {
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
 	// belong to another state of the repository than the user's.
 	HasMovedHead bool
-	// HasMissedHistory means that git has lacked an object, which may be why files are gone or empty, or HEAD has moved.
+	// HasLackedObject means that git has needed an older file, a filter or a file in LFS, none of which were sent.
+	HasLackedObject bool
+	// HasMissedHistory means that this may be why files are gone or shorter, or HEAD has moved.
 	HasMissedHistory bool
 
 	details pb.WorkspaceChanges // all but Removed
@@ -59,16 +62,17 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
-	hasLackedObject, hasLostContent := false, false
+	hasLostContent, hasAddedObject := false, false
 	u.IsIndexStale = hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
-			hasLackedObject = hasLackedObject || path.Base(name) == layers.MissedHistory
+			changes.HasLackedObject = changes.HasLackedObject || old == nil && isMarkOfLackedObject(name)
+			hasAddedObject = hasAddedObject || old == nil && looseObjectName.MatchString(name)
 			continue
 		}
-		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size == 0)
+		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size < old.Size)
 		u.Departed.noteDeparture(old, f)
 		if old != nil && (f == nil || f.Type != old.Type) {
 			changes.Removed = append(changes.Removed, old.Name)
@@ -86,7 +90,10 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	changes.HasMissedHistory = hasLackedObject && (hasLostContent || changes.HasMovedHead)
+	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
+	if hasAddedObject && changes.HasFiles() { // in a pre-commit hook, the commit would silently lack the changes
+		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
+	}
 	changes.notePermissions(u.files, files)
 	if takesDetails {
 		u.describeTimes(files, &changes.details)
@@ -99,6 +106,13 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	u.HasChanges = changes.HasFiles()
 	u.Ended, err = filetimes.Now(clockDir)
 	return changes, err
+}
+
+var looseObjectName = regexp.MustCompile(`\.git/objects/[0-9a-f]{2}/[0-9a-f]+$`)
+
+// isMarkOfLackedObject reports whether a new file in a .git is weir's mark, or the log of an error of Git LFS.
+func isMarkOfLackedObject(name string) bool {
+	return path.Base(name) == layers.MissedHistory || strings.HasSuffix(path.Dir(name), ".git/lfs/logs")
 }
 
 func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
