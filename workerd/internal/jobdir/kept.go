@@ -3,12 +3,14 @@ package jobdir
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
@@ -29,10 +31,10 @@ func (a *Attempt) keptPlace() jobfiles.KeptPlace {
 
 // openKept gives the attempt the directory that a failed job has left, or a copy, and reports whether there is one.
 func (a *Attempt) openKept(ctx context.Context, c Contents, out io.Writer) (isOpen bool, err error) {
-	if !a.Task.Files.CopiesKept() {
+	if a.Task.Files.CopiesKept() {
+		isOpen, err = a.copyKept(ctx, out)
+	} else {
 		isOpen, err = a.Task.Files.OpenKept(a.keptPlace(), a.Task.Console.ShowNotice, out)
-	} else if err = a.checkMayFetch(ctx, out); err == nil {
-		isOpen, err = a.Task.Files.CopyKept(ctx, a.keptPlace(), a.Task.Console.ShowNotice, out)
 	}
 	if !isOpen {
 		return false, err
@@ -47,8 +49,23 @@ func (a *Attempt) openKept(ctx context.Context, c Contents, out io.Writer) (isOp
 	return true, err
 }
 
-// checkMayFetch fetches the job's repository, if it has one, with the rights of its own client. The kept directory
-// of another client may have been checked out with credentials that the worker lends only to that one.
+// copyKept gives the attempt a copy of another client's directory, unless that was checked out with credentials
+// which the worker does not lend to this one.
+func (a *Attempt) copyKept(ctx context.Context, out io.Writer) (isCopied bool, err error) {
+	err = a.checkMayFetch(ctx, out)
+	if refused, ok := errors.AsType[*jobfault.Failure](err); ok {
+		why := fmt.Sprintf("the directory of job %d is not shared, since its checkout needs credentials or is gone", a.Task.Spec.GetReopens())
+		a.Task.Console.ShowNotice(why + ": starting from the job's source")
+		_, err = fmt.Fprintf(out, "Kept directory: %s: %s\n", why, refused.Text)
+		return false, err
+	}
+	if err != nil {
+		return false, err
+	}
+	return a.Task.Files.CopyKept(ctx, a.keptPlace(), a.Task.Console.ShowNotice, out)
+}
+
+// checkMayFetch fetches all that a checkout of the job's repository has, if it has one, without the job's own credentials.
 func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 	if a.Task.Spec.GetGit() == nil {
 		return nil
@@ -61,7 +78,9 @@ func (a *Attempt) checkMayFetch(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	defer phase.Begin(ctx, phase.CheckingOut)()
-	return a.area.Source.Prepare(ctx, a.gitRequest(true), filepath.Join(dir, jobfiles.CheckoutName), out)
+	r := a.gitRequest(true)
+	r.Client.Credentials, r.NeedsAll = nil, true
+	return a.area.Source.Prepare(ctx, r, filepath.Join(dir, jobfiles.CheckoutName), out)
 }
 
 // wantsKeeping reports whether the attempt's directory is to be kept after this outcome, which may be nil.

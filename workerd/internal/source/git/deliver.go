@@ -15,10 +15,11 @@ import (
 // those of its submodules.
 type checkoutBuilder struct {
 	*Source
-	log     io.Writer
-	merges  bool // the job merges commits
-	modules int  // submodules so far
-	fetched bool // the cache may have grown
+	log      io.Writer
+	merges   bool // the job merges commits
+	needsAll bool // see Request
+	modules  int  // submodules so far
+	fetched  bool // the cache may have grown
 }
 
 // Limits on submodules.
@@ -59,6 +60,9 @@ func (d *checkoutBuilder) fetchAndExport(ctx context.Context, r Request, gitDir 
 	}
 	defer unlock()
 	d.fetched = d.fetched || c.fetched
+	if d.needsAll && c.lfsRefused {
+		return nil, newFailure("not all Git LFS files of %s could be fetched", r.URL)
+	}
 	if err := c.exportTo(ctx, r, gitDir); err != nil {
 		return nil, err
 	}
@@ -100,7 +104,7 @@ func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m 
 			}
 		}
 		return nil
-	case d.merges:
+	case d.merges && !d.needsAll:
 		_, err := fmt.Fprintf(d.log, "Leaving out submodule %s, which the merge may not need: %s\n", m.path, fault.Text)
 		return err
 	}

@@ -155,6 +155,8 @@ func TestMissingLFSFilesFailTheCheckout(t *testing.T) {
 			t.Errorf("log %q does not say %q", log, c.why)
 		}
 	}
+	err := b.Prepare(t.Context(), Request{URL: r.url, Commits: []string{lost}, NeedsAll: true}, t.TempDir(), io.Discard)
+	wantFailure(t, err, "not all Git LFS files")
 	b.lfs = false
 	dir, log := b.mustCheckout(t, r.url, lost)
 	wantFile(t, dir, "lost.bin", pointer)

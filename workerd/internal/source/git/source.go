@@ -49,6 +49,9 @@ type Request struct {
 	// Tags is set if the job may read refs. The checkout gets the server's current branches and tags
 	// or, with Bare, only the tags of its commits.
 	Tags bool
+	// NeedsAll makes Prepare fail if a server refuses a submodule or a file in Git LFS. Otherwise only
+	// Checkout fails, if it needs them.
+	NeedsAll bool
 
 	Client Client
 	login  *jobLogin // see openLogin
@@ -169,7 +172,7 @@ func (s *Source) Prepare(ctx context.Context, r Request, dir string, log io.Writ
 		return err
 	}
 	defer closeLogin()
-	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1}
+	d := &checkoutBuilder{Source: s, log: log, merges: len(r.Commits) > 1, needsAll: r.NeedsAll}
 	err = d.buildRepository(ctx, r, filepath.Join(dir, ".git"), 0)
 	if !d.fetched {
 		return err

@@ -5,6 +5,7 @@ package git
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -273,6 +274,8 @@ func TestSubmodulesOfAMerge(t *testing.T) {
 	if n := gitOutput(t, filepath.Join(dir, "lib"), "rev-list", "--count", "HEAD"); n != "1" {
 		t.Errorf("%s commits of a submodule without history", n)
 	}
+	err = b.Prepare(t.Context(), Request{URL: r.url, Commits: []string{later, mended}, NeedsAll: true}, t.TempDir(), io.Discard)
+	wantFailure(t, err, "submodule lib: ", "nosuch.git")
 	_, log, err = b.checkout(t.Context(), r.url, later, broken)
 	wantFailure(t, err, "see above in the log which one could not be fetched")
 	if !strings.Contains(log, "nosuch.git") {
