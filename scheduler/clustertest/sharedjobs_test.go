@@ -209,7 +209,7 @@ func testSharedSource(c *team, _ *testBundle) {
 	}
 }
 
-func testSharedKeptDirectory(c *team, _ *testBundle) {
+func testSharedKeptDirectory(c *team, done *testBundle) {
 	failed, err := c.submitSpec(c.ci, Job("fail", "1"))
 	c.must(err)
 	reopen := func(job uint64, keptOn string) (uint64, error) {
@@ -220,6 +220,9 @@ func testSharedKeptDirectory(c *team, _ *testBundle) {
 	c.share(jobsAccess)
 	c.checkRefused("with the first right", errorOf(reopen(failed, "w1")), reason.Expired, "weir client share ci --with kept --kept-directories")
 	c.share(keptAccess)
+	withInput, err := c.submitSpec(c.ci, waitingJob(func(s *pb.JobSpec) { s.Inputs = []uint64{done.proof.Job} }))
+	c.must(err)
+	c.checkRefused("without the job's inputs", errorOf(reopen(withInput, "w1")), reason.Invalid, "needs that job's inputs")
 	withCopy, err := reopen(failed, "w1")
 	c.must(err)
 	fromSource, err := reopen(failed, "")

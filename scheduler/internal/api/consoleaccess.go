@@ -41,7 +41,7 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	if r == nil {
 		return nil, invalidError("a console's first message must say what to attach to")
 	}
-	job, err := s.findJobFor(r.Job, auth.From(ctx).MayControl) // only submit capabilities get here
+	job, err := s.findJobFor(r.Job, auth.From(ctx).MayAttach) // only submit capabilities get here
 	if err != nil {
 		return nil, err
 	}

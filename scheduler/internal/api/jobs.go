@@ -43,7 +43,7 @@ func (s *Server) GetJob(ctx context.Context, req *pb.GetJobRequest) (*pb.Job, er
 	return s.showJob(auth.From(ctx), job, true), nil
 }
 
-// findJobFor finds a job in this node's own state. check is the caller's MaySee or MayControl.
+// findJobFor finds a job in this node's own state. check is a right of the caller, such as MaySee.
 func (s *Server) findJobFor(id uint64, check func(*fsm.State, *fsm.Job) error) (job *fsm.Job, err error) {
 	s.Store.View(func(st *fsm.State) {
 		if job, err = st.Job(fsm.JobID(id)); err == nil {
@@ -189,7 +189,7 @@ func (s *Server) Explain(ctx context.Context, req *pb.ExplainRequest) (*pb.Expla
 // Cancel ends a waiting job, and asks the worker to stop a running one.
 func (s *Server) Cancel(ctx context.Context, req *pb.CancelRequest) (*pb.Job, error) {
 	id := auth.From(ctx)
-	if _, err := s.findJobFor(req.Id, id.MayControl); err != nil {
+	if _, err := s.findJobFor(req.Id, id.MayCancel); err != nil {
 		return nil, err
 	}
 	_, err := s.Store.Propose(ctx, &pb.Command{

@@ -92,6 +92,8 @@ func addSharedSource(use *pb.SharedUse, st *fsm.State, id auth.Identity, req *pb
 	case req.Spec.KeptOn == "":
 	case oldSpec.Sealed != nil:
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d had secrets or credentials, so only client %s gets its kept directory", old.ID, old.Client)}
+	case !slices.Equal(req.Spec.Inputs, oldSpec.Inputs): // which the directory has, and which may be a third client's
+		return invalidError("a copy of the directory of job %d needs that job's inputs", old.ID)
 	case access < keptAccess:
 		return &fsm.Refusal{Kind: fsm.Expired, Message: fmt.Sprintf("job %d has a kept directory, but for a copy an admin must run `%s`",
 			old.ID, fsm.ShareCommand(old.Client, id.Client, keptAccess))}

@@ -56,7 +56,7 @@ func (s *Server) streamJobEvents(ctx context.Context, w *jobWatch, keep bool, st
 			return err
 		}
 		if keep && !w.keeps {
-			if _, err := s.findJobFor(uint64(w.id), id.MayControl); err != nil {
+			if _, err := s.findJobFor(uint64(w.id), id.MayCancel); err != nil {
 				return err
 			}
 			s.watches.markKeepAlive(w)

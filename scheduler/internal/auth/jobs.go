@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/weirbuild/weir/fsm"
@@ -56,15 +57,30 @@ func (id Identity) MaySee(st *fsm.State, job *fsm.Job) error {
 		fsm.ShareCommand(job.Client, id.Client, pb.JobAccess_JOB_ACCESS_JOBS))
 }
 
-// MayControl refuses a job that the caller may not cancel, get into or delete files of. Sharing allows none of that.
-func (id Identity) MayControl(st *fsm.State, job *fsm.Job) error {
+// MayCancel refuses a job that the caller may not cancel.
+func (id Identity) MayCancel(st *fsm.State, job *fsm.Job) error {
+	return id.mayControl(st, job, fmt.Sprintf("ask an operator to run `weir job cancel %v`", job.ID))
+}
+
+// MayDeleteArtifacts refuses a job whose artifacts the caller may not delete.
+func (id Identity) MayDeleteArtifacts(st *fsm.State, job *fsm.Job) error {
+	return id.mayControl(st, job, fmt.Sprintf("ask an operator to run `weir job delete-artifacts %v`", job.ID))
+}
+
+// MayAttach refuses a job that the caller may not get into.
+func (id Identity) MayAttach(st *fsm.State, job *fsm.Job) error {
+	return id.mayControl(st, job, "only its own client gets into it while it runs")
+}
+
+// mayControl refuses a job that the capability itself is not for, whether or not it is shared.
+func (id Identity) mayControl(st *fsm.State, job *fsm.Job, advice string) error {
 	if id.SharedAccess(st, job) != noAccess {
-		return newRefusal(reason.Denied, "job %v belongs to client %s, which shares it only for reading: use that client's capability, or ask an operator", job.ID, job.Client)
+		return newRefusal(reason.Denied, "job %v belongs to client %s, which shares it only for reading: %s", job.ID, job.Client, advice)
 	}
 	if err := id.MaySee(st, job); err == nil || id.Kind != Submit || job.Client == id.Client {
 		return err
 	}
-	return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: use that client's capability, or ask an operator", job.ID, id.Client)
+	return newRefusal(reason.Denied, "job %v belongs to another client, not to %s: %s", job.ID, id.Client, advice)
 }
 
 // ListsJobsOf returns the client whose jobs a listing has, or "" for all. A submit capability lists

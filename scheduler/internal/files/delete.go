@@ -17,7 +17,7 @@ func (s *Service) DeleteArtifacts(ctx context.Context, req *pb.DeleteArtifactsRe
 		if j, refused = st.Job(fsm.JobID(req.Job)); refused != nil {
 			return
 		}
-		refused = c.MayControl(st, j)
+		refused = c.MayDeleteArtifacts(st, j)
 		if b, ok := st.Bundle(j.Artifacts().GetBundle()); ok {
 			reply.StoredBytes = b.Stored
 		}
