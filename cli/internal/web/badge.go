@@ -132,15 +132,34 @@ func (s *Server) serveHintBadge(w http.ResponseWriter, r *http.Request, v *viewe
 }
 
 // lastFinishedJob returns the newest finished job with the cache hint that was not cancelled, or nil.
+// It skips shells: they have the hint of the job that they look into, but their result says nothing about it.
 func lastFinishedJob(r *http.Request, v *viewer, hint string) (*pb.Job, error) {
 	pool := r.FormValue("pool")
 	list, err := queryOrStale(r.Context(), v.connection, fmt.Sprintf("ended %q %q", pool, hint), func(ctx context.Context, cl *client.Client, stale bool) (*pb.ListJobsReply, error) {
-		return findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale})
+		return findFirstBuild(ctx, cl, &pb.ListJobsRequest{Pool: pool, CacheHint: hint, Outcomes: resultOutcomes, Limit: 1, Stale: stale})
 	})
 	if len(list.GetJobs()) == 0 {
 		return nil, err
 	}
 	return list.Jobs[0], nil
+}
+
+// findFirstBuild repeats a request for one job until that is not a look into another job.
+func findFirstBuild(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest) (*pb.ListJobsReply, error) {
+	for {
+		list, err := findJobs(ctx, cl, req)
+		if err != nil || len(list.Jobs) == 0 {
+			return list, err
+		}
+		j, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: list.Jobs[0].Id, Stale: req.Stale}) // a list has no specs
+		if err != nil {
+			return nil, err
+		}
+		if j.Spec.GetReopens() == 0 {
+			return list, nil
+		}
+		req.Before = j.Id
+	}
 }
 
 // Badge dimensions, in pixels.

@@ -250,6 +250,12 @@ func testHint(w *world, ci capability.Capability) {
 	if code, _, text := v.request("/hint/team%2Fapp.json", nil); code != http.StatusOK || !strings.Contains(text, `"state":"failed","exit_code":3`) {
 		w.t.Errorf("the summary of a hint: %d %s", code, text)
 	}
+	shell := clustertest.Job("ok", "1")
+	shell.CacheHint, shell.Reopens = spec.CacheHint, id
+	w.waitForCompleteLog(w.submit(ci, shell))
+	if _, _, text := v.request("/hint/team/app/badge.svg?pool=linux", nil); !strings.Contains(text, "team/app: failed") {
+		w.t.Errorf("the badge shows the result of a shell: %s", text)
+	}
 	spec.CacheHint = "cancelled"
 	w.waitForCompleteLog(w.submit(ci, spec))
 	_, err := w.admin.Jobs().Cancel(w.Context(), &pb.CancelRequest{Id: w.submit(ci, unrunnableJob(spec.CacheHint))})
