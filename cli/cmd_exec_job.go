@@ -97,6 +97,9 @@ func (o *execOptions) reopenJob(c *cobra.Command, e *env, cl *client.Client, old
 	for _, image := range unpinned {
 		e.printStatus("the log of job %d has no digest for %s, so this may be another image", old.Id, ui.Clean(image))
 	}
+	if old.Spec.Concurrency != nil && spec.Concurrency == nil {
+		e.printStatus("jobs with the concurrency key %s may run beside yours", ui.Clean(old.Spec.Concurrency.Key))
+	}
 	if spec.KeptOn == "" {
 		e.printStatus("%s", explainFreshStart(old))
 	}
@@ -123,6 +126,9 @@ func describeReopening(old *pb.Job, argv []string, now time.Time) *pb.JobSpec {
 	}
 	spec.Artifacts, spec.RequireArtifacts, spec.RetryExitCodes = nil, false, nil
 	spec.Workspace, spec.Urgent, spec.CancelOnDisconnect = nil, false, false
+	if jobspec.IsShared(old) { // a look must not hold up the other client's jobs, nor have their rank
+		spec.Concurrency, spec.Priority = nil, 0
+	}
 	return spec
 }
 

@@ -133,7 +133,9 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client,
 	for _, id := range ids {
 		r, whySkipped, err := o.resubmitJob(ctx, e, cl, id)
 		switch {
-		case err != nil && (len(ids) == 1 || exitCode(err) != exitRefused):
+		case err != nil && len(ids) == 1:
+			return err
+		case err != nil && exitCode(err) != exitRefused:
 			return fmt.Errorf("%w (%s before it)", err, ui.Count(again, "job was submitted again", "jobs were submitted again"))
 		case err != nil:
 			refused++
@@ -166,6 +168,9 @@ func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Clien
 	}
 	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
 		return nil, nil, &codedError{exitRefused, running}
+	}
+	if shared, ok := errors.AsType[*rerun.SharedError](err); ok {
+		return nil, nil, &codedError{exitRefused, shared}
 	}
 	return r, nil, err
 }

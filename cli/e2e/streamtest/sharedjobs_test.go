@@ -20,6 +20,7 @@ func TestSharedShell(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"source": testSharedSource, "no-cache": testSharedShellGetsNoCache, "no-secrets": testSharedShellGetsNoSecrets, "kept": testSharedKeptDirectory,
 		"no-workspace": testSharedShellGetsNoWorkspace, "running": testSharedRunningJob, "taken-away": testUnsharingEndsShell, "credentials": testSharedShellUsesOwnCredentials,
+		"no-key": testSharedShellHoldsNoKey,
 	})
 }
 
@@ -44,6 +45,20 @@ func testSharedSource(w *world) {
 	ada.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'echo $WHO; cat sub/file made'`, job), result{out: "job\ntext\ninput\n", err: "a job of your own"})
 	if shell := w.findLastJob(); shell.Client != "ada" {
 		w.Errorf("the shell is charged to %s", shell.Client)
+	}
+}
+
+func testSharedShellHoldsNoKey(w *world) {
+	job, ivy := w.failJob("--concurrency deploy=1 --priority 5 --urgent", "true"), w.shareWith("ivy")
+	ivy.expect(fmt.Sprintf(`weir exec --job %d -- true`, job), result{err: "concurrency key deploy may run beside yours"})
+	if shell := w.findLastJob(); shell.Concurrency != nil || shell.Priority != 0 || shell.Urgent {
+		w.Errorf("the shell has the rank or the key of the shared job: %v", shell)
+	}
+	for _, command := range []string{"rerun", "cancel", "delete-artifacts"} {
+		line := fmt.Sprint("weir job ", command, " ", job)
+		if got := ivy.runScript(line); got.code == 0 || !strings.Contains(got.err, "ask an operator to run `"+line+"`") {
+			w.Errorf("%s: %+v", line, got)
+		}
 	}
 }
 
@@ -132,7 +147,7 @@ func testSharedShellUsesOwnCredentials(w *world) {
 	hal := w.shareWith("hal", "--kept-directories")
 	look := fmt.Sprintf(`weir exec --job %d %%s -- ls`, job.Id)
 	hal.expect(fmt.Sprintf(look, ""), result{code: 255, err: "may not use the worker's credentials"})
-	hal.expect(fmt.Sprintf(look, "--allow-shell --git-credentials <(echo user:the-password)"), result{out: "built\ncode\n", err: "a copy of the directory"})
+	hal.expect(fmt.Sprintf(look, "--allow-shell --git-credentials <(echo user:the-password)"), result{out: "code\n", err: "its checkout needs credentials"})
 	w.runAsAdmin("client", "share", "me", "--with", "hal")
 	hal.expect(fmt.Sprintf(look, ""), result{code: 255, err: "may not use the worker's credentials"})
 	w.runAsAdmin("worker", "pause", "p", "lender")

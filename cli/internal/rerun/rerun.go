@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/weirbuild/weir/cli/internal/jobspec"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,6 +28,17 @@ func (e *RunningError) Error() string {
 	return fmt.Sprintf("job %d is %s: it can be submitted again once it has finished", e.Job.Id, ui.State(e.Job))
 }
 
+// SharedError is returned for a job that another client shares.
+type SharedError struct{ Job *pb.Job }
+
+func (e *SharedError) Error() string {
+	advice := fmt.Sprintf("ask an operator to run `weir job rerun %d`", e.Job.Id)
+	if jobspec.CommandOf(e.Job.Spec) != nil {
+		advice += fmt.Sprintf(", or try it yourself in `weir shell %d`", e.Job.Id)
+	}
+	return fmt.Sprintf("job %d belongs to client %s, which shares it only for reading: %s", e.Job.Id, e.Job.Client, advice)
+}
+
 // Submit submits a job again, with the same spec, pool, client, name, ref and link. key returns
 // the new request's key. If that is nil, each call creates a new job.
 func Submit(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Job) *pb.RequestKey) (*pb.SubmitReply, error) {
@@ -39,6 +51,8 @@ func SubmitAs(ctx context.Context, cl *client.Client, id uint64, key func(*pb.Jo
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("job %d: %w", id, err)
+	case jobspec.IsShared(j):
+		return nil, &SharedError{j}
 	case j.State != pb.JobState_JOB_STATE_SETTLED:
 		return nil, &RunningError{j}
 	case j.Spec == nil:

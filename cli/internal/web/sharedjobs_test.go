@@ -24,13 +24,9 @@ func TestSharedJobsOnPages(t *testing.T) {
 	running := w.submitNamed(ci, "long tests", clustertest.Job("stream", "shared"))
 	at, _ := w.serve(web.Options{Capability: read, BaseURL: site})
 	v, page := w.signIn(at, ada), fmt.Sprint("/job/", failed)
-	share := func(access pb.JobAccess) {
-		_, err := w.admin.Admin().ShareJobs(w.Context(), &pb.ShareJobsRequest{Client: "ci", Viewers: []string{"ada"}, Access: access})
-		w.must(err)
-	}
 	v.expect(page, "weir client share ci --with ada", "!unit tests")
 
-	share(pb.JobAccess_JOB_ACCESS_JOBS)
+	w.shareWithAda(pb.JobAccess_JOB_ACCESS_JOBS)
 	v.expect("/jobs", "Your jobs", `href="/jobs?client=ci"`, "!unit tests")
 	v.expect("/jobs?client=ci", "Jobs of ci", "unit tests", "/jobs?client=ci&amp;ref=", `name="client" value="ci"`, "!Run again", "!Cancel…")
 	v.expect(page, "unit tests", "Shared by", "0 of the last 1 build", "!Run again")
@@ -49,7 +45,7 @@ func TestSharedJobsOnPages(t *testing.T) {
 		line, err = events.ReadString('\n')
 		w.must(err)
 	}
-	share(pb.JobAccess_JOB_ACCESS_UNSPECIFIED)
+	w.shareWithAda(pb.JobAccess_JOB_ACCESS_UNSPECIFIED)
 	if rest, err := io.ReadAll(events); err != nil || !strings.Contains(string(rest), "does not share") {
 		t.Errorf("the followed log ends with %v: %s", err, rest)
 	}
@@ -59,4 +55,24 @@ func TestSharedJobsOnPages(t *testing.T) {
 			return code == http.StatusForbidden
 		})
 	}
+}
+
+func TestLivePageClosesWhenSharingEnds(t *testing.T) {
+	w := startWorld(t, 1)
+	ci, ada := w.NewClient("ci"), w.NewClient("ada")
+	w.submitNamed(ci, "unit tests", clustertest.Job("fail", "3"))
+	w.shareWithAda(pb.JobAccess_JOB_ACCESS_JOBS)
+	at, link := w.serve(web.Options{Capability: ada})
+	w.open(link)
+	w.open(at + "/jobs?client=ci")
+	w.waitForText("unit tests")
+	w.shareWithAda(pb.JobAccess_JOB_ACCESS_UNSPECIFIED)
+	w.waitForText("weir client share ci --with ada")
+	w.waitUntilTrue(`!document.body.innerText.includes("unit tests")`)
+}
+
+func (w *world) shareWithAda(access pb.JobAccess) {
+	w.t.Helper()
+	_, err := w.admin.Admin().ShareJobs(w.Context(), &pb.ShareJobsRequest{Client: "ci", Viewers: []string{"ada"}, Access: access})
+	w.must(err)
 }

@@ -243,6 +243,7 @@ func wantsPage(r *http.Request) bool { return strings.Contains(r.Header.Get("Acc
 func classifyError(err error) (code int, title string) {
 	var down *client.UnavailableError
 	var runs *rerun.RunningError
+	var shared *rerun.SharedError
 	switch why := client.Reason(err); {
 	case errors.Is(err, errNoPage):
 		return http.StatusNotFound, "Page not found"
@@ -250,7 +251,7 @@ func classifyError(err error) (code int, title string) {
 		return http.StatusBadRequest, "Invalid request"
 	case errors.Is(err, errLargeForm):
 		return http.StatusRequestEntityTooLarge, "The form is too large"
-	case errors.Is(err, errCannotRead):
+	case errors.Is(err, errCannotRead), errors.As(err, &shared):
 		return http.StatusForbidden, "Your capability does not allow this"
 	case errors.Is(err, errStaleForm):
 		return http.StatusForbidden, "Nothing was changed"
