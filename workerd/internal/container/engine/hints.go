@@ -46,7 +46,8 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 	for _, hint := range listIsolationHints(isolation, c, output) {
 		err = errors.Join(err, log.writeHint("this worker's isolation may be the cause: "+hint))
 	}
-	if c.Network == "" && c.Join == nil && noNetworkSigns.MatchString(output) {
+	lacksHistory := strings.Contains(output, "weir: git needs older files") // git then says that it could not fetch them
+	if c.Network == "" && c.Join == nil && !lacksHistory && noNetworkSigns.MatchString(output) {
 		err = errors.Join(err, log.writeHint("the command ran without a network; if it needs one, "+getNetwork))
 	}
 	return err
