@@ -66,7 +66,8 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 		paths := localpaths.Options{Remote: checkout, Local: filepath.ToSlash(localTop)}
 		if hasTerminal && tty.File(e.stdout) != nil {
 			a.screen = tty.NewScreen(e.stdout)
-			stdout.to, paths.IsPaused = a.screen, a.screen.IsFullScreen
+			stdout.to, paths.IsPaused = a.screen, a.screen.IsEditing
+			paths.SparesPrompts = true
 		}
 		for stream, own := range map[*outputStream]io.Writer{stdout: e.stdout, stderr: e.stderr} {
 			paths.IsWatched = tty.File(own) != nil

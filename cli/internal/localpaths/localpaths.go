@@ -21,6 +21,9 @@ const (
 	echoBytes    = 2
 )
 
+// maxLineBytes is how far after a path the end of its line is looked for.
+const maxLineBytes = 16 << 10
+
 // contextBytes is how much text before a path is looked at.
 const contextBytes = 32
 
@@ -29,6 +32,9 @@ type Options struct {
 	Remote, Local string
 	IsWatched     bool        // a person waits for the output
 	IsPaused      func() bool // reports whether text must keep its width now; may be nil
+	// SparesPrompts leaves a path alone unless the end of its line follows at once. A line editor counts
+	// the columns of its prompt, and of what is typed after it.
+	SparesPrompts bool
 }
 
 // Writer rewrites paths in what it passes on. It is safe for concurrent use.
@@ -56,7 +62,8 @@ func (w *Writer) Write(p []byte) (int, error) {
 	}
 	if w.options.IsWatched && w.passed < len(w.text) {
 		hold := holdTime
-		if len(p) <= echoBytes {
+		mayBePrompt := w.options.SparesPrompts && len(w.text)-w.passed >= len(w.options.Remote)
+		if len(p) <= echoBytes || mayBePrompt {
 			hold = echoHoldTime
 		}
 		w.timer = time.AfterFunc(hold, func() { _ = w.Flush() }) // the next call returns its error
@@ -108,6 +115,12 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 		at += next
 		after, isWhole := bytes.CutPrefix(w.text[at:], remote)
 		isUndecided := !isEnd && (isWhole && !utf8.FullRune(after) || bytes.HasPrefix(remote, w.text[at:]))
+		if isWhole && w.options.SparesPrompts && bytes.IndexByte(after, '\n') < 0 {
+			if isEnd || len(after) > maxLineBytes {
+				continue
+			}
+			isUndecided = true
+		}
 		first, _ := utf8.DecodeRune(after)
 		if (isUndecided || isWhole && !isInName(first)) && canPrecedePath(w.text[max(at-contextBytes, 0):at]) {
 			return at, !isUndecided

@@ -45,3 +45,18 @@ func TestPersonSeesTextThatOnlyLooksLikeThePath(t *testing.T) {
 		}
 	})
 }
+
+func TestPromptKeepsItsWidth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var got strings.Builder
+		w := NewWriter(&got, Options{Remote: "/src", Local: "/home/me", IsWatched: true, SparesPrompts: true})
+		for _, part := range []string{"/src/a.c:", "1: error\r\nme:/src$ "} {
+			_, _ = w.Write([]byte(part))
+		}
+		time.Sleep(echoHoldTime)
+		synctest.Wait()
+		if want := "/home/me/a.c:1: error\r\nme:/src$ "; got.String() != want {
+			t.Errorf("got %q, want %q", &got, want)
+		}
+	})
+}

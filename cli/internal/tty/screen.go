@@ -10,11 +10,12 @@ import (
 
 // screenModes are the private modes that full-screen programs change, and that a shell does not expect:
 // the alternate screens first, then the cursor, its keys, mouse and focus reports, and bracketed paste.
-var screenModes = []string{"1049", "1047", "47", cursorMode, "1", "1000", "1002", "1003", "1004", "1005", "1006", "1015", "2004"}
+var screenModes = []string{"1049", "1047", "47", cursorMode, "1", "1000", "1002", "1003", "1004", "1005", "1006", "1015", pasteMode}
 
 const (
-	alternateScreens = 3    // how many of screenModes
-	cursorMode       = "25" // the only one that is normally set
+	alternateScreens = 3      // how many of screenModes
+	cursorMode       = "25"   // the only one that is normally set
+	pasteMode        = "2004" // most line editors set it while they read a line
 	modePrefix       = "\x1b[?"
 	maxSequenceBytes = 64
 )
@@ -62,11 +63,12 @@ func (s *Screen) noteModes(p []byte) {
 	}
 }
 
-// IsFullScreen reports whether a program such as an editor has taken over the screen.
-func (s *Screen) IsFullScreen() bool {
+// IsEditing reports whether a program that counts columns is drawing: one that has taken over the screen, or
+// a line editor.
+func (s *Screen) IsEditing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return slices.ContainsFunc(screenModes[:alternateScreens], func(mode string) bool { return s.changed[mode] })
+	return s.changed[pasteMode] || slices.ContainsFunc(screenModes[:alternateScreens], func(mode string) bool { return s.changed[mode] })
 }
 
 // ResetModes undoes what a program that was cut off has left behind.

@@ -25,7 +25,7 @@ func TestScreenResetsOnlyWhatIsLeftChanged(t *testing.T) {
 	_, _ = io.Copy(s, iotest.OneByteReader(strings.NewReader("\x1b[?1049;2004h\x1b[?25l[?1h\x1b[?1000h\x1b[?1000l")))
 	shown.Reset()
 	s.ResetModes()
-	if want := "\x1b[?1049l\x1b[?25h\x1b[?2004l\x1b>\x1b[>4;m\x1b[m"; shown.String() != want || !s.IsFullScreen() {
+	if want := "\x1b[?1049l\x1b[?25h\x1b[?2004l\x1b>\x1b[>4;m\x1b[m"; shown.String() != want || !s.IsEditing() {
 		t.Errorf("reset with %q, want %q", &shown, want)
 	}
 }
