@@ -109,6 +109,7 @@ func TestTerminal(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"bash": testBash, "less": testLess, "vim": testVim, "flags": testTerminalFlags, "signal": testSignalRestoresTerminal,
 		"closed": testClosedTerminal, "escape": testEscape, "shared": testSharedTerminal, "suspend": testSuspend, "suspend-alone": testSuspendWithoutShell,
+		"overlapping": testOverlappingCommands,
 	})
 }
 
@@ -226,6 +227,17 @@ func testEscape(w *world) {
 	t.typeAndAwait("", "the cluster has not answered")
 }
 
+// testOverlappingCommands: the command that began first ends first, and the terminal is as before.
+func testOverlappingCommands(w *world) {
+	w = w.inNewTree("touch file") // the next command in it would be told that the workspace has missed one
+	t := w.startOnTerminal("bash", "-c", `
+		weir exec -- sh -c 'touch $0/first; until test -e $0/second; do sleep 0.05; done' $SHARED </dev/tty &
+		until test -e $SHARED/first; do sleep 0.05; done
+		weir exec -- sh -c 'touch $0/second; until test -e $0/over; do sleep 0.05; done' $SHARED </dev/tty &
+		wait %1 && touch $SHARED/over && wait %2`)
+	t.expectExit(0)
+}
+
 // testSharedTerminal: with pipes, weir takes no keys that are meant for a local pager or shell.
 func testSharedTerminal(w *world) {
 	t := w.startOnTerminal("env", "PS1="+prompt, "bash", "--norc")
@@ -237,6 +249,9 @@ func testSharedTerminal(w *world) {
 	t.typeAndAwait("q", prompt)
 	t.typeAndAwait("weir exec -- sh -c 'echo up-$0; sleep 1; echo down-$0' 1 &\r", "up-1")
 	t.typeAndAwait("wait $!; echo code-$?\r", "code-0")
+	// The password waits unread until the job has ended, so that weir has every chance to take it.
+	t.typeAndAwait("weir exec -- sh -c 'echo; timeout 2 cat; echo' | (read; stty -echo </dev/tty; echo word$?:; read x; read y </dev/tty; stty echo </dev/tty; echo job-$x-me-$y)\r", "word0:")
+	t.typeAndAwait("secret\r", "job--me-secret")
 	t.typeAndAwait("weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x; cat' 2\r", "up-2")
 	t.typeAndAwait("abc\r", "got-abc")
 	t.typeAndAwait("\x04", prompt)

@@ -27,6 +27,7 @@ type Terminal struct {
 
 	mu         sync.Mutex
 	restore    func() // nil: the terminal is not raw
+	isBorrowed bool   // another program has made it raw, and will restore it
 	wantsRaw   bool   // whenever this process is in the foreground
 	isReleased bool
 }
@@ -61,18 +62,32 @@ func (t *Terminal) MakeRaw() error {
 }
 
 func (t *Terminal) applyRawMode() error {
-	if t.in == nil || t.restore != nil || !t.wantsRaw || IsBackground(t.in) {
+	ownsRawMode := t.restore != nil && !t.isBorrowed
+	if t.in == nil || ownsRawMode || !t.wantsRaw || IsBackground(t.in) {
 		return nil
 	}
-	before, err := term.MakeRaw(t.in.Fd())
+	before, err := term.GetState(t.in.Fd())
 	if err != nil {
 		return err
+	}
+	// Settings that another command has made raw must not be saved: it may end first, and this one would
+	// bring them back. KeyReader takes over when the other has restored them.
+	t.isBorrowed = isRawState(before)
+	if t.isBorrowed && t.restore != nil {
+		return nil
+	}
+	if !t.isBorrowed {
+		if _, err := term.MakeRaw(t.in.Fd()); err != nil {
+			return err
+		}
 	}
 	announceResize() // a process in the background hears of none
 	restoreOutput := enableSequences(t.out)
 	t.restore = func() {
 		restoreOutput()
-		_ = term.Restore(t.in.Fd(), before) // fails only if the terminal is gone
+		if !t.isBorrowed {
+			_ = term.Restore(t.in.Fd(), before) // fails only if the terminal is gone
+		}
 	}
 	return nil
 }
@@ -152,7 +167,7 @@ func (t *Terminal) WatchSize(ctx context.Context, sizes chan<- *pb.WindowSize) {
 func (t *Terminal) renewRawMode() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.restore != nil && !IsBackground(t.in) {
+	if t.restore != nil && !t.isBorrowed && !IsBackground(t.in) {
 		_, _ = term.MakeRaw(t.in.Fd()) // it has worked before
 	}
 }

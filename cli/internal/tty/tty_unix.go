@@ -33,6 +33,11 @@ func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()
 	}, func() { signal.Stop(signals) }
 }
 
+// isRawState reports whether a terminal passes all keys and output on as they are.
+func isRawState(s *term.State) bool {
+	return s.Lflag&(unix.ICANON|unix.ECHO|unix.ISIG|unix.IEXTEN) == 0 && s.Iflag&(unix.ICRNL|unix.IXON) == 0 && s.Oflag&unix.OPOST == 0
+}
+
 // announceResize makes WatchSize read the size again.
 func announceResize() { _ = syscall.Kill(os.Getpid(), syscall.SIGWINCH) } // cannot fail for this process
 
@@ -60,11 +65,13 @@ func stopOwnGroup() {
 }
 
 // NewSharedReader reads lines from a terminal that other programs may want: it leaves the keys alone while this
-// process is in the background, or a program such as a pager has switched off line editing.
+// process is in the background, a program such as a pager has switched off line editing, or one that asks for a
+// password has switched off the echo.
 func NewSharedReader(f *os.File) io.Reader {
 	return &gatedReader{file: f, isOpen: func() bool {
+		const usualModes = unix.ICANON | unix.ECHO
 		state, err := term.GetState(f.Fd())
-		return err != nil || state.Lflag&unix.ICANON != 0 && !IsBackground(f)
+		return err != nil || state.Lflag&usualModes == usualModes && !IsBackground(f)
 	}}
 }
 

@@ -6,6 +6,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/charmbracelet/x/term"
 	"golang.org/x/sys/windows"
 )
 
@@ -35,6 +36,12 @@ func notifyChanges() (await func(context.Context) (wasStopped bool), stop func()
 		}
 		return false
 	}, ticker.Stop
+}
+
+// isRawState reports whether a console passes all keys on as they are.
+func isRawState(s *term.State) bool {
+	const cookedModes = windows.ENABLE_LINE_INPUT | windows.ENABLE_ECHO_INPUT | windows.ENABLE_PROCESSED_INPUT
+	return s.Mode&cookedModes == 0 && s.Mode&windows.ENABLE_VIRTUAL_TERMINAL_INPUT != 0
 }
 
 // announceResize does nothing, since the size is polled.
