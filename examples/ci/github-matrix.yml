@@ -34,7 +34,7 @@ jobs:
           weir submit --ci auto --cancel-on-disconnect --ci-step "$GITHUB_RUN_ID/$GITHUB_JOB" --pool "$WEIR_POOL" \
             --name "test $DB" --env "DB=$DB" \
             --repo "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git" --commit "$GITHUB_SHA" \
-            --cache-hint "$GITHUB_REPOSITORY" --cache='~/.cache' --cache-key "$GITHUB_JOB/$DB" \
+            --cache-hint "$GITHUB_REPOSITORY" --cache='~/.cache' --cache-key "$GITHUB_JOB" \
             -- bash -euo pipefail -c "$(declare -f build); build" &
           trap 'kill $!; wait $!' INT TERM # passes a cancellation on
           wait $!

@@ -67,7 +67,7 @@ var workflows = []workflow{
 		again: &result{"failure success", []string{"tests sqlite", "tests broken", "Nothing runs again"}, "the same build"},
 	},
 	{
-		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{` --env "DB=$DB"`, "", "$GITHUB_JOB/$DB", "$GITHUB_JOB"},
+		repository: "matrix-without-env", file: "github-matrix.yml", edits: []string{` --env "DB=$DB"`, ""},
 		first: result{"success success", []string{"reach the job only with --env"}, "Nothing runs again"},
 	},
 	{repository: "private", file: "github-private.yml", isPrivate: true, first: result{"success", []string{"tests default"}, "::warning"}},
