@@ -57,6 +57,11 @@ func TestOrdinaryHabits(t *testing.T) {
 			w.expect(`echo out >.gitignore && weir exec -- cat d/out/a`, result{out: "1\n"})
 			w.expect(`: >.gitignore && echo '*' >d/.gitignore && weir exec -- cat d/out/a`, result{out: "1\n", err: "git ignores it here"})
 		},
+		"a deleted directory that only the workspace's rules ignore": func(w *world) {
+			w = w.inNewTree("mkdir -p d/sub && touch d/sub/a")
+			w.expect(`weir exec -- sh -c 'echo "*" >d/.gitignore; touch d/sub/a.o'`, result{})
+			w.expect(`rm -r d/sub && weir exec -- test ! -e d/sub`, result{err: "empty workspace"})
+		},
 		"a new mode keeps the time": func(w *world) {
 			w = w.inNewTree("touch -d 2020-01-01 made && touch -d 2021-01-01 input")
 			w.expect(`weir exec -- chmod +x made && test -x made -a made -ot input`, result{err: "changed made"})

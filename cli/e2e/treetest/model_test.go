@@ -92,6 +92,11 @@ func (h *history) hasNewlyIgnored(sent files) bool {
 	return false
 }
 
+// wasDirIgnored reports whether both sides have ignored a directory since the last command.
+func (h *history) wasDirIgnored(dir string) bool {
+	return h.local.isIgnored(dir, true) && h.shared.isIgnored(dir, true)
+}
+
 // isRevealed reports whether the user's rules have just stopped ignoring an output that the user has had.
 func (h *history) isRevealed(name string, sent files) bool {
 	isDir := h.local[name].isDir()
@@ -124,7 +129,7 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 	for _, dir := range listAbove(name) {
 		hasLeft := h.shared[dir].isDir() && !sent[dir].isDir()
 		switch {
-		case hasLeft && !h.user[dir].isDir() && !h.local.isIgnored(dir, true):
+		case hasLeft && !h.user[dir].isDir() && !h.wasDirIgnored(dir):
 			if !h.shared[name].isFile() && !h.undone[name] && !said.mention("ignored files in") && real[name].kind == tree.Absent {
 				h.failf("%s has gone with its directory, and weir has not said so", name)
 			}
@@ -189,7 +194,7 @@ func (h *history) compareFiles(real, want files) {
 	}
 	for _, name := range real.listNames() {
 		_, isWanted := want[name]
-		isDeletedDir := h.shared[name].isDir() && !h.user[name].isDir() && !h.local.isIgnored(name, true)
+		isDeletedDir := h.shared[name].isDir() && !h.user[name].isDir() && !h.wasDirIgnored(name)
 		if !isWanted && (real[name].isFile() || isDeletedDir) {
 			h.failf("the command finds %s, which is gone locally", name)
 		}

@@ -47,6 +47,7 @@ type planner struct {
 	refused       map[string]string // the version of the upload that each refused change was made to
 	isIgnored     map[string]bool   // see layers.Report.Ignored
 	before        *gitView          // of the directory as it is
+	shared        *gitView          // the same, without the rules that the user's tree has never had
 	after         *gitView          // of the upload
 }
 
@@ -186,6 +187,12 @@ func (p *planner) openViews(ctx context.Context, disk readFunc) error {
 	}
 	texts, err := readSmallFiles(ctx, p.upload, needed)
 	p.before = newGitView(p.last.files, disk)
+	p.shared = newGitView(p.last.files, func(name string) ([]byte, error) {
+		if old := tree.Find(p.last.files, name); old == nil || !p.wasInUsersTree(old) {
+			return nil, fs.ErrNotExist
+		}
+		return disk(name)
+	})
 	p.after = newGitView(p.upload.Files, func(name string) ([]byte, error) {
 		if text, isNew := texts[name]; isNew {
 			return text, nil
@@ -281,7 +288,7 @@ func (p *planner) chooseDirectoryFate(dir *tree.File, belongs bool) fate {
 		return lookInside
 	case belongs || !hasCommandsWork:
 		return remove
-	case !p.before.belongs(dir.Name, dir.Type): // it was sent only for a file of --include
+	case !p.shared.belongs(dir.Name, dir.Type): // it was sent only for a file of --include
 		return lookInside
 	}
 	return unknown
