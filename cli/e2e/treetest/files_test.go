@@ -212,4 +212,22 @@ func (e *editor) renameName(from, to string) {
 			e.files[to+name[len(from):]] = n
 		}
 	}
+	if e.isCommand && e.files.hasTiedPartner(to) {
+		n := e.files[to]
+		n.isVague = true
+		e.files[to] = n
+	}
+}
+
+// hasTiedPartner reports whether a file has the time of its input or its target. The model gives all files of a
+// command one time, which stands for their real order only as long as they keep their names.
+func (f files) hasTiedPartner(name string) bool {
+	for inputSuffix, targetSuffix := range targetSuffixes {
+		input, target := withSuffix(name, inputSuffix), withSuffix(name, targetSuffix)
+		areFiles := f[input].kind == tree.Regular && f[target].kind == tree.Regular
+		if (name == input || name == target) && areFiles && f[input].time == f[target].time {
+			return true
+		}
+	}
+	return false
 }
