@@ -20,6 +20,8 @@ type Report struct {
 	// Ignored has the files that the latest commands have written, and the directories above them, if they are still
 	// on the user's disk as they came back, but not in the upload. Names of directories end with a slash.
 	Ignored [][]byte `json:"ignored,omitempty"`
+	// Edited has the files that would be in Ignored, had the user not changed or touched them.
+	Edited [][]byte `json:"edited,omitempty"`
 }
 
 // Receipt says that the changes of a job have reached the working tree, apart from some.

@@ -57,6 +57,11 @@ func TestOrdinaryHabits(t *testing.T) {
 			w.expect(`echo out >.gitignore && weir exec -- cat d/out/a`, result{out: "1\n"})
 			w.expect(`: >.gitignore && echo '*' >d/.gitignore && weir exec -- cat d/out/a`, result{out: "1\n", err: "git ignores it here"})
 		},
+		"an output that the user has touched, and alone goes on ignoring": func(w *world) {
+			w = w.inNewTree("mkdir d && touch .gitignore && weir exec -- sh -c 'echo 1 >d/a' 2>/dev/null")
+			w.expect(`echo a >.gitignore && weir exec -- true && touch -d 2020-01-01 d/a`, result{})
+			w.expect(`: >.gitignore && echo '*' >d/.gitignore && weir exec -- cat d/a`, result{out: "1\n", err: "git ignores it here"})
+		},
 		"a deleted directory that only the workspace's rules ignore": func(w *world) {
 			w = w.inNewTree("mkdir -p d/sub && touch d/sub/a")
 			w.expect(`weir exec -- sh -c 'echo "*" >d/.gitignore; touch d/sub/a.o'`, result{})

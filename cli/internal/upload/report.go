@@ -80,6 +80,8 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 		isAsWritten := stat.Mode.IsRegular() && layers.IsTimeOfWriteBack(stat.Modified, f.At) || tree.TypeOf(stat.Mode) == tree.Symlink
 		if err == nil && isAsWritten {
 			isIgnored[name] = true
+		} else if err == nil && stat.Mode.IsRegular() {
+			report.Edited = append(report.Edited, f.Name)
 		}
 		for dir := path.Dir(name); dir != "." && !isIgnored[dir+"/"] && !hasEntry(entries, dir); dir = path.Dir(dir) {
 			if _, err := disk.EnterDir(dir); err == nil {

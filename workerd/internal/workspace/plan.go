@@ -46,6 +46,7 @@ type planner struct {
 	hasArrived    bool              // the files that it has changed, if any, have reached the user's tree
 	refused       map[string]string // the version of the upload that each refused change was made to
 	isIgnored     map[string]bool   // see layers.Report.Ignored
+	isEdited      map[string]bool   // see layers.Report.Edited
 	before        *gitView          // of the directory as it is
 	shared        *gitView          // the same, without the rules that the user's tree has never had
 	after         *gitView          // of the upload
@@ -94,6 +95,7 @@ func (p *planner) readReport(ctx context.Context, needsIgnored bool) error {
 	p.hasArrived = p.isWrittenBack || !p.last.HasChanges
 	p.refused = map[string]string{}
 	p.isIgnored = map[string]bool{}
+	p.isEdited = map[string]bool{}
 	p.addRefusals(p.last.Overrides)
 	if p.hasArrived && !needsIgnored {
 		return nil
@@ -111,6 +113,9 @@ func (p *planner) readReport(ctx context.Context, needsIgnored bool) error {
 	}
 	for _, name := range report.Ignored {
 		p.isIgnored[string(name)] = true
+	}
+	for _, name := range report.Edited {
+		p.isEdited[string(name)] = true
 	}
 	p.hasLostChanges = !p.hasArrived
 	return nil
