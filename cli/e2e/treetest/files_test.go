@@ -168,9 +168,10 @@ func (e *editor) setTime(name string, t int64) {
 	}
 }
 
+var ancient = time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
+
 // makeAncient dates a file before all others, as touch -d does.
 func (e *editor) makeAncient(name string) {
-	ancient := time.Date(2000, time.January, 1, 0, 0, 0, 0, time.UTC)
 	n := e.files[name]
 	e.files[name] = node{kind: n.kind, content: n.content, isExecutable: n.isExecutable, time: ancient.UnixNano()}
 	e.must(os.Chtimes(e.realPath(name), time.Time{}, ancient))

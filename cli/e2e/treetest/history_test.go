@@ -33,6 +33,24 @@ var (
 	commands  = flag.Int("commands", 50, "how many commands a history has")
 )
 
+// rareSeeds are played with the usual ones. A change to the steps gives them other histories.
+var rareSeeds = []uint64{
+	1798353512013, // a command makes the input of an undone generator ancient
+	1798353462018, // the user deletes a hidden output, and its .gitignore begins to ignore itself
+	1798353512017, // the same, but the rule moves into a .gitignore that only the user has
+	1798353564009, // a command reveals an output that the user still has, and the user then deletes it
+}
+
+func listSeeds() (seeds []uint64) {
+	for i := range *histories {
+		seeds = append(seeds, *firstSeed+uint64(i))
+	}
+	if *firstSeed == 1 {
+		seeds = append(seeds, rareSeeds...)
+	}
+	return seeds
+}
+
 func TestHistories(t *testing.T) {
 	home := makeScratchDir(t)
 	t.Setenv("HOME", home)
@@ -42,8 +60,7 @@ func TestHistories(t *testing.T) {
 	var mu sync.Mutex
 	totals := map[string]int{}
 	t.Cleanup(func() { t.Log(totals) })
-	for i := range *histories {
-		seed := *firstSeed + uint64(i)
+	for _, seed := range listSeeds() {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			h := newHistory(t, seed)
@@ -255,6 +272,12 @@ func (h *history) endCommand(c *command) {
 		}
 	}
 	refused := h.checkWriteBack(applied, changes, c.sent, c.left, after)
+	for name := range changes {
+		hadItAlready := c.left[name].isFile() && h.user[name].hasSameContent(c.left[name])
+		if hadItAlready && !h.shared[name].isFile() && !slices.Contains(refused, name) { // git ignored it until this command
+			h.shared.addWithDirs(name, node{kind: c.left[name].kind})
+		}
+	}
 	h.checkNothingIsLost(c, applied, after)
 	h.checkEmptyDirs(c, applied, after)
 	h.checkOrder(c, after)

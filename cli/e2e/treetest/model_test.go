@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/layers"
@@ -104,6 +105,14 @@ func (h *history) isRevealed(name string, sent files) bool {
 	return h.isHidden[name] && belongs && h.local.isIgnored(name, isDir)
 }
 
+// isRevealedAndDeleted reports whether the workspace has just lost the rule that hid an output which the user has had,
+// and no longer has. That also happens when the user's .gitignore begins to ignore itself, and so leaves the upload.
+func (h *history) isRevealedAndDeleted(name string, real files) bool {
+	isDir := h.local[name].isDir()
+	isDeleted := h.user[name].kind == tree.Absent || h.user[name].isDir() != isDir
+	return h.isHidden[name] && isDeleted && h.local.isIgnored(name, isDir) && !real.isIgnored(name, isDir)
+}
+
 func (h *history) hasRevealedDir(sent files) bool {
 	return slices.ContainsFunc(sent.listNames(), func(name string) bool { return sent[name].isDir() && h.isRevealed(name, sent) })
 }
@@ -123,7 +132,7 @@ func (h *history) updateHidden(sent, next files) {
 // staysAsOutput decides about a file that the last command has left, and that is not in the upload.
 func (h *history) staysAsOutput(name string, sent files, said notes, real files) bool {
 	isDeleted := h.isRevealed(name, sent) && !real.isIgnored(name, false) // rules that only the workspace has may still hide it
-	if name == includedName || sent.hasFileAbove(name) || isDeleted {
+	if name == includedName || sent.hasFileAbove(name) || isDeleted || h.isRevealedAndDeleted(name, real) {
 		return false
 	}
 	for _, dir := range listAbove(name) {
@@ -134,7 +143,7 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 				h.failf("%s has gone with its directory, and weir has not said so", name)
 			}
 			return false
-		case h.isRevealed(dir, sent) && !sent[dir].isDir():
+		case h.isRevealed(dir, sent) && !sent[dir].isDir(), h.isRevealedAndDeleted(dir, real):
 			return false
 		case hasLeft && said.mention("ignored files in") && real[dir].kind == tree.Absent: // it is ignored, and may be gone
 			return false
@@ -165,7 +174,8 @@ func (h *history) checkRenewal(next files, said notes, hasOldArrival bool) {
 		isInputSent := isSource && h.shared[input].isFile() && h.shared[input] == h.user[input]
 		isOutput := !h.user[stampName].isFile()
 		if stamp, exists := next[stampName]; exists && isOutput && isInputSent && path.Ext(name) == ".gen" && !next[name].hasSameContent(h.local[name]) {
-			stamp.time = 0 // the generator has to run again
+			// The generator has to run again, unless a later command makes its input ancient: then no make would run it.
+			stamp.time = min(ancient.UnixNano(), next[input].time-int64(time.Second))
 			next[stampName] = stamp
 		}
 	}
