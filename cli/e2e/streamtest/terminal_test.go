@@ -252,6 +252,7 @@ func testSharedTerminal(w *world) {
 	// The password waits unread until the job has ended, so that weir has every chance to take it.
 	t.typeAndAwait("weir exec -- sh -c 'echo; timeout 2 cat; echo' | (read; stty -echo </dev/tty; echo word$?:; read x; read y </dev/tty; stty echo </dev/tty; echo job-$x-me-$y)\r", "word0:")
 	t.typeAndAwait("secret\r", "job--me-secret")
+	t.typeAndAwait("", prompt) // until then, weir may take a line for the job
 	t.typeAndAwait("weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x; cat' 2\r", "up-2")
 	t.typeAndAwait("abc\r", "got-abc")
 	t.typeAndAwait("\x04", prompt)
