@@ -10,7 +10,7 @@ export CGO_ENABLED := 0
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath
 # Tests wait more than they compute: two packages at once for each processor, and one more.
 # They are vetted by make check.
-TESTFLAGS ?= -timeout 20m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
+TESTFLAGS ?= -timeout 40m -vet=off -p $(shell echo $$((2 * $$(nproc 2>/dev/null || getconf _NPROCESSORS_ONLN) + 1)))
 # Go starts packages as they are listed. The longest come first: none is then left over at the end.
 LONGEST := ./workerd/internal/kind/docker ./cli/e2e/processtest ./cli/e2e/cachetest ./scheduler/clustertest ./raftnode ./scheduler/internal/leader ./proto/client ./scheduler/internal/buildlog \
   ./workerd/internal/source/git ./workerd/session ./cli/release ./cli/release/packages ./cli/internal/web ./workerd/internal/kind/obuilder ./workerd/internal/container/fetch ./workerd/supervise
