@@ -62,7 +62,7 @@ type gitea struct {
 	processes          []*exec.Cmd
 }
 
-func (g *gitea) start() error {
+func (g *gitea) startServerAndRunner() error {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -78,10 +78,10 @@ func (g *gitea) start() error {
 		return err
 	}
 	config := "--config=" + filepath.Join(g.dir, "app.ini")
-	if err := g.run(*giteaProgram, config, "migrate"); err != nil {
+	if err := g.runProgram(*giteaProgram, config, "migrate"); err != nil {
 		return err
 	}
-	err = g.run(*giteaProgram, config, "admin", "user", "create", "--username", giteaUser, "--password", g.password,
+	err = g.runProgram(*giteaProgram, config, "admin", "user", "create", "--username", giteaUser, "--password", g.password,
 		"--email", "ada@example.org", "--must-change-password=false")
 	if err != nil {
 		return err
@@ -89,23 +89,23 @@ func (g *gitea) start() error {
 	if err := g.startProcess(*giteaProgram, config, "web"); err != nil {
 		return err
 	}
-	if err := waitFor("Gitea to answer", func() error { return g.call("GET", "/version", nil, nil) }); err != nil {
+	if err := waitFor("Gitea to answer", func() error { return g.callAPI("GET", "/version", nil, nil) }); err != nil {
 		return err
 	}
-	if err := g.run(*runnerProgram, "register", "--config", "runner.yml", "--no-interactive", "--instance", g.url, "--token", token); err != nil {
+	if err := g.runProgram(*runnerProgram, "register", "--config", "runner.yml", "--no-interactive", "--instance", g.url, "--token", token); err != nil {
 		return err
 	}
 	return errors.Join(g.startProcess(*runnerProgram, "daemon", "--config", "runner.yml"), g.signIn())
 }
 
-func (g *gitea) stop() {
+func (g *gitea) stopProcesses() {
 	for _, cmd := range g.processes {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
 		_ = cmd.Wait()
 	}
 }
 
-func (g *gitea) run(program string, args ...string) error {
+func (g *gitea) runProgram(program string, args ...string) error {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = g.dir, g.env
 	if out, err := cmd.CombinedOutput(); err != nil {
@@ -126,8 +126,8 @@ func (g *gitea) startProcess(program string, args ...string) error {
 	return nil
 }
 
-// call calls Gitea's API. It decodes the answer as JSON, unless reply is a *string or nil.
-func (g *gitea) call(method, path string, request, reply any) error {
+// callAPI calls Gitea's API. It decodes the answer as JSON, unless reply is a *string or nil.
+func (g *gitea) callAPI(method, path string, request, reply any) error {
 	body, err := json.Marshal(request)
 	if err != nil {
 		return err

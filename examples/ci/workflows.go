@@ -86,7 +86,7 @@ func checkOnGitea(dir string, env []string) error {
 	isSetting := func(variable string) bool { return strings.HasPrefix(variable, "WEIR_") }
 	g := &gitea{dir: filepath.Join(dir, "gitea"), env: slices.DeleteFunc(slices.Clone(env), isSetting)}
 	g.env = append(g.env, "PATH=/usr/local/bin:/usr/bin:/bin") // the workflows install weir
-	defer g.stop()
+	defer g.stopProcesses()
 	if err := os.Mkdir(g.dir, 0o700); err != nil {
 		return err
 	}
@@ -94,21 +94,21 @@ func checkOnGitea(dir string, env []string) error {
 	if err != nil {
 		return err
 	}
-	if err := g.start(); err != nil {
+	if err := g.startServerAndRunner(); err != nil {
 		return err
 	}
 	errs := []error{
-		g.call("PUT", "/user/actions/secrets/WEIR_CAPABILITY", map[string]string{"data": string(capability)}, nil),
-		g.call("PUT", "/user/actions/secrets/DEPLOY_TOKEN", map[string]string{"data": "swordfish"}, nil),
+		g.callAPI("PUT", "/user/actions/secrets/WEIR_CAPABILITY", map[string]string{"data": string(capability)}, nil),
+		g.callAPI("PUT", "/user/actions/secrets/DEPLOY_TOKEN", map[string]string{"data": "swordfish"}, nil),
 	}
 	for _, variable := range env {
 		if isSetting(variable) {
 			name, value, _ := strings.Cut(variable, "=")
-			errs = append(errs, g.call("POST", "/user/actions/variables/"+name, map[string]string{"value": value}, nil))
+			errs = append(errs, g.callAPI("POST", "/user/actions/variables/"+name, map[string]string{"value": value}, nil))
 		}
 	}
 	for _, w := range workflows {
-		if err := w.check(g); err != nil {
+		if err := w.checkRuns(g); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", w.repository, err))
 			continue
 		}
@@ -131,8 +131,8 @@ func startPoolWithKey(g *gitea, dir string) (capability []byte, err error) {
 	}
 	err = errors.Join(
 		os.Chmod(dir, 0o755), // for the job's user
-		g.run(weir, "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
-		g.run(weir, "client", "add", "gitea", "--file", "client.cap", admin),
+		g.runProgram(weir, "pool", "create", "gitea", "--worker-cap", "worker.cap", admin),
+		g.runProgram(weir, "client", "add", "gitea", "--file", "client.cap", admin),
 		g.startProcess(weir, worker...),
 	)
 	if err != nil {
@@ -141,13 +141,13 @@ func startPoolWithKey(g *gitea, dir string) (capability []byte, err error) {
 	return os.ReadFile(filepath.Join(g.dir, "client.cap"))
 }
 
-func (w workflow) check(g *gitea) error {
-	if err := w.push(g); err != nil {
+func (w workflow) checkRuns(g *gitea) error {
+	if err := w.pushRepository(g); err != nil {
 		return err
 	}
 	runPage := "/" + giteaUser + "/" + w.repository + "/actions/runs/1"
 	if w.cancelAfter != "" {
-		if err := w.cancel(g, runPage); err != nil {
+		if err := w.cancelRun(g, runPage); err != nil {
 			return err
 		}
 	}
@@ -164,7 +164,7 @@ const pushProject = `git init -q -b main "$1"; cd "$1"; mkdir -p .github/workflo
 printf %s "$2" >Makefile; printf %s "$3" >.github/workflows/build.yml
 git add .; git -c user.name=Ada -c user.email=ada@example.org commit -qm first; git push -q "$4" main`
 
-func (w workflow) push(g *gitea) error {
+func (w workflow) pushRepository(g *gitea) error {
 	text, err := os.ReadFile(w.file)
 	if err != nil {
 		return err
@@ -177,11 +177,11 @@ func (w workflow) push(g *gitea) error {
 		}
 		edited = strings.Replace(edited, pair[0], pair[1], 1)
 	}
-	if err := g.call("POST", "/user/repos", map[string]any{"name": w.repository, "private": w.isPrivate}, nil); err != nil {
+	if err := g.callAPI("POST", "/user/repos", map[string]any{"name": w.repository, "private": w.isPrivate}, nil); err != nil {
 		return err
 	}
 	remote := strings.Replace(g.url, "//", "//"+giteaUser+":"+g.password+"@", 1) + "/" + giteaUser + "/" + w.repository
-	return g.run("sh", "-ec", pushProject, "sh", w.repository, projectMakefile, edited, remote)
+	return g.runProgram("sh", "-ec", pushProject, "sh", w.repository, projectMakefile, edited, remote)
 }
 
 // readRun returns the conclusions of the run's jobs, which are empty while they last, and their logs.
@@ -193,12 +193,12 @@ func (w workflow) readRun(g *gitea) (conclusions []string, logs string, err erro
 		}
 	}
 	path := "/repos/" + giteaUser + "/" + w.repository + "/actions/jobs"
-	if err := g.call("GET", path, nil, &list); err != nil {
+	if err := g.callAPI("GET", path, nil, &list); err != nil {
 		return nil, "", err
 	}
 	for _, job := range list.Jobs {
 		var log string
-		if err := g.call("GET", fmt.Sprintf("%s/%d/logs", path, job.ID), nil, &log); err != nil {
+		if err := g.callAPI("GET", fmt.Sprintf("%s/%d/logs", path, job.ID), nil, &log); err != nil {
 			log = err.Error()
 		}
 		conclusions, logs = append(conclusions, job.Conclusion), logs+log
@@ -207,8 +207,8 @@ func (w workflow) readRun(g *gitea) (conclusions []string, logs string, err erro
 	return conclusions, logs, nil
 }
 
-// cancel cancels the run, and checks that its build ends.
-func (w workflow) cancel(g *gitea, runPage string) error {
+// cancelRun cancels the run, and checks that its build ends.
+func (w workflow) cancelRun(g *gitea, runPage string) error {
 	var job string
 	err := waitFor("the build to begin", func() error {
 		_, logs, err := w.readRun(g)
