@@ -20,33 +20,7 @@ import (
 	"github.com/weirbuild/weir/proto/seal"
 )
 
-// clusterDir is the directory of weir setup on the operator's machine.
-type clusterDir string
-
-const defaultClusterDir = "weir-cluster"
-
 const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's machine that cannot: see weir worker --teams"
-
-func (d clusterDir) joinPath(names ...string) string {
-	return filepath.Join(append([]string{string(d)}, names...)...)
-}
-func (d clusterDir) planFile() string             { return d.joinPath("plan.json") }
-func (d clusterDir) adminFile() string            { return d.joinPath("admin.cap") }
-func (d clusterDir) workerFile() string           { return d.joinPath("worker.cap") }
-func (d clusterDir) nodeFile(n setup.Node) string { return d.joinPath(n.Name + ".setup") }
-func (d clusterDir) tlsDir(n setup.Node) string   { return d.joinPath("tls", n.Name) }
-
-func (d clusterDir) readPlan() (setup.Plan, error) {
-	text, err := smallfile.Read(d.planFile())
-	if err != nil {
-		return setup.Plan{}, err
-	}
-	plan, err := setup.ParsePlan(text)
-	if err != nil {
-		return plan, fmt.Errorf("%s: %w", d.planFile(), err)
-	}
-	return plan, nil
-}
 
 func newSetup(e *env) *cobra.Command {
 	c := &cobra.Command{
@@ -84,14 +58,15 @@ func newSetupPlan(e *env) *cobra.Command {
 			if err != nil {
 				return usageError("%w; see `weir setup plan --help`", err)
 			}
-			if err := clusterDir(dir).writePlan(plan); err != nil {
+			d := findClusterDir(dir)
+			if err := d.writePlan(plan); err != nil {
 				return err
 			}
-			if err := e.restoreWorkerFile(clusterDir(dir), plan); err != nil {
+			if err := e.restoreWorkerFile(d, plan); err != nil {
 				return err
 			}
 			e.warnOfUnknownHosts(c.Context(), plan)
-			e.printNextSteps(clusterDir(dir), plan, finish)
+			e.printNextSteps(d, plan, finish)
 			if !finish {
 				return nil
 			}
@@ -142,6 +117,7 @@ func (d clusterDir) writePlan(plan setup.Plan) error {
 
 // assembleNodeFile reads a node's keys.
 func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeFile, error) {
+	plan.Workers, plan.Packages = nil, nil // no node needs them
 	f := setup.NodeFile{Plan: plan, Name: n.Name, TLS: map[string]string{}}
 	for _, name := range setup.TLSFiles {
 		text, err := smallfile.Read(filepath.Join(d.tlsDir(n), name))
@@ -273,7 +249,7 @@ func (e *env) printNextSteps(d clusterDir, plan setup.Plan, isFinishing bool) {
 
 // finishCommand returns the command line that finishes this directory's plan.
 func (d clusterDir) finishCommand() string {
-	if d == defaultClusterDir {
+	if d == findClusterDir(defaultClusterDir) {
 		return "weir setup finish"
 	}
 	return "weir setup finish --dir " + string(d)

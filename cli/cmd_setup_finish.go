@@ -64,7 +64,7 @@ type setupFinisher struct {
 }
 
 func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
-	f := setupFinisher{env: e, dir: clusterDir(o.dir), client: o.client, wait: o.wait, buildWait: max(o.wait, time.Minute)}
+	f := setupFinisher{env: e, dir: findClusterDir(o.dir), client: o.client, wait: o.wait, buildWait: max(o.wait, time.Minute)}
 	if f.plan, err = f.dir.readPlan(); errors.Is(err, fs.ErrNotExist) {
 		return usageError("there is no plan in %s: run this command where you ran `weir setup plan`, or name the directory with --dir", o.dir)
 	}

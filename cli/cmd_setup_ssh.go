@@ -45,7 +45,7 @@ func newSetupSSH(e *env) *cobra.Command {
 			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
 			"  weir setup ssh --worker w3",
 		RunE: func(c *cobra.Command, nodes []string) error {
-			s := &sshSetup{env: e, sshOptions: o, dir: clusterDir(o.dir)}
+			s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
 			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
 				return usageError("%w", err)
 			}

@@ -119,8 +119,7 @@ func (s *sshSetup) extendPlan(ctx context.Context) error {
 	return nil
 }
 
-// planWorkers names each worker after its destination: the hosts' own names are often all the same. The name has
-// the whole host and the port, since a later run may add a machine that differs only there.
+// planWorkers names each worker after its destination.
 func (s *sshSetup) planWorkers(ctx context.Context) error {
 	taken := map[string]bool{}
 	for _, text := range s.workers {
@@ -132,8 +131,7 @@ func (s *sshSetup) planWorkers(ctx context.Context) error {
 		if i < 0 {
 			i, s.machines = len(s.machines), append(s.machines, &sshMachine{Destination: d})
 		}
-		hostAndPort := text[strings.LastIndexAny(text, "@/")+1:]
-		name := strings.Trim(strings.ReplaceAll(hostAndPort, ":", "-"), "-.")
+		name := setup.WorkerNameFor(text)
 		if taken[name] {
 			return fmt.Errorf("worker %s is named twice: if these are different machines, give them aliases in ssh's configuration", name)
 		}

@@ -12,7 +12,6 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/weirbuild/weir/internal/smallfile"
-	"github.com/weirbuild/weir/internal/textfile"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -118,8 +117,7 @@ func (m Machine) Setting(name, key string) (value string, isSet bool) {
 	return node.Value, isSet
 }
 
-func (m Machine) readSettings(name string) (settings map[string]yaml.Node) {
-	text, _ := m.readIfExists(configDir + "/" + name)
-	_ = yaml.Unmarshal([]byte(textfile.String(text)), &settings) // the service explains what is wrong with a file
-	return settings
+func (m Machine) readSettings(name string) map[string]yaml.Node {
+	text, _ := m.readIfExists(configDir + "/" + name) // the service explains what is wrong with a file
+	return parseSettings(text)
 }

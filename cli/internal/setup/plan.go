@@ -26,7 +26,7 @@ const format = 1
 
 const defaultPort = "7000"
 
-// Plan describes a new cluster. It has no secrets.
+// Plan describes a cluster. It has no secrets.
 type Plan struct {
 	Format  int    `json:"weir_setup"`
 	Nodes   []Node `json:"nodes"`
@@ -38,6 +38,17 @@ type Plan struct {
 	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
 
 	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
+
+	// Releases up to 0.4.0 wrote neither of these, and drop them when they extend a plan.
+	Workers  []PlannedWorker `json:"workers,omitempty"`  // those that weir setup ssh has added
+	Packages []string        `json:"packages,omitempty"` // names of the files in the directory's packages; none: the machines have the program, or it is unknown
+}
+
+// PlannedWorker is a worker of a plan.
+type PlannedWorker struct {
+	Name  string `json:"name"` // in the cluster
+	Pool  string `json:"pool"`
+	Login string `json:"login"` // its destination for ssh
 }
 
 // Node is a node of a plan.

@@ -49,6 +49,7 @@ type Remote struct {
 
 	shell *sshshell.Shell
 
+	hostName  string
 	arch      string // as uname names it
 	installed string // path of its weir; empty: it has none
 	isMember  bool   // it has the keys of a node or a worker
@@ -58,7 +59,7 @@ type Remote struct {
 	packageFile string // in the shell's directory; empty: none is to be installed
 }
 
-const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"
+const describeMachine = `echo "system=$(uname -s)"; echo "arch=$(uname -m)"; echo "host=$(uname -n)"
 [ ! -d /run/systemd/system ] || echo systemd=yes
 for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || echo installed=$path; done
 [ ! -e ` + tlsDir + "/" + certFile + ` ] && [ ! -e ` + workerCap + ` ] || echo member=yes
@@ -86,7 +87,7 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 		return nil, err
 	}
 	return &Remote{HasNodeData: facts["data"] != "", shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
-		isMember: facts["member"] != ""}, nil
+		isMember: facts["member"] != "", hostName: facts["host"]}, nil
 }
 
 // Close removes what was copied to the machine, and logs out.
