@@ -37,6 +37,8 @@ type ConsoleMessage struct {
 	Size          *WindowSize `protobuf:"bytes,8,opt,name=size,proto3" json:"size,omitempty"`
 	HangUp        bool        `protobuf:"varint,9,opt,name=hang_up,json=hangUp,proto3" json:"hang_up,omitempty"` // end the process
 	Resumed       uint64      `protobuf:"varint,11,opt,name=resumed,proto3" json:"resumed,omitempty"`            // how many suspended frames the client has answered; the process then goes on
+	Signal        string      `protobuf:"bytes,12,opt,name=signal,proto3" json:"signal,omitempty"`               // with hang_up: SIGINT, SIGQUIT or SIGTERM, in place of SIGHUP
+	Hurry         bool        `protobuf:"varint,13,opt,name=hurry,proto3" json:"hurry,omitempty"`                // a process that is being stopped gets no more time to clean up
 	Refusal       string      `protobuf:"bytes,10,opt,name=refusal,proto3" json:"refusal,omitempty"`             // from the worker: why the client cannot attach
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -140,6 +142,20 @@ func (x *ConsoleMessage) GetResumed() uint64 {
 		return x.Resumed
 	}
 	return 0
+}
+
+func (x *ConsoleMessage) GetSignal() string {
+	if x != nil {
+		return x.Signal
+	}
+	return ""
+}
+
+func (x *ConsoleMessage) GetHurry() bool {
+	if x != nil {
+		return x.Hurry
+	}
+	return false
 }
 
 func (x *ConsoleMessage) GetRefusal() string {
@@ -356,6 +372,7 @@ type ConsoleFrame struct {
 	//	*ConsoleFrame_Ready
 	//	*ConsoleFrame_End
 	//	*ConsoleFrame_Suspended
+	//	*ConsoleFrame_Signalled
 	Content       isConsoleFrame_Content `protobuf_oneof:"content"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -452,6 +469,15 @@ func (x *ConsoleFrame) GetSuspended() bool {
 	return false
 }
 
+func (x *ConsoleFrame) GetSignalled() bool {
+	if x != nil {
+		if x, ok := x.Content.(*ConsoleFrame_Signalled); ok {
+			return x.Signalled
+		}
+	}
+	return false
+}
+
 type isConsoleFrame_Content interface {
 	isConsoleFrame_Content()
 }
@@ -480,6 +506,10 @@ type ConsoleFrame_Suspended struct {
 	Suspended bool `protobuf:"varint,6,opt,name=suspended,proto3,oneof"` // the process on a terminal has stopped, as after Ctrl-Z
 }
 
+type ConsoleFrame_Signalled struct {
+	Signalled bool `protobuf:"varint,12,opt,name=signalled,proto3,oneof"` // the process has got the signal that stops it
+}
+
 func (*ConsoleFrame_Data) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_ErrorData) isConsoleFrame_Content() {}
@@ -491,6 +521,8 @@ func (*ConsoleFrame_Ready) isConsoleFrame_Content() {}
 func (*ConsoleFrame_End) isConsoleFrame_Content() {}
 
 func (*ConsoleFrame_Suspended) isConsoleFrame_Content() {}
+
+func (*ConsoleFrame_Signalled) isConsoleFrame_Content() {}
 
 type ConsoleEnd struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -548,7 +580,7 @@ var File_weir_v1_console_proto protoreflect.FileDescriptor
 
 const file_weir_v1_console_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xf5\x02\n" +
+	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xa3\x03\n" +
 	"\x0eConsoleMessage\x12.\n" +
 	"\x06attach\x18\x01 \x01(\v2\x16.weir.v1.AttachRequestR\x06attach\x12+\n" +
 	"\x05hello\x18\x02 \x01(\v2\x15.weir.v1.ConsoleHelloR\x05hello\x12\x16\n" +
@@ -559,7 +591,9 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x05start\x18\a \x01(\bR\x05start\x12'\n" +
 	"\x04size\x18\b \x01(\v2\x13.weir.v1.WindowSizeR\x04size\x12\x17\n" +
 	"\ahang_up\x18\t \x01(\bR\x06hangUp\x12\x18\n" +
-	"\aresumed\x18\v \x01(\x04R\aresumed\x12\x18\n" +
+	"\aresumed\x18\v \x01(\x04R\aresumed\x12\x16\n" +
+	"\x06signal\x18\f \x01(\tR\x06signal\x12\x14\n" +
+	"\x05hurry\x18\r \x01(\bR\x05hurry\x12\x18\n" +
 	"\arefusal\x18\n" +
 	" \x01(\tR\arefusal\"\x8c\x01\n" +
 	"\rAttachRequest\x12\x10\n" +
@@ -575,7 +609,7 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
 	"\x06ticket\x18\x03 \x01(\tR\x06ticket\x12\x14\n" +
-	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xcb\x01\n" +
+	"\x05relay\x18\x04 \x01(\bR\x05relay\"\xeb\x01\n" +
 	"\fConsoleFrame\x12\x14\n" +
 	"\x04data\x18\x01 \x01(\fH\x00R\x04data\x12\x1f\n" +
 	"\n" +
@@ -583,7 +617,8 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x06notice\x18\x03 \x01(\tH\x00R\x06notice\x12\x16\n" +
 	"\x05ready\x18\x04 \x01(\tH\x00R\x05ready\x12'\n" +
 	"\x03end\x18\x05 \x01(\v2\x13.weir.v1.ConsoleEndH\x00R\x03end\x12\x1e\n" +
-	"\tsuspended\x18\x06 \x01(\bH\x00R\tsuspendedB\t\n" +
+	"\tsuspended\x18\x06 \x01(\bH\x00R\tsuspended\x12\x1e\n" +
+	"\tsignalled\x18\f \x01(\bH\x00R\tsignalledB\t\n" +
 	"\acontent\"J\n" +
 	"\n" +
 	"ConsoleEnd\x12*\n" +
@@ -650,6 +685,7 @@ func file_weir_v1_console_proto_init() {
 		(*ConsoleFrame_Ready)(nil),
 		(*ConsoleFrame_End)(nil),
 		(*ConsoleFrame_Suspended)(nil),
+		(*ConsoleFrame_Signalled)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
