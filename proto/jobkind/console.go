@@ -31,6 +31,8 @@ const (
 // CheckConsole refuses a job whose streams, terminal or shell could not work.
 func CheckConsole(spec *pb.JobSpec) error {
 	switch {
+	case spec.ForwardsPorts && !TakesGuests(spec):
+		return errNoForwarding
 	case !spec.Streams && spec.Terminal != nil:
 		return errors.New("a job with a terminal must have streams too")
 	case !spec.Streams && !spec.AllowShell:
@@ -54,6 +56,8 @@ func CheckAttach(spec *pb.JobSpec, r *pb.AttachRequest) error {
 		return errors.New("the job's command has no streams: read its log instead")
 	case r.Guest == nil:
 		return nil
+	case len(r.Guest.ForwardedPorts) > 0:
+		return checkForward(spec, r.Guest)
 	case !TakesGuests(spec) && spec.Streams:
 		return errors.New("the job has secrets, so it takes a second process only with --allow-shell, which trusts the nodes with them")
 	case !TakesGuests(spec):

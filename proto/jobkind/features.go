@@ -52,6 +52,7 @@ const (
 	Reopen
 	Layers
 	Workspace
+	Forward
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -98,6 +99,7 @@ var features = []struct {
 	{KeepFailed, "keep-failed", 13, "--keep-failed", func(s *pb.JobSpec) bool { return s.GetKeepFailedMs() != 0 }},
 	{Layers, "layers", 13, "uploads in layers, or with --include-git", func(s *pb.JobSpec) bool { return s.GetLayers() != nil }},
 	{Workspace, "workspace", 13, "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
+	{Forward, "forward", 14, "--forward", (*pb.JobSpec).GetForwardsPorts},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

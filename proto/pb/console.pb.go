@@ -243,11 +243,14 @@ func (x *AttachRequest) GetGuest() *GuestProcess {
 
 // GuestProcess is a second process in a running job.
 type GuestProcess struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Argv          []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`         // empty: a shell
-	Terminal      *Terminal              `protobuf:"bytes,2,opt,name=terminal,proto3" json:"terminal,omitempty"` // absent: pipes
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Argv     []string               `protobuf:"bytes,1,rep,name=argv,proto3" json:"argv,omitempty"`         // empty: a shell
+	Terminal *Terminal              `protobuf:"bytes,2,opt,name=terminal,proto3" json:"terminal,omitempty"` // absent: pipes
+	// With ports, the process is weir's own relay to them, and its input and output carry the connections
+	// (package forward). argv is then one zero byte, which older nodes and workers refuse. From level 14.
+	ForwardedPorts []uint32 `protobuf:"varint,30,rep,packed,name=forwarded_ports,json=forwardedPorts,proto3" json:"forwarded_ports,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GuestProcess) Reset() {
@@ -290,6 +293,13 @@ func (x *GuestProcess) GetArgv() []string {
 func (x *GuestProcess) GetTerminal() *Terminal {
 	if x != nil {
 		return x.Terminal
+	}
+	return nil
+}
+
+func (x *GuestProcess) GetForwardedPorts() []uint32 {
+	if x != nil {
+		return x.ForwardedPorts
 	}
 	return nil
 }
@@ -601,10 +611,11 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
 	"\x06resume\x18\x04 \x01(\bR\x06resume\x12+\n" +
-	"\x05guest\x18\x05 \x01(\v2\x15.weir.v1.GuestProcessR\x05guest\"Q\n" +
+	"\x05guest\x18\x05 \x01(\v2\x15.weir.v1.GuestProcessR\x05guest\"z\n" +
 	"\fGuestProcess\x12\x12\n" +
 	"\x04argv\x18\x01 \x03(\tR\x04argv\x12-\n" +
-	"\bterminal\x18\x02 \x01(\v2\x11.weir.v1.TerminalR\bterminal\"d\n" +
+	"\bterminal\x18\x02 \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12'\n" +
+	"\x0fforwarded_ports\x18\x1e \x03(\rR\x0eforwardedPorts\"d\n" +
 	"\fConsoleHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

@@ -405,6 +405,7 @@ type JobSpec struct {
 	Terminal           *Terminal      `protobuf:"bytes,37,opt,name=terminal,proto3" json:"terminal,omitempty"`                                                  // with streams: the command gets a terminal instead of pipes
 	JoinsErrors        bool           `protobuf:"varint,45,opt,name=joins_errors,json=joinsErrors,proto3" json:"joins_errors,omitempty"`                        // with streams: errors go to the output, in order, as with 2>&1
 	AllowShell         bool           `protobuf:"varint,38,opt,name=allow_shell,json=allowShell,proto3" json:"allow_shell,omitempty"`                           // its client may start a second process in it, and send it input although it has secrets
+	ForwardsPorts      bool           `protobuf:"varint,50,opt,name=forwards_ports,json=forwardsPorts,proto3" json:"forwards_ports,omitempty"`                  // its client will forward ports into it, so its pool and worker must allow that; from level 14
 	KeepFailedMs       int64          `protobuf:"varint,39,opt,name=keep_failed_ms,json=keepFailedMs,proto3" json:"keep_failed_ms,omitempty"`                   // how long the worker keeps the job's directory if the build fails; from level 13
 	Reopens            uint64         `protobuf:"varint,40,opt,name=reopens,proto3" json:"reopens,omitempty"`                                                   // the finished job that this one looks into; such a job saves no cache; from level 13
 	KeptOn             string         `protobuf:"bytes,41,opt,name=kept_on,json=keptOn,proto3" json:"kept_on,omitempty"`                                        // the worker that has kept the directory of that job; empty: start from the source
@@ -693,6 +694,13 @@ func (x *JobSpec) GetJoinsErrors() bool {
 func (x *JobSpec) GetAllowShell() bool {
 	if x != nil {
 		return x.AllowShell
+	}
+	return false
+}
+
+func (x *JobSpec) GetForwardsPorts() bool {
+	if x != nil {
+		return x.ForwardsPorts
 	}
 	return false
 }
@@ -4009,8 +4017,7 @@ var File_weir_v1_job_proto protoreflect.FileDescriptor
 
 const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\xee\n" +
-	"\n" +
+	"\x11weir/v1/job.proto\x12\aweir.v1\x1a\x14weir/v1/bundle.proto\"\x95\v\n" +
 	"\aJobSpec\x12/\n" +
 	"\acommand\x18\x01 \x01(\v2\x13.weir.v1.CommandJobH\x00R\acommand\x122\n" +
 	"\bobuilder\x18\x02 \x01(\v2\x14.weir.v1.ObuilderJobH\x00R\bobuilder\x12/\n" +
@@ -4048,7 +4055,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\bterminal\x18% \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12!\n" +
 	"\fjoins_errors\x18- \x01(\bR\vjoinsErrors\x12\x1f\n" +
 	"\vallow_shell\x18& \x01(\bR\n" +
-	"allowShell\x12$\n" +
+	"allowShell\x12%\n" +
+	"\x0eforwards_ports\x182 \x01(\bR\rforwardsPorts\x12$\n" +
 	"\x0ekeep_failed_ms\x18' \x01(\x03R\fkeepFailedMs\x12\x18\n" +
 	"\areopens\x18( \x01(\x04R\areopens\x12\x17\n" +
 	"\akept_on\x18) \x01(\tR\x06keptOnB\x06\n" +

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/proto"
 
@@ -29,14 +30,14 @@ func (s *Server) checkTerminalsAllowed(pool string) (err error) {
 	s.Store.View(func(st *fsm.State) {
 		if p, ok := st.Pool(pool); ok && p.Limits().Terminals == pb.Switch_SWITCH_OFF {
 			err = &fsm.Refusal{Kind: reason.Denied, Message: fmt.Sprintf(
-				"pool %s forbids terminals and second processes in jobs: its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
+				"pool %s forbids terminals, second processes and forwarded ports in jobs: its operator can allow them (weir pool set %[1]s --terminals on)", pool)}
 		}
 	})
 	return err
 }
 
-// admitAttach returns the running job that the caller may attach to. It records a new terminal or second
-// process in the audit.
+// admitAttach returns the running job that the caller may attach to. It records a new terminal, second
+// process or forward in the audit.
 func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job, error) {
 	if r == nil {
 		return nil, invalidError("a console's first message must say what to attach to")
@@ -67,7 +68,10 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 // auditAttach leaves out the command, whose arguments may be confidential.
 func (s *Server) auditAttach(ctx context.Context, job *fsm.Job, guest *pb.GuestProcess) error {
 	change := &pb.RecordChange{Action: "job.terminal", Pool: job.Pool, Target: job.ID.String(), Detail: "worker=" + job.Last().Worker}
-	if guest != nil {
+	if ports := guest.GetForwardedPorts(); len(ports) > 0 {
+		change.Action = "job.forward"
+		change.Detail += " ports=" + strings.ReplaceAll(strings.Trim(fmt.Sprint(ports), "[]"), " ", ",")
+	} else if guest != nil {
 		change.Detail += " process=second"
 		if guest.Terminal == nil {
 			change.Action = "job.exec"

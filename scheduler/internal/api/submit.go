@@ -67,7 +67,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if err := s.checkPoolLimits(client, req); err != nil {
 		return submission{}, err
 	}
-	if req.Spec.Terminal != nil {
+	if req.Spec.Terminal != nil || req.Spec.ForwardsPorts {
 		if err := s.checkTerminalsAllowed(req.Pool); err != nil {
 			return submission{}, err
 		}
