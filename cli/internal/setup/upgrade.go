@@ -1,0 +1,197 @@
+package setup
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/lazyregexp"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/backup"
+)
+
+// PreviousProgram is where an upgrade keeps the PlainProgram that it has replaced.
+const PreviousProgram = PlainProgram + ".previous"
+
+// Upgrade is a new weir that has been copied to a machine. Its methods ask nothing of that weir which
+// released ones cannot do, since it may be an earlier release that the cluster goes back to.
+type Upgrade struct {
+	New          Build
+	UsesPackage  bool // the machine has weir's package, and is to get the new one
+	UsesPlain    bool // a service runs PlainProgram, which is to be replaced
+	IsPathHidden bool // no service runs PlainProgram, but it is another build and comes first in PATH
+
+	remote *Remote
+}
+
+// packageCommands are the scripts for one kind of package. The new one is weir.deb or weir.rpm.
+type packageCommands struct {
+	isPresent string // succeeds also if the installation was interrupted
+	isCurrent string // succeeds if the new package's version is completely installed
+	install   string // also goes back, replaces a package of the same version, and repairs an interrupted installation
+}
+
+// These use dpkg and rpm themselves, as apt and dnf skip another build of the installed version. dpkg does not wait
+// for its lock, and forgets a hold.
+var commandsByManager = map[string]packageCommands{
+	"apt-get": {
+		isPresent: `dpkg-query -W -f '${db:Status-Status}\n' weir | grep -qvx -e not-installed -e config-files`,
+		isCurrent: `[ "$(dpkg-query -W -f '${db:Status-Status} ${Version}' weir)" = "installed $(dpkg-deb -f weir.deb Version)" ]`,
+		install: `selection=$(dpkg --get-selections weir); tries=0
+until DEBIAN_FRONTEND=noninteractive dpkg --force-confold --install weir.deb >log 2>&1; do
+	tries=$((tries + 1))
+	if [ $tries = 600 ] || ! grep -q 'locked by another' log; then cat log; exit 1; fi
+	sleep 1
+done
+case $selection in *hold) echo "$selection" | dpkg --set-selections ;; esac`,
+	},
+	"dnf": {
+		isPresent: `rpm -q weir`,
+		isCurrent: `[ "$(rpm -q weir)" = "$(rpm -qp weir.rpm)" ]`,
+		install:   `rpm --upgrade --force weir.rpm`,
+	},
+}
+
+// StageUpgrade copies the package that fits the machine, or else this program, to the shell's directory. programs
+// are those that its services start. A machine keeps its kind of installation: one without the package gets
+// only the package's program.
+func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err error) {
+	if len(packages) > 0 {
+		err = r.unpackPackage(packages)
+	} else {
+		err = r.copyProgram()
+	}
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.shell.Run("./weir --version"); err != nil {
+		return nil, fmt.Errorf("the new weir does not run on its processor (%s) or system: give the right --package: %w", r.arch, err)
+	}
+	u = &Upgrade{remote: r, UsesPlain: slices.Contains(programs, PlainProgram)}
+	if u.New, err = r.readBuild("weir"); err != nil {
+		return nil, err
+	}
+	plain, err := r.readBuild(PlainProgram)
+	if err != nil {
+		return nil, err
+	}
+	u.IsPathHidden = !u.UsesPlain && plain.Sum != "" && plain.Sum != u.New.Sum
+	return u, u.decideOnPackage(slices.Contains(programs, PackagedProgram))
+}
+
+// decideOnPackage sets UsesPackage. It refuses to write over the package's program, unless that is the new one anyway.
+func (u *Upgrade) decideOnPackage(isNeeded bool) error {
+	r := u.remote
+	hasPackage, err := r.runCondition(commandsByManager[r.manager].isPresent)
+	if err != nil {
+		return err
+	}
+	u.UsesPackage = r.packageFile != "" && (hasPackage || isNeeded)
+	if u.UsesPackage || !isNeeded {
+		return nil
+	}
+	installed, err := r.readBuild(PackagedProgram)
+	if err == nil && installed.Sum != u.New.Sum {
+		err = fmt.Errorf("it runs the package's %s: give the new package with --package", PackagedProgram)
+	}
+	return err
+}
+
+// runCondition reports whether a command succeeds. An empty one does not.
+func (r *Remote) runCondition(command string) (bool, error) {
+	if command == "" {
+		return false, nil
+	}
+	said, err := r.shell.Run("if { " + command + "; } >/dev/null 2>&1; then echo yes; fi")
+	return said == "yes", err
+}
+
+// IsInstalled reports whether the machine's services would start with the new weir.
+func (u *Upgrade) IsInstalled() (bool, error) {
+	needsPackage, err := u.needsPackage()
+	if err != nil {
+		return false, err
+	}
+	needsPlain, err := u.needsPlain()
+	return !needsPackage && !needsPlain, err
+}
+
+func (u *Upgrade) needsPackage() (bool, error) {
+	if !u.UsesPackage {
+		return false, nil
+	}
+	isCurrent, err := u.remote.runCondition(commandsByManager[u.remote.manager].isCurrent)
+	if err != nil {
+		return false, err
+	}
+	installed, err := u.remote.readBuild(PackagedProgram)
+	return !isCurrent || installed.Sum != u.New.Sum, err
+}
+
+func (u *Upgrade) needsPlain() (bool, error) {
+	if !u.UsesPlain {
+		return false, nil
+	}
+	installed, err := u.remote.readBuild(PlainProgram)
+	return installed.Sum != u.New.Sum, err
+}
+
+// Install installs the new weir as far as that is not done, and restarts nothing. isOldSound means that the
+// installed program has been seen to work, and so deserves to replace PreviousProgram.
+func (u *Upgrade) Install(isOldSound bool) error {
+	needsPackage, err := u.needsPackage()
+	if err == nil && needsPackage { // the variable keeps the package's script from restarting the worker
+		_, err = u.remote.shell.Run("export WEIR_SETUP_UPGRADE=1\n" + commandsByManager[u.remote.manager].install)
+	}
+	if err != nil {
+		return fmt.Errorf("install the package: %w", err)
+	}
+	needsPlain, err := u.needsPlain()
+	if err == nil && needsPlain {
+		_, err = u.remote.shell.Run(fmt.Sprintf(`trap 'rm -f %[1]s.new' EXIT
+install -m 755 weir %[1]s.new; sync %[1]s.new
+if [ -e %[1]s ] && { %[3]t || [ ! -e %[2]s ]; }; then ln -f %[1]s %[2]s; fi
+mv -f %[1]s.new %[1]s`, PlainProgram, PreviousProgram, isOldSound))
+	}
+	if err != nil {
+		return fmt.Errorf("install %s: %w", PlainProgram, err)
+	}
+	return nil
+}
+
+// CheckNodeConfig refuses a configuration that the installed program accepts, and the new one does not. What
+// both refuse may work with the unit's environment.
+func (u *Upgrade) CheckNodeConfig(installed string) error {
+	const check = " server --check --config " + configDir + "/" + NodeConfig
+	if _, err := u.remote.shell.Run("! " + installed + check + " >/dev/null 2>&1 || ./weir" + check); err != nil {
+		return fmt.Errorf("the new weir refuses %s/%s: %w", configDir, NodeConfig, err)
+	}
+	return nil
+}
+
+var supportedLevel = lazyregexp.New(`this program supports (\d+)`)
+
+// ReadFeatureLevel returns the newest feature level of the new weir. No command prints that, but every release
+// that has snapshots names it when it refuses one of a higher level.
+func (u *Upgrade) ReadFeatureLevel() (uint32, error) {
+	var probe bytes.Buffer
+	if err := backup.Write(&probe, &pb.SnapshotFile{FeatureLevel: math.MaxUint32}, strings.NewReader("")); err != nil {
+		return 0, err
+	}
+	if err := u.remote.shell.Upload("probe.snap", &probe, int64(probe.Len())); err != nil {
+		return 0, err
+	}
+	said, err := u.remote.shell.Run("./weir snapshot inspect probe.snap || :")
+	if err != nil {
+		return 0, err
+	}
+	found := supportedLevel.FindStringSubmatch(said)
+	if found == nil {
+		return 0, fmt.Errorf("the new weir, %s, does not tell its feature level: install it by hand, as docs/operate/upgrade.md says", u.New.Release())
+	}
+	level, err := strconv.ParseUint(found[1], 10, 32)
+	return uint32(level), err
+}
