@@ -24,7 +24,7 @@ const setupTeamsHelp = "keep the pool's clients apart, and refuse a worker's mac
 
 func newSetup(e *env) *cobra.Command {
 	c := &cobra.Command{
-		Use: "setup", Short: "Set up a new cluster, or add a node or a worker",
+		Use: "setup", Short: "Set up, extend and upgrade a cluster",
 		Long: "Set up a cluster on machines with systemd: in one command over ssh, or in three steps with weir's package. " +
 			"Each command can be repeated.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
@@ -38,7 +38,7 @@ func newSetup(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newSetupSSH(e), newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
+	c.AddCommand(newSetupSSH(e), newSetupUpgrade(e), newSetupRenew(e), newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
 	return c
 }
 

@@ -48,7 +48,7 @@ func newRunbook(w *world) *runbook {
 			}
 			for _, found := range []*regexp.Regexp{inProse, inBlock}[i%2].FindAllStringSubmatch(part, -1) {
 				// cli/release/packages runs the first, and the second is for developers.
-				if !strings.HasPrefix(found[1], "weir setup ssh ") && found[1] != "weir exec" {
+				if !strings.HasPrefix(found[1], "weir setup ") && found[1] != "weir exec" {
 					r.pages[strings.Join(strings.Fields(found[1]), " ")] = filepath.Base(page)
 				}
 			}

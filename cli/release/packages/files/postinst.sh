@@ -65,7 +65,8 @@ if [ "${action:-none}" != none ]; then
 	echo "Warning: stopping or restarting weir-worker ends this machine (SuccessAction=$action)."
 	echo "Replace its drop-in with the one in /usr/share/doc/weir/docs/operate/autoscaling.md."
 fi
-if outdated weir-worker; then
+# weir setup upgrade restarts a worker itself, after the nodes and when its turn has come.
+if [ -z "${WEIR_SETUP_UPGRADE:-}" ] && outdated weir-worker; then
 	case "$(worker_property Restart) ${action:-none}" in
 	"always none" | "on-success none")
 		# The worker exits when its builds have ended, and systemd starts it again.
@@ -82,7 +83,8 @@ if outdated weir-web; then
 	systemctl try-restart --no-block weir-web # visitors stay signed in
 fi
 if outdated weir-server; then
-	echo "weir-server still runs the previous version. Restart one node at a time with"
+	echo "weir-server still runs the previous version. Run 'weir setup upgrade' where the"
+	echo "cluster's directory is, or restart one node at a time with"
 	echo "  systemctl restart weir-server"
 	echo "and wait until 'weir status' shows every node as ready before you restart the next."
 fi

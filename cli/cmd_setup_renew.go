@@ -1,0 +1,270 @@
+package cli
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/smallfile"
+	"github.com/weirbuild/weir/proto/mtls"
+)
+
+const (
+	// renewalMargin is how soon a certificate must end for an upgrade to renew it.
+	renewalMargin = 90 * day
+	// maxClockLag is how far a node's clock may be behind: a new certificate is valid from five minutes ago.
+	maxClockLag = 4 * time.Minute
+
+	machinePollInterval = 500 * time.Millisecond
+	handshakeTimeout    = 10 * time.Second
+)
+
+const missingNodeAdvice = "If ssh knows a machine by another name, give that with --login. If it is gone\nfor good, use `weir setup remove`"
+
+func newSetupRenew(e *env) *cobra.Command {
+	var o maintenanceOptions
+	c := &cobra.Command{
+		Use: "renew", Short: "Give the nodes new certificates over ssh",
+		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
+			"that the node uses it. No node restarts, and builds continue. This also works after the certificates have expired.\n\n" +
+			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached, the others are renewed, " +
+			"and the exit code is 7. After a failure, run the command again.",
+		Example: "  weir setup renew",
+		Args:    cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			s, err := e.beginMaintenance(c.Context(), o)
+			if err != nil {
+				return err
+			}
+			defer s.endMaintenance()
+			return s.renewAllNodes(c.Context())
+		},
+	}
+	o.addFlags(e, c, "longest `time` to wait until a node uses its new certificate")
+	return c
+}
+
+// renewal is a node that is to get a new certificate.
+type renewal struct {
+	*memberMachine
+	old setup.NodeTLS
+}
+
+func (s *maintenance) renewAllNodes(ctx context.Context) error {
+	ca, err := s.loadRenewingCA()
+	if err != nil {
+		return usageError("%w", err)
+	}
+	all, err := s.statusOfNodes(ctx, s.admin)
+	if err != nil {
+		return err
+	}
+	hosts := s.listClusterHosts(membersOf(all.Nodes), nil)
+	leftOut, _, err := s.logInToHosts(ctx, hosts)
+	if err != nil {
+		return err
+	}
+	renewals, err := s.checkAllRenewals(ca)
+	if err != nil {
+		return err
+	}
+	if err := s.saveLogins(); err != nil {
+		return err
+	}
+	for _, r := range renewals {
+		err := s.renewNode(ctx, ca, r)
+		if errors.Is(err, errNodeIsStopped) {
+			leftOut = append(leftOut, r.describeError(err))
+		} else if err != nil {
+			return &codedError{exitInternal, withRepeatAdvice(r.describeError(err))}
+		}
+	}
+	if len(leftOut) > 0 {
+		return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes use a new certificate:", leftOut), missingNodeAdvice)}
+	}
+	if err := s.checkNoOtherMembers(ctx); err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(s.stdout, "All nodes use their new certificates.")
+	return err
+}
+
+// loadRenewingCA refuses a CA whose certificates would be of no use.
+func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
+	ca, err := loadCA(s.dir.joinPath("tls"))
+	if err != nil {
+		return nil, err
+	}
+	const advice = "rotate it, as docs/operate/keys.md says"
+	switch left := ca.Cert.NotAfter.Sub(s.now()); {
+	case left <= 0:
+		return nil, fmt.Errorf("the cluster's CA expired on %s: %s", formatEnd(ca.Cert), advice)
+	case !slices.Contains(s.pins, mtls.Fingerprint(ca.Cert)):
+		return nil, fmt.Errorf("%s does not trust the new CA yet: run `weir cap refresh` on every capability file first", s.dir.adminFile())
+	case left < 365*day:
+		s.printStatus("warning: the cluster's CA ends on %s, and so will the new certificates: %s", formatEnd(ca.Cert), advice)
+	}
+	return ca, nil
+}
+
+// checkAllRenewals finds all that speaks against renewing, before any node is changed.
+func (s *maintenance) checkAllRenewals(ca *mtls.Authority) (renewals []renewal, err error) {
+	var errs []error
+	for _, m := range s.machines {
+		r := renewal{memberMachine: m}
+		if r.old, err = m.remote.ReadNodeTLS(); err == nil {
+			err = r.checkAccepts(ca)
+		}
+		renewals, errs = append(renewals, r), append(errs, m.describeError(err))
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if slices.ContainsFunc(renewals, func(r renewal) bool { return r.changesCA(ca) }) {
+		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
+			"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
+	}
+	return renewals, nil
+}
+
+// checkAccepts refuses a node that would neither use a new certificate, nor start with it.
+func (r renewal) checkAccepts(ca *mtls.Authority) error {
+	switch skew := r.old.ClockSkew.Round(time.Second); {
+	case !slices.Contains(r.old.Pins, mtls.Fingerprint(ca.Cert)):
+		return errors.New("it does not trust the new CA yet: copy tls/ca.pem to every node first")
+	case skew < -maxClockLag:
+		return fmt.Errorf("its clock is %v behind this machine's, so a new certificate would not be valid there yet: correct the clock", -skew)
+	case skew > renewalMargin:
+		return fmt.Errorf("its clock is %d days ahead of this machine's: correct the clock", skew/day)
+	}
+	return nil
+}
+
+func (r renewal) changesCA(ca *mtls.Authority) bool {
+	return r.old.Certificate.CheckSignatureFrom(ca.Cert) != nil
+}
+
+// makeRequest keeps the hosts of the old certificate, such as a load balancer's, and its term if that is longer.
+func (r renewal) makeRequest() mtls.Request {
+	request, old := nodeRequest(*r.node), r.old.Certificate
+	request.Hosts = append(request.Hosts, old.DNSNames...)
+	for _, ip := range old.IPAddresses {
+		request.Hosts = append(request.Hosts, ip.String())
+	}
+	slices.Sort(request.Hosts)
+	request.Hosts = slices.Compact(request.Hosts)
+	request.Valid = max(request.Valid, old.NotAfter.Sub(old.NotBefore).Truncate(day))
+	return request
+}
+
+var errNodeIsStopped = errors.New("it has its new certificate, but weir-server is stopped there")
+
+// renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
+func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
+	out := s.dir.tlsDir(*r.node)
+	if err := createCert(s.dir.joinPath("tls"), out, r.makeRequest()); err != nil {
+		return err
+	}
+	certPEM, err1 := smallfile.Read(filepath.Join(out, nodeFile))
+	keyPEM, err2 := mtls.ReadSecret(filepath.Join(out, nodeKeyFile))
+	pair, err3 := tls.X509KeyPair(certPEM, keyPEM)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return err
+	}
+	if err := s.rewriteNodeFile(*r.node); err != nil {
+		return err
+	}
+	if err := r.remote.ReplaceCertificate(r.old, mtls.Pair{CertPEM: certPEM, KeyPEM: keyPEM}); err != nil {
+		return err
+	}
+	p, err := r.remote.ReadProcess(setup.NodeService)
+	if err == nil && p.HasFailed { // perhaps for its old files
+		err = r.remote.RestartService(setup.NodeService)
+	}
+	if err != nil {
+		return err
+	}
+	if p.IsStopped {
+		return errNodeIsStopped
+	}
+	if err := s.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
+		return err
+	}
+	s.printStatus("node %s uses a new certificate, which ends on %s", r.node.Name, formatEnd(pair.Leaf))
+	return nil
+}
+
+// rewriteNodeFile keeps the node's file for weir setup apply up to date, if it has one.
+func (s *maintenance) rewriteNodeFile(n setup.Node) error {
+	if !hasFile(s.dir.nodeFile(n)) || !slices.ContainsFunc(s.plan.AllNodes(), func(planned setup.Node) bool { return planned.Name == n.Name }) {
+		return nil
+	}
+	f, err := s.dir.assembleNodeFile(s.plan, n)
+	if err != nil {
+		return err
+	}
+	return mtls.WriteSecret(s.dir.nodeFile(n), setup.Encode(f))
+}
+
+// awaitCertificate waits until the node presents a certificate at its address.
+func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, r renewal, want *x509.Certificate) error {
+	deadline := time.Now().Add(s.wait)
+	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
+		served, err := s.fetchCertificate(ctx, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
+		if err == nil && !served.Equal(want) {
+			err = errors.New("it presents another one")
+		}
+		if err == nil || time.Now().Before(deadline) {
+			return err == nil, nil
+		}
+		return false, fmt.Errorf("it has its new certificate, but does not use it at %s after %v: %w\nIts log says:\n%s",
+			r.node.Address(), s.wait, err, r.remote.ReadLogTail(setup.NodeService))
+	})
+}
+
+// fetchCertificate returns the certificate that a client would get from an address, if that client would accept it.
+func (e *env) fetchCertificate(ctx context.Context, address string, pins []mtls.Pin) (*x509.Certificate, error) {
+	text, err := e.proxyURL()
+	if err != nil {
+		return nil, err
+	}
+	proxy, _ := dial.ParseProxy(text) // proxyURL has checked it
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
+	defer cancel()
+	raw, err := dial.Dialer{Proxy: proxy}.Dial(ctx, address)
+	if err != nil {
+		return nil, err
+	}
+	conn := tls.Client(raw, mtls.PinnedConfig(pins, address, mtls.ProtoGRPC))
+	defer conn.Close()
+	if err := conn.HandshakeContext(ctx); err != nil {
+		return nil, err
+	}
+	return conn.ConnectionState().PeerCertificates[0], nil
+}
+
+// checkNoOtherMembers looks for nodes that the plan lacks, which nodes with expired certificates could not name.
+func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
+	cl, err := setupFinisher{env: s.env, wait: s.wait}.connectWith(s.dir.adminFile()) // the first one may still wait to dial again
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	for _, m := range knownMembers(cl.Survey(ctx)) {
+		if !s.hasFoundNode(m.Name) {
+			return &codedError{exitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name)}
+		}
+	}
+	return nil
+}
+
+func formatEnd(c *x509.Certificate) string { return c.NotAfter.UTC().Format(time.DateOnly) }

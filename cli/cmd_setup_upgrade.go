@@ -1,0 +1,201 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/mtls"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const setupUpgradeHelp = "Take a package, or else this program, to every machine of the cluster over ssh. Run it in or beside the " +
+	"directory that weir setup wrote. Running builds continue.\n\n" +
+	"The command checks all machines, renews certificates that end within 90 days, and saves a snapshot. It restarts one node " +
+	"at a time, once `weir raft may-stop --votes-only` says yes, and the leader last. With one or two voters that is an outage, so " +
+	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time.\n\n" +
+	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
+	"what is done. Until the last node has been upgraded, the old package takes the cluster back." + `
+
+Exit codes:
+  0  all nodes and workers run the new weir
+  2  a check has failed, or the answer was not yes; nothing has been changed
+  3  the cluster cannot be reached
+  7  the upgrade has stopped, or has left out the machines that it names`
+
+type upgradeOptions struct {
+	packages []string
+	parallel int
+	isDryRun bool
+}
+
+func newSetupUpgrade(e *env) *cobra.Command {
+	var o upgradeOptions
+	var shared maintenanceOptions
+	c := &cobra.Command{
+		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp, Args: cobra.NoArgs,
+		Example: "  weir setup upgrade --package weir_1.3.0_amd64.deb --dry-run\n" +
+			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
+			"  weir setup upgrade --login admin@10.0.1.9",
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := o.checkFlags(); err != nil {
+				return err
+			}
+			s, err := e.beginMaintenance(c.Context(), shared)
+			if err != nil {
+				return err
+			}
+			defer s.endMaintenance()
+			return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(c.Context())
+		},
+	}
+	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().BoolVar(&o.isDryRun, "dry-run", false, "check the machines and show the steps, but change nothing")
+	c.Flags().IntVar(&o.parallel, "parallel", 4, "largest `number` of workers to upgrade at a time; never more than half of a pool")
+	shared.addFlags(e, c, "longest `time` to wait for may-stop, and for a service to come back; builds may take any time")
+	return c
+}
+
+func (o upgradeOptions) checkFlags() error {
+	if o.parallel < 1 {
+		return usageError("--parallel %d: at least 1", o.parallel)
+	}
+	for _, file := range o.packages {
+		if _, err := os.Stat(file); err != nil {
+			return usageError("--package: %w", err)
+		}
+		if ending := filepath.Ext(file); ending != ".deb" && ending != ".rpm" {
+			return usageError("--package %s: give a .deb or .rpm file", file)
+		}
+	}
+	return nil
+}
+
+// upgrader is one run of weir setup upgrade. It keeps no journal: every run looks at what each machine has installed
+// and what its processes run. It pauses no worker either, so an interruption leaves nothing to undo.
+type upgrader struct {
+	*maintenance
+	upgradeOptions
+
+	// What the checks have found.
+	nodes, workers []*memberService
+	target         setup.Build // on the first node; other processors have other sums
+	targetLevel    uint32
+	before         *pb.StatusOfNodes
+	ca             *mtls.Authority // nil: there are no renewals
+	renewals       []renewal
+
+	snapshot string // the file from before the upgrade; empty: there is none
+
+	mu      sync.Mutex
+	leftOut []error // what the upgrade goes on without
+}
+
+// upgradeMachine is a machine that has a copy of the new weir.
+type upgradeMachine struct {
+	*memberMachine
+	services     []*memberService
+	wasInstalled bool // the checks have found the new weir installed
+
+	mu          sync.Mutex // a shell runs one script at a time
+	staged      *setup.Upgrade
+	isInstalled bool
+}
+
+// memberService is a node or a worker.
+type memberService struct {
+	*upgradeMachine
+	unit  setup.Service
+	title string        // as in "node n1"
+	found setup.Process // by the checks
+
+	healthyPID int // of the process that has proved healthy with the new weir; the machine's mutex guards it
+}
+
+func (v *memberService) readProcess() (setup.Process, error) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.remote.ReadProcess(v.unit)
+}
+
+func (v *memberService) runsNew(p setup.Process) bool { return p.Sum == v.staged.New.Sum }
+func (v *memberService) runsOld(p setup.Process) bool { return p.Sum != "" && !v.runsNew(p) }
+
+// needsRestart reports whether the checks have found it without a process of the new weir.
+func (v *memberService) needsRestart() bool { return !v.runsNew(v.found) }
+
+func (u *upgrader) upgradeCluster(ctx context.Context) error {
+	if err := u.checkCluster(ctx); err != nil {
+		return err
+	}
+	u.printSteps()
+	risk := u.describeOutage()
+	if u.isDryRun {
+		u.printDryRunEnd(risk)
+		return u.reportLeftOut("the upgrade would leave out:")
+	}
+	if len(u.leftOut) > 0 {
+		u.printStatus("%s", listErrors("warning: the upgrade leaves out:", u.leftOut))
+	}
+	if risk != "" {
+		if err := u.confirmRisk(risk); err != nil {
+			return err
+		}
+	}
+	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore, u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.recheckUpgraded} {
+		if err := step(ctx); err != nil {
+			return u.reportStop(ctx, err)
+		}
+	}
+	release := ui.Clean(u.target.Release())
+	if len(u.leftOut) > 0 {
+		return u.reportLeftOut(fmt.Sprintf("the nodes run %s, but the upgrade has left out:", release))
+	}
+	_, err := fmt.Fprintf(u.stdout, "The cluster runs %s: %s and %s.\n", release, ui.Count(len(u.nodes), "node", "nodes"), ui.Count(len(u.workers), "worker", "workers"))
+	return err
+}
+
+func (u *upgrader) renewDueCertificates(ctx context.Context) error {
+	for _, r := range u.renewals {
+		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsStopped) { // its turn starts a stopped node
+			return r.describeError(err)
+		}
+	}
+	return nil
+}
+
+// updatePlan sees to it that machines which are added later get what the nodes run.
+func (u *upgrader) updatePlan(context.Context) error {
+	return u.dir.savePackages(&u.plan, u.packages)
+}
+
+// leaveOut notes something that is not done, although the upgrade goes on.
+func (u *upgrader) leaveOut(err error) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.leftOut = append(u.leftOut, err)
+}
+
+// installWeir installs the new weir on a machine, unless it has it.
+func (u *upgrader) installWeir(m *upgradeMachine) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.isInstalled {
+		return nil
+	}
+	u.printStatus("installing %s on %s", ui.Clean(u.target.Release()), m.Text)
+	hasProved := func(v *memberService) bool { return v.runsOld(v.found) && v.found.Age >= settleTime }
+	if err := m.staged.Install(slices.ContainsFunc(m.services, hasProved)); err != nil {
+		return m.describeError(err)
+	}
+	m.isInstalled = true
+	return nil
+}

@@ -1,0 +1,234 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// maintenanceOptions are the flags that weir setup upgrade and renew share.
+type maintenanceOptions struct {
+	dirFlag string
+	logins  []string
+	wait    time.Duration
+	yes     bool
+}
+
+func (o *maintenanceOptions) addFlags(e *env, c *cobra.Command, waitHelp string) {
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	c.Flags().StringArrayVar(&o.logins, "login", nil, "ssh's `destination` for a machine that weir cannot find by its name; it is remembered, and may be repeated")
+	c.Flags().StringVar(&o.dirFlag, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().DurationVar(&o.wait, "wait", 2*time.Minute, waitHelp)
+	e.addProxyFlag(c.Flags())
+}
+
+// maintenance is one run of weir setup upgrade or renew: a cluster, and root shells on its machines.
+type maintenance struct {
+	*env
+	*openedCluster
+	maintenanceOptions
+
+	machines []*memberMachine
+	prompter *sshSetup // asks for sudo's passwords
+}
+
+// memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
+type memberMachine struct {
+	sshMachine
+	worker *pb.Worker // as the cluster listed it at the start; nil: it is only a node
+}
+
+// beginMaintenance opens the cluster. The caller must call endMaintenance.
+func (e *env) beginMaintenance(ctx context.Context, o maintenanceOptions) (*maintenance, error) {
+	if o.wait <= 0 {
+		return nil, usageError("--wait %v: give a time above 0", o.wait)
+	}
+	c, err := e.openCluster(ctx, o.dirFlag, o.wait)
+	if err != nil {
+		return nil, err
+	}
+	e.connect = c.dir.adminFile() // for statusOfNodes
+	return &maintenance{env: e, openedCluster: c, maintenanceOptions: o, prompter: &sshSetup{env: e}}, nil
+}
+
+func (s *maintenance) endMaintenance() {
+	var closing sync.WaitGroup
+	for _, m := range s.machines {
+		closing.Go(m.remote.Close)
+	}
+	closing.Wait()
+	s.openedCluster.Close()
+}
+
+// listClusterHosts returns the machines of these members and workers. Without members, as when no node
+// answers, it takes the plan's nodes.
+func (s *maintenance) listClusterHosts(members []*pb.Member, workers []*pb.Worker) []setup.Host {
+	if len(members) == 0 {
+		for _, n := range slices.Concat(s.plan.AllNodes(), s.plan.Others) {
+			members = append(members, &pb.Member{Name: n.Name, Address: n.Address()})
+		}
+	}
+	hosts := s.plan.ListHosts(members, workers)
+	for i := range hosts {
+		h := &hosts[i]
+		if h.Node != nil && h.Member == nil {
+			s.printStatus("leaving out node %s, which is in the plan but not in the cluster", h.Node.Name)
+			h.Node = nil
+		}
+		h.Workers = slices.DeleteFunc(h.Workers, func(w setup.HostWorker) bool { return w.Status == nil })
+	}
+	return hosts
+}
+
+// logInToHosts fills machines, and says which nodes and workers it has not found. It logs in to one machine at
+// a time, since ssh and sudo may ask questions.
+func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (missingNodes, missingWorkers []error, err error) {
+	for _, login := range s.logins {
+		if err := s.logInToMachine(ctx, login, hosts); err != nil {
+			return nil, nil, usageError("--login %w", err)
+		}
+	}
+	failures := make([]error, len(hosts))
+	for i, h := range hosts {
+		for _, login := range s.listLogins(h) {
+			if s.hasFoundAll(h) {
+				break
+			}
+			failures[i] = errors.Join(failures[i], s.logInToMachine(ctx, login, hosts))
+		}
+	}
+	for i, h := range hosts {
+		why := failures[i]
+		if why == nil {
+			why = fmt.Errorf("%s is another machine of the cluster", h.Login)
+		}
+		if h.Node != nil && !s.hasFoundNode(h.Node.Name) {
+			missingNodes = append(missingNodes, fmt.Errorf("node %s was not reached: %w", ui.Clean(h.Node.Name), why))
+		}
+		for _, w := range h.Workers {
+			if !s.hasFoundWorker(w.Status) {
+				missingWorkers = append(missingWorkers, fmt.Errorf("%s (%s) was not reached: %w", nameWorker(w.Status), ui.Clean(w.Status.State), why))
+			}
+		}
+	}
+	return missingNodes, missingWorkers, nil
+}
+
+// listLogins returns the destinations to try. A worker's name lacks the user that ssh was given for it, which
+// is likely that of the nodes.
+func (s *maintenance) listLogins(h setup.Host) []string {
+	if h.IsGuess {
+		for _, n := range s.plan.AllNodes() {
+			if user, _, ok := strings.Cut(strings.TrimPrefix(s.plan.Logins[n.Name], "ssh://"), "@"); ok {
+				return []string{user + "@" + h.Login, h.Login}
+			}
+		}
+	}
+	return []string{h.Login}
+}
+
+// logInToMachine adds a machine in each role that it has and that no other has been found for.
+func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []setup.Host) (err error) {
+	m := &memberMachine{}
+	if m.Destination, err = sshshell.LookUp(ctx, login); err != nil {
+		return err
+	}
+	s.printStatus("logging in to %s", login)
+	if m.remote, err = setup.OpenRemote(ctx, m.Destination, s.prompter.askForPassword(&m.sshMachine)); err != nil {
+		return m.describeError(err)
+	}
+	id, err := m.remote.ReadIdentity(s.pins)
+	if err == nil && id.Node == "" && id.Worker == "" {
+		err = errors.New("it is no node or worker of this cluster")
+	}
+	for _, h := range hosts {
+		if h.Node != nil && h.Node.Name == id.Node && !s.hasFoundNode(id.Node) {
+			m.node = h.Node
+		}
+		for _, w := range h.Workers {
+			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
+				m.worker = w.Status
+			}
+		}
+	}
+	if err != nil || m.node == nil && m.worker == nil {
+		m.remote.Close()
+		return m.describeError(err)
+	}
+	s.machines = append(s.machines, m)
+	return nil
+}
+
+func (s *maintenance) hasFoundNode(name string) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.node != nil && m.node.Name == name })
+}
+
+func (s *maintenance) hasFoundWorker(w *pb.Worker) bool {
+	return slices.ContainsFunc(s.machines, func(m *memberMachine) bool { return m.worker == w })
+}
+
+func (s *maintenance) hasFoundAll(h setup.Host) bool {
+	isMissing := func(w setup.HostWorker) bool { return !s.hasFoundWorker(w.Status) }
+	return (h.Node == nil || s.hasFoundNode(h.Node.Name)) && !slices.ContainsFunc(h.Workers, isMissing)
+}
+
+// saveLogins notes in the plan how the machines of --login were reached.
+func (s *maintenance) saveLogins() error {
+	if len(s.logins) == 0 {
+		return nil
+	}
+	if s.plan.Logins == nil {
+		s.plan.Logins = map[string]string{}
+	}
+	for _, m := range s.machines {
+		if !slices.Contains(s.logins, m.Text) {
+			continue
+		}
+		if m.node != nil {
+			s.plan.Logins[m.node.Name] = m.Text
+		}
+		if w := m.worker; w != nil {
+			others := slices.DeleteFunc(s.plan.Workers, func(p setup.PlannedWorker) bool { return p.Name == w.Name && p.Pool == w.Pool })
+			s.plan.Workers = append(others, setup.PlannedWorker{Name: w.Name, Pool: w.Pool, Login: m.Text})
+		}
+	}
+	return s.dir.savePlan(s.plan)
+}
+
+func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" + w.Name) }
+
+// confirmRisk announces a risk, and asks unless --yes was given.
+func (s *maintenance) confirmRisk(risk string) error {
+	fmt.Fprintf(s.stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
+	if s.yes {
+		return nil
+	}
+	fmt.Fprint(s.stderr, "Go on? Type yes: ")
+	var answer string
+	if _, err := fmt.Fscanln(s.stdin, &answer); err != nil {
+		fmt.Fprintln(s.stderr)
+	}
+	if answer != "yes" {
+		return usageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
+	}
+	return nil
+}
+
+// listErrors puts errors below a heading, one to a paragraph.
+func listErrors(heading string, errs []error) string {
+	for _, err := range errs {
+		heading += "\n  " + strings.ReplaceAll(errorMessage(err), "\n", "\n  ")
+	}
+	return heading
+}
