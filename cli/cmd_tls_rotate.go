@@ -21,7 +21,8 @@ const oldKeyFile = "old-ca-key.pem"
 
 const rotationSteps = `  1. Copy %[1]s to every node.
   2. Run weir cap refresh on every capability file, and reload the workers.
-  3. Renew every node's certificate with weir tls cert create, and copy it.
+  3. Renew every node's certificate: weir setup renew, or weir tls cert create
+     and copy it.
   4. Run weir tls ca retire.
 `
 

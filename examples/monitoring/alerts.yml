@@ -68,7 +68,7 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "the certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
-          action: "make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
+          action: "run 'weir setup renew', or make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
       - alert: WeirLogStoreFull
         expr: weir_logstore_disk_bytes > 0.95 * weir_logstore_budget_bytes
         for: 10m

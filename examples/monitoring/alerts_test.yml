@@ -107,7 +107,7 @@ tests:
           - exp_labels: {severity: ticket, instance: n1}
             exp_annotations:
               summary: "the certificate of n1 expires in 10d 0h 0m 0s"
-              action: "make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
+              action: "run 'weir setup renew', or make a new one with 'weir tls cert create' and copy it to the node, which does not need a restart"
   - name: a node that came back empty copies its logs, and one cannot
     interval: 1m
     input_series:

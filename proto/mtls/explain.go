@@ -38,7 +38,7 @@ const marker = "weir tls: "
 
 // remedies says for each problem what happened and what to do. %s is the certificate.
 var remedies = map[Problem]string{
-	Expired:            "the certificate of %s has expired: issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
+	Expired:            "the certificate of %s has expired: run 'weir setup renew', or issue a new one with 'weir tls cert create' and put its files in place, no restart is needed",
 	ExpiredCA:          "the CA certificate %s has expired: create a new CA with 'weir tls ca create' and issue every certificate again",
 	NotYetValid:        "the certificate of %s is not valid yet: check the clocks of both machines",
 	OtherCA:            "the certificate of %s is signed by another CA: this is another cluster, or ca.pem in --tls-dir lacks the CA that signed it",
