@@ -21,6 +21,11 @@ func TakesGuests(spec *pb.JobSpec) bool {
 	return spec.GetAllowShell() || spec.GetStreams() && TakesInput(spec)
 }
 
+// TakesEdits reports whether a job's client may change the files of its workspace while it runs. Edits are input.
+func TakesEdits(spec *pb.JobSpec) bool {
+	return spec.GetWorkspace().GetFollowsEdits() && spec.GetStreams() && TakesInput(spec)
+}
+
 // Limits of what a client sends when it attaches.
 const (
 	maxAttachID  = 64
@@ -31,6 +36,8 @@ const (
 // CheckConsole refuses a job whose streams, terminal or shell could not work.
 func CheckConsole(spec *pb.JobSpec) error {
 	switch {
+	case spec.Workspace.GetFollowsEdits() && !TakesEdits(spec):
+		return errors.New("a job follows edits only if it has streams, and with secrets only with --allow-shell, which trusts the nodes with them")
 	case spec.ForwardsPorts && !TakesGuests(spec):
 		return errNoForwarding
 	case !spec.Streams && spec.Terminal != nil:
@@ -54,6 +61,8 @@ func CheckAttach(spec *pb.JobSpec, r *pb.AttachRequest) error {
 		return fmt.Errorf("the request needs an id of 1 to %d bytes", maxAttachID)
 	case r.Guest == nil && !spec.Streams:
 		return errors.New("the job's command has no streams: read its log instead")
+	case r.Edits && (r.Guest != nil || !TakesEdits(spec)):
+		return errors.New("the job does not follow edits: that needs --live, and with secrets also --allow-shell")
 	case r.Guest == nil:
 		return nil
 	case len(r.Guest.ForwardedPorts) > 0:

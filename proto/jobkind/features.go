@@ -53,6 +53,7 @@ const (
 	Layers
 	Workspace
 	Forward
+	LiveEdits
 
 	// AllFeatures is the set of features that this program knows.
 	AllFeatures Features = 1<<iota - 1
@@ -100,6 +101,7 @@ var features = []struct {
 	{Layers, "layers", 13, "uploads in layers, or with --include-git", func(s *pb.JobSpec) bool { return s.GetLayers() != nil }},
 	{Workspace, "workspace", 13, "workspaces", func(s *pb.JobSpec) bool { return s.GetWorkspace() != nil }},
 	{Forward, "forward", 14, "--forward", (*pb.JobSpec).GetForwardsPorts},
+	{LiveEdits, "live-edits", 14, "--live", func(s *pb.JobSpec) bool { return s.GetWorkspace().GetFollowsEdits() }},
 	{Reopen, "reopen", 13, "a shell where a finished job ran", func(s *pb.JobSpec) bool { return s.GetReopens() != 0 || s.GetKeptOn() != "" }},
 }
 

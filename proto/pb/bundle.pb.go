@@ -541,6 +541,166 @@ func (x *LayerListing) GetTimeSteps() []int64 {
 	return nil
 }
 
+// TreeEdit brings a layer to the workspace of a running job. On its stream, it has its length before it, and
+// the layer's pieces after it. An EditReceipt answers it.
+type TreeEdit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Layer         *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
+	IsGit         bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"` // the layer speaks for the names in .git, and not for the others
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TreeEdit) Reset() {
+	*x = TreeEdit{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TreeEdit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TreeEdit) ProtoMessage() {}
+
+func (x *TreeEdit) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TreeEdit.ProtoReflect.Descriptor instead.
+func (*TreeEdit) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TreeEdit) GetLayer() *Manifest {
+	if x != nil {
+		return x.Layer
+	}
+	return nil
+}
+
+func (x *TreeEdit) GetIsGit() bool {
+	if x != nil {
+		return x.IsGit
+	}
+	return false
+}
+
+// EditReceipt says that a workspace has got a TreeEdit, apart from some names.
+type EditReceipt struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Refused       []*RefusedEdit         `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
+	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why it has got nothing
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EditReceipt) Reset() {
+	*x = EditReceipt{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EditReceipt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EditReceipt) ProtoMessage() {}
+
+func (x *EditReceipt) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EditReceipt.ProtoReflect.Descriptor instead.
+func (*EditReceipt) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *EditReceipt) GetRefused() []*RefusedEdit {
+	if x != nil {
+		return x.Refused
+	}
+	return nil
+}
+
+func (x *EditReceipt) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+// RefusedEdit is a name that stays as it is in a workspace.
+type RefusedEdit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RefusedEdit) Reset() {
+	*x = RefusedEdit{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RefusedEdit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RefusedEdit) ProtoMessage() {}
+
+func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RefusedEdit.ProtoReflect.Descriptor instead.
+func (*RefusedEdit) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RefusedEdit) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *RefusedEdit) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // WorkspaceChanges lists what a job has done to its workspace, beside the files that it has written.
 type WorkspaceChanges struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
@@ -556,7 +716,7 @@ type WorkspaceChanges struct {
 
 func (x *WorkspaceChanges) Reset() {
 	*x = WorkspaceChanges{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +728,7 @@ func (x *WorkspaceChanges) String() string {
 func (*WorkspaceChanges) ProtoMessage() {}
 
 func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[5]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +741,7 @@ func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
 func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *WorkspaceChanges) GetRemoved() [][]byte {
@@ -630,7 +790,7 @@ type FileTime struct {
 
 func (x *FileTime) Reset() {
 	*x = FileTime{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +802,7 @@ func (x *FileTime) String() string {
 func (*FileTime) ProtoMessage() {}
 
 func (x *FileTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +815,7 @@ func (x *FileTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
 func (*FileTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FileTime) GetName() []byte {
@@ -683,7 +843,7 @@ type IgnoredMove struct {
 
 func (x *IgnoredMove) Reset() {
 	*x = IgnoredMove{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +855,7 @@ func (x *IgnoredMove) String() string {
 func (*IgnoredMove) ProtoMessage() {}
 
 func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +868,7 @@ func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
 func (*IgnoredMove) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *IgnoredMove) GetOldName() []byte {
@@ -738,7 +898,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -750,7 +910,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -763,7 +923,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -838,7 +998,16 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\xe1\x01\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"J\n" +
+	"\bTreeEdit\x12'\n" +
+	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12\x15\n" +
+	"\x06is_git\x18\x02 \x01(\bR\x05isGit\"S\n" +
+	"\vEditReceipt\x12.\n" +
+	"\arefused\x18\x01 \x03(\v2\x14.weir.v1.RefusedEditR\arefused\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"9\n" +
+	"\vRefusedEdit\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe1\x01\n" +
 	"\x10WorkspaceChanges\x12\x18\n" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x1b\n" +
 	"\tmade_dirs\x18\x02 \x03(\fR\bmadeDirs\x12+\n" +
@@ -881,7 +1050,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -890,23 +1059,28 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*Bundle)(nil),           // 4: weir.v1.Bundle
 	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
 	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
-	(*WorkspaceChanges)(nil), // 7: weir.v1.WorkspaceChanges
-	(*FileTime)(nil),         // 8: weir.v1.FileTime
-	(*IgnoredMove)(nil),      // 9: weir.v1.IgnoredMove
-	(*Artifacts)(nil),        // 10: weir.v1.Artifacts
+	(*TreeEdit)(nil),         // 7: weir.v1.TreeEdit
+	(*EditReceipt)(nil),      // 8: weir.v1.EditReceipt
+	(*RefusedEdit)(nil),      // 9: weir.v1.RefusedEdit
+	(*WorkspaceChanges)(nil), // 10: weir.v1.WorkspaceChanges
+	(*FileTime)(nil),         // 11: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 12: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 13: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
-	3, // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
-	0, // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
-	2, // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
-	8, // 3: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
-	8, // 4: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
-	9, // 5: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
+	0,  // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
+	2,  // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
+	2,  // 3: weir.v1.TreeEdit.layer:type_name -> weir.v1.Manifest
+	9,  // 4: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
+	11, // 5: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	11, // 6: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	12, // 7: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -920,7 +1094,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   9,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -166,12 +166,14 @@ func (x *ConsoleMessage) GetRefusal() string {
 }
 
 type AttachRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
-	Lease         uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`   // of the running attempt
-	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`          // random, at most 64 bytes; the same in every stream for one process
-	Resume        bool                   `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"` // the worker has answered this id before
-	Guest         *GuestProcess          `protobuf:"bytes,5,opt,name=guest,proto3" json:"guest,omitempty"`    // absent: the job's own command
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Job    uint64                 `protobuf:"varint,1,opt,name=job,proto3" json:"job,omitempty"`
+	Lease  uint64                 `protobuf:"varint,2,opt,name=lease,proto3" json:"lease,omitempty"`   // of the running attempt
+	Id     string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`          // random, at most 64 bytes; the same in every stream for one process
+	Resume bool                   `protobuf:"varint,4,opt,name=resume,proto3" json:"resume,omitempty"` // the worker has answered this id before
+	Guest  *GuestProcess          `protobuf:"bytes,5,opt,name=guest,proto3" json:"guest,omitempty"`    // absent: the job's own command
+	// With the id of the job's command: the data are TreeEdits, and their receipts. From level 14.
+	Edits         bool `protobuf:"varint,20,opt,name=edits,proto3" json:"edits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,6 +241,13 @@ func (x *AttachRequest) GetGuest() *GuestProcess {
 		return x.Guest
 	}
 	return nil
+}
+
+func (x *AttachRequest) GetEdits() bool {
+	if x != nil {
+		return x.Edits
+	}
+	return false
 }
 
 // GuestProcess is a second process in a running job.
@@ -605,13 +614,14 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x06signal\x18\f \x01(\tR\x06signal\x12\x14\n" +
 	"\x05hurry\x18\r \x01(\bR\x05hurry\x12\x18\n" +
 	"\arefusal\x18\n" +
-	" \x01(\tR\arefusal\"\x8c\x01\n" +
+	" \x01(\tR\arefusal\"\xa2\x01\n" +
 	"\rAttachRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x0e\n" +
 	"\x02id\x18\x03 \x01(\tR\x02id\x12\x16\n" +
 	"\x06resume\x18\x04 \x01(\bR\x06resume\x12+\n" +
-	"\x05guest\x18\x05 \x01(\v2\x15.weir.v1.GuestProcessR\x05guest\"z\n" +
+	"\x05guest\x18\x05 \x01(\v2\x15.weir.v1.GuestProcessR\x05guest\x12\x14\n" +
+	"\x05edits\x18\x14 \x01(\bR\x05edits\"z\n" +
 	"\fGuestProcess\x12\x12\n" +
 	"\x04argv\x18\x01 \x03(\tR\x04argv\x12-\n" +
 	"\bterminal\x18\x02 \x01(\v2\x11.weir.v1.TerminalR\bterminal\x12'\n" +

@@ -945,6 +945,7 @@ type Workspace struct {
 	LastWorker    string                 `protobuf:"bytes,5,opt,name=last_worker,json=lastWorker,proto3" json:"last_worker,omitempty"`             // where the tree's last job ran, for messages
 	WrittenBack   uint64                 `protobuf:"varint,6,opt,name=written_back,json=writtenBack,proto3" json:"written_back,omitempty"`         // the last command whose changes have reached the working tree
 	WrittenBackNs int64                  `protobuf:"varint,7,opt,name=written_back_ns,json=writtenBackNs,proto3" json:"written_back_ns,omitempty"` // the latest time that one of those files got there
+	FollowsEdits  bool                   `protobuf:"varint,20,opt,name=follows_edits,json=followsEdits,proto3" json:"follows_edits,omitempty"`     // its client changes the files while it runs, so the upload is only its beginning; from level 14
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1026,6 +1027,13 @@ func (x *Workspace) GetWrittenBackNs() int64 {
 		return x.WrittenBackNs
 	}
 	return 0
+}
+
+func (x *Workspace) GetFollowsEdits() bool {
+	if x != nil {
+		return x.FollowsEdits
+	}
+	return false
 }
 
 // Service is a container that runs as long as a job does. The job reaches it by its name.
@@ -2747,6 +2755,7 @@ type Pool struct {
 	Slots            int64       `protobuf:"varint,17,opt,name=slots,proto3" json:"slots,omitempty"`                                // of the connected workers
 	Unrunnable       int64       `protobuf:"varint,18,opt,name=unrunnable,proto3" json:"unrunnable,omitempty"`                      // waiting jobs that no worker known to the pool could run
 	TakesLayers      bool        `protobuf:"varint,19,opt,name=takes_layers,json=takesLayers,proto3" json:"takes_layers,omitempty"` // it has workers, and those that may get a job understand JobSpec.layers
+	TakesEdits       bool        `protobuf:"varint,20,opt,name=takes_edits,json=takesEdits,proto3" json:"takes_edits,omitempty"`    // likewise for Workspace.follows_edits
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -2875,6 +2884,13 @@ func (x *Pool) GetUnrunnable() int64 {
 func (x *Pool) GetTakesLayers() bool {
 	if x != nil {
 		return x.TakesLayers
+	}
+	return false
+}
+
+func (x *Pool) GetTakesEdits() bool {
+	if x != nil {
+		return x.TakesEdits
 	}
 	return false
 }
@@ -4072,7 +4088,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05files\x18\x01 \x03(\tR\x05files\x12\x10\n" +
 	"\x03git\x18\x02 \x03(\tR\x03git\x12\x12\n" +
 	"\x04tree\x18\x03 \x01(\tR\x04tree\x12\x18\n" +
-	"\aproject\x18\x04 \x01(\tR\aproject\"\xd6\x01\n" +
+	"\aproject\x18\x04 \x01(\tR\aproject\"\xfb\x01\n" +
 	"\tWorkspace\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x18\n" +
 	"\acommand\x18\x02 \x01(\x04R\acommand\x12\x14\n" +
@@ -4082,7 +4098,8 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\vlast_worker\x18\x05 \x01(\tR\n" +
 	"lastWorker\x12!\n" +
 	"\fwritten_back\x18\x06 \x01(\x04R\vwrittenBack\x12&\n" +
-	"\x0fwritten_back_ns\x18\a \x01(\x03R\rwrittenBackNs\"\xc2\x01\n" +
+	"\x0fwritten_back_ns\x18\a \x01(\x03R\rwrittenBackNs\x12#\n" +
+	"\rfollows_edits\x18\x14 \x01(\bR\ffollowsEdits\"\xc2\x01\n" +
 	"\aService\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05image\x18\x02 \x01(\tR\x05image\x12!\n" +
@@ -4240,7 +4257,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"FirstError\x12\x12\n" +
 	"\x04line\x18\x01 \x01(\rR\x04line\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x14\n" +
-	"\x05place\x18\x03 \x01(\tR\x05place\"\xd5\x03\n" +
+	"\x05place\x18\x03 \x01(\tR\x05place\"\xf6\x03\n" +
 	"\x04Pool\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12+\n" +
 	"\x06config\x18\x02 \x01(\v2\x13.weir.v1.PoolConfigR\x06config\x12\x1d\n" +
@@ -4260,7 +4277,9 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"unrunnable\x18\x12 \x01(\x03R\n" +
 	"unrunnable\x12!\n" +
-	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\"\xff\b\n" +
+	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\x12\x1f\n" +
+	"\vtakes_edits\x18\x14 \x01(\bR\n" +
+	"takesEdits\"\xff\b\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +

@@ -255,6 +255,9 @@ func (s *Server) showPool(p *fsm.Pool) *pb.Pool {
 // releaseWithoutLayers is the only release whose workers run uploads, but not those in layers.
 const releaseWithoutLayers = "0.3.0"
 
+// releaseWithoutEdits is the only release whose workers keep workspaces, but take no edits while a job runs.
+const releaseWithoutEdits = "0.4.0"
+
 // addLive fills in what only the leader knows of a pool's workers.
 func (s *Server) addLive(p *pb.Pool) {
 	if !s.Forwarder.Leads() {
@@ -263,8 +266,12 @@ func (s *Server) addLive(p *pb.Pool) {
 	workers := s.Leader.Workers(p.Name)
 	areAllAway := len(workers) > 0 && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected) // as just after an election
 	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || areAllAway && s.hasLevel(jobkind.Layers.Level())
+	p.TakesEdits = s.Leader.AllSupport(p.Name, jobkind.LiveEdits) || areAllAway && s.hasLevel(jobkind.LiveEdits.Level())
 	ready := map[string]bool{}
 	for _, w := range workers {
+		if areAllAway && w.Version == releaseWithoutEdits {
+			p.TakesEdits = false
+		}
 		if w.Version == releaseWithoutLayers { // if it is away, it may come back as the only one that can take a job
 			p.TakesLayers = false
 		}
