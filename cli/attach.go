@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"os"
 	"runtime"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -70,6 +72,8 @@ type attachedJob struct {
 	localTop string // the directory here that matches the job's checkout; empty: there is none
 
 	hasStarted atomic.Bool // the command
+	// releaseMark is set once the job is submitted. Call it for a job with a workspace.
+	releaseMark func(isSettled bool)
 }
 
 // chooseStreams decides between pipes and a terminal, and says so in the spec.
@@ -131,13 +135,13 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	marks.endAbandonedJobs(ctx, e, cl)
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
-	ctx, a := e.beginAttachment(ctx, func(ctx context.Context, why string) error {
+	ctx, a := e.beginAttachment(ctx, func(ctx context.Context, stop *stopRequest) error {
 		select {
 		case <-submitted:
 		case <-ctx.Done():
 			return errors.New("the cluster has not answered; if it has taken the job, the command does not start")
 		}
-		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: reply.Job, Reason: why}); err != nil {
+		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: reply.Job, Reason: stop.describeCancellation()}); err != nil {
 			return fmt.Errorf("the cluster has not answered; job %d ends when it has missed its client for two minutes", reply.Job)
 		}
 		return nil
@@ -147,7 +151,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		return nil, a.endAttachment(nil, err)
 	}
 	close(submitted)
-	release := marks.markJob(ctx, reply.Job)
+	j.releaseMark = marks.markJob(ctx, reply.Job)
 	spec := j.request.Spec
 	local := a.newConsole(spec.Terminal != nil, j.localTop, j.console.localPaths)
 	if spec.Sealed != nil && !spec.AllowShell {
@@ -159,7 +163,6 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		starting(checkout)
 	}
 	job, err := cl.Attach(ctx, reply, local)
-	release(job != nil)
 	return job, a.endAttachment(job.GetOutcome(), err)
 }
 
@@ -195,9 +198,12 @@ func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, a
 	if err := checkText(guest); err != nil {
 		return err
 	}
-	hangup := make(chan struct{})
-	ctx, a := e.beginAttachment(ctx, func(context.Context, string) error { close(hangup); return nil })
+	interrupt := make(chan syscall.Signal, 1)
+	ctx, a := e.beginAttachment(ctx, func(_ context.Context, stop *stopRequest) error {
+		interrupt <- cmp.Or(stop.signal, syscall.SIGHUP)
+		return nil
+	})
 	local := a.newConsole(guest.Terminal != nil, o.findLocalTop(), o.localPaths)
-	local.Hangup = hangup
+	local.Interrupt = interrupt
 	return a.endAttachment(cl.AttachGuest(ctx, job, guest, local))
 }

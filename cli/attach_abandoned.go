@@ -11,14 +11,17 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
+	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 )
 
 // The cluster cannot tell a killed client from a lost network, since proxies and dying nodes close connections
 // too. The client's own machine can: weir exec holds a lock on a file that names its job, and removes the file
-// when the job has finished. The next command of that workspace cancels the jobs whose files nobody holds.
+// when the job has finished and its changes are back. The next command of that workspace cancels the jobs whose files
+// nobody holds, and says where their changes are.
 
 // abandonedJobTimeout is how long a command waits for such jobs to end. It is longer than the usual grace period.
 const abandonedJobTimeout = 20 * time.Second
@@ -42,8 +45,9 @@ func (e *env) findJobMarks(workspace *pb.Workspace) jobMarks {
 	return jobMarks{dir: filepath.Join(cache, "weir", "attached"), prefix: prefix, workspace: workspace}
 }
 
-// markJob says that this process is the client of a job, until release is called.
-func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(hasFinished bool)) {
+// markJob says that this process is the client of a job, until release is called. Unless the job is settled
+// then, with nothing left to say about it, the next command looks after it.
+func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(isSettled bool)) {
 	if m.dir == "" || os.MkdirAll(m.dir, 0o700) != nil {
 		return func(bool) {}
 	}
@@ -53,8 +57,8 @@ func (m jobMarks) markJob(ctx context.Context, id uint64) (release func(hasFinis
 		return func(bool) {}
 	}
 	_ = os.Rename(file+".new", file) // under this name it is never without its lock
-	return func(hasFinished bool) {
-		if hasFinished {
+	return func(isSettled bool) {
+		if isSettled {
 			_ = os.Remove(file)
 		}
 		unlock()
@@ -87,16 +91,56 @@ func (m jobMarks) endAbandonedJobs(ctx context.Context, e *env, cl *client.Clien
 // endJob leaves the job alone unless it is that command of this workspace.
 func (m jobMarks) endJob(ctx context.Context, e *env, cl *client.Client, id uint64, command string) error {
 	job, err := cl.Jobs().GetJob(ctx, &pb.GetJobRequest{Id: id})
-	if its := job.GetSpec().GetWorkspace(); err != nil || job.Outcome != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
+	if its := job.GetSpec().GetWorkspace(); err != nil || its.GetId() != m.workspace.Id || fmt.Sprint(its.Command) != command {
 		return err
 	}
-	if !job.CancelRequested {
-		e.printStatus("ending job %d, whose weir exec has gone", id)
-		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: "its client has gone"}); err != nil {
+	if job.Outcome == nil {
+		if job, err = e.cancelAbandonedJob(ctx, cl, job); err != nil {
 			return err
 		}
 	}
-	e.showProgress("job %d is being cancelled", id)
+	return e.offerStoredChanges(ctx, cl, job)
+}
+
+// cancelAbandonedJob returns the job once it has finished.
+func (e *env) cancelAbandonedJob(ctx context.Context, cl *client.Client, job *pb.Job) (*pb.Job, error) {
+	if !job.CancelRequested {
+		e.printStatus("ending job %d, whose weir exec has gone", job.Id)
+		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: job.Id, Reason: "its client has gone"}); err != nil {
+			return nil, err
+		}
+	}
+	e.showProgress("job %d is being cancelled", job.Id)
 	defer e.endProgress()
-	return cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(*pb.JobEvent) error { return nil })
+	err := cl.Watch(ctx, &pb.WatchRequest{Id: job.Id}, func(event *pb.JobEvent) error {
+		job = event.Job
+		return nil
+	})
+	return job, err
+}
+
+// offerStoredChanges says how to get the files that a finished job has written, if it has stored any.
+func (e *env) offerStoredChanges(ctx context.Context, cl *client.Client, job *pb.Job) error {
+	if job.Artifacts.GetBundle() == "" {
+		return nil
+	}
+	reader, err := cl.OpenArtifacts(ctx, job.Id)
+	if client.Reason(err) == reason.Expired {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	entries, err := reader.Entries(ctx)
+	var names []string
+	for _, entry := range entries {
+		if name, isChange := strings.CutPrefix(entry.Name, layers.ChangedFiles+"/"); isChange && entry.Type != bundle.Dir {
+			names = append(names, name)
+		}
+	}
+	if len(names) > 0 {
+		e.printStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
+			job.Id, listNames(names), layers.ChangedFiles)
+	}
+	return err
 }

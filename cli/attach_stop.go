@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/proto/console"
 )
 
 const (
@@ -25,23 +26,24 @@ const (
 
 // stopRequest is a reason to end a remote process early.
 type stopRequest struct {
-	why      string // for the job's history
-	exit     error  // what weir exits with
-	isUrgent bool   // nobody waits for the last output
-	isEscape bool   // the user does not expect the cluster to answer
-	problem  error  // why the process may go on
+	why      string         // for the job's history
+	signal   syscall.Signal // that the process gets first; 0: the usual one
+	exit     error          // what weir exits with
+	isUrgent bool           // nobody waits for the last output
+	isEscape bool           // the user does not expect the cluster to answer
+	problem  error          // why the process may go on
 }
 
 func stopForSignal(s os.Signal) *stopRequest {
 	number, _ := s.(syscall.Signal)
 	if number == syscall.SIGHUP {
-		return &stopRequest{why: "its client's terminal was closed", exit: quietExit(128 + int(number)), isUrgent: true}
+		return &stopRequest{why: "its client's terminal was closed", signal: number, exit: quietExit(128 + int(number)), isUrgent: true}
 	}
 	exit := quietExit(128 + int(number))
 	if number == syscall.SIGINT {
 		exit.interrupts = interruptSelf
 	}
-	return &stopRequest{why: cancelReason, exit: exit}
+	return &stopRequest{why: cancelReason, signal: number, exit: exit}
 }
 
 func stopForOutput(err error) *stopRequest {
@@ -54,22 +56,38 @@ func stopForOutput(err error) *stopRequest {
 }
 
 // stopProcess asks the cluster to end the remote process.
-type stopProcess func(ctx context.Context, why string) error
+type stopProcess func(ctx context.Context, request *stopRequest) error
+
+// describeCancellation returns the reason with which the request cancels a job. It tells the worker the signal.
+func (r *stopRequest) describeCancellation() string {
+	if r.signal == 0 || r.signal == syscall.SIGTERM {
+		return r.why
+	}
+	return console.AddSignalToReason(r.why, r.signal)
+}
+
+// notifyStopSignals sends the signals that stop a remote process to a channel.
+func notifyStopSignals(to chan<- os.Signal) {
+	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
+		if !signal.Ignored(s) { // as under nohup
+			signal.Notify(to, s)
+		}
+	}
+}
 
 // beginAttachment handles signals until the caller calls endAttachment. The context ends when weir no longer waits
 // for the process. stop is called once at most.
 func (e *env) beginAttachment(ctx context.Context, stop stopProcess) (context.Context, *attachment) {
-	a := &attachment{env: e, terminal: tty.New(e.stdin, e.stdout), stops: make(chan *stopRequest, 1)}
+	a := &attachment{env: e, terminal: tty.New(e.stdin, e.stdout), stops: make(chan *stopRequest, 1),
+		seenSignals: make(chan os.Signal, 1), signalled: make(chan struct{}), hurry: make(chan struct{})}
 	a.ctx, a.leave = context.WithCancelCause(ctx)
 	signals, brokenPipes := make(chan os.Signal, 2), make(chan os.Signal, 1)
-	for _, s := range []os.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(s) { // as under nohup
-			signal.Notify(signals, s)
-		}
-	}
+	notifyStopSignals(signals)
+	notifyStopSignals(a.seenSignals)
 	signal.Notify(brokenPipes, syscall.SIGPIPE) // so that the write fails, and does not end this process
 	a.helpers.Go(func() {
 		defer signal.Stop(signals)
+		defer signal.Stop(a.seenSignals)
 		defer signal.Stop(brokenPipes)
 		select {
 		case s := <-signals:
@@ -95,16 +113,20 @@ func (a *attachment) requestStop(r *stopRequest) {
 func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 	a.helpers.Go(func() {
 		if again.awaitNext(a.ctx.Done()) {
-			a.leave(errInterrupted)
+			close(a.hurry)
+			a.leaveSoon()
 		}
 	})
 	timeout, urgentOver := stopTimeout, time.After(urgentStopTimeout)
+	if a.stopped.isUrgent && a.hasTerminal.Load() { // whichever way weir has noticed that its user is gone
+		a.stopped.signal = syscall.SIGHUP
+	}
 	if a.stopped.isEscape {
 		timeout = urgentStopTimeout
 	}
 	asking, cancel := context.WithTimeout(a.ctx, timeout)
 	defer cancel()
-	a.stopped.problem = stop(asking, a.stopped.why)
+	a.stopped.problem = stop(asking, a.stopped)
 	if a.stopped.problem != nil || a.stopped.isUrgent {
 		if a.stopped.problem == nil {
 			select {
@@ -118,9 +140,18 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 	select {
 	case <-time.After(stopNoticeDelay):
 		if tty.File(a.env.stderr) != nil {
-			a.printLine("waiting for the command to end (interrupt again to stop waiting)")
+			a.printLine("waiting for the command to end (interrupt again to stop it now)")
 		}
 	case <-a.ctx.Done():
 	}
 	<-a.ctx.Done()
+}
+
+// leaveSoon stops waiting for the process, after a moment in which it may still end.
+func (a *attachment) leaveSoon() {
+	select {
+	case <-time.After(urgentStopTimeout):
+	case <-a.ctx.Done():
+	}
+	a.leave(errInterrupted)
 }

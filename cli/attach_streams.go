@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,11 @@ type attachment struct {
 	helpers  sync.WaitGroup
 	stopped  *stopRequest // nil: nobody has asked; read it only after helpers have ended
 
+	seenSignals chan os.Signal // buffer 1, and never read: it has a value once weir has got a signal that stops the process
+	signalled   chan struct{}  // closed when the process has got its signal
+	hurry       chan struct{}  // closed at the second signal
+
+	hasTerminal   atomic.Bool // the process
 	endsWithCtrlC atomic.Bool // the keys so far
 
 	mu         sync.Mutex
@@ -47,7 +53,9 @@ func (a *attachment) newConsole(hasTerminal bool, localTop string, alwaysRewrite
 	local := client.Console{
 		Stdin: a.chooseInput(hasTerminal), Stdout: stdout, Stderr: stderr,
 		Notice: a.printLine, Event: a.showWaiting, Detached: a.reportDetached,
+		Hurry: a.hurry, Signalled: sync.OnceFunc(func() { close(a.signalled) }),
 	}
+	a.hasTerminal.Store(hasTerminal)
 	if hasTerminal {
 		sizes := make(chan *pb.WindowSize)
 		local.Resized, local.Suspended = sizes, a.suspendWithCommand
@@ -106,13 +114,13 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 	case a.env.stdin == nil:
 		return nil
 	case keys == nil:
-		return optionalInput{a.env.stdin}
+		return a.holdEndOfInput(optionalInput{a.env.stdin})
 	case hasTerminal:
 		return tty.WithEscape(keyWatcher{a.terminal.KeyReader(), &a.endsWithCtrlC}, func() {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true, isEscape: true})
 		})
 	default:
-		return tty.NewSharedReader(keys)
+		return a.holdEndOfInput(tty.NewSharedReader(keys))
 	}
 }
 

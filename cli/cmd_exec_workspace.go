@@ -55,6 +55,9 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 	if o.state != nil && !run.hasStarted.Load() {
 		_ = o.state.UndoCommand(context.WithoutCancel(ctx), request)
 	}
+	if run.releaseMark != nil {
+		defer run.releaseMark(job != nil && (job.Artifacts == nil || hasExited(job)))
+	}
 	if job == nil || !run.hasStarted.Load() {
 		return result
 	}
@@ -83,6 +86,12 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 		return result
 	}
 	return files.downloadResult(ctx, e, cl, job, result)
+}
+
+// hasExited reports whether a job's command has ended by itself.
+func hasExited(job *pb.Job) bool {
+	kind := job.Outcome.GetKind()
+	return kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED
 }
 
 // writeBack applies the changes among a job's artifacts, and returns the entries of all. applied is nil if there are no changes.

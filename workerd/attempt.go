@@ -73,7 +73,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	a.setLog(log)
 	w.session.Started(a.lease)
 	ctx := phase.Start(a.ctx, durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
-	attached := w.consoles.Open(&task, func(why string) { a.stop(&executor.CancelledError{Reason: why}) })
+	attached := w.consoles.Open(&task, func(why *executor.CancelledError) { a.stop(why) })
 	defer attached.Close()
 	outcome, err := runExecutor(ctx, exec, task, log)
 	phases := phase.Spent(ctx)

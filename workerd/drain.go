@@ -42,6 +42,9 @@ func (w *Worker) runUntilShutdown(ctx, background context.Context) {
 		running, _ := w.table.currentLoad()
 		w.log.Info("draining: waiting for running jobs to end", "running", running, "update", w.update.isRaised())
 		w.StatusChanged()
+		if !w.retire.isRaised() { // a worker that leaves by its own decision has all the time
+			w.consoles.AnnounceShutdown("worker " + w.cfg.Name + " is about to stop: save your work, and end this command")
+		}
 		w.waitIdle(refused)
 	}
 	if w.stop.isRaised() || isClosed(refused) {

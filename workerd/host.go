@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/internal/kindname"
+	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -157,7 +158,7 @@ func (h host) Stops(stops []*pb.Stop) {
 			h.log.Debug("job cancelled", "lease", s.Lease, "job", a.grant.Job, "why", s.Message)
 			cause := executor.ErrCancelled
 			if s.Message != "" {
-				cause = &executor.CancelledError{Reason: s.Message}
+				cause = &executor.CancelledError{Reason: s.Message, Signal: console.FindSignalInReason(s.Message)}
 			}
 			a.stop(cause)
 		case fenced:

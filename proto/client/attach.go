@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
@@ -20,6 +21,10 @@ type Console struct {
 	Stdout, Stderr io.Writer
 	Resized        <-chan *pb.WindowSize // the new sizes of a terminal
 	Hangup         <-chan struct{}       // once closed, ends the process
+	// Interrupt ends a second process like Hangup, but with this signal: SIGINT, SIGQUIT or SIGTERM.
+	Interrupt <-chan syscall.Signal
+	// Hurry, once closed, gives a process that is being stopped no more time to clean up.
+	Hurry <-chan struct{}
 
 	// Starting is called just before the process starts, with the checkout's path as the process sees it.
 	Starting func(checkout string)
@@ -28,6 +33,8 @@ type Console struct {
 	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been
 	// written. The process goes on when Suspended returns.
 	Suspended func()
+	// Signalled is called when a process that is being stopped has got its signal. Workers of 0.4.0 do not say so.
+	Signalled func()
 	// Detached is called when the process has been out of reach for some seconds.
 	Detached func()
 	// Event gets the job's state, and then each change of it. Only Attach calls it.

@@ -128,15 +128,21 @@ func (p *remoteProcess) exchangeFrames(ctx context.Context) (wasAnswered bool, e
 	return wasAnswered, err
 }
 
-// passControl passes on the terminal's sizes and the hangup, until ctx ends.
+// passControl passes on the terminal's sizes and the requests to stop, until ctx ends.
 func (p *remoteProcess) passControl(ctx context.Context) {
-	for hangup := p.local.Hangup; ; {
+	for hangup, interrupt, hurry := p.local.Hangup, p.local.Interrupt, p.local.Hurry; ; {
 		select {
 		case size := <-p.local.Resized:
 			p.endpoint.SetControl(func(c *console.Control) { c.Size = size })
 		case <-hangup:
 			hangup = nil
 			p.endpoint.SetControl(func(c *console.Control) { c.HangUp = true })
+		case signal := <-interrupt:
+			interrupt = nil
+			p.endpoint.SetControl(func(c *console.Control) { c.HangUp, c.Signal = true, console.NameSignal(signal) })
+		case <-hurry:
+			hurry = nil
+			p.endpoint.SetControl(func(c *console.Control) { c.Hurry = true })
 		case <-ctx.Done():
 			return
 		}
@@ -169,6 +175,10 @@ func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 				p.local.Suspended()
 			}
 			p.endpoint.SetControl(func(c *console.Control) { c.Resumed++ })
+		case *pb.ConsoleFrame_Signalled:
+			if p.local.Signalled != nil {
+				p.local.Signalled()
+			}
 		case *pb.ConsoleFrame_End:
 			p.end = f.End
 		}

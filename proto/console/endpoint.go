@@ -47,6 +47,8 @@ type Stream interface {
 // Control is what a client tells its process outside the order of the frames.
 type Control struct {
 	Start, HangUp bool
+	Signal        string // with HangUp
+	Hurry         bool
 	Size          *pb.WindowSize
 	Resumed       uint64 // how many suspensions are over
 }

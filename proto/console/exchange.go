@@ -64,6 +64,7 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	m := &pb.ConsoleMessage{Offset: max(x.nextFrame, e.firstKept), Consumed: e.consumed, HasEnd: e.hasEnd}
 	if x.control != e.control {
 		m.Start, m.HangUp, m.Size, m.Resumed = e.control.Start, e.control.HangUp, e.control.Size, e.control.Resumed
+		m.Signal, m.Hurry = e.control.Signal, e.control.Hurry
 	}
 	room := messageBytes
 	for _, f := range e.kept[m.Offset-e.firstKept:] {

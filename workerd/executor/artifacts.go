@@ -52,9 +52,17 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		return BlameJob(nil, err)
 	}
 	c := &collection{log: &lineWriter{to: out, atStart: true}, secrets: t.listMaskedValues(), isRequired: t.Spec.RequireArtifacts}
+	storing, release, isRescue := ctx, func() {}, false
+	defer func() { release() }()
 	t.collect = func(from jobfiles.Tree) {
-		if ctx.Err() == nil {
-			c.artifacts, c.err = t.Files.PackArtifacts(ctx, from)
+		if t.Files.HasChanges() {
+			storing, release = outlastStop(ctx, t.Kill)
+		}
+		isRescue = t.Files.IsRescuingChanges()
+		if storing.Err() == nil {
+			c.artifacts, c.err = t.Files.PackArtifacts(storing, from)
+		} else if isRescue {
+			c.err = context.Cause(storing)
 		}
 	}
 	defer func() {
@@ -63,10 +71,13 @@ func (e withFiles) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome,
 		}
 	}()
 	outcome, err := e.next.Run(ctx, t, c.log)
+	if isRescue {
+		return c.rescueChanges(storing, ctx, t.Console)
+	}
 	if err != nil || outcome.GetKind() == pb.OutcomeKind_OUTCOME_CANCELLED || outcome.GetKind() == pb.OutcomeKind_OUTCOME_EVICTED {
 		return outcome, err
 	}
-	outcome, err = c.storeArtifacts(ctx, proto.CloneOf(outcome))
+	outcome, err = c.storeArtifacts(storing, proto.CloneOf(outcome))
 	if ctx.Err() != nil && !c.isStored {
 		return Ended(ctx)
 	}

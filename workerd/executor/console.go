@@ -3,6 +3,7 @@ package executor
 import (
 	"context"
 	"io"
+	"syscall"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -30,6 +31,10 @@ type Console struct {
 	Started func(checkout string)
 	// Stopping is called when the attempt is stopped, or a guest's job has ended. It may be nil.
 	Stopping func()
+	// Signalled is called when a process that is being stopped has got its first signal. It may be nil.
+	Signalled func()
+	// Hurry, once closed, cuts the grace period of such a process short. It may be nil.
+	Hurry <-chan struct{}
 	// Notice shows one line of weir's own to the user. The line has no line end. It may be nil.
 	Notice func(line string)
 }
@@ -47,6 +52,8 @@ type Guest struct {
 	Console *Console
 	// Hangup, once closed, ends the process; nil never does.
 	Hangup <-chan struct{}
+	// Signal returns, after the hangup, the signal that the user has sent, or 0. It may be nil.
+	Signal func() syscall.Signal
 	// Ended is called exactly once for a guest that the executor has received: after all of its
 	// output, and before Run returns. As with Run, an error means that the worker could not run it.
 	Ended func(*pb.Outcome, error)
@@ -80,7 +87,8 @@ func (c *Console) Streams() *supervise.Streams {
 	if c == nil {
 		return nil
 	}
-	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Notice: c.ShowNotice}
+	return &supervise.Streams{Stdin: c.Stdin, Stdout: c.Stdout, Stderr: c.Stderr, Terminal: c.Terminal, Notice: c.ShowNotice,
+		Signalled: c.Signalled, Hurry: c.Hurry}
 }
 
 // Variables returns the variables that describe the console's terminal, if it has one. The console may be nil.

@@ -44,6 +44,9 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	}
 	echoing.Notice = func(line string) { user.ShowNotice(mask.String(line, secrets...)) }
 	t.Console = &echoing
+	kill, stopWaiting := user.killWhenHurried(ctx, t.Kill)
+	defer stopWaiting()
+	t.Kill = kill
 
 	outcome, err := e.next.Run(ctx, t, log)
 	var flushErr error

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/proto/longoutput"
@@ -27,7 +28,13 @@ var (
 )
 
 // CancelledError is ErrCancelled with the reason that was given.
-type CancelledError struct{ Reason string }
+type CancelledError struct {
+	Reason string
+	Signal syscall.Signal // that the user has sent; 0: none
+}
+
+// StopSignal implements supervise.StopCause.
+func (e *CancelledError) StopSignal() syscall.Signal { return e.Signal }
 
 func (e *CancelledError) Error() string { return ErrCancelled.Error() + ": " + e.Reason }
 func (e *CancelledError) Unwrap() error { return ErrCancelled }

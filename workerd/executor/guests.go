@@ -37,7 +37,11 @@ func runGuest(ctx context.Context, g Guest, run func(context.Context, Guest) (*p
 	watching.Go(func() {
 		select {
 		case <-g.Hangup:
-			cancel(&CancelledError{Reason: "its user has hung up"})
+			cause := &CancelledError{Reason: "its user has hung up"}
+			if g.Signal != nil {
+				cause.Signal = g.Signal()
+			}
+			cancel(cause)
 		case <-ctx.Done():
 		}
 	})

@@ -16,8 +16,9 @@ type Guest struct {
 	Streams *Streams
 }
 
-// RunGuest runs a guest until it ends and all its output is written. When ctx ends, the guest gets SIGHUP,
-// and is killed after HangupGrace. Errors are those of Runner.Run, or ErrCommandEnded.
+// RunGuest runs a guest until it ends and all its output is written. When ctx ends, the guest gets the signal
+// of Streams.PassSignal, then SIGHUP, and is killed after HangupGrace.
+// Errors are those of Runner.Run, or ErrCommandEnded.
 type RunGuest func(ctx context.Context, g Guest) (Exit, error)
 
 // HangupGrace is the time between a guest's SIGHUP and SIGKILL.
@@ -25,6 +26,26 @@ const HangupGrace = 2 * time.Second
 
 // ErrCommandEnded means that a guest came too late, or was killed because the command ended.
 var ErrCommandEnded = errors.New("the command has ended")
+
+// StopGuest waits until ctx ends, and passes the user's signal on to a guest. It reports whether the guest
+// still runs then, and must get SIGHUP.
+func StopGuest(ctx context.Context, s *Streams, to SignalTarget) (stillRuns bool) {
+	select {
+	case <-to.Ended:
+		return false
+	case <-ctx.Done():
+	}
+	s.PassSignal(context.Cause(ctx), DefaultGrace, to)
+	if s != nil {
+		s.Terminal.HangUp()
+	}
+	select {
+	case <-to.Ended:
+		return false
+	default:
+		return true
+	}
+}
 
 // serveGuests runs c.ServeGuests in another goroutine. Call stop when the command has ended.
 func (c Command) serveGuests(run RunGuest) (stop func()) {

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"syscall"
 	"time"
 
@@ -17,8 +18,8 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 )
 
-// Each guest has a socket of its own. The caller closes its direction to hang up. The supervisor sends a
-// report, or closes the socket without one if the command has ended.
+// Each guest has a socket of its own. The caller sends a signal as one byte, and closes its direction to hang up.
+// The supervisor sends reports, or closes the socket without the last if the command has ended.
 
 // runGuest is the caller's side of a guest.
 func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
@@ -39,10 +40,17 @@ func (p *process) runGuest(ctx context.Context, g Guest) (Exit, error) {
 	err = p.orders.sendOrder(order{Guest: start}, append([]*os.File{theirs}, start.addStreams(g.Streams, streams, nil)...)...)
 	theirs.Close()
 	streams.closeFarEnds()
-	defer context.AfterFunc(ctx, hangUp)()
+	var stopping sync.WaitGroup
+	defer stopping.Wait()
+	stopping.Go(func() {
+		send := func(signal syscall.Signal) { _, _ = conn.Write([]byte{byte(signal)}) } // it fails if the guest has ended
+		if StopGuest(ctx, g.Streams, SignalTarget{Send: send, Ended: streams.ended}) {
+			hangUp()
+		}
+	})
 	var rep report
 	if err == nil {
-		err = gob.NewDecoder(conn).Decode(&rep)
+		rep, err = receiveReport(gob.NewDecoder(conn), g.Streams)
 	}
 	switch outErr := streams.finishCopying(); {
 	case outErr != nil:
@@ -68,13 +76,14 @@ func (j *job) startGuest(o order) {
 	pid, outputs, exits, err := j.launchGuest(c, o.files[1:])
 	j.guests.Go(func() {
 		defer conn.Close()
+		reports := gob.NewEncoder(conn)
 		rep := reportStartError(err)
 		if err == nil {
-			rep, err = j.awaitGuest(c, pid, outputs, exits, conn)
+			rep, err = j.awaitGuest(c, pid, outputs, exits, conn, reports)
 			closeAll(outputs)
 		}
 		if !errors.Is(err, ErrCommandEnded) {
-			_ = gob.NewEncoder(conn).Encode(rep) // it fails if the caller is gone
+			_ = reports.Encode(rep) // it fails if the caller is gone
 		}
 	})
 }
@@ -97,12 +106,16 @@ func (j *job) launchGuest(c startOrder, files []int) (pid int, outputs outputFil
 }
 
 // awaitGuest returns when no process of a guest's session is left.
-func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn) (report, error) {
+func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-chan syscall.WaitStatus, caller net.Conn, reports *gob.Encoder) (report, error) {
 	defer killSession(pid)
-	hangup := make(chan struct{})
+	hangup, signals := make(chan struct{}), make(chan syscall.Signal, 1)
 	j.guests.Go(func() { // ends when the connection is closed
 		defer close(hangup)
-		_, _ = caller.Read(make([]byte, 1))
+		message := []byte{0}
+		if _, err := caller.Read(message); err == nil {
+			signals <- syscall.Signal(message[0])
+			_, _ = caller.Read(message)
+		}
 	})
 	var graceOver <-chan time.Time
 	for hangup := hangup; ; {
@@ -139,6 +152,10 @@ func (j *job) awaitGuest(c startOrder, pid int, outputs outputFiles, exits <-cha
 			}
 		case <-j.firstExited:
 			return report{}, ErrCommandEnded
+		case signal := <-signals:
+			_ = unix.Kill(-pid, signal) // ESRCH: it has just exited
+			_ = unix.Kill(-pid, unix.SIGCONT)
+			_ = reports.Encode(report{HasSignalled: true}) // it fails if the caller is gone
 		case <-hangup:
 			_ = unix.Kill(-pid, unix.SIGHUP) // ESRCH: it has just exited
 			_ = unix.Kill(-pid, unix.SIGCONT)

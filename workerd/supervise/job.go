@@ -25,6 +25,8 @@ type job struct {
 	allExited chan struct{}           // closed when no process is left
 	guests    sync.WaitGroup
 	isKilling atomic.Bool // set before all processes get SIGKILL
+	// wantsTerminal is set when a process is suspended for using the terminal from the background.
+	wantsTerminal atomic.Bool
 
 	mu          sync.Mutex
 	firstExited chan struct{}                   // closed before exits gets its status
@@ -99,7 +101,8 @@ func closeAll(files []int) {
 // period, it also waits until all other processes have ended or the period is over, since
 // they may still be cleaning up. If the caller dies, there is no grace period.
 func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
-	var graceOver <-chan time.Time
+	var stop *stopping
+	var graceOver, ticks <-chan time.Time
 	var none <-chan struct{} // once the first process has ended
 	orders, exits := j.orders, j.exits
 	for {
@@ -108,19 +111,30 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 			if graceOver == nil {
 				return status, stopped
 			}
-			j.terminateOrphans()
+			if stop.pending == 0 {
+				j.terminateOrphans()
+			}
+			stop.checkProgress()
 			exits, none = nil, j.allExited
 		case <-none:
 			return status, stopped
+		case <-ticks:
+			stop.checkProgress()
+			continue
 		case o, alive := <-orders:
 			if o.Guest != nil {
 				j.startGuest(o)
 				continue
 			}
 			stopped = true
-			if alive && o.Stop != nil && o.Stop.Grace > 0 {
-				j.terminateGroup(j.pid)
-				graceOver = time.After(o.Stop.Grace)
+			hasGrace := alive && o.Stop != nil && o.Stop.Grace > 0
+			if hasGrace && stop != nil {
+				stop.endPendingSignal()
+				continue
+			}
+			if hasGrace {
+				stop = j.beginStop(o.Stop)
+				graceOver, ticks = time.After(o.Stop.Grace), time.Tick(stopPollInterval)
 				continue
 			}
 			if !alive {
@@ -141,23 +155,12 @@ func (j *job) waitForExit() (status syscall.WaitStatus, stopped bool) {
 	}
 }
 
-// terminateGroup asks a process group to end, even if it is suspended.
-func (j *job) terminateGroup(group int) {
-	_ = unix.Kill(-group, unix.SIGTERM) // ESRCH: it has just exited
-	if j.command.HasTerminal {
-		_ = unix.Kill(-group, unix.SIGHUP) // interactive shells ignore SIGTERM
-	}
-	_ = unix.Kill(-group, unix.SIGCONT)
-}
-
-// terminateOrphans sends SIGTERM to the process groups that the first process has left behind.
-func (j *job) terminateOrphans() {
-	told := map[int]bool{j.pid: true, unix.Getpgrp(): true}
-	for _, pid := range j.listOrphans() {
-		if group, err := unix.Getpgid(pid); err == nil && group > 1 && !told[group] {
-			told[group] = true
-			j.terminateGroup(group)
-		}
+func (j *job) hasFirstExited() bool {
+	select {
+	case <-j.firstExited:
+		return true
+	default:
+		return false
 	}
 }
 
@@ -190,6 +193,9 @@ func (j *job) reapChildren() {
 			j.reportExit(unknownStatus)
 			return
 		case !status.Exited() && !status.Signaled():
+			if signal := status.StopSignal(); signal == unix.SIGTTOU || signal == unix.SIGTTIN {
+				j.wantsTerminal.Store(true)
+			}
 			if pid == first && len(j.stops) == 0 {
 				j.stops <- struct{}{}
 			}
@@ -217,9 +223,7 @@ func (j *job) reapChildren() {
 func (j *job) reportExit(status syscall.WaitStatus) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	select {
-	case <-j.firstExited:
-	default:
+	if !j.hasFirstExited() {
 		close(j.firstExited)
 		j.exits <- status
 	}

@@ -28,9 +28,10 @@ func Main() {
 
 // supervisor is the process that runs a caller's commands, one after another.
 type supervisor struct {
-	mode   Mode
-	orders chan order // closed when the caller is gone
-	term   chan os.Signal
+	mode    Mode
+	orders  chan order // closed when the caller is gone
+	reports *gob.Encoder
+	term    chan os.Signal
 }
 
 func supervisorMain(mode string) error {
@@ -44,7 +45,7 @@ func supervisorMain(mode string) error {
 	signal.Notify(s.term, syscall.SIGTERM) // Pdeathsig of the subreaper mode
 	unfit := s.prepareProcess()
 	go s.readOrders() // ends with this process
-	reports := gob.NewEncoder(os.NewFile(fdControl, "control"))
+	s.reports = gob.NewEncoder(os.NewFile(fdControl, "control"))
 	for o := range s.orders {
 		if o.Start == nil {
 			closeAll(o.files)
@@ -57,7 +58,7 @@ func supervisorMain(mode string) error {
 			rep = s.runCommand(*o.Start, o.files)
 		}
 		closeAll(o.files)
-		if err := reports.Encode(rep); err != nil {
+		if err := s.reports.Encode(rep); err != nil {
 			return nil // the caller is gone, and so is what it ran
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/proclist"
@@ -138,7 +139,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() { p.stopOnCancel(ctx, c, streams.ended) })
-	rep, err := p.awaitReport()
+	rep, err := p.awaitReport(c.Streams)
 	if outErr := streams.finishCopying(); outErr != nil {
 		return Exit{}, outErr
 	}
@@ -146,9 +147,9 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 }
 
 // awaitReport returns when every process of the command is dead.
-func (p *process) awaitReport() (report, error) {
-	var rep report
-	if err := p.reports.Decode(&rep); err != nil {
+func (p *process) awaitReport(s *Streams) (report, error) {
+	rep, err := receiveReport(p.reports, s)
+	if err != nil {
 		return rep, p.reapAfterFailure(err)
 	}
 	if rep.Unfit || rep.Broken != "" {
@@ -171,6 +172,8 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 		c.BeforeStop(func() []proclist.Process { return proclist.ListBelow(p.supervisor.Pid) })
 	}
 	grace := c.gracePeriod(context.Cause(ctx))
+	send := func(signal syscall.Signal) { p.sendStop(stopOrder{Grace: grace, Signal: signal}) }
+	grace = c.Streams.PassSignal(context.Cause(ctx), grace, SignalTarget{Send: send, Ended: ended, Kill: c.Kill})
 	p.stopCommand(grace)
 	select {
 	case <-ended:
@@ -191,9 +194,11 @@ func (p *process) stopOnCancel(ctx context.Context, c Command, ended <-chan stru
 
 // stopCommand tells the supervisor to end its command. If sending fails, the supervisor is
 // already gone, and its command, too.
-func (p *process) stopCommand(grace time.Duration) {
+func (p *process) stopCommand(grace time.Duration) { p.sendStop(stopOrder{Grace: grace}) }
+
+func (p *process) sendStop(stop stopOrder) {
 	p.tainted.Store(true)
-	_ = p.orders.sendOrder(order{Stop: &stopOrder{Grace: grace}})
+	_ = p.orders.sendOrder(order{Stop: &stop})
 }
 
 // reapAfterFailure ends a supervisor that failed, and returns the reason.

@@ -26,6 +26,10 @@ type Streams struct {
 	// Notice shows a line to the user. If it is set, processes that outlive the first get LeftoverGrace to
 	// finish, and it names those that had to be killed. On Windows they get no time.
 	Notice func(line string)
+	// Signalled is called when a process that is being stopped has got its first signal. It may be nil.
+	Signalled func()
+	// Hurry, once closed, ends the wait of PassSignal. It may be nil.
+	Hurry <-chan struct{}
 
 	// TerminalSocket is for a command that makes the terminal itself, and sends its master side to this
 	// socket, as runc does. What that command prints goes to Run's writer. Run closes the socket.
@@ -43,6 +47,8 @@ type Terminal struct {
 	// nor resume, which continues the command, may wait. If it is nil, the command goes on at once. A guest
 	// leads its session, as under ssh, so Ctrl-Z does not stop it.
 	Suspended func(resume func())
+
+	hangup hangup
 }
 
 // WindowSize is the size of a terminal, in characters.

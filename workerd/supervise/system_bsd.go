@@ -73,6 +73,9 @@ func hasACL(string) bool { return false }
 // isZombie reports false: init collects orphans at once.
 func isZombie(int) bool { return false }
 
+// takesSignal cannot tell here, so the rest of a group gets SIGTERM when its leader has ended.
+func takesSignal(int, syscall.Signal) bool { return false }
+
 // listPossibleProcesses returns every number that a process other than init can have.
 func listPossibleProcesses() (pids []int) {
 	const maxPID = 99999

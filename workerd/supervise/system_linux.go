@@ -128,3 +128,12 @@ func isZombie(pid int) bool {
 	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
 	return bytes.Contains(status, []byte("\nState:\tZ")) && bytes.Contains(status, []byte("\nThreads:\t1\n"))
 }
+
+// takesSignal reports whether a process runs, and does not ignore a signal.
+func takesSignal(pid int, signal syscall.Signal) bool {
+	status, _ := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	_, rest, _ := bytes.Cut(status, []byte("\nSigIgn:\t"))
+	mask, _, _ := bytes.Cut(rest, []byte("\n"))
+	ignored, err := strconv.ParseUint(string(mask), 16, 64)
+	return err == nil && ignored&(1<<(signal-1)) == 0 && !isZombie(pid)
+}

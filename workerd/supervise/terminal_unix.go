@@ -122,6 +122,7 @@ func (r *relay) serveTerminal(from *net.UnixConn, s *Streams) {
 	output := &terminalOutput{relay: r, master: master, to: s.Stdout, buffer: make([]byte, readSize)}
 	helpers.Go(func() { r.followSizes(master, s.Terminal.Resized) })
 	helpers.Go(func() { output.reportSuspensions(suspensions, s.Terminal) })
+	helpers.Go(func() { output.closeAtHangup(s.Terminal) })
 	output.copyUntilEnded()
 }
 
@@ -138,17 +139,27 @@ type terminalOutput struct {
 	buffer  []byte
 }
 
+// closeAtHangup closes the master side when the user hangs up, unless the process ends first.
+func (o *terminalOutput) closeAtHangup(user *Terminal) {
+	select {
+	case <-user.hangup.getChannel():
+		_ = controlFile(o.master, o.copyWaiting) // it says why there is no more
+		o.master.Close()
+	case <-o.ended:
+	}
+}
+
 // copyUntilEnded copies until the process has ended. Reading fails while no process has the terminal
 // open, but one may open /dev/tty later.
 func (o *terminalOutput) copyUntilEnded() {
 	stop := o.afterEnd(func(<-chan struct{}) { _ = o.master.SetReadDeadline(time.Now()) })
 	for raw, _ := o.master.SyscallConn(); !o.hasEnded(); { // which fails only for a nil file
 		var err error
-		_ = raw.Read(func(fd uintptr) bool { // it fails when the process has ended
+		closed := raw.Read(func(fd uintptr) bool { // it fails when the process has ended, and after a hangup
 			err = o.copyWaiting(int(fd))
 			return err != unix.EAGAIN
 		})
-		if err != nil {
+		if err != nil || closed != nil {
 			select {
 			case <-o.ended:
 			case <-time.After(reopenPollInterval):

@@ -20,7 +20,7 @@ import (
 )
 
 // order is a message to a supervisor. For each command, the control socket carries one start order
-// with its files, any number of guest and stop orders, and one report back. Gob is used because it preserves
+// with its files, any number of guest and stop orders, and reports back. Gob is used because it preserves
 // strings that are not UTF-8.
 type order struct {
 	Start *startOrder
@@ -73,7 +73,8 @@ func (c *startOrder) addStreams(s *Streams, r *relay, stdin *os.File) []*os.File
 func (c startOrder) mayUseTerminals() bool { return c.HasTerminal || c.TakesGuests }
 
 type stopOrder struct {
-	Grace time.Duration // 0: kill now
+	Grace  time.Duration  // 0: kill now
+	Signal syscall.Signal // the user's, which comes before SIGTERM; 0: none. A second order ends the wait for it.
 }
 
 type report struct {
@@ -83,6 +84,26 @@ type report struct {
 	Unfit  bool // the supervisor must not run another command
 
 	Leftovers []string // the programs that were killed after LeftoverGrace
+
+	// A report with one of these is not the last.
+	HasSignalled bool // the process has got the signal that stops it
+	NeedsHangup  bool // a process cannot end while it has its terminal
+}
+
+// receiveReport returns the last report on a process, and acts on the others. s may be nil.
+func receiveReport(from *gob.Decoder, s *Streams) (report, error) {
+	for {
+		var rep report
+		err := from.Decode(&rep)
+		switch {
+		case err != nil, !rep.HasSignalled && !rep.NeedsHangup:
+			return rep, err
+		case rep.HasSignalled:
+			s.ReportSignal()
+		case s != nil:
+			s.Terminal.HangUp()
+		}
+	}
 }
 
 // reportStartError returns the report of a process that could not be started; an empty one for nil.

@@ -19,7 +19,7 @@ func TestPipes(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"like-a-local-command": testLikeLocalCommand, "own-failures": testOwnFailures, "paths": testPaths, "log": testLog,
 		"slow-reader": testSlowReader, "signals": testSignals, "closed-pipe": testClosedPipe, "unread-time-limit": testUnreadTimeLimit,
-		"killed-client": testKilledClient,
+		"killed-client": testKilledClient, "interrupted-pipeline": testInterruptedPipeline, "second-interrupt": testSecondInterrupt,
 	})
 }
 
@@ -104,14 +104,43 @@ func testSlowReader(w *world) {
 }
 
 func testSignals(w *world) {
-	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP} {
-		c, output := w.startSleeper(`trap 'echo last words; exit' TERM`)
+	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP} {
+		c, output := w.startSleeper(fmt.Sprintf(`trap 'echo last words; exit' %d`, s))
 		w.must(c.Process.Signal(s))
 		if code := awaitExitCode(c); code != 128+int(s) || s != syscall.SIGHUP && !strings.HasSuffix(output.String(), "up\nlast words\n") {
 			w.Errorf("%v: exit code %d after %q", s, code, output)
 		}
 		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 	}
+}
+
+// testInterruptedPipeline: the input ends with the producer, but only after the command has its signal.
+func testInterruptedPipeline(w *world) {
+	for range 5 {
+		t := w.startOnTerminal("bash", "-c", `trap : INT; (seq 3; sleep 600) | weir exec -- sh -c 'trap "echo interrupted; cat; echo drained; exit" INT; cat; echo committed'`)
+		t.typeAndAwait("", "3\r\n")
+		t.typeAndAwait("\x03", "drained")
+		t.expectExit(128 + int(syscall.SIGINT))
+		if strings.Contains(t.shown.String(), "committed") {
+			w.Errorf("the command has taken a part for the whole")
+		}
+		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
+	}
+}
+
+func testSecondInterrupt(w *world) {
+	c, output := w.startSleeper(`trap 'echo goes on; trap "" INT TERM; sleep 600' INT`)
+	w.must(c.Process.Signal(syscall.SIGINT))
+	w.waitUntil("the first signal to arrive", func() bool { return strings.Contains(output.String(), "goes on") })
+	begun := time.Now()
+	w.waitUntil("the job to end", func() bool { // signals in quick succession count as one
+		_ = c.Process.Signal(syscall.SIGINT) // it may have ended
+		return w.findLastJob().Outcome != nil
+	})
+	if code, took := awaitExitCode(c), time.Since(begun); code != 128+int(syscall.SIGINT) || took > 9*time.Second {
+		w.Errorf("exit code %d after %v", code, took)
+	}
+	w.expect(`weir exec -- true`, result{err: "had to be killed"})
 }
 
 func testKilledClient(w *world) {

@@ -107,7 +107,7 @@ func TestTerminal(t *testing.T) {
 	testenv.Need(t, "less", "less")
 	testenv.Need(t, "vim", "vim")
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
-		"bash": testBash, "less": testLess, "vim": testVim, "flags": testTerminalFlags, "signal": testSignalRestoresTerminal,
+		"bash": testBash, "time-limit": testTimeLimitNotice, "less": testLess, "vim": testVim, "flags": testTerminalFlags, "signal": testSignalRestoresTerminal,
 		"closed": testClosedTerminal, "escape": testEscape, "shared": testSharedTerminal, "suspend": testSuspend, "suspend-alone": testSuspendWithoutShell,
 		"overlapping": testOverlappingCommands,
 	})

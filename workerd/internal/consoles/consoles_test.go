@@ -51,7 +51,7 @@ func openJob(t *testing.T, spec *pb.JobSpec) *fixture {
 		return s, nil
 	}, hclog.NewNullLogger())
 	go f.hub.Run(t.Context())
-	f.job = f.hub.Open(&f.task, func(why string) { f.cancelled <- why })
+	f.job = f.hub.Open(&f.task, func(why *executor.CancelledError) { f.cancelled <- why.Reason })
 	t.Cleanup(f.job.Close)
 	return f
 }

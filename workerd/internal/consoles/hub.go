@@ -36,6 +36,8 @@ type Hub struct {
 	mu     sync.Mutex
 	jobs   map[uint64]*Job // by lease
 	opened chan struct{}   // closed and replaced when a job is added
+
+	shutdownNotice string // see AnnounceShutdown
 }
 
 // NewHub returns a hub that answers nobody until Run is called.
@@ -127,6 +129,9 @@ func (h *Hub) addJob(lease uint64, job *Job) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.jobs[lease] = job
+	if h.shutdownNotice != "" {
+		job.announceShutdown(h.shutdownNotice)
+	}
 	close(h.opened)
 	h.opened = make(chan struct{})
 }

@@ -32,11 +32,15 @@ type Job struct {
 	commandID string              // of the client that has attached to the command
 	guests    map[string]*process // by id
 	lostIDs   map[string]bool     // of guests whose clients may not know that they have run
+
+	deadline       time.Time   // of the time limit; zero: there is none
+	warning        *time.Timer // of the time limit; may be nil
+	shutdownNotice string
 }
 
 // Open gives a task the console and the guests that its spec asks for. cancel must stop the attempt as a
 // cancellation does. The caller must call Close on the result, which may be nil.
-func (h *Hub) Open(t *executor.Task, cancel func(why string)) *Job {
+func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job {
 	if !t.Spec.GetStreams() && !t.Spec.GetAllowShell() {
 		return nil
 	}
@@ -45,7 +49,7 @@ func (h *Hub) Open(t *executor.Task, cancel func(why string)) *Job {
 		guests: map[string]*process{}, lostIDs: map[string]bool{},
 	}
 	if t.Spec.Streams {
-		j.command = newProcess(h.awayLimit, cancel)
+		j.command = newProcess(h.awayLimit, t.Spec.Terminal != nil, cancel)
 		t.Console = j.command.newConsole(t.Spec.Terminal)
 		if t.Spec.JoinsErrors {
 			t.Console.Stderr = nil
@@ -60,6 +64,7 @@ func (h *Hub) Open(t *executor.Task, cancel func(why string)) *Job {
 	if jobkind.TakesGuests(t.Spec) {
 		t.Guests = j.offers
 	}
+	j.announceTimeLimit(t.TimeLimit)
 	h.addJob(t.Lease, j)
 	return j
 }
@@ -72,6 +77,9 @@ func (j *Job) Close() {
 	}
 	j.mu.Lock()
 	close(j.ended)
+	if j.warning != nil {
+		j.warning.Stop()
+	}
 	for _, guest := range j.guests {
 		guest.beginStop() // a guest's client must not hold up the job's result for long
 	}
@@ -109,7 +117,8 @@ func (j *Job) findProcess(r *pb.AttachRequest) (*process, error) {
 	case len(j.guests) >= maxGuests:
 		return nil, fmt.Errorf("the job has %d further processes already, which is the limit: end one of them", maxGuests)
 	}
-	guest := newProcess(j.hub.awayLimit, func(string) {})
+	guest := newProcess(j.hub.awayLimit, r.Guest.Terminal != nil, func(*executor.CancelledError) {})
+	j.greetGuest(guest)
 	j.guests[r.Id] = guest
 	j.serving.Go(func() {
 		isDelivered := guest.deliverEnd(j.runGuest(guest, r.Guest), j.kill)
@@ -126,7 +135,7 @@ func (j *Job) findProcess(r *pb.AttachRequest) (*process, error) {
 // runGuest hands a guest to the executor, which takes it once the job's command runs, and waits for its end.
 func (j *Job) runGuest(p *process, spec *pb.GuestProcess) *pb.Outcome {
 	result := make(chan *pb.Outcome, 1)
-	guest := executor.Guest{Argv: spec.Argv, Console: p.newConsole(spec.Terminal), Hangup: p.hungUp, Ended: func(o *pb.Outcome, err error) {
+	guest := executor.Guest{Argv: spec.Argv, Console: p.newConsole(spec.Terminal), Hangup: p.hungUp, Signal: p.getSignal, Ended: func(o *pb.Outcome, err error) {
 		if err != nil {
 			o = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: err.Error()}
 		}

@@ -6,6 +6,7 @@ import (
 	"math"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/weirbuild/weir/proto/console"
@@ -18,14 +19,16 @@ const stopGrace = 3 * time.Second
 
 // process is the console of a job's command, or of a guest.
 type process struct {
-	endpoint  *console.Endpoint
-	awayLimit time.Duration
-	cancel    func(why string)
-	resized   chan executor.WindowSize // holds the latest size
+	endpoint    *console.Endpoint
+	awayLimit   time.Duration
+	hasTerminal bool
+	cancel      func(*executor.CancelledError)
+	resized     chan executor.WindowSize // holds the latest size
 
 	mayStart chan struct{} // closed when the client has said so
 	hungUp   chan struct{} // closed when the client has left for good
 	stopping chan struct{} // closed when the process is being stopped
+	hurry    chan struct{} // closed when the client has asked for that
 
 	mu        sync.Mutex
 	streams   int    // how many streams it has had
@@ -33,16 +36,17 @@ type process struct {
 	away      *time.Timer
 	grace     *time.Timer
 	isOver    bool
+	signal    syscall.Signal // that the client has sent with its hangup; 0: none
 
 	suspensions uint64 // how many the client was told of
 	resume      func() // nil: the process is not suspended
 }
 
 // newProcess begins to wait for the client. cancel is called if that hangs up or stays away.
-func newProcess(awayLimit time.Duration, cancel func(why string)) *process {
+func newProcess(awayLimit time.Duration, hasTerminal bool, cancel func(*executor.CancelledError)) *process {
 	p := &process{
-		endpoint: console.New(), awayLimit: awayLimit, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
-		mayStart: make(chan struct{}), hungUp: make(chan struct{}), stopping: make(chan struct{}),
+		endpoint: console.New(), awayLimit: awayLimit, hasTerminal: hasTerminal, cancel: cancel, resized: make(chan executor.WindowSize, 1), endStream: func() {},
+		mayStart: make(chan struct{}), hungUp: make(chan struct{}), stopping: make(chan struct{}), hurry: make(chan struct{}),
 	}
 	p.away = time.AfterFunc(awayLimit, func() { p.hangUp("its client has been away for too long") })
 	return p
@@ -52,15 +56,27 @@ func newProcess(awayLimit time.Duration, cancel func(why string)) *process {
 func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 	c := &executor.Console{
 		Stdin: &inputReader{from: p.endpoint}, Stdout: p.endpoint.Data(), Stderr: p.endpoint.ErrorData(),
-		Started: p.awaitStart, Stopping: p.beginStop,
-		Notice: func(line string) {
-			p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
-		},
+		Started: p.awaitStart, Stopping: p.beginStop, Notice: p.showNotice, Signalled: p.reportSignal, Hurry: p.hurry,
 	}
 	if terminal != nil {
 		c.Terminal = &executor.Terminal{Term: terminal.Term, Size: windowSizeOf(terminal.Size), Resized: p.resized, Suspended: p.reportSuspension}
 	}
 	return c
+}
+
+func (p *process) showNotice(line string) {
+	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
+}
+
+// reportSignal lets the client end the input, which it must not do before the process has its signal.
+func (p *process) reportSignal() {
+	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Signalled{Signalled: true}})
+}
+
+func (p *process) getSignal() syscall.Signal {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.signal
 }
 
 func windowSizeOf(s *pb.WindowSize) executor.WindowSize {
@@ -117,6 +133,9 @@ func (p *process) serveClient(stream console.Stream, endStream func()) error {
 
 func (p *process) applyControl(m *pb.ConsoleMessage) error {
 	if m.HangUp {
+		p.mu.Lock()
+		p.signal = console.ParseSignal(m.Signal)
+		p.mu.Unlock()
 		p.hangUp("its client has hung up, or lost its capability")
 	}
 	p.mu.Lock()
@@ -127,6 +146,9 @@ func (p *process) applyControl(m *pb.ConsoleMessage) error {
 		default:
 		}
 		p.resized <- windowSizeOf(m.Size)
+	}
+	if m.Hurry {
+		closeOnce(p.hurry)
 	}
 	if m.Start {
 		closeOnce(p.mayStart)
@@ -140,7 +162,11 @@ func (p *process) applyControl(m *pb.ConsoleMessage) error {
 
 // hangUp ends the process, as closing a terminal does.
 func (p *process) hangUp(why string) {
-	p.cancel(why)
+	cause := &executor.CancelledError{Reason: why}
+	if p.hasTerminal {
+		cause.Signal = syscall.SIGHUP
+	}
+	p.cancel(cause)
 	p.mu.Lock()
 	closeOnce(p.hungUp)
 	p.mu.Unlock()

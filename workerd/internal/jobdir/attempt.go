@@ -63,11 +63,12 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	}
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
+	end.IsRescuable = ctx.Err() != nil && !executor.IsFenced(ctx)
 	defer t.Files.CloseWorkspace(ctx, end)
 	if scanErr := t.Files.ScanWorkspace(end, out); scanErr != nil {
 		outcome, err = executor.BlameJob(nil, scanErr)
 	}
-	if attempt.hasStarted && err == nil {
+	if attempt.hasStarted && err == nil || t.Files.IsRescuingChanges() {
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
 		}

@@ -57,20 +57,27 @@ func (a *Attempt) describeArtifacts(from Tree) artifacts.Request {
 		Patterns: spec.GetArtifacts(), AreRequired: spec.GetRequireArtifacts(),
 		Root: from.Root, Dir: from.Dir, Limits: a.limits(), Store: a.manager.store,
 	}
-	if from.Foreign != nil {
+	if a.IsRescuingChanges() {
+		r.Patterns, r.AreRequired = nil, false
+	} else if from.Foreign != nil {
 		r.RemoveForeign = func(root *os.Root, s *bundle.Selection, lacksRequired bool) []string {
 			return a.removeForeign(from, root, s, from.Foreign.HasFailed || lacksRequired)
 		}
 	}
-	if a.hasChanges() {
+	if a.HasChanges() {
 		w := a.workspace
 		r.Changes = &artifacts.Changes{Changes: w.changes, Root: w.Dir, Checkout: w.dirName, IsWithheld: w.isWithheld}
 	}
 	return r
 }
 
-// hasChanges reports whether changes of the workspace go back to the client, with the artifacts.
-func (a *Attempt) hasChanges() bool { return a.workspace != nil && a.workspace.changes != nil }
+// HasChanges reports whether changes of the workspace go back to the client, with the artifacts.
+func (a *Attempt) HasChanges() bool { return a.workspace != nil && a.workspace.changes != nil }
+
+// IsRescuingChanges reports whether the job was cancelled or killed, and stores nothing but its changes.
+func (a *Attempt) IsRescuingChanges() bool {
+	return a != nil && a.HasChanges() && a.workspace.isRescued
+}
 
 // NoRoomForArtifacts returns the failure of a job whose artifacts have filled the worker's disk.
 func NoRoomForArtifacts(cause error) error {

@@ -34,7 +34,7 @@ func (a *Attempt) explainLimit(err error) error {
 	limit, ok := errors.AsType[*bundle.LimitError](err)
 	pool := a.grant.Proof.GetPool()
 	switch {
-	case ok && a.hasChanges():
+	case ok && a.HasChanges():
 		return newFailure("they include the command's changes, which are over pool %s's --max-upload or --max-upload-files; list in .gitignore what need not come back", pool)
 	case ok && limit.Limit == bundle.LimitBytes:
 		return newFailure("they are over pool %s's limit of %s; select fewer files, or ask an operator to raise --max-upload", pool, bytesize.Rounded(limit.Max))

@@ -49,6 +49,7 @@ type openWorkspace struct {
 	isReowned  bool
 	changes    *workspace.Changes // after the job; nil: none are stored
 	isWithheld bool               // they are stored only for the user to look at
+	isRescued  bool               // and without the artifacts
 }
 
 // HasWorkspace reports whether the job runs in a directory that this worker keeps.
@@ -246,9 +247,10 @@ func (w *openWorkspace) tellUser(log io.Writer, format string, args ...any) {
 
 // WorkspaceEnd says how a job in a workspace has ended.
 type WorkspaceEnd struct {
-	HasStarted bool
-	Outcome    *pb.Outcome // nil: the worker has failed
-	WasKilled  bool        // it was stopped, and did not end within its grace period
+	HasStarted  bool
+	Outcome     *pb.Outcome // nil: the worker has failed
+	IsRescuable bool        // it was stopped from outside, and its lease still holds
+	WasKilled   bool        // it was stopped, and did not end within its grace period
 }
 
 // ScanWorkspace finds out what the job has changed. None of its processes may be left. Call it before the artifacts are packed.
@@ -274,11 +276,11 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	case !w.request.WriteBack:
 	case !changes.HasFiles() && (changes.HasMissedHistory || changes.HasMovedHead || !hasEnded): // new times and empty directories stay here
 	case changes.HasMissedHistory:
-		w.tellUser(log, "git has lacked history or a filter, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
+		w.tellUser(log, "git has lacked history or a filter, so the command's changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, end))
 	case changes.HasMovedHead:
-		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
+		w.tellUser(log, "the command has moved HEAD or the stash, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, end))
 	case !hasEnded:
-		w.tellUser(log, "the command was stopped, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, kind))
+		w.tellUser(log, "the command was stopped, so its changes to %s do not come back%s", describeChanges(changes), a.withholdChanges(changes, end))
 	default:
 		for _, note := range changes.Notes {
 			w.tellUser(log, "%s", note)
@@ -292,12 +294,13 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 
 // withholdChanges stores the files that a job has written, but not for write-back: they may be typed by hand. It
 // returns words that say so.
-func (a *Attempt) withholdChanges(changes *workspace.Changes, kind pb.OutcomeKind) string {
+func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
+	kind := end.Outcome.GetKind()
 	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
-	if !hasResult || len(changes.Written) == 0 {
+	if !hasResult && !end.IsRescuable || len(changes.Written) == 0 {
 		return ""
 	}
-	a.workspace.changes, a.workspace.isWithheld = changes, true
+	a.workspace.changes, a.workspace.isWithheld, a.workspace.isRescued = changes, true, !hasResult
 	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), layers.ChangedFiles)
 }
 

@@ -58,7 +58,7 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 	}
 	killCtx, kill := context.WithCancel(context.Background())
 	var hangingUp sync.WaitGroup
-	hangingUp.Go(func() { g.hangUpOnCancel(ctx, killCtx.Done()); kill() })
+	hangingUp.Go(func() { g.hangUpOnCancel(ctx, wanted.Streams, killCtx.Done()); kill() })
 	status, err := k.runner.Run(killCtx, c, io.Discard) // runc's log has its errors too
 	kill()
 	hangingUp.Wait()
@@ -104,12 +104,16 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 	return c, err
 }
 
-// hangUpOnCancel sends SIGHUP to the guest when ctx ends, and returns when it is time to kill the guest.
-func (g guest) hangUpOnCancel(ctx context.Context, ended <-chan struct{}) {
-	select {
-	case <-ended:
+// hangUpOnCancel signals the guest when ctx ends, and returns when it is time to kill the guest.
+func (g guest) hangUpOnCancel(ctx context.Context, streams *supervise.Streams, ended <-chan struct{}) {
+	send := func(signal syscall.Signal) {
+		if awaitProcess(g.readPID, ended) != 0 {
+			g.signalGuest(signal)
+			streams.ReportSignal()
+		}
+	}
+	if !supervise.StopGuest(ctx, streams, supervise.SignalTarget{Send: send, Ended: ended}) {
 		return
-	case <-ctx.Done():
 	}
 	g.signalGuest(syscall.SIGHUP)
 	select {
@@ -121,9 +125,15 @@ func (g guest) hangUpOnCancel(ctx context.Context, ended <-chan struct{}) {
 	}
 }
 
-func (g guest) signalGuest(signal syscall.Signal) {
+// readPID returns 0 if the guest has not started yet.
+func (g guest) readPID() int {
 	text, _ := os.ReadFile(g.file("pid"))
-	switch pid, _ := strconv.Atoi(string(text)); {
+	pid, _ := strconv.Atoi(string(text))
+	return pid
+}
+
+func (g guest) signalGuest(signal syscall.Signal) {
+	switch pid := g.readPID(); {
 	case pid <= 1: // it has not started yet
 	case g.gvisor:
 		_ = g.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(pid), g.id, strconv.Itoa(int(signal))) // it may just have ended

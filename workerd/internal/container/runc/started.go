@@ -25,7 +25,7 @@ func (k *instance) watchStart(ctx context.Context) (stop func()) {
 	if k.OnStart == nil && k.Streams == nil && k.ServeGuests == nil {
 		return func() {}
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // a command that is being stopped still gets input
 	var watching sync.WaitGroup
 	watching.Go(func() {
 		backoff := retry.Backoff{Min: 5 * time.Millisecond, Max: 50 * time.Millisecond}

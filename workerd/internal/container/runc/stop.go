@@ -16,19 +16,85 @@ import (
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/workerd/internal/container/pidone"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/supervise"
 )
 
 // stopContainer ends the container, after a grace period if the cause allows one.
 func (k *instance) stopContainer(cause error, ended <-chan struct{}) {
 	k.isStopping.Store(true)
 	if k.Grace != nil {
-		if grace := k.Grace(cause); grace > 0 && k.gvisor {
+		grace := k.passSignal(cause, k.Grace(cause), ended)
+		if grace > 0 && k.gvisor {
 			k.terminateInGVisor(grace, ended)
 		} else if grace > 0 {
 			k.terminateProcesses(grace, ended)
 		}
 	}
 	k.killUntilEnded(ended)
+}
+
+// passSignal gives the command's process group the signal that its user has sent, and returns the rest of the grace period.
+func (k *instance) passSignal(cause error, grace time.Duration, ended <-chan struct{}) time.Duration {
+	target := supervise.SignalTarget{Ended: ended, Kill: k.Kill}
+	switch {
+	case k.Streams == nil, !pidone.Available():
+		return grace
+	case k.gvisor:
+		target.Send = func(signal unix.Signal) {
+			if k.callRunc(context.Background(), "kill", "--all", k.id, strconv.Itoa(int(signal))) == nil {
+				k.Streams.ReportSignal()
+			}
+		}
+		return k.Streams.PassSignal(cause, grace, target)
+	}
+	group := 0
+	target.Send = func(signal unix.Signal) {
+		group = awaitProcess(k.findCommandGroup, ended)
+		if group == 0 {
+			return
+		}
+		_ = unix.Kill(k.firstProcess(), pidone.Linger) // each may just have ended
+		_ = unix.Kill(-group, signal)
+		_ = unix.Kill(-group, unix.SIGCONT)
+		k.Streams.ReportSignal()
+	}
+	target.IsHandling = func(signal unix.Signal) bool {
+		pids, _ := k.groups.Processes(k.group) // none: it has ended
+		return group != 0 && supervise.IsHandlingSignal(group, slices.Contains(pids, group), pids, signal)
+	}
+	return k.Streams.PassSignal(cause, grace, target)
+}
+
+// awaitProcess returns the first pid that find returns, or 0. A program can run before runc has written its pid.
+func awaitProcess(find func() int, ended <-chan struct{}) int {
+	timeUp := time.After(2 * time.Second)
+	for {
+		if pid := find(); pid != 0 {
+			return pid
+		}
+		select {
+		case <-time.After(exitPollInterval):
+		case <-ended:
+			return 0
+		case <-timeUp:
+			return 0
+		}
+	}
+}
+
+// findCommandGroup returns the process group of the command that weir's process 1 has started; 0: there is none.
+func (k *instance) findCommandGroup() int {
+	first := k.firstProcess()
+	children, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%[1]d/children", first)) // in the order of their arrival
+	oldest, _, _ := strings.Cut(string(children), " ")
+	pid, err := strconv.Atoi(oldest)
+	if err != nil {
+		return 0
+	}
+	if group, err := unix.Getpgid(pid); err != nil || group != pid {
+		return 0
+	}
+	return pid
 }
 
 // listProcesses returns the container's processes, without weir's own process 1.
@@ -77,7 +143,14 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 					}
 					_ = unix.Kill(pid, unix.SIGCONT) // it may be suspended
 				}
+			} else if k.Streams != nil && k.Streams.Terminal != nil && signal == unix.SIGTERM && isSuspended(pid) {
+				// An editor whose shell has ended cannot restore the terminal from the background.
+				k.Streams.Terminal.HangUp()
+				_ = unix.Kill(pid, unix.SIGCONT) // if it is faster than the hangup, it stops again
 			}
+		}
+		if !told {
+			k.Streams.ReportSignal()
 		}
 		if !left {
 			return
@@ -92,6 +165,11 @@ func (k *instance) terminateProcesses(grace time.Duration, ended <-chan struct{}
 		case <-time.After(exitPollInterval):
 		}
 	}
+}
+
+func isSuspended(pid int) bool {
+	fields := readStatFields(pid)
+	return len(fields) > 0 && fields[0] == "T"
 }
 
 // firstProcess returns the pid of the container's process 1; 0: it has not started yet.

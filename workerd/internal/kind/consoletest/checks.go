@@ -26,6 +26,9 @@ func (k Kind) CheckAll(t *testing.T) {
 	t.Run("last output of a terminal", func(t *testing.T) { k.checkSlowReader(t, true) })
 	t.Run("leftover with a slow terminal", func(t *testing.T) { k.checkLeftoverWithSlowReader(t, true) })
 	t.Run("interrupt while leftovers run", k.checkInterruptDuringLeftovers)
+	t.Run("editor when the job is stopped", k.checkEditorAtStop)
+	t.Run("signals of the user", k.checkUserSignals)
+	t.Run("second interrupt", k.checkSecondInterrupt)
 	t.Run("guest with a terminal", k.checkGuestTerminal)
 }
 

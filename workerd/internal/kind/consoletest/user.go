@@ -53,6 +53,7 @@ type User struct {
 	outcome *pb.Outcome
 	err     error
 	guests  chan executor.Guest
+	stopState
 }
 
 // NewUser returns a user with pipes, or with a terminal of 24 rows and 80 columns.
@@ -60,6 +61,8 @@ func NewUser(t *testing.T, hasTerminal bool) *User {
 	input, keys := io.Pipe()
 	u := &User{t: t, keys: keys, sizes: make(chan executor.WindowSize), ended: make(chan struct{}), guests: make(chan executor.Guest)}
 	u.Console = &executor.Console{Stdin: input, Stdout: &u.Stdout, Stderr: &u.Stderr}
+	u.hurry = make(chan struct{})
+	u.Console.Hurry, u.Console.Signalled = u.hurry, func() { u.wasSignalled.Store(true) }
 	if hasTerminal {
 		u.Console.Terminal = &executor.Terminal{Term: "vt100", Size: executor.WindowSize{Rows: 24, Columns: 80}, Resized: u.sizes}
 	}
@@ -77,7 +80,7 @@ func (u *User) end(outcome *pb.Outcome, err error) {
 func (u *User) Start(e executor.Executor, task executor.Task) *User {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	task.Console, task.Guests = u.Console, u.guests
-	u.stop = func() { cancel(executor.ErrCancelled) }
+	u.stop = func() { cancel(&executor.CancelledError{Reason: "cancelled", Signal: u.getSignal()}) }
 	go func() { u.end(e.Run(ctx, task, &u.Log)) }()
 	u.t.Cleanup(func() { cancel(executor.ErrKilled); <-u.ended })
 	return u
@@ -88,7 +91,7 @@ func (u *User) Join(job *User, argv ...string) *User {
 	hangup := make(chan struct{})
 	u.stop = func() { close(hangup) }
 	select {
-	case job.guests <- executor.Guest{Argv: argv, Console: u.Console, Hangup: hangup, Ended: u.end}:
+	case job.guests <- executor.Guest{Argv: argv, Console: u.Console, Hangup: hangup, Signal: u.getSignal, Ended: u.end}:
 	case <-job.ended:
 		u.t.Fatalf("the job has ended: %v, %v; log %q", job.outcome, job.err, &job.Log)
 	}

@@ -1,0 +1,37 @@
+//go:build unix
+
+package cli
+
+import (
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+)
+
+// dieOfInterrupt returns only if the signal is ignored.
+func dieOfInterrupt(target interruptTarget) {
+	pid := os.Getpid()
+	if target == interruptGroup {
+		pid = 0
+	}
+	signal.Reset(syscall.SIGINT)
+	if !signal.Ignored(syscall.SIGINT) && syscall.Kill(pid, syscall.SIGINT) == nil {
+		time.Sleep(time.Second) // another thread may take the signal
+	}
+}
+
+// awaitPendingSignals returns when the signals that this process has got so far are in their channels. It sends itself
+// a harmless one with a higher number, which both the kernel and Go deliver after them.
+func awaitPendingSignals() {
+	last := make(chan os.Signal, 1)
+	signal.Notify(last, syscall.SIGWINCH)
+	defer signal.Stop(last)
+	if syscall.Kill(os.Getpid(), syscall.SIGWINCH) != nil {
+		return
+	}
+	select {
+	case <-last:
+	case <-time.After(time.Second): // it is blocked
+	}
+}

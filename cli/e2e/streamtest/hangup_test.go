@@ -1,0 +1,62 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func TestWorkOutlastsItsShell(t *testing.T) {
+	testenv.Slow(t, "runs a cluster as processes")
+	testenv.Need(t, "vim", "vim")
+	w := startWorld(t, 1, 2)
+	for _, end := range []struct {
+		name           string
+		do             func(*world, *terminal)
+		keepsWorkspace bool
+	}{
+		{"closed window", func(w *world, t *terminal) { w.must(t.keys.Close()) }, true},
+		{"escape", func(_ *world, t *terminal) { t.typeAndAwait("\r~.", "disconnected") }, true},
+		{"killed client", func(w *world, t *terminal) { w.must(t.cmd.Process.Kill()) }, true},
+		{"cancellation", func(w *world, t *terminal) { w.cancelJob(w.findLastJob()) }, true},
+		{"stopped worker", stopWorkerUnderShell, false},
+	} {
+		w.runSubtests(map[string]func(*world){end.name: func(w *world) {
+			shell := w.startBash()
+			job := w.findLastJob().Id
+			shell.typeAndAwait(fmt.Sprintf("echo %s | tee notes >~/warm; vim -n -u NONE\r", end.name), alternateScreen)
+			end.do(w, shell)
+			awaitExitCode(shell.cmd)
+			next := w.runScript(`weir exec -- sh -c 'cat ~/warm'`)
+			if !strings.Contains(next.err, fmt.Sprintf("weir job download %d DIR", job)) || end.keepsWorkspace && next.out != end.name+"\n" {
+				w.Errorf("the next command: %+v", next)
+			}
+			w.expect(fmt.Sprintf(`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`, job), result{out: end.name + "\n"})
+			w.expect(`weir exec -- true`, result{})
+		}})
+	}
+}
+
+func stopWorkerUnderShell(w *world, t *terminal) {
+	w.must(w.workers["w1"].Signal(syscall.SIGTERM))
+	t.typeAndAwait("", "worker w1 is about to stop")
+	w.waitUntil("the job to end", func() bool { // signals in quick succession count as one
+		_ = w.workers["w1"].Signal(syscall.SIGTERM) // it may have ended
+		return w.findLastJob().Outcome != nil
+	})
+	w.startWorker("w2", 2)
+}
+
+func testTimeLimitNotice(w *world) {
+	t := w.startOnTerminal(*program, "shell", "--timeout", "4s")
+	t.typeAndAwait("", "the shell ends after 4s")
+	t.typeAndAwait("", "time limit in 2s")
+	t.expectExit(255)
+	w.expectOutcome(pb.OutcomeKind_OUTCOME_TIMED_OUT)
+}

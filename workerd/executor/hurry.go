@@ -1,0 +1,40 @@
+package executor
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/supervise"
+)
+
+// killWhenHurried returns a channel that is closed with kill, or soon after the user has lost patience with an attempt
+// that is being stopped. The caller must call stop.
+func (c *Console) killWhenHurried(ctx context.Context, kill <-chan struct{}) (merged <-chan struct{}, stop func()) {
+	if c.Hurry == nil {
+		return kill, func() {}
+	}
+	killed, stopped := make(chan struct{}), make(chan struct{})
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		var hurry <-chan struct{}
+		var timeUp <-chan time.Time
+		for stopping := ctx.Done(); ; {
+			select {
+			case <-stopping:
+				stopping, hurry = nil, c.Hurry
+				continue
+			case <-hurry:
+				hurry, timeUp = nil, time.After(supervise.HangupGrace)
+				continue
+			case <-stopped:
+				return
+			case <-timeUp:
+			case <-kill:
+			}
+			close(killed)
+			return
+		}
+	})
+	return killed, func() { close(stopped); waiting.Wait() }
+}

@@ -1,0 +1,66 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// The changes of a command that was stopped may be typed by hand, so the worker still stores them.
+const (
+	rescueTimeout       = 5 * time.Minute
+	urgentRescueTimeout = 10 * time.Second // once the worker must stop at once
+)
+
+// outlastStop returns a context that ends only some time after ctx. The caller must call release.
+func outlastStop(ctx context.Context, kill <-chan struct{}) (lasting context.Context, release func()) {
+	lasting, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	var waiting sync.WaitGroup
+	waiting.Go(func() {
+		var timeUp, urgentTimeUp <-chan time.Time
+		for stopping := ctx.Done(); lasting.Err() == nil; {
+			select {
+			case <-stopping:
+				stopping, timeUp = nil, time.After(rescueTimeout)
+				if IsFenced(ctx) {
+					cancel(ErrFenced)
+				}
+			case <-kill:
+				kill, urgentTimeUp = nil, time.After(urgentRescueTimeout)
+			case <-timeUp:
+				cancel(errors.New("the cluster has not taken them in time"))
+			case <-urgentTimeUp:
+				cancel(errors.New("the worker could not wait for the cluster"))
+			case <-lasting.Done():
+			}
+		}
+	})
+	return lasting, func() { cancel(nil); waiting.Wait() }
+}
+
+// IsFenced reports whether an attempt was stopped because its lease is over. The cluster takes nothing from it then.
+func IsFenced(ctx context.Context) bool { return errors.Is(context.Cause(ctx), ErrFenced) }
+
+// rescueChanges stores the changes of a command that was stopped, and returns its result. stopped is the attempt's
+// context. Only a job with a result keeps files, so one that its worker has killed counts as cancelled: it would
+// not be repeated anyway.
+func (c *collection) rescueChanges(ctx, stopped context.Context, user *Console) (*pb.Outcome, error) {
+	outcome, err := Ended(stopped)
+	if c.err == nil {
+		c.err = c.artifacts.Upload(ctx, c)
+	}
+	if c.err != nil {
+		line := fmt.Sprintf("the command's changes could not be stored after all: %v", c.err)
+		c.writeLine(line)
+		user.ShowNotice(oneLine(line))
+		return outcome, err
+	}
+	if err != nil {
+		outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: err.Error()}
+	}
+	return outcome, nil
+}
