@@ -67,7 +67,7 @@ func (c *Client) tryBucket(ctx context.Context, req *pb.SignPieceRequest, transf
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(b.open, cancel)()
-	err = watchForStall(ctx, 2*stallTimeout, func(ctx context.Context, advance func()) error { return transfer(ctx, signed, advance) })
+	err = watchForStall(ctx, 2*stallTimeout, nil, func(ctx context.Context, advance func()) error { return transfer(ctx, signed, advance) })
 	switch {
 	case err == nil || ctx.Err() != nil:
 		return err == nil, err

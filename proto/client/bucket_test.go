@@ -47,7 +47,7 @@ func TestBucketAnswers(t *testing.T) {
 }
 
 func TestStalledTransferEnds(t *testing.T) {
-	err := watchForStall(t.Context(), time.Millisecond, func(ctx context.Context, advance func()) error {
+	err := watchForStall(t.Context(), time.Millisecond, nil, func(ctx context.Context, advance func()) error {
 		advance()
 		<-ctx.Done()
 		return ctx.Err()

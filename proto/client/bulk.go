@@ -16,6 +16,7 @@ const bulkChoiceInterval = 30 * time.Second
 // delays no call and no log, and they prefer a follower, because the leader has more to do.
 type bulkNodes struct {
 	choosing sync.Mutex // pieces that start together share one choice
+	traffic  traffic    // of all of them
 
 	mu      sync.Mutex
 	dialed  map[string]*node
@@ -64,7 +65,7 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 		b.dialed = map[string]*node{}
 	}
 	if b.dialed[best.addr] == nil {
-		n, err := p.newNode(best.addr)
+		n, err := p.newNode(best.addr, &b.traffic)
 		if err != nil {
 			return nil, err
 		}

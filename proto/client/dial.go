@@ -5,10 +5,12 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc/credentials"
 
 	"github.com/weirbuild/weir/internal/dial"
+	"github.com/weirbuild/weir/internal/receipts"
 )
 
 // Flow-control windows of all connections in the cluster, in bytes: how much one stream, or all
@@ -18,6 +20,13 @@ import (
 const (
 	StreamWindow = 2 << 20
 	ConnWindow   = 8 << 20
+)
+
+const (
+	// connectTimeout is short, since a new try gets through sooner than the repeat of a lost packet.
+	connectTimeout = 2 * time.Second
+	// handshakeTimeout is for all that follows, which takes seconds beside a transfer on a slow line.
+	handshakeTimeout = 10 * time.Second
 )
 
 // lastError remembers why an address could not be reached, because gRPC reports it only inside a
@@ -41,6 +50,8 @@ func (l *lastError) get() error {
 
 // dialAndRecord makes the TCP connection.
 func (l *lastError) dialAndRecord(ctx context.Context, d dial.Dialer, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, connectTimeout+d.ExtraTime())
+	defer cancel()
 	conn, err := d.Dial(ctx, addr)
 	if err != nil {
 		cause := err
@@ -52,22 +63,21 @@ func (l *lastError) dialAndRecord(ctx context.Context, d dial.Dialer, addr strin
 	return conn, err
 }
 
-// recordHandshakeErrors wraps the TLS handshake.
-func recordHandshakeErrors(inner credentials.TransportCredentials, l *lastError) credentials.TransportCredentials {
-	return recordingCredentials{inner, l}
-}
-
-type recordingCredentials struct {
+// nodeCredentials wrap the TLS handshake. They record its errors, and prepare the connection for a slow line.
+type nodeCredentials struct {
 	credentials.TransportCredentials
-	last *lastError
+	node *node
 }
 
-func (r recordingCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, authority, raw)
-	r.last.set(err)
-	return conn, info, err
+func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, watchedConn{raw, c.node.traffic})
+	c.node.err.set(err)
+	if err != nil {
+		return nil, nil, err
+	}
+	return receipts.WrapClient(conn), info, nil
 }
 
-func (r recordingCredentials) Clone() credentials.TransportCredentials {
-	return recordingCredentials{r.TransportCredentials.Clone(), r.last}
+func (c nodeCredentials) Clone() credentials.TransportCredentials {
+	return nodeCredentials{c.TransportCredentials.Clone(), c.node}
 }

@@ -161,7 +161,7 @@ func (m *members) memberNodes() (nodes []*node) {
 	}
 	for _, addr := range m.addrs {
 		if m.dialed[addr] == nil {
-			n, err := m.pool.newNode(addr)
+			n, err := m.pool.newNode(addr, new(traffic))
 			if err != nil {
 				continue
 			}

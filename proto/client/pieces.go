@@ -31,13 +31,15 @@ var errStalled = errors.New("the transfer has stalled")
 // transferFunc makes one try to transfer a piece. It calls advance whenever bytes have moved.
 type transferFunc func(ctx context.Context, advance func()) error
 
-// watchForStall runs a transfer, and ends it with errStalled when it makes no progress.
-func watchForStall(ctx context.Context, timeout time.Duration, transfer transferFunc) error {
+// watchForStall runs a transfer, and ends it with errStalled when it makes no progress. On a slow line that
+// may take long, so it also waits for an end of the traffic, unless that is nil.
+func watchForStall(ctx context.Context, timeout time.Duration, traffic *traffic, transfer transferFunc) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	timer := time.AfterFunc(timeout, func() { end(errStalled) })
-	defer timer.Stop()
-	err := transfer(ctx, func() { timer.Reset(timeout) })
+	isBusy := func() bool { return traffic.hasArrivedWithin(quietTimeout) }
+	timer := startPatientTimer(timeout, isBusy, func() { end(errStalled) })
+	defer timer.stop()
+	err := transfer(ctx, func() { timer.reset(timeout) })
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -121,7 +123,7 @@ func (c *Client) transferWithNode(ctx context.Context, transfer func(context.Con
 		if err != nil {
 			return err
 		}
-		err = watchForStall(ctx, timeout, func(ctx context.Context, advance func()) error {
+		err = watchForStall(ctx, timeout, n.traffic, func(ctx context.Context, advance func()) error {
 			return transfer(c.pool.outgoingContext(ctx), pb.NewFileServiceClient(n.conn), advance)
 		})
 		if errors.Is(err, errStalled) {

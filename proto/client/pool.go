@@ -31,9 +31,10 @@ const maxMessage = 64 << 20
 
 // node is one address and the connection to it.
 type node struct {
-	addr string
-	conn *spread.Conn
-	err  *lastError
+	addr    string
+	conn    *spread.Conn
+	err     *lastError
+	traffic *traffic
 }
 
 // pool has a connection to each address, and remembers which node answered last.
@@ -60,7 +61,7 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs), releaseLookups: dial.OwnLookups()}
 	p.bucket = newBucket(dialer.Proxy)
 	for _, addr := range addrs {
-		n, err := p.newNode(addr)
+		n, err := p.newNode(addr, new(traffic))
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("address %q: %w", addr, err), p.close())
 		}
@@ -74,10 +75,10 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 }
 
 // newNode does not connect yet.
-func (p *pool) newNode(addr string) (*node, error) {
-	n := &node{addr: addr, err: new(lastError)}
+func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
+	n := &node{addr: addr, err: new(lastError), traffic: traffic}
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(recordHandshakeErrors(p.creds, n.err)),
+		grpc.WithTransportCredentials(nodeCredentials{p.creds, n}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 			return n.err.dialAndRecord(ctx, p.dialer, addr)
 		}),
@@ -86,7 +87,7 @@ func (p *pool) newNode(addr string) (*node, error) {
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessage)),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
-			MinConnectTimeout: 2*time.Second + p.dialer.ExtraTime(),
+			MinConnectTimeout: handshakeTimeout + p.dialer.ExtraTime(),
 		}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
 	}

@@ -137,17 +137,17 @@ var needLeader = map[string]bool{
 
 // queryStatus asks the stream's node for its status. A refusal counts as an answer.
 func (s *stream) queryStatus(ctx context.Context) (status *pb.NodeStatus, answers bool) {
-	late := time.AfterFunc(lateThreshold, func() { s.client.notices.outage.suspectNoLeader(0) })
-	defer late.Stop()
-	return s.node.queryStatus(ctx, s.client.pool)
-}
-
-func (n *node) queryStatus(ctx context.Context, p *pool) (*pb.NodeStatus, bool) {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	reply, err := pb.NewMembershipClient(n.conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
-	if err != nil {
-		reply = nil
+	pool := s.client.pool
+	isBusyWithin := func(span time.Duration) func() bool {
+		return func() bool { return s.node.traffic.hasArrivedWithin(span) || pool.bulk.traffic.hasArrivedWithin(span) }
 	}
-	return reply, status.Code(err) != codes.DeadlineExceeded
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	defer startPatientTimer(lateThreshold, isBusyWithin(silenceTimeout+lateThreshold), func() { s.client.notices.outage.suspectNoLeader(0) }).stop()
+	defer startPatientTimer(statusTimeout, isBusyWithin(quietTimeout), func() { end(errLate) }).stop()
+	reply, err := pb.NewMembershipClient(s.node.conn).Status(pool.outgoingContext(ctx), &pb.StatusRequest{})
+	if err != nil {
+		return nil, context.Cause(ctx) != errLate
+	}
+	return reply, true
 }

@@ -8,6 +8,8 @@ import (
 	"net"
 
 	"google.golang.org/grpc/credentials"
+
+	"github.com/weirbuild/weir/internal/receipts"
 )
 
 // ServerCredentials are for a gRPC server behind a Mux, which has already made the handshake.
@@ -21,7 +23,7 @@ func (muxCredentials) ServerHandshake(conn net.Conn) (net.Conn, credentials.Auth
 	if !ok || !c.ConnectionState().HandshakeComplete {
 		return nil, nil, fmt.Errorf("connection from %s has no TLS: it must come from the mux", conn.RemoteAddr())
 	}
-	return c, credentials.TLSInfo{
+	return receipts.WrapServer(c), credentials.TLSInfo{
 		State:          c.ConnectionState(),
 		CommonAuthInfo: credentials.CommonAuthInfo{SecurityLevel: credentials.PrivacyAndIntegrity},
 	}, nil

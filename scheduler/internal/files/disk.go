@@ -29,7 +29,7 @@ const (
 	// troubleTimeout is how long a failed write is reported if no other write follows.
 	troubleTimeout = 10 * time.Minute
 	// spoolTimeout is the age from which a temporary file is abandoned. A disk that hung can leave some.
-	spoolTimeout = stallTimeout + pieceTimeout
+	spoolTimeout = callerStallTimeout + pieceTimeout
 )
 
 var (

@@ -76,7 +76,7 @@ func (s *Service) sendPiece(stream pb.FileService_GetPieceServer, from *io.Secti
 	stall := s.watchStall(stream.Context())
 	defer stall.Stop()
 	return sendChunks(from, func(data []byte) error {
-		stall.Reset(stallTimeout)
+		stall.Reset(callerStallTimeout)
 		s.metrics.sent.Add(float64(len(data)))
 		return stream.Send(&pb.PieceData{Data: data})
 	})

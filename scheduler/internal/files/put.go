@@ -21,15 +21,16 @@ import (
 )
 
 const (
-	stallTimeout     = time.Minute     // for the next message of a caller's transfer
-	pieceTimeout     = 2 * time.Minute // for a whole piece to reach another node or the bucket
-	stragglerTimeout = 2 * time.Second // for the other copies, once a majority has a piece; their nodes fetch it later
+	stallTimeout       = time.Minute     // for the next bytes of a transfer with the bucket
+	callerStallTimeout = 3 * time.Minute // for the next message of a caller, whose transfers may share a slow line
+	pieceTimeout       = 2 * time.Minute // for a whole piece to reach another node or the bucket
+	stragglerTimeout   = 2 * time.Second // for the other copies, once a majority has a piece; their nodes fetch it later
 )
 
 // watchStall ends a stream unless the timer is reset or stopped in time.
 func (s *Service) watchStall(ctx context.Context) *time.Timer {
-	return time.AfterFunc(stallTimeout, func() {
-		auth.End(ctx, refusal(reason.Busy, "node %s ended a transfer that made no progress for %v: try again", s.Name, stallTimeout))
+	return time.AfterFunc(callerStallTimeout, func() {
+		auth.End(ctx, refusal(reason.Busy, "node %s ended a transfer that made no progress for %v: try again", s.Name, callerStallTimeout))
 	})
 }
 
@@ -61,7 +62,7 @@ func (s *Service) PutPiece(stream pb.FileService_PutPieceServer) error {
 		defer release()
 	}
 	noteProgress := func(bytes int) {
-		stall.Reset(stallTimeout)
+		stall.Reset(callerStallTimeout)
 		s.metrics.received.Add(float64(bytes))
 	}
 	sp, err := s.spoolPiece(ctx, p, isCopy, func(w io.Writer) error {

@@ -1,0 +1,61 @@
+package receipts
+
+import (
+	"bytes"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// busyPeer always has a byte to read, and keeps what is written.
+type busyPeer struct {
+	net.Conn
+	written []byte
+}
+
+func (*busyPeer) Read([]byte) (int, error) { return 1, nil }
+
+func (p *busyPeer) Write(data []byte) (int, error) {
+	p.written = append(p.written, data...)
+	return len(data), nil
+}
+
+func makeFrame(kind, flags byte, size int) []byte {
+	return append([]byte{byte(size >> 16), byte(size >> 8), byte(size), kind, flags, 0, 0, 0, 1}, make([]byte, size)...)
+}
+
+func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
+	// A receipt may follow each of these, and nothing else.
+	units := [][]byte{
+		slices.Concat(make([]byte, prefaceBytes), makeFrame(4, 0, 6)),
+		makeFrame(0, 0, 0),
+		slices.Concat(makeFrame(typeHeaders, 0, 5), makeFrame(typeContinuation, 0, 0), makeFrame(typeContinuation, flagEndHeaders, 3)),
+		makeFrame(0, 0, 300),
+		makeFrame(typeHeaders, flagEndHeaders, 2),
+	}
+	for seed := range uint64(20) {
+		synctest.Test(t, func(t *testing.T) {
+			random, peer := rand.New(rand.NewPCG(seed, 0)), &busyPeer{}
+			c := WrapClient(peer)
+			var want []byte
+			for _, unit := range units {
+				for rest := unit; len(rest) > 0; {
+					n := min(len(rest), 1+random.IntN(12))
+					_, _ = c.Write(rest[:n])
+					rest = rest[n:]
+					for range 2 {
+						_, _ = c.Read(nil)
+						time.Sleep(interval)
+					}
+				}
+				want = slices.Concat(want, unit, receipt)
+			}
+			if !bytes.Equal(peer.written, want) {
+				t.Errorf("seed %d: wrote\n%v, want\n%v", seed, peer.written, want)
+			}
+		})
+	}
+}
