@@ -62,6 +62,29 @@ func (r *Reader) Entries(ctx context.Context) ([]Entry, error) {
 	return entries, nil
 }
 
+// KeepingOnePiece returns a reader that fetches the first piece with files that it needs only once. It is for a caller
+// that reads one file before the others.
+func (r *Reader) KeepingOnePiece() *Reader {
+	type piece struct {
+		number int
+		stored []byte
+	}
+	var kept atomic.Pointer[piece]
+	keeping := &Reader{manifest: r.manifest, starts: r.starts}
+	keeping.entries.Store(r.entries.Load())
+	keeping.fetch = func(ctx context.Context, number int) ([]byte, error) {
+		if p := kept.Load(); p != nil && p.number == number {
+			return p.stored, nil
+		}
+		stored, err := r.fetch(ctx, number)
+		if err == nil && number < firstIndexPiece(r.manifest) {
+			kept.CompareAndSwap(nil, &piece{number, stored})
+		}
+		return stored, err
+	}
+	return keeping
+}
+
 // ForgetEntries frees the memory of the index. The next call that needs it fetches it again.
 func (r *Reader) ForgetEntries() { r.entries.Store(nil) }
 

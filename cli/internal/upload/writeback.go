@@ -46,6 +46,7 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
+	artifacts = artifacts.KeepingOnePiece() // the list shares it with files
 	changes, list, err := readChanges(ctx, artifacts)
 	if err != nil {
 		return w.Applied, err
