@@ -36,7 +36,8 @@ func TestTailLeavesASilentNode(t *testing.T) {
 			got.Write(d.Data)
 			return nil
 		})
-		if took := time.Since(began); err != nil || got.String() != "one two" || took > silenceTimeout+statusTimeout+time.Second {
+		// The node's gRPC still answers the probe with a ping, from which the quiet time counts.
+		if took := time.Since(began); err != nil || got.String() != "one two" || took > silenceTimeout+quietTimeout+time.Second {
 			t.Errorf("read %q after %v: %v", got.String(), took, err)
 		}
 	})
