@@ -28,8 +28,6 @@ const (
 	handshakeTimeout    = 10 * time.Second
 )
 
-const missingNodeAdvice = "If ssh knows a machine by another name, give that with --login. If it is gone\nfor good, use `weir setup remove`"
-
 func newSetupRenew(e *env) *cobra.Command {
 	var o maintenanceOptions
 	c := &cobra.Command{
@@ -82,14 +80,14 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	}
 	for _, r := range renewals {
 		err := s.renewNode(ctx, ca, r)
-		if errors.Is(err, errNodeIsStopped) {
+		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
 		} else if err != nil {
 			return &codedError{exitInternal, withRepeatAdvice(r.describeError(err))}
 		}
 	}
 	if len(leftOut) > 0 {
-		return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes use a new certificate:", leftOut), missingNodeAdvice)}
+		return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat())}
 	}
 	if err := s.checkNoOtherMembers(ctx); err != nil {
 		return err
@@ -166,7 +164,8 @@ func (r renewal) makeRequest() mtls.Request {
 	return request
 }
 
-var errNodeIsStopped = errors.New("it has its new certificate, but weir-server is stopped there")
+// errNodeIsDown is no reason to let the certificates of the other nodes expire.
+var errNodeIsDown = errors.New("it has its new certificate, but does not answer")
 
 // renewNode writes the new files to the directory first, so that every certificate that a node has can be revoked.
 func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renewal) error {
@@ -194,7 +193,7 @@ func (s *maintenance) renewNode(ctx context.Context, ca *mtls.Authority, r renew
 		return err
 	}
 	if p.IsStopped {
-		return errNodeIsStopped
+		return fmt.Errorf("%w, because %s is stopped", errNodeIsDown, setup.NodeService.Unit)
 	}
 	if err := s.awaitCertificate(ctx, ca, r, pair.Leaf); err != nil {
 		return err
@@ -220,14 +219,19 @@ func (s *maintenance) awaitCertificate(ctx context.Context, ca *mtls.Authority, 
 	deadline := time.Now().Add(s.wait)
 	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
 		served, err := s.fetchCertificate(ctx, r.node.Address(), append([]mtls.Pin{mtls.Fingerprint(ca.Cert)}, r.old.Pins...))
-		if err == nil && !served.Equal(want) {
-			err = errors.New("it presents another one")
+		switch {
+		case err == nil && served.Equal(want):
+			return true, nil
+		case time.Now().Before(deadline):
+			return false, nil
+		case err == nil:
+			err = fmt.Errorf("it has its new certificate, but still presents another one at %s", r.node.Address())
+		case mtls.Explain(err) != "":
+			err = fmt.Errorf("it has its new certificate, but what it presents at %s is refused: %w", r.node.Address(), err)
+		default:
+			err = fmt.Errorf("%w: %w", errNodeIsDown, err)
 		}
-		if err == nil || time.Now().Before(deadline) {
-			return err == nil, nil
-		}
-		return false, fmt.Errorf("it has its new certificate, but does not use it at %s after %v: %w\nIts log says:\n%s",
-			r.node.Address(), s.wait, err, r.remote.ReadLogTail(setup.NodeService))
+		return false, fmt.Errorf("%w\nIts log says:\n%s", err, r.remote.ReadLogTail(setup.NodeService))
 	})
 }
 

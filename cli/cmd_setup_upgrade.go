@@ -150,7 +150,10 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore, u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.recheckUpgraded} {
+	if err := u.saveLogins(); err != nil {
+		return err
+	}
+	for _, step := range []func(context.Context) error{u.renewDueCertificates, u.saveSnapshotBefore, u.upgradeNodes, u.updatePlan, u.upgradeWorkers, u.checkResult} {
 		if err := step(ctx); err != nil {
 			return u.reportStop(ctx, err)
 		}
@@ -165,7 +168,7 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 
 func (u *upgrader) renewDueCertificates(ctx context.Context) error {
 	for _, r := range u.renewals {
-		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsStopped) { // its turn starts a stopped node
+		if err := u.renewNode(ctx, u.ca, r); err != nil && !errors.Is(err, errNodeIsDown) { // its turn starts such a node
 			return r.describeError(err)
 		}
 	}

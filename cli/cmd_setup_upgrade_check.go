@@ -30,7 +30,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	}
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
-		return usageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), missingNodeAdvice)
+		return usageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
 	}
 	u.printStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
 	for _, check := range []func() error{u.stageOnMachines, u.checkOneRelease, u.checkFeatureLevel, u.checkCertificates} {
@@ -41,10 +41,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
 		return &codedError{exitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed")}
 	}
-	if u.isDryRun {
-		return nil
-	}
-	return u.saveLogins()
+	return nil
 }
 
 // surveyCluster sets before, and returns the cluster's machines. Without a leader, these are only the nodes.
@@ -58,11 +55,18 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 	if u.before, err = u.statusOfNodes(ctx, u.admin); err != nil {
 		return nil, err
 	}
-	u.before.Quorum = listErr == nil
+	u.before.Quorum, u.before.Workers = listErr == nil, list.GetWorkers()
 	if !u.before.Quorum {
 		u.leaveOut(errors.New("all workers, because no leader could list them"))
 	}
-	return u.listClusterHosts(membersOf(u.before.Nodes), list.GetWorkers()), nil
+	for _, planned := range u.plan.Workers {
+		isListed := func(w *pb.Worker) bool { return w.Pool == planned.Pool && w.Name == planned.Name }
+		if u.before.Quorum && !slices.ContainsFunc(u.before.Workers, isListed) {
+			u.leaveOut(fmt.Errorf("worker %s/%s is in the plan, but the cluster does not list it", planned.Pool, planned.Name))
+			u.hasMissing = true
+		}
+	}
+	return u.listClusterHosts(membersOf(u.before.Nodes), u.before.Workers), nil
 }
 
 // stageOnMachines fills nodes and workers.

@@ -7,12 +7,17 @@ import (
 	"slices"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // settleTime is how long a process must have run before it counts as healthy: a faulty build may crash only when
 // it has got some work.
 const settleTime = 10 * time.Second
+
+// settleTimeAfterCrash holds for a node that systemd has had to restart, which an earlier run may have stopped at.
+const settleTimeAfterCrash = time.Minute
 
 func (u *upgrader) restartService(v *memberService) error {
 	u.printStatus("restarting %s", v.title)
@@ -27,7 +32,14 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 	if err != nil {
 		return v.describeError(err)
 	}
-	deadline, pid := time.Now().Add(u.wait+settleTime), 0
+	settle := settleTime
+	if v.unit == setup.NodeService && first.Restarts > 0 { // for a worker, every upgrade counts as a restart
+		settle = settleTimeAfterCrash
+	}
+	if v.runsNew(first) && first.PID == v.found.PID && first.Age < settle {
+		u.printStatus("watching %s, which has just started", v.title)
+	}
+	deadline, pid := time.Now().Add(u.wait+settle), 0
 	err = pollUntil(ctx, machinePollInterval, func() (bool, error) {
 		p, err := v.readProcess()
 		if err != nil {
@@ -40,7 +52,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 		problem := errors.New("it does not run the new weir")
 		if v.runsNew(p) {
 			pid = p.PID
-			if p.Age < settleTime {
+			if p.Age < settle {
 				return false, nil
 			}
 			problem = findProblem(ctx, v)
@@ -63,7 +75,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 }
 
 // recheckUpgraded finds a service that has crashed since it proved healthy.
-func (u *upgrader) recheckUpgraded(context.Context) error {
+func (u *upgrader) recheckUpgraded() error {
 	for _, v := range slices.Concat(u.nodes, u.workers) {
 		pid := v.getHealthyPID()
 		if pid == 0 {
@@ -75,6 +87,36 @@ func (u *upgrader) recheckUpgraded(context.Context) error {
 		}
 		if p.PID != pid {
 			return v.explainFailure("has stopped or restarted since its upgrade")
+		}
+	}
+	return nil
+}
+
+// checkResult looks for what has changed behind the upgrade's back, which may have taken hours.
+func (u *upgrader) checkResult(ctx context.Context) error {
+	if err := u.recheckUpgraded(); err != nil {
+		return err
+	}
+	for _, v := range slices.Concat(u.nodes, u.workers) {
+		if v.getHealthyPID() == 0 { // it is left out
+			continue
+		}
+		isInstalled, err := v.staged.IsInstalled()
+		if err == nil && !isInstalled {
+			err = errors.New("another weir has been installed meanwhile")
+		}
+		if err != nil {
+			return v.describeError(err)
+		}
+	}
+	list, err := u.admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
+	if err != nil {
+		return fmt.Errorf("list the workers: %w", err)
+	}
+	for _, w := range list.Workers {
+		wasListed := slices.ContainsFunc(u.before.Workers, func(old *pb.Worker) bool { return old.Pool == w.Pool && old.Name == w.Name })
+		if u.before.Quorum && !wasListed && w.Version != u.target.Release() {
+			u.leaveOut(fmt.Errorf("%s has joined meanwhile, and runs %s", nameWorker(w), ui.Clean(w.Version)))
 		}
 	}
 	return nil

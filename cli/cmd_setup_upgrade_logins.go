@@ -39,8 +39,9 @@ type maintenance struct {
 	*openedCluster
 	maintenanceOptions
 
-	machines []*memberMachine
-	prompter *sshSetup // asks for sudo's passwords
+	machines   []*memberMachine
+	hasMissing bool      // a node or worker is not among them
+	prompter   *sshSetup // asks for sudo's passwords
 }
 
 // memberMachine is a machine whose own files show that it is a node of the cluster, a worker, or both.
@@ -122,7 +123,17 @@ func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mis
 			}
 		}
 	}
+	s.hasMissing = s.hasMissing || len(missingNodes)+len(missingWorkers) > 0
 	return missingNodes, missingWorkers, nil
+}
+
+// adviseOnRepeat ends an error that lists machines.
+func (s *maintenance) adviseOnRepeat() string {
+	const advice = "Fix this and run the command again"
+	if !s.hasMissing {
+		return advice
+	}
+	return advice + ". If ssh knows a machine by another name, give\nthat with --login. If it is gone for good, use `weir setup remove`"
 }
 
 // listLogins returns the destinations to try. A worker's name lacks the user that ssh was given for it, which

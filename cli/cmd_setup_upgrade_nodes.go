@@ -200,7 +200,7 @@ func (u *upgrader) nameSnapshot() string {
 func (u *upgrader) awaitMayStop(ctx context.Context, v *memberService) error {
 	deadline, said := time.Now().Add(u.wait), ""
 	return pollUntil(ctx, stopCheckInterval, func() (bool, error) {
-		if err := u.recheckUpgraded(ctx); err != nil {
+		if err := u.recheckUpgraded(); err != nil {
 			return false, err
 		}
 		check, err := (&mayStopOptions{votesOnly: true}).checkStop(ctx, u.env, u.admin, v.node.Name)

@@ -40,7 +40,11 @@ func (u *upgrader) listSteps() (steps []string) {
 	}
 	nodes := u.listNodesToRestart()
 	for i, v := range nodes {
-		step := v.describeStep(!v.isInstalled, "restart after may-stop")
+		title := v.title
+		if findNodeStatus(u.before, v).GetState() == "leader" {
+			title += " (the leader)"
+		}
+		step := v.describeStep(title, !v.isInstalled, u.describeNodeRestart(v))
 		if i == len(nodes)-1 && u.closesWayBack() {
 			step += "; afterwards, only a snapshot leads back"
 		}
@@ -52,7 +56,7 @@ func (u *upgrader) listSteps() (steps []string) {
 		needsInstall := !v.isInstalled && v.node == nil
 		switch {
 		case v.needsRestart() && v.findObstacle() == nil:
-			steps = append(steps, v.describeStep(needsInstall, "restart after its builds"))
+			steps = append(steps, v.describeStep(v.title, needsInstall, "restart after its builds"))
 		case needsInstall:
 			steps = append(steps, v.title+": only install")
 		}
@@ -60,7 +64,17 @@ func (u *upgrader) listSteps() (steps []string) {
 	return steps
 }
 
-func (v *memberService) describeStep(needsInstall bool, restart string) string {
+func (u *upgrader) describeNodeRestart(v *memberService) string {
+	switch {
+	case u.isNodeDown(v):
+		return "start"
+	case u.needsOutage(v):
+		return "restart with an outage"
+	}
+	return "restart after may-stop"
+}
+
+func (v *memberService) describeStep(title string, needsInstall bool, restart string) string {
 	now := "is down"
 	if v.found.Sum != "" {
 		now = "runs " + v.nameOldBuild(v.found.Build)
@@ -68,7 +82,7 @@ func (v *memberService) describeStep(needsInstall bool, restart string) string {
 	if needsInstall {
 		restart = "install, and " + restart
 	}
-	return fmt.Sprintf("%s %s: %s", v.title, now, restart)
+	return fmt.Sprintf("%s %s: %s", title, now, restart)
 }
 
 func (v *memberService) nameOldBuild(b setup.Build) string {
@@ -111,7 +125,7 @@ func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {
 		return nil
 	}
-	return &codedError{exitInternal, fmt.Errorf("%s\nFix this and run the command again.\n%s", listErrors(heading, u.leftOut), missingNodeAdvice)}
+	return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat())}
 }
 
 // reportStop returns an error that says what has failed, what state each service is in, and how to go on or back.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -24,7 +25,7 @@ func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 	var working, doubtful []*memberService
 	for _, v := range u.workers {
 		switch {
-		case v.findObstacle() != nil, v.isOffline():
+		case v.findObstacle() != nil, v.hasOldTrouble():
 			doubtful = append(doubtful, v)
 		case v.needsRestart():
 			working = append(working, v)
@@ -69,9 +70,9 @@ func (v *memberService) isListedAs(w *pb.Worker) bool {
 	return w.Pool == v.worker.Pool && w.Name == v.worker.Name
 }
 
-// isOffline reports whether a worker is away for a reason that cannot be the new weir.
-func (v *memberService) isOffline() bool {
-	return v.worker.State == "disconnected" && !v.wasInstalled
+// hasOldTrouble reports whether a worker is away or not ready, for a reason that cannot be the new weir.
+func (v *memberService) hasOldTrouble() bool {
+	return !v.wasInstalled && (v.worker.State == "disconnected" || v.worker.Why != "")
 }
 
 // findObstacle says why a worker can only have the new weir installed, but not be restarted with it.
@@ -85,11 +86,17 @@ func (v *memberService) findObstacle() error {
 	return nil
 }
 
-// sortWorkers puts those first that an earlier run has begun with, and then those with the fewest builds.
+// sortWorkers puts those first that an earlier run has begun with, and then those with the fewest builds. A paused one
+// runs none, so it would prove little.
 func sortWorkers(workers []*memberService) {
 	rank := func(v *memberService) int {
-		if v.worker.State == "draining" || v.found.PID == 0 {
+		switch {
+		case v.hasOldTrouble():
+			return math.MaxInt
+		case v.worker.State == "draining", v.found.PID == 0:
 			return -1
+		case v.worker.Pause != nil:
+			return math.MaxInt - 1
 		}
 		return int(v.worker.Running)
 	}
@@ -135,7 +142,7 @@ func (u *upgrader) upgradeWorkerGroup(ctx context.Context, group []*memberServic
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if err := u.recheckUpgraded(ctx); err != nil {
+			if err := u.recheckUpgraded(); err != nil {
 				return err
 			}
 			return u.upgradeWorker(ctx, v)
