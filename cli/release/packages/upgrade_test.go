@@ -1,0 +1,254 @@
+//go:build linux
+
+package packages
+
+import (
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+const (
+	upgradeProgram = "weir setup upgrade"
+	upgradePackage = upgradeProgram + " --package " + newPackage
+	goBack         = upgradeProgram + " --package " + oldPackage
+
+	threeNodes = "admin@n1 admin@n2 admin@n3"
+	// Patterns for interruptAtEachStep.
+	mainSteps    = `^weir: (restarting node|.* restarts after)`
+	upgradeSteps = `^weir: (checking|saved|installing .*|restarting .*|node .. (uses|is the last)|.* is healthy|.* restarts after)`
+	renewSteps   = `^weir: (logging in to .*|node .. uses)`
+)
+
+// The manual's commands upgrade the packages of release 0.4.0 and renew the certificates, under load and although
+// they are interrupted. The tests that run before a release interrupt them at every step, and add machines and faults.
+func TestSetupUpgrade(t *testing.T) {
+	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@n3 --package "+oldPackage)
+	c.startLoad()
+	c.upgradeUnderLoad(readManualCommand(t, "upgrade.md"), mainSteps, "n1", "n2", "n3")
+	c.checkRenewal(readManualCommand(t, "keys.md"), "^weir: node n1 uses")
+	c.checkLoad()
+
+	c.own.expect(goBack, 2, "only a snapshot leads back")
+	c.own.expect("ls weir-cluster/packages", 0, newPackage)
+}
+
+// upgradeUnderLoad interrupts an upgrade at some steps. The long build ends only when the upgrade waits for it.
+func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
+	c.giveCertificate("n2", "2000h")
+	pids := c.listPIDs(names...)
+	leader := regexp.MustCompile(`(?m)^(n\d) .*leader`).FindStringSubmatch(c.own.run("weir status" + asAdmin))[1]
+	checkSays(c.t, c.own.run(command+" --dry-run"), "renew the certificate of node n2", "save a snapshot",
+		"node "+leader+" (the leader) runs 0.4.0", "afterwards", "worker linux/n3 runs 0.4.0", "Nothing has been changed")
+	c.own.run("[ ! -e weir-cluster/snapshots ]")
+	if now := c.listPIDs(names...); now != pids {
+		c.t.Errorf("the dry run has changed the processes from %q to %q", pids, now)
+	}
+
+	said := c.interruptAtEachStep(command, steps, func(step string) {
+		if strings.HasSuffix(step, "restarts after") {
+			c.checkRuns("1.3.0", "n1", "n2")
+			c.named["n3"].run("journalctl --output cat -u weir-server -u weir-worker | grep -F -e 1.3.0 -e draining: | head -n 1 | grep -v draining:") // not before its node
+			c.endLongBuild()
+		}
+	})
+	checkSays(c.t, said, "node n2 uses a new certificate", "saved weir-cluster/snapshots/before-1.3.0_",
+		"node "+leader+" is the last one: afterwards, only the snapshot weir-cluster/snapshots/", "restarts after", "The cluster runs 1.3.0")
+	if strings.Contains(said, "node n1 uses a new certificate") {
+		c.t.Error("a certificate was renewed long before its end")
+	}
+	c.checkRuns("1.3.0", names...)
+
+	pids = c.listPIDs(names...)
+	c.own.expect(command, 0, "The cluster runs 1.3.0")
+	if now := c.listPIDs(names...); now != pids {
+		c.t.Errorf("a repeat has changed the processes from %q to %q", pids, now)
+	}
+	c.own.run("for file in weir-cluster/snapshots/*; do " + oldProgram + " snapshot inspect $file; done")
+}
+
+// checkRenewal interrupts a renewal at some steps, and looks at what the nodes then present.
+func (c *oldCluster) checkRenewal(command, steps string) {
+	const serial = " | openssl x509 -noout -serial -ext subjectAltName"
+	served := func(name string) string {
+		return c.own.run("openssl s_client -alpn h2 -connect " + name + ".example.org:7000 </dev/null 2>/dev/null" + serial)
+	}
+	testenv.Need(c.t, "openssl", "openssl")
+	pids, before := c.listPIDs("n1", "n2", "n3"), served("n1")
+	checkSays(c.t, c.interruptAtEachStep(command, steps, func(string) {}), "All nodes use their new certificates")
+	if now := c.listPIDs("n1", "n2", "n3"); now != pids || served("n1") == before {
+		c.t.Errorf("the processes have changed from %q to %q, or n1 still has %s", pids, now, before)
+	}
+	checkSays(c.t, served("n2"), "lb.example.org")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		if want := c.own.run("cat weir-cluster/tls/" + name + "/node.pem" + serial); served(name) != want {
+			c.t.Errorf("%s presents %s, and the directory has %s", name, served(name), want)
+		}
+		key := strings.TrimSpace(c.own.run("sed -n 3p weir-cluster/tls/" + name + "/node-key.pem"))
+		c.own.run("grep -qF -e " + key + " weir-cluster/" + name + ".setup")
+		c.named[name].expect("journalctl >/tmp/journal; grep -rlF -D skip -e "+key+" /tmp /var/tmp /var/log /home/admin", 1, "")
+		c.named[name].expect("stat -c '%U %a' /etc/weir/tls/node-key.pem", 0, "weir 600")
+	}
+}
+
+// More workers are upgraded under load, with and without packages. One that the operator has paused stays so.
+func TestSetupUpgradeOfWorkers(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	files := buildReleases(t, true)
+	for kind, commands := range map[string][2]string{"package": {" --package " + oldPackage, upgradePackage}, "program": {"", upgradeProgram}} {
+		t.Run(kind, func(t *testing.T) {
+			c := setUpOldCluster(t, files, threeNodes+" --worker admin@n3 --worker admin@w1 --worker admin@w2 --worker admin@w3"+commands[0])
+			c.own.run("weir worker pause linux w2 --reason 'new disk'" + asAdmin)
+			c.startLoad()
+			c.upgradeUnderLoad(commands[1], upgradeSteps, "n1", "n2", "n3", "w1", "w2", "w3")
+			c.checkRenewal("weir setup renew", renewSteps)
+			c.checkLoad()
+			c.own.expect("weir worker list linux"+asAdmin+" | grep -c paused", 0, "1\n")
+			c.own.expect("weir worker show linux w2"+asAdmin, 0, "new disk")
+		})
+	}
+}
+
+// crashNewWeir kills a service three seconds after each start of release 1.3.0, until healNewWeir.
+func crashNewWeir(m *machine, unit string) {
+	m.run(`mkdir -p /etc/systemd/system/` + unit + `.service.d; cat >/etc/systemd/system/` + unit + `.service.d/crash.conf <<'END'
+[Service]
+ExecStartPost=+/bin/sh -c '(sleep 3; /proc/$MAINPID/exe --version | grep -q " 1.3.0 " && kill -9 $MAINPID) &'
+END
+systemctl daemon-reload`)
+}
+
+func healNewWeir(m *machine) { m.run("rm /etc/systemd/system/*.d/crash.conf; systemctl daemon-reload") }
+
+// An upgrade refuses what would fail, stops at a machine that crashes, goes back, and names what it leaves out.
+func TestSetupUpgradeWithFaults(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := setUpOldCluster(t, buildReleases(t, true), threeNodes+" --worker admin@w1 --worker admin@w2 --package "+oldPackage)
+	c.checkUpgradeRefusals()
+
+	for _, name := range []string{"n1", "n2", "n3"} {
+		crashNewWeir(c.named[name], "weir-server")
+	}
+	for range 2 { // a repeat does not take the node for done
+		said := c.own.expect(upgradePackage, 7, "has stopped soon after its start")
+		checkSays(t, said, "MACHINE", "runs 0.4.0\n", "To go on", "To go back, run it with the old package")
+		if strings.Count(said, "runs 0.4.0\n") != 4 {
+			t.Errorf("it has not stopped at the first node:\n%s", said)
+		}
+	}
+	c.own.expect(goBack, 0, "The cluster runs 0.4.0")
+	c.checkRuns("0.4.0", "n1", "n2", "n3", "w1", "w2")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		healNewWeir(c.named[name])
+	}
+
+	// dpkg was interrupted on n1. n2 has the package, but has not restarted. n3 holds it. w2 runs a program that hides it.
+	for _, name := range []string{"n1", "n2"} {
+		c.own.copyTo(c.named[name], "../packages/"+newPackage)
+	}
+	c.named["n1"].run("dpkg --unpack " + newPackage + "; touch /var/lib/dpkg/updates/0001")
+	c.named["n2"].run("dpkg --install " + newPackage)
+	c.named["n3"].run("apt-mark hold weir")
+	c.named["w2"].run(`cp /usr/bin/weir /usr/local/bin; sed s,/usr/bin/,/usr/local/bin/, /usr/lib/systemd/system/weir-worker.service >/etc/systemd/system/weir-worker.service
+		systemctl daemon-reload; systemctl restart weir-worker`)
+	crashNewWeir(c.named["w1"], "weir-worker")
+	said := c.own.expect(upgradePackage, 7, "worker linux/w1 has stopped soon after its start")
+	checkSays(t, said, "node n3", "upgraded", "worker linux/w2", "runs 0.4.0", "only the snapshot")
+	c.named["n1"].expect("dpkg --status weir", 0, "install ok installed")
+	c.named["n3"].expect("dpkg --status weir", 0, "hold ok installed")
+	healNewWeir(c.named["w1"])
+
+	c.own.run("sed -i 's/^Host n? w?/Host n? w1/' /root/.ssh/config")
+	checkSays(t, c.own.expect(upgradePackage, 7, "the nodes run 1.3.0"), "worker linux/w2 (ready) was not reached", "--login")
+	c.own.expect(upgradePackage+" --login admin@w2.example.org", 0, "The cluster runs 1.3.0: 3 nodes and 2 workers")
+	c.checkRuns("1.3.0", "n1", "n2", "n3", "w1", "w2")
+	c.named["w2"].run("systemctl stop weir-worker")
+	c.own.expect(upgradePackage, 7, "worker linux/w2 is stopped") // the login is remembered
+	c.named["w2"].expect("systemctl is-active weir-worker", 3, "inactive")
+}
+
+func (c *oldCluster) checkUpgradeRefusals() {
+	pids := c.listPIDs("n1", "n2", "n3", "w1", "w2")
+	c.own.run("cp " + newPackage + " weir_1.3.0_s390x.deb; head -c 100000 " + newPackage + " >short.deb")
+	for arguments, says := range map[string]string{
+		"":                                "give the new package with --package",
+		" --package weir_1.3.0_s390x.deb": "it needs a .deb package for ",
+		" --package short.deb":            "not a whole package",
+		" --package missing.deb":          "no such file",
+		" --login admin@w9":               "cannot log in",
+		" --dir other":                    "there is no cluster in other",
+	} {
+		c.own.expect(upgradeProgram+arguments, 2, says)
+	}
+	c.named["n2"].run("echo 'DenyUsers admin' >>/etc/ssh/sshd_config; systemctl restart sshd-test")
+	c.own.expect(upgradePackage, 2, "node n2 was not reached")
+	checkSays(c.t, c.own.expect("weir setup renew", 7, ""), "node n1 uses", "node n3 uses", "node n2 was not reached")
+	c.named["n2"].run("sed -i /DenyUsers/d /etc/ssh/sshd_config; systemctl restart sshd-test")
+	if now := c.listPIDs("n1", "n2", "n3", "w1", "w2"); now != pids {
+		c.t.Errorf("the processes have changed from %q to %q", pids, now)
+	}
+	for _, m := range c.named {
+		m.expect("weir --version", 0, "weir 0.4.0 ")
+	}
+}
+
+// A cluster with one voter has an outage, and no leader at all if the new weir crashes.
+func TestSetupUpgradeOfOneNode(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := setUpOldCluster(t, buildReleases(t, true), "admin@n1 --worker admin@n1")
+	n1 := c.named["n1"]
+	checkSays(t, c.own.expect(upgradeProgram, 2, ""), "only 1 voter, so this is an outage", "--yes")
+	c.own.expect("echo no | "+upgradeProgram, 2, "nothing has been changed")
+	c.checkRuns("0.4.0", "n1")
+
+	c.startLoad()
+	c.interruptAtEachStep(upgradeProgram+" --yes", upgradeSteps, func(step string) {
+		if strings.HasSuffix(step, "restarts after") {
+			c.endLongBuild()
+		}
+	})
+	c.checkLoad()
+	c.checkRuns("1.3.0", "n1")
+	n1.expect("/usr/local/bin/weir.previous --version", 0, "weir 0.4.0 ")
+
+	// Another build of the same version is no reason to skip the machine, and it repairs a node that is down.
+	c.own.run("cp /srv/packages/weir rebuilt; echo >>rebuilt")
+	n1.run("systemctl stop weir-server")
+	checkSays(t, c.own.expect("echo yes | ./rebuilt setup upgrade --wait 10s", 7, ""), "has no leader", "node n1 runs 1.3.0, and is healthy", "all workers")
+	c.own.expect("./rebuilt setup upgrade", 0, "worker linux/n1 runs another build of 1.3.0")
+	sum := strings.Fields(c.own.run("sha256sum rebuilt"))[0]
+	n1.run("for pid in $(" + showPIDs + " | grep .); do sha256sum /proc/$pid/exe | grep " + sum + "; done")
+	c.checkWayBack()
+}
+
+// checkWayBack follows the manual from an upgraded node back to release 0.4.0 and the snapshot.
+func (c *oldCluster) checkWayBack() {
+	c.own.copyTo(c.named["n1"], "../packages/"+oldProgram)
+	c.named["n1"].run("systemctl stop weir-server; mv /var/lib/weir /var/lib/weir.new; install " + oldProgram + " /usr/local/bin/weir; systemctl start weir-server")
+	c.own.run(oldProgram + " snapshot restore $(ls weir-cluster/snapshots/* | head -n 1) --yes --other-cluster --tls-dir weir-cluster/tls/n1 --node n1.example.org:7000")
+	c.own.expect(oldSubmit+"-- echo back", 0, "back")
+}
+
+// Renewal brings back nodes whose certificates have expired, also one that can no longer start.
+func TestSetupRenewAfterExpiry(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := setUpOldCluster(t, buildReleases(t, false), threeNodes+" --worker admin@n3")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		c.giveCertificate(name, "15s")
+	}
+	c.own.await("[ $(weir status" + asAdmin + " 2>&1 | grep -c 'has expired') -ge 3 ]")
+	c.named["n1"].run("systemctl restart weir-server")
+	c.own.expect(upgradeProgram+" --wait 3s", 2, "run `weir setup renew` first")
+	c.own.expect("weir setup renew", 0, "All nodes use their new certificates")
+	c.own.expect(oldSubmit+"-- echo works", 0, "works")
+
+	c.own.run("weir tls ca rotate --dir weir-cluster/tls")
+	c.own.expect("weir setup renew", 2, "admin.cap does not trust the new CA yet")
+	c.own.run(`for n in n1 n2 n3; do ssh admin@$n sudo tee /etc/weir/tls/ca.pem <weir-cluster/tls/ca.pem; done`)
+	c.own.await("weir cap refresh weir-cluster/admin.cap; grep 'ca=.*ca=' weir-cluster/admin.cap >/dev/null")
+	c.own.expect("weir setup renew", 2, "come from the new CA")
+	c.own.expect("weir setup renew --yes", 0, "All nodes use their new certificates")
+	c.own.run("weir tls ca retire --dir weir-cluster/tls")
+}
