@@ -30,8 +30,6 @@ func TestSetupUpgrade(t *testing.T) {
 	c.upgradeUnderLoad(readManualCommand(t, "upgrade.md"), mainSteps, "n1", "n2", "n3")
 	c.checkRenewal(readManualCommand(t, "keys.md"), "^weir: node n1 uses")
 	c.checkLoad()
-
-	c.own.expect(goBack, 2, "only a snapshot leads back")
 	c.own.expect("ls weir-cluster/packages", 0, newPackage)
 }
 
@@ -60,12 +58,6 @@ func (c *oldCluster) upgradeUnderLoad(command, steps string, names ...string) {
 		c.t.Error("a certificate was renewed long before its end")
 	}
 	c.checkRuns("1.3.0", names...)
-
-	pids = c.listPIDs(names...)
-	c.own.expect(command, 0, "The cluster runs 1.3.0")
-	if now := c.listPIDs(names...); now != pids {
-		c.t.Errorf("a repeat has changed the processes from %q to %q", pids, now)
-	}
 	c.own.run("for file in weir-cluster/snapshots/*; do " + oldProgram + " snapshot inspect $file; done")
 }
 
@@ -107,6 +99,13 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 			c.checkLoad()
 			c.own.expect("weir worker list linux"+asAdmin+" | grep -c paused", 0, "1\n")
 			c.own.expect("weir worker show linux w2"+asAdmin, 0, "new disk")
+
+			pids := c.listPIDs("n1", "n2", "n3", "w1", "w2", "w3")
+			c.own.expect(commands[1], 0, "The cluster runs 1.3.0: 3 nodes and 4 workers")
+			if now := c.listPIDs("n1", "n2", "n3", "w1", "w2", "w3"); now != pids {
+				t.Errorf("a repeat has changed the processes from %q to %q", pids, now)
+			}
+			c.own.expect(goBack, 2, "only a snapshot leads back")
 		})
 	}
 }
