@@ -45,6 +45,9 @@ func newWorkerCheck(e *env) *cobra.Command {
 				}
 				c.Kinds = append(c.Kinds, kindname.Parse(name))
 			}
+			if c.WorkDir == "" && c.Dir == setup.WorkerState {
+				c.WorkDir = setup.WorkerWork
+			}
 			report, err := machine.Check(cmd.Context(), c)
 			if err != nil {
 				return err
@@ -57,6 +60,7 @@ func newWorkerCheck(e *env) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&c.Dir, "state-dir", c.Dir, "`directory` for the worker's state, whose disk is checked")
+	f.StringVar(&c.WorkDir, "work-dir", "", "`directory` for checkouts, in which jobs must be able to run programs (default: the one that goes with --state-dir)")
 	f.StringVar(&c.JobUser, "job-user", c.JobUser, "`user` that jobs would run as, whose groups matter for --teams")
 	f.StringVar(&c.BuildkitAddr, "buildkit-addr", c.BuildkitAddr, "`address` of buildkitd")
 	f.Var((*bytesize.Size)(&c.MinFree), "min-free", "free disk `space` that the worker needs")

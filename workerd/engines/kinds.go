@@ -24,8 +24,6 @@ type Kind struct {
 // Executors maps the kinds that the worker announces to their executors; see package jobkind.
 type Executors = map[string]executor.Executor
 
-var hostNeeds = []string{"git", "processes", "disk"}
-
 // Kinds are the kinds of job that a worker can run, in the order in which help and errors name
 // their flags.
 var Kinds = slices.Concat([]*Kind{

@@ -12,6 +12,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/secretdir"
 )
 
+var hostNeeds = []string{"git", "processes", "disk", "programs"}
+
 var containerNeeds = []string{"git", "processes", "disk", "root", "runc", "cgroups"}
 
 // containerKinds are the kinds of job that only Linux can run.

@@ -14,6 +14,8 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 )
 
+var hostNeeds = []string{"git", "processes", "disk"}
+
 // Only Linux runs containers.
 var containerKinds []*Kind
 

@@ -24,6 +24,7 @@ import (
 // Config says what to check.
 type Config struct {
 	Dir          string // the worker's state directory; it need not exist
+	WorkDir      string // likewise; empty: the default for Dir
 	BuildkitAddr string
 	JobUser      string   // whose groups are checked, if it exists
 	MinFree      int64    // bytes
@@ -74,7 +75,7 @@ type Report struct {
 // Check checks the machine.
 func Check(ctx context.Context, c Config) (_ *Report, err error) {
 	k := &checker{Config: c}
-	if k.scratch, k.stateDirErr = makeScratchDir(c.Dir); k.stateDirErr != nil {
+	if k.scratch, k.stateDirErr = makeScratchDir(c.Dir, ".weir-check-"); k.stateDirErr != nil {
 		if k.scratch, err = os.MkdirTemp("", ".weir-check-"); err != nil {
 			return nil, fmt.Errorf("create a directory for the checks: %w", err)
 		}
@@ -129,9 +130,9 @@ func kindsOf(parts []Part) []Kind {
 	return kinds
 }
 
-// makeScratchDir creates a temporary directory on the disk where the state directory would be.
-func makeScratchDir(dir string) (string, error) {
-	dir, err := filepath.Abs(dir)
+// makeScratchDir creates a temporary directory on the disk where a directory is or would be.
+func makeScratchDir(wanted, prefix string) (string, error) {
+	dir, err := filepath.Abs(wanted)
 	if err != nil {
 		return "", err
 	}
@@ -140,13 +141,13 @@ func makeScratchDir(dir string) (string, error) {
 			break
 		}
 		if dir == filepath.Dir(dir) {
-			return "", errors.New("find the disk of the state directory: choose another with --state-dir")
+			return "", fmt.Errorf("find the disk of %s", wanted)
 		}
 		dir = filepath.Dir(dir)
 	}
-	scratch, err := os.MkdirTemp(dir, ".weir-check-")
+	scratch, err := os.MkdirTemp(dir, prefix)
 	if err != nil {
-		return "", fmt.Errorf("create a directory where the state directory would be: %w", err)
+		return "", fmt.Errorf("create a directory where %s would be: %w", wanted, err)
 	}
 	return scratch, nil
 }

@@ -14,6 +14,9 @@ import (
 // listChecks returns the checks of this system, in the order of the report.
 func (k *checker) listChecks() []func(context.Context) Part {
 	checks := []func(context.Context) Part{k.checkRoot, k.checkDisk, k.checkProcesses, k.checkGit, k.checkCgroups} // limits need root and cgroups
+	if k.isAsked("command", "custom") {
+		checks = append(checks, k.checkPrograms)
+	}
 	if k.isAsked("sandbox", "obuilder") {
 		checks = append(checks, k.checkRunc, k.checkOverlayfs)
 	}
