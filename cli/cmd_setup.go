@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -38,7 +39,7 @@ func newSetup(e *env) *cobra.Command {
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() },
 	}
-	c.AddCommand(newSetupSSH(e), newSetupUpgrade(e), newSetupRenew(e), newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
+	c.AddCommand(newSetupSSH(e), newSetupUpgrade(e), newSetupRenew(e), newSetupRemove(e), newSetupPlan(e), newSetupApply(e), newSetupFinish(e), newSetupRemote(e))
 	return c
 }
 
@@ -131,7 +132,8 @@ func (d clusterDir) assembleNodeFile(plan setup.Plan, n setup.Node) (setup.NodeF
 
 // checkIsEmpty refuses a directory without a plan that has other files.
 func (d clusterDir) checkIsEmpty() error {
-	if entries, _ := os.ReadDir(string(d)); len(entries) > 0 {
+	entries, _ := os.ReadDir(string(d)) // it need not exist
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != clusterLockFile }) {
 		return usageError("%s is not empty, and has no plan: name a new directory with --dir", d)
 	}
 	return nil
@@ -204,12 +206,12 @@ func (d clusterDir) createWorkerFile(plan setup.Plan) error {
 
 // newPendingCapability makes the workers' capability before there is a cluster. It is worth nothing
 // until weir setup finish gives the hash of its token to the cluster.
-func newPendingCapability(plan setup.Plan, ca mtls.Pin) (capability.Capability, error) {
+func newPendingCapability(plan setup.Plan, cas ...mtls.Pin) (capability.Capability, error) {
 	key, err := seal.NewKey()
 	if err != nil {
 		return capability.Capability{}, err
 	}
-	c, err := capability.New(capability.NewToken(), plan.Addresses(), []mtls.Pin{ca})
+	c, err := capability.New(capability.NewToken(), plan.Addresses(), cas)
 	for name, value := range map[string]string{
 		capability.ParamKind: "worker", capability.ParamPool: plan.Pool, capability.ParamKey: key.Reveal(), capability.ParamPending: "yes",
 	} {

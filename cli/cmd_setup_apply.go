@@ -3,6 +3,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,8 +23,6 @@ import (
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/mtls"
-	"github.com/weirbuild/weir/scheduler"
-	"github.com/weirbuild/weir/workerd"
 	"github.com/weirbuild/weir/workerd/machine"
 )
 
@@ -101,6 +100,7 @@ func (e *env) applySetupFile(c *cobra.Command, file string, o applyOptions) erro
 	if c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams {
 		return usageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
+	e.warnOfGossip(c.Context(), setup.Machine{Root: "/"}, f)
 	return e.applyNode(c.Context(), f, o)
 }
 
@@ -108,7 +108,7 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	service := setup.NodeService
 	m, err := service.OpenMachine(ctx)
 	if err == nil {
-		err = e.checkNodeMachine(ctx, f, o.behindNAT)
+		err = e.checkNodeMachine(ctx, m, f, o.behindNAT)
 	}
 	if m.Notify = e.printStatus; err == nil {
 		err = m.InstallNode(f)
@@ -116,31 +116,18 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	if err != nil {
 		return usageError("%w", err)
 	}
-	address, isSet := m.Setting(setup.NodeConfig, "http-listen")
-	if !isSet {
-		address = scheduler.Default().HTTPListen
-	}
-	if err := startService(ctx, service, address, o.wait); err != nil {
+	if err := startService(ctx, service, nodeHealthPage.findAddress(m), o.wait); err != nil {
 		return err
 	}
 	fmt.Fprintf(e.stdout, "Node %s runs as the service %s. The other nodes, workers and clients\nmust reach it at %s (TCP).\n", f.Name, service.Unit, f.Node().Address())
 	return nil
 }
 
-// checkNodeMachine refuses a machine on which a node could not work.
-func (e *env) checkNodeMachine(ctx context.Context, f setup.NodeFile, isBehindNAT bool) error {
-	err := errors.Join(f.CheckHosts(ctx, isBehindNAT), f.CheckClock(e.now()))
-	if err == nil && !setup.NodeService.IsRunning(ctx) {
-		err = f.Node().CheckPort()
-	}
-	return err
-}
-
 func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	service, w := setup.WorkerService, o.worker
 	m, err := service.OpenMachine(ctx)
 	if m.Notify = e.printStatus; err == nil {
-		err = checkNewWorker(w)
+		err = errors.Join(checkNewWorker(w), checkWorkerCanRun(ctx, m))
 	}
 	wasRunning := service.IsRunning(ctx)
 	if err == nil {
@@ -149,15 +136,12 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	if err != nil {
 		return usageError("%w", err)
 	}
-	address, isSet := m.Setting(setup.WorkerConfig, "metrics-listen")
-	if !isSet {
-		address = workerd.DefaultMetricsListen
-	}
+	address := workerHealthPage.findAddress(m)
 	began := time.Now()
 	if err := startService(ctx, service, address, o.wait); err != nil {
 		return err
 	}
-	pool, unreached := w.Capability.Param(capability.ParamPool), e.reachAnyNode(ctx, w.Capability)
+	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(proxyEnv)))
 	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
 	case isPending:
 		if unreached != nil {
@@ -170,6 +154,9 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	}
 	if err := service.Await(ctx, began, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
+	}
+	if err := checkJobPrograms(ctx, m); err != nil { // now with the service's own mounts
+		return err
 	}
 	fmt.Fprintf(e.stdout, "The worker runs as the service %s, and takes jobs of pool %s.\n", service.Unit, pool)
 	return nil
@@ -191,6 +178,9 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	}
 	whyNoContainers := explainNoContainers(report)
 	w.Containers = whyNoContainers == ""
+	if w.Settings, err = e.installProxy(ctx, m, w); err != nil {
+		return err
+	}
 	needsRestart, err := m.CheckWorker(w)
 	// The operator may have added teams.
 	needsRestart = needsRestart || w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath)
@@ -220,7 +210,7 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 
 // inspectMachine tries what the kinds of job of a new worker need.
 func inspectMachine(ctx context.Context) (*machine.Report, error) {
-	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
+	return machine.Check(ctx, machine.Config{Dir: setup.WorkerState, WorkDir: setup.WorkerWork, JobUser: setup.BuildAccount, Kinds: []string{"command", "sandbox", "obuilder"}})
 }
 
 func refuseTeamsGaps(gaps []string) error {
@@ -286,12 +276,8 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 }
 
 // reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
-func (e *env) reachAnyNode(ctx context.Context, c capability.Capability) error {
-	o, err := e.completeOptions(client.Options{FixedAddresses: true})
-	if err != nil {
-		return err
-	}
-	cl, err := client.New(c, o)
+func reachAnyNode(ctx context.Context, c capability.Capability, proxy string) error {
+	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + Version, Proxy: proxy})
 	if err != nil {
 		return err
 	}
@@ -304,5 +290,5 @@ func (e *env) reachAnyNode(ctx context.Context, c capability.Capability) error {
 	for _, r := range reports {
 		fmt.Fprintf(&lines, "\n  %s: %s", r.Address, explainUnreachable(r))
 	}
-	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s", lines.String())
+	return fmt.Errorf("the worker has started and keeps trying, but reaches no node:%s\nIf it needs a proxy for that, set http-proxy in %s, and restart weir-worker", lines.String(), setup.WorkerConfigPath)
 }

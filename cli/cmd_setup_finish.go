@@ -55,6 +55,7 @@ type setupFinisher struct {
 	*env
 	dir       clusterDir
 	plan      setup.Plan
+	pool      string // of the workers and the test build
 	client    string
 	wait      time.Duration
 	buildWait time.Duration // for the test build
@@ -75,7 +76,7 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 		return usageError("--client %s: %s.cap is another capability's file; choose another name", o.client, name)
 	}
 	f.nodes, f.again = f.plan.AllNodes(), "`"+f.dir.finishCommand()+"`"
-	f.isRepeat = hasFile(f.adminFile())
+	f.pool, f.isRepeat = f.plan.Pool, hasFile(f.adminFile())
 	if err := f.createAdmin(ctx); err != nil {
 		return err
 	}
@@ -96,7 +97,7 @@ func (e *env) finishSetup(ctx context.Context, o finishOptions) (err error) {
 
 func (f setupFinisher) printFirstCommands() {
 	fmt.Fprintf(f.stdout, "The cluster works. Next:\n\n  weir status --connect %s\n  weir submit --connect %s --pool %s -- uname -a\n",
-		f.adminFile(), f.clientFile(), f.plan.Pool)
+		f.adminFile(), f.clientFile(), f.pool)
 }
 
 func (f setupFinisher) adminFile() string  { return f.dir.adminFile() }
@@ -259,11 +260,11 @@ func explainUnreachable(r client.NodeReport) string {
 // createPool creates the pool with the capability that the workers already have. The cluster learns
 // only the hash of its token and the public half of its key.
 func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) error {
-	file := f.dir.workerFile()
+	file := f.dir.findPoolFile(f.plan, f.pool)
 	if !hasFile(file) {
-		return usageError("%s", f.dir.lostWorkerFileAdvice(f.plan.Pool))
+		return usageError("%s", f.dir.lostWorkerFileAdvice(f.pool))
 	}
-	c, keys, err := loadWorkerCapability("the workers' file", file, f.plan.Pool)
+	c, keys, err := loadWorkerCapability("the workers' file", file, f.pool)
 	if err != nil || c.Param(capability.ParamPending) == "" {
 		return err
 	}
@@ -271,15 +272,15 @@ func (f setupFinisher) createPool(ctx context.Context, admin *client.Client) err
 		return usageError("%s has lost the pool's key: copy it back from a worker", file)
 	}
 	made, err := admin.Admin().CreatePool(ctx, &pb.CreatePoolRequest{
-		Name: f.plan.Pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
+		Name: f.pool, Config: &pb.PoolConfig{Recipient: keys[0].Recipient()}, WorkerTokenSha256: client.TokenHash(c.Token()),
 	})
 	if err != nil {
-		return fmt.Errorf("create pool %s: %w", f.plan.Pool, err)
+		return fmt.Errorf("create pool %s: %w", f.pool, err)
 	}
 	if c, err = assembleCapability(made.Worker, c.Token(), []finisher{withKeys(keys...)}); err != nil {
 		return err
 	}
-	return f.reportSuccess(c.Save(file), "created pool %s", f.plan.Pool)
+	return f.reportSuccess(c.Save(file), "created pool %s", f.pool)
 }
 
 func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) error {
@@ -305,7 +306,7 @@ func (f setupFinisher) createClient(ctx context.Context, admin *client.Client) e
 
 func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) error {
 	return f.awaitStep(ctx, "a worker", func() (problems []string) {
-		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: f.plan.Pool})
+		list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: f.pool})
 		switch {
 		case err != nil:
 			return []string{client.Message(err)}
@@ -321,26 +322,38 @@ func (f setupFinisher) awaitWorker(ctx context.Context, admin *client.Client) er
 	})
 }
 
-// runTestBuild runs a command as the new client.
 func (f setupFinisher) runTestBuild(ctx context.Context, _ *client.Client) error {
+	_, err := f.submitTestBuild(ctx, 0)
+	return err
+}
+
+// testBuildScript runs a program from the job's directory, as ./configure is.
+const testBuildScript = `printf '#!/bin/sh\necho Hello from weir\n' >hello && chmod +x hello && ./hello`
+
+// submitTestBuild runs a command as the new client. It also returns a job that has not succeeded.
+func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Duration) (*pb.Job, error) {
 	cl, err := f.connectWith(f.clientFile())
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer cl.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, f.buildWait, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.plan.Pool))
+	ctx, cancel := context.WithTimeoutCause(ctx, waitLimit+f.buildWait, fmt.Errorf("it did not end within %v: `weir pool show %s` says why", f.buildWait, f.pool))
 	defer cancel()
-	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"echo", "Hello from weir"}}}}
+	spec := &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-c", testBuildScript}}}, WaitLimitMs: waitLimit.Milliseconds()}
 	var log testBuildLog
-	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.plan.Pool, Spec: spec}, &log)
+	job, err := client.NewBuilds(cl, client.BuildsOptions{RetryFor: f.wait}).Run(ctx, &pb.SubmitRequest{Pool: f.pool, Spec: spec}, &log)
 	if err != nil {
-		return fmt.Errorf("run the test build with %s: %w", f.clientFile(), err)
+		return nil, fmt.Errorf("run the test build with %s: %w", f.clientFile(), err)
+	}
+	where := ""
+	if len(job.Attempts) > 0 {
+		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return &codedError{exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed: %s%s", job.Id, ui.Clean(job.Outcome.GetMessage()), log.String())}
+		return job, &codedError{exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String())}
 	}
-	f.printStatus("the test build, job %d, succeeded on worker %s", job.Id, job.Attempts[len(job.Attempts)-1].Worker)
-	return nil
+	f.printStatus("the test build, job %d, succeeded%s", job.Id, where)
+	return job, nil
 }
 
 // testBuildLog keeps a build's log as indented lines, for an error message.

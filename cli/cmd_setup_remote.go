@@ -36,12 +36,13 @@ func newSetupRemote(e *env) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
+	c.Flags().Bool(setup.RemoteSettingsFlag, false, "do nothing; releases that take no settings refuse this flag")
 	return c
 }
 
 func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) {
 	m := setup.Machine{Root: "/"}
-	o := applyOptions{worker: setup.Worker{Teams: req.Teams}, behindNAT: req.BehindNAT, wait: req.Wait}
+	o := applyOptions{worker: setup.Worker{Teams: req.Teams, Settings: req.Settings}, behindNAT: req.BehindNAT, wait: req.Wait}
 	switch {
 	case req.Step == setup.StepInstallProgram:
 		return setup.InstallProgram(ctx)
@@ -59,8 +60,9 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 			m.Notify = e.printStatus
 			return m.UpdateJoin(f)
 		}
+		e.warnOfGossip(ctx, m, f)
 		_, err = setup.NodeService.CheckUnit(ctx)
-		return errors.Join(err, m.CheckNode(f), e.checkNodeMachine(ctx, f, req.BehindNAT))
+		return errors.Join(err, m.CheckNode(f), e.checkNodeMachine(ctx, m, f, req.BehindNAT))
 	}
 	if o.worker.Capability, err = capability.Parse(req.Capability); err != nil {
 		return err
@@ -83,6 +85,9 @@ func checkWorkerMachine(ctx context.Context, m setup.Machine, w setup.Worker, is
 		return err
 	}
 	if _, err := setup.WorkerService.CheckUnit(ctx); err != nil {
+		return err
+	}
+	if err := checkWorkerCanRun(ctx, m); err != nil {
 		return err
 	}
 	if isInstalled {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,11 +17,10 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
-	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/mtls"
 	"github.com/weirbuild/weir/proto/pb"
-	"github.com/weirbuild/weir/proto/reason"
 )
 
 type sshOptions struct {
@@ -39,17 +39,19 @@ func newSetupSSH(e *env) *cobra.Command {
 			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
 			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
 			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
-			"After a failure, run the command again. Later, in the same directory, it adds the machines that you name. It " +
+			"After a failure, run the command again. Later, in or beside the cluster's directory, it adds the machines that you name, " +
+			"with the package and the settings of the others. With --pool, workers join another pool, which is created if necessary. It " +
 			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
 			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
-			"  weir setup ssh --worker w3",
+			"  weir setup ssh --worker w3\n" +
+			"  weir setup ssh --worker w4 --pool arm",
 		RunE: func(c *cobra.Command, nodes []string) error {
 			s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
+			defer s.logOut()
 			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
 				return usageError("%w", err)
 			}
-			defer s.logOut()
 			if err := s.checkMachines(c.Context()); err != nil {
 				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
 			}
@@ -58,7 +60,7 @@ func newSetupSSH(e *env) *cobra.Command {
 	}
 	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
 	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
-	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
+	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
 	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
 	addPlanFlags(c, &o.pool, &o.profile)
 	c.Flags().BoolVar(&o.behindNAT, "behind-nat", false, "the nodes do not have the addresses after = themselves")
@@ -73,12 +75,22 @@ type sshSetup struct {
 	sshOptions
 	dir clusterDir
 
+	unlock          func() // nil: the directory is not locked
 	plan            setup.Plan
+	declinesTeams   bool         // the command line has --teams=false
 	isNewPlan       bool         // the directory does not have it yet
 	added           []setup.Node // that the directory does not have yet
 	isClusterSilent bool         // it was finished, and no node answers
 	machines        []*sshMachine
 	password        string // the last one that the user has typed for sudo
+
+	// Of a cluster that exists.
+	pins          []mtls.Pin
+	members       []*pb.Member
+	nodeVersions  []string
+	listedPools   []*pb.Pool
+	listedWorkers []*pb.Worker
+	inherited     inheritance
 }
 
 // sshMachine is a machine that the command line names: as a node, as a worker, or as both.
@@ -88,7 +100,11 @@ type sshMachine struct {
 	node       *setup.Node // nil: it is only a worker
 	workerName string      // empty: it is only a node
 	remote     *setup.Remote
+	identity   setup.Identity // what it is in the cluster already
 }
+
+func (m *sshMachine) becomesNode() bool   { return m.node != nil && m.identity.Node == "" }
+func (m *sshMachine) becomesWorker() bool { return m.workerName != "" && m.identity.Worker == "" }
 
 // checkMachines logs in to all machines, and finds all that speaks against them before any is changed.
 func (s *sshSetup) checkMachines(ctx context.Context) error {
@@ -104,6 +120,9 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 				err = fmt.Errorf("it is the same machine as %s: each node and each worker needs its own, but a node can also be a worker under the same name", open[same].Text)
 			}
 		}
+		if err == nil {
+			err = s.recognizeMachine(m)
+		}
 		if errs = append(errs, m.describeError(err)); err == nil {
 			open, remotes = append(open, m), append(remotes, m.remote)
 		}
@@ -112,12 +131,15 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.learnFromOthers(ctx, open)
 	s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
 	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
-		if err := m.remote.Prepare(s.packages); err != nil {
+		warnings, err := s.prepareProgram(m)
+		if err != nil {
 			return "", err
 		}
-		return "", s.sendCheck(m, setup.StepCheck, files)
+		said, err := s.sendCheck(m, setup.StepCheck, files)
+		return warnings + said, err
 	}))...)
 }
 
@@ -142,22 +164,30 @@ type setupFiles struct {
 }
 
 func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
+	f := *files.nodes[m.node.Name]
+	if m.becomesNode() {
+		f.Settings, f.Profile = s.inherited.node.Settings, cmp.Or(s.inherited.node.Profile, f.Profile)
+	}
 	// An address that ssh connects to leads to this machine, whether or not it has the address itself.
-	return setup.Request{Step: step, Node: files.nodes[m.node.Name], BehindNAT: s.behindNAT || m.address == "", Wait: s.wait}
+	return setup.Request{Step: step, Node: &f, BehindNAT: s.behindNAT || m.address == "", Wait: s.wait}
 }
 
 func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
-	return setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.wait}
+	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.wait}
+	if m.becomesWorker() {
+		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || s.inherited.worker.Teams && !s.declinesTeams
+	}
+	return req
 }
 
-func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (err error) {
+func (s *sshSetup) sendCheck(m *sshMachine, step setup.Step, files setupFiles) (warnings string, err error) {
 	if m.node != nil {
-		_, err = m.remote.Send(s.nodeRequest(m, step, files))
+		warnings, err = m.remote.Send(s.nodeRequest(m, step, files))
 	}
 	if m.workerName != "" && err == nil {
 		_, err = m.remote.Send(s.workerRequest(m, step, files))
 	}
-	return err
+	return keepNotices(warnings), err
 }
 
 // setUpMachines does what the operator would with weir setup plan, apply and finish. The workers start
@@ -166,21 +196,29 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 	if err := s.updateOtherNodes(ctx); err != nil {
 		return err
 	}
-	files, err := s.saveFiles()
+	files, err := s.saveFiles(ctx)
 	if err != nil {
 		return err
 	}
-	s.printStatus("installing weir")
+	var bare []string
+	for _, m := range s.machines {
+		if m.remote.WillInstall() {
+			bare = append(bare, m.Text)
+		}
+	}
+	if len(bare) > 0 {
+		s.printStatus("installing weir on %s", abbreviateNames(bare))
+	}
 	if err := s.runOnMachines(s.machines, func(m *sshMachine) (string, error) {
 		said, err := m.remote.Install(m.workerName != "")
 		if err == nil {
-			err = s.sendCheck(m, setup.StepCheckInstalled, files)
+			_, err = s.sendCheck(m, setup.StepCheckInstalled, files)
 		}
 		return said, err
 	}); err != nil {
 		return withRepeatAdvice(err)
 	}
-	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, client: defaultSetupClient, wait: s.wait, buildWait: s.wait, again: "the command",
+	f := setupFinisher{env: s.env, dir: s.dir, plan: s.plan, pool: s.pool, client: defaultSetupClient, wait: s.wait, buildWait: s.wait, again: "the command",
 		isRepeat: hasFile(s.dir.adminFile())}
 	if err := s.startNodes(ctx, f, files); err != nil {
 		return err
@@ -229,11 +267,7 @@ func (s *sshSetup) startNodes(ctx context.Context, f setupFinisher, files setupF
 	if !slices.ContainsFunc(f.nodes, func(n setup.Node) bool { return slices.Contains(s.plan.Added, n) }) {
 		return nil
 	}
-	for _, file := range []string{f.adminFile(), f.clientFile(), s.dir.workerFile()} {
-		if err := (refreshOptions{}).refreshFile(ctx, s.env, file); err != nil {
-			s.printStatus("warning: %v", err)
-		}
-	}
+	s.refreshCapabilities(ctx, s.dir, s.plan)
 	return nil
 }
 
@@ -243,7 +277,7 @@ func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
 		return nil
 	}
 	var files setupFiles
-	if files.worker, err = capability.Load(s.dir.workerFile()); err != nil { // no longer pending
+	if files.worker, err = s.loadPoolCapability(); err != nil { // no longer pending
 		return err
 	}
 	s.printStatus("starting %s; each runs a test build of every kind that it takes", ui.Count(len(workers), "worker", "workers"))
@@ -251,59 +285,6 @@ func (s *sshSetup) startWorkers(context.Context, *client.Client) (err error) {
 		said, err := m.remote.Send(s.workerRequest(m, setup.StepApply, files))
 		return keepNotices(said), err
 	}))
-}
-
-// testCluster runs a build as a client, and lists what the pool's workers do.
-func (s *sshSetup) testCluster(ctx context.Context, f setupFinisher, admin *client.Client) error {
-	list, err := admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.plan.Pool})
-	if err != nil {
-		return err
-	}
-	if len(s.workers) == 0 && !slices.ContainsFunc(list.Workers, func(w *pb.Worker) bool { return w.State == "ready" }) {
-		fmt.Fprintf(s.stdout, "The nodes work, but no worker is ready for a test build. Add one with --worker.\n")
-		return nil
-	}
-	if err := s.checkTeams(list.Workers); err != nil {
-		return err
-	}
-	err = f.runTestBuild(ctx, admin)
-	isClientGone := client.Reason(err) == reason.Unauthenticated // the operator's decision, and no fault
-	if err != nil && !isClientGone {
-		return err
-	}
-	for _, w := range list.Workers {
-		if w.Connected && slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == w.Name }) {
-			apart := "does not keep clients apart (see --teams)"
-			if w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
-				apart = "keeps clients apart"
-			}
-			s.printStatus("worker %s takes %s jobs, and %s", w.Name, ui.Clean(strings.Join(kindname.FormatAll(w.Kinds), ", ")), apart)
-		}
-	}
-	if isClientGone {
-		fmt.Fprintf(s.stdout, "The machines are set up. No test build has run as a client, because\n%s no longer works: it was revoked, or client %s was removed.\n", f.clientFile(), f.client)
-		return nil
-	}
-	f.printFirstCommands()
-	return nil
-}
-
-// checkTeams looks for workers that do not keep clients apart in a pool that should. A worker that this
-// command was not asked about only gets a warning.
-func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
-	var errs []error
-	for _, w := range workers {
-		if !s.plan.Teams || !w.Connected || w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
-			continue
-		}
-		err := usageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.plan.Pool)
-		if s.teams || slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.workerName == w.Name }) {
-			errs = append(errs, err)
-		} else {
-			s.printStatus("warning: %v", err)
-		}
-	}
-	return errors.Join(errs...)
 }
 
 // maxParallelMachines limits the uploads that share the operator's line.
@@ -385,4 +366,7 @@ func (s *sshSetup) logOut() {
 		}
 	}
 	closing.Wait()
+	if s.unlock != nil {
+		s.unlock()
+	}
 }

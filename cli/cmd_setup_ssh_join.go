@@ -10,7 +10,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
-// rememberLogins notes in the plan how ssh has reached the named nodes.
+// rememberLogins notes in the plan how ssh has reached the named machines.
 func (s *sshSetup) rememberLogins() {
 	if s.plan.Logins == nil {
 		s.plan.Logins = map[string]string{}
@@ -18,6 +18,9 @@ func (s *sshSetup) rememberLogins() {
 	for _, m := range s.machines {
 		if m.node != nil {
 			s.plan.Logins[m.node.Name] = m.Text
+		}
+		if m.workerName != "" {
+			s.plan.AddWorker(setup.PlannedWorker{Name: m.workerName, Pool: s.pool, Login: m.Text})
 		}
 	}
 }
@@ -55,15 +58,10 @@ func (s *sshSetup) updateJoin(ctx context.Context, m *sshMachine) (said string, 
 	if err != nil {
 		return "", err
 	}
-	d, err := sshshell.LookUp(ctx, m.Text)
-	if err != nil {
+	if err := s.logInTo(ctx, m); err != nil {
 		return "", err
 	}
-	remote, err := setup.OpenRemote(ctx, d, s.askForPassword(m))
-	if err != nil {
-		return "", err
-	}
-	defer remote.Close()
-	said, err = remote.UpdateJoin(&f)
+	defer m.remote.Close()
+	said, err = m.remote.UpdateJoin(&f)
 	return keepNotices(said), err
 }

@@ -1,11 +1,14 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -16,8 +19,13 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	if !hasFile(file) { // the operator may keep it elsewhere
 		file = s.dir.workerFile()
 	}
-	if c, err := capability.Load(file); err != nil || c.Param(capability.ParamPending) != "" || len(s.machines) == 0 {
+	c, err := capability.Load(file)
+	if err != nil {
 		return nil // a later step reports a file that cannot be read
+	}
+	s.pins = c.Pins()
+	if c.Param(capability.ParamPending) != "" {
+		return nil
 	}
 	cl, err := setupFinisher{env: s.env, wait: s.wait}.connectWith(file)
 	if err != nil {
@@ -26,12 +34,46 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	defer cl.Close()
 	var newest *pb.NodeStatus
 	for _, r := range cl.Survey(ctx) {
+		s.noteVersion(r.Status)
 		if len(r.Status.GetMembers()) > 0 && r.Status.CommitIndex >= newest.GetCommitIndex() {
 			newest = r.Status
 		}
 	}
-	if s.isClusterSilent = newest == nil; newest != nil {
-		s.plan.SetMembers(newest.Members)
+	s.isClusterSilent = newest == nil
+	if s.isClusterSilent {
+		return nil
+	}
+	s.members = newest.Members
+	s.plan.SetMembers(newest.Members)
+	if len(s.workers) > 0 {
+		s.learnPools(ctx, cl)
+	}
+	return nil
+}
+
+// learnPools lists the pools and their workers if it can. The command may be there to give the cluster its majority back.
+func (s *sshSetup) learnPools(ctx context.Context, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+	defer cancel()
+	pools, err1 := cl.Admin().ListPools(ctx, &pb.ListPoolsRequest{})
+	workers, err2 := cl.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{})
+	if err := cmp.Or(err1, err2); err != nil {
+		s.printStatus("warning: new workers get weir's usual settings, because the cluster does not list its workers: %s", ui.Clean(client.Message(err)))
+	}
+	s.listedPools, s.listedWorkers = pools.GetPools(), workers.GetWorkers()
+}
+
+// recognizeMachine notes what a machine is in the cluster already. A worker keeps the name that it has.
+func (s *sshSetup) recognizeMachine(m *sshMachine) (err error) {
+	if m.identity, err = m.remote.ReadIdentity(s.pins); err != nil {
+		return err
+	}
+	if m.workerName != "" {
+		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
+	}
+	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })
+	if m.node != nil && slices.Contains(s.added, *m.node) && m.identity.Node != "" && m.remote.HasNodeData && len(s.members) > 0 && !isMember {
+		return fmt.Errorf("it has the data of node %s, which was removed: to add it again, first run `weir setup remove %s --delete-data`", m.identity.Node, m.Text)
 	}
 	return nil
 }
@@ -40,7 +82,8 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 // nodes that the plan does not know.
 func (s *sshSetup) refuseSecondCluster() error {
 	mayHaveData := func(m *sshMachine) bool { return m.node != nil && (m.remote == nil || m.remote.HasNodeData) }
-	if !s.isClusterSilent || slices.ContainsFunc(s.machines, mayHaveData) {
+	hasNodes := slices.ContainsFunc(s.machines, func(m *sshMachine) bool { return m.node != nil })
+	if !s.isClusterSilent || !hasNodes || slices.ContainsFunc(s.machines, mayHaveData) {
 		return nil
 	}
 	return fmt.Errorf("no node of the cluster of %s answers, and the named nodes have no data, so they could begin a second cluster: "+

@@ -15,7 +15,6 @@ import (
 	"github.com/weirbuild/weir/cli/internal/setup"
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/fsm"
-	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/mtls"
 )
 
@@ -41,16 +40,24 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 		}
 		s.machines = append(s.machines, &sshMachine{Destination: d, address: address})
 	}
+	if hasFile(s.dir.planFile()) {
+		if s.unlock, err = s.dir.lockDir(ctx); err != nil {
+			return err
+		}
+	}
+	s.declinesTeams = isGiven("teams") && !s.teams
 	switch s.plan, err = s.dir.readPlan(); {
 	case errors.Is(err, fs.ErrNotExist):
 		err = s.planNewCluster()
 	case err != nil:
-	case isGiven("pool") && s.pool != s.plan.Pool, isGiven("profile") && s.profile != s.plan.Profile:
-		err = fmt.Errorf("the cluster of %s has pool %s and profile %s: leave out --pool and --profile, or name a new directory with --dir", s.dir, s.plan.Pool, s.plan.Profile)
-	case s.plan.Teams && isGiven("teams") && !s.teams:
+	case isGiven("profile") && s.profile != s.plan.Profile:
+		err = fmt.Errorf("the cluster of %s has profile %s: leave out --profile, or name a new directory with --dir", s.dir, s.plan.Profile)
+	case s.plan.Teams && s.declinesTeams:
 		err = fmt.Errorf("the workers of %s have --teams: to add one without it, use `weir setup apply`", s.dir)
 	default:
-		err = s.extendPlan(ctx)
+		if err = s.choosePool(isGiven("pool")); err == nil {
+			err = s.extendPlan(ctx)
+		}
 	}
 	if err != nil {
 		return err
@@ -165,7 +172,7 @@ func (s *sshSetup) draftFiles() (files setupFiles, err error) {
 		ca, err = loadCA(s.dir.joinPath("tls"))
 	}
 	if err == nil && !s.isNewPlan {
-		files.worker, err = capability.Load(s.dir.workerFile())
+		files.worker, err = s.loadPoolCapability()
 	}
 	files.nodes = map[string]*setup.NodeFile{}
 	for _, m := range s.machines {
@@ -195,11 +202,11 @@ func draftNodeFile(ca *mtls.Authority, plan setup.Plan, n setup.Node) (setup.Nod
 }
 
 // saveFiles writes the plan and its keys to the directory, and returns the real files.
-func (s *sshSetup) saveFiles() (setupFiles, error) {
+func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
 	var errs []error
 	s.rememberLogins()
 	if s.isNewPlan {
-		errs = append(errs, s.dir.writePlan(s.plan))
+		errs = append(errs, s.writeNewPlan(ctx))
 	}
 	for _, n := range s.added {
 		errs = append(errs, s.dir.createNodeKeys(n))
@@ -208,6 +215,9 @@ func (s *sshSetup) saveFiles() (setupFiles, error) {
 		return setupFiles{}, err
 	}
 	if err := s.dir.savePlan(s.plan); err != nil {
+		return setupFiles{}, err
+	}
+	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
 		return setupFiles{}, err
 	}
 	if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
@@ -220,4 +230,18 @@ func (s *sshSetup) saveFiles() (setupFiles, error) {
 	}
 	s.isNewPlan, s.added = false, nil
 	return s.draftFiles()
+}
+
+// writeNewPlan makes the directory, unless another run has done so since this one began.
+func (s *sshSetup) writeNewPlan(ctx context.Context) (err error) {
+	if err := os.MkdirAll(string(s.dir), 0o700); err != nil {
+		return err
+	}
+	if s.unlock, err = s.dir.lockDir(ctx); err != nil {
+		return usageError("%w", err)
+	}
+	if hasFile(s.dir.planFile()) {
+		return usageError("another weir setup has just written %s: run the command again", s.dir)
+	}
+	return s.dir.writePlan(s.plan)
 }

@@ -22,11 +22,13 @@ const (
 	tlsDir      = "/etc/weir/tls"
 	workerCap   = "/etc/weir/worker.cap"
 	nodeDataDir = "/var/lib/weir"
-	workerWork  = "/var/lib/weir-work"
 )
 
-// WorkerState is a worker's state directory.
-const WorkerState = "/var/lib/weir-worker"
+// A worker's state directory and work directory.
+const (
+	WorkerState = "/var/lib/weir-worker"
+	WorkerWork  = "/var/lib/weir-work"
+)
 
 // BuildAccount is the user that the package creates for jobs.
 const BuildAccount = "weir-build"

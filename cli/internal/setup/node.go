@@ -1,6 +1,7 @@
 package setup
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/pem"
@@ -9,6 +10,7 @@ import (
 	"net"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,15 +21,21 @@ import (
 // NodeConfig is the name of a node's configuration file.
 const NodeConfig = "node.yaml"
 
-func nodeConfig(f NodeFile) config { return formatNodeConfig(f, f.joinAddresses(), !f.hasGrown()) }
+func nodeConfig(f NodeFile) config {
+	if f.hasGrown() {
+		return formatNodeConfig(f, f.joinAddresses(), "")
+	}
+	return formatNodeConfig(f, f.joinAddresses(), strconv.Itoa(len(f.Nodes)))
+}
 
-func formatNodeConfig(f NodeFile, join []string, mayBegin bool) config {
+// formatNodeConfig writes a configuration. Without bootstrapExpect, the node cannot begin a cluster.
+func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config {
 	self := f.Node()
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
 	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
-	if mayBegin {
-		fmt.Fprintf(&b, "bootstrap-expect: %d\n", len(f.Nodes))
+	if bootstrapExpect != "" {
+		fmt.Fprintf(&b, "bootstrap-expect: %s\n", bootstrapExpect)
 	}
 	if len(join) > 0 {
 		b.WriteString("join:\n")
@@ -37,7 +45,7 @@ func formatNodeConfig(f NodeFile, join []string, mayBegin bool) config {
 	}
 	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
 	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
-	return config{NodeConfig, b.String(), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
+	return config{NodeConfig, appendSettings(b.String(), f.Settings), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}
 }
 
 // CheckNode refuses what InstallNode would, and changes nothing.
@@ -54,15 +62,15 @@ func (m Machine) CheckNode(f NodeFile) error {
 func (m Machine) planNodeConfig(f NodeFile) (c config, isEdited bool, err error) {
 	have, _ := m.readIfExists(configDir + "/" + NodeConfig) // checkConfig reports the error
 	settings := m.readSettings(NodeConfig)
-	_, mayBegin := settings["bootstrap-expect"]
+	f.Settings = cmp.Or(m.readAddedSettings(NodeConfig), f.Settings)
 	joinSetting, joins := settings["join"]
 	var join []string
 	for _, item := range joinSetting.Content {
 		join = append(join, item.Value)
 	}
-	if f.hasGrown() && string(have) == formatNodeConfig(f, join, mayBegin).text {
+	if f.hasGrown() && string(have) == formatNodeConfig(f, join, settings["bootstrap-expect"].Value).text {
 		missing := slices.DeleteFunc(f.joinAddresses(), func(address string) bool { return slices.Contains(join, address) })
-		return formatNodeConfig(f, append(join, missing...), false), false, nil
+		return formatNodeConfig(f, append(join, missing...), ""), false, nil
 	}
 	c = nodeConfig(f)
 	if isEdited, err = m.checkConfig(c); err == nil && isEdited && f.hasGrown() && !joins {
@@ -83,6 +91,9 @@ func (m Machine) installNodeConfig(f NodeFile) error {
 	if _, mayBegin := m.Setting(NodeConfig, "bootstrap-expect"); isEdited && f.hasGrown() && mayBegin {
 		m.Notify("warning: %s/%s has settings of its own, with which the first nodes could make a second cluster: %s", configDir, NodeConfig, f.adviseOnJoin())
 		return nil
+	}
+	if !isEdited && f.Settings != "" {
+		m.Notify("took these settings from the other node: %s", ListSettingKeys(f.Settings))
 	}
 	return m.installConfig(c, isEdited)
 }
@@ -235,9 +246,51 @@ func isLocalAddress(text string) bool {
 
 // CheckPort refuses a machine on which another program has the node's port.
 func (n Node) CheckPort() error {
-	l, err := net.Listen("tcp", ":"+n.Port)
-	if err != nil {
+	if err := CheckListen(":" + n.Port); err != nil {
 		return fmt.Errorf("node %s cannot use port %s: stop the program that has it, or plan with %s (%w)", n.Name, n.Port, net.JoinHostPort(n.Host, "PORT"), err)
+	}
+	return nil
+}
+
+// gossipPort is that of a node without gossip-listen.
+const gossipPort = "7946"
+
+// CheckGossip says why the other nodes would not hear a node's gossip. The node works without it.
+func (m Machine) CheckGossip(ctx context.Context, n Node, isRunning bool) error {
+	listen, _ := m.Setting(NodeConfig, "gossip-listen")
+	if isOn, _ := m.Setting(NodeConfig, "gossip"); isOn == "false" || listen != "" || n.Host == "localhost" || net.ParseIP(n.Host).IsLoopback() {
+		return nil
+	}
+	ips, err := n.LookUp(ctx)
+	if err != nil {
+		return nil // CheckHosts reports it
+	}
+	ip := ips[max(0, slices.IndexFunc(ips, func(ip string) bool { return !strings.Contains(ip, ":") }))] // as gossip chooses
+	if net.ParseIP(ip).IsLoopback() {
+		return fmt.Errorf("gossip listens only on loopback, because %s is %s on this machine: in /etc/hosts, give that name the address that the other nodes dial", n.Host, ip)
+	}
+	if isRunning {
+		return nil
+	}
+	if !isLocalAddress(ip) {
+		ip = ""
+	}
+	address := net.JoinHostPort(ip, gossipPort)
+	socket, err := net.ListenPacket("udp", address)
+	if err == nil {
+		err = errors.Join(socket.Close(), CheckListen(address))
+	}
+	if err != nil {
+		return fmt.Errorf("gossip cannot use port %s: stop the program that has it, or set gossip-listen on all nodes (%w)", gossipPort, err)
+	}
+	return nil
+}
+
+// CheckListen fails if a service could not listen at a TCP address.
+func CheckListen(address string) error {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
 	}
 	return l.Close()
 }

@@ -200,6 +200,8 @@ type NodeFile struct {
 	Plan
 	Name string            `json:"name"`
 	TLS  map[string]string `json:"tls"` // the content of each of TLSFiles
+
+	Settings string `json:"settings,omitempty"` // further ones for a new node, in YAML
 }
 
 // TLSFiles are the files of a node's TLS directory, in the order in which they are written.

@@ -23,6 +23,7 @@ type Request struct {
 	Capability string // of a worker; empty: the request is not about one
 	WorkerName string // unless the machine is a worker already
 	Teams      bool
+	Settings   string // further ones for a new worker, in YAML
 	Wait       time.Duration
 }
 
@@ -43,17 +44,22 @@ const StepUpdateJoin Step = "update-join"
 // RemoteProtocol is what weir setup remote prints if it is asked for its version.
 const RemoteProtocol = "weir setup protocol 1"
 
+// RemoteSettingsFlag is a flag of weir setup remote in the releases after 0.4.0. These take further settings and a
+// proxy, and test the work directory.
+const RemoteSettingsFlag = "takes-settings"
+
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {
 	HasNodeData bool // its node's data directory is not empty
 
 	shell *sshshell.Shell
 
-	hostName  string
-	arch      string // as uname names it
-	installed string // path of its weir; empty: it has none
-	isMember  bool   // it has the keys of a node or a worker
-	manager   string // apt-get, dnf, or empty
+	hostName   string
+	arch       string // as uname names it
+	installed  string // path of its weir; empty: it has none
+	isMember   bool   // it has the keys of a node or a worker
+	hasPackage bool   // it is installed completely
+	manager    string // apt-get, dnf, or empty
 
 	program     string // the weir that takes requests
 	packageFile string // in the shell's directory; empty: none is to be installed
@@ -65,6 +71,7 @@ for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || e
 [ ! -e ` + tlsDir + "/" + certFile + ` ] && [ ! -e ` + workerCap + ` ] || echo member=yes
 data=$(sed -n 's/ *#.*//; s/^data-dir: *//p' ` + configDir + "/" + NodeConfig + ` 2>/dev/null | tr -d "\"'")
 ! ls -A "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx lost+found || echo data=yes
+[ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${db:Status-Status}\n' weir 2>/dev/null | grep -qvx installed || echo package=yes
 for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done`
 
 // OpenRemote logs in to a machine as root. The caller must call Close.
@@ -87,7 +94,7 @@ func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPas
 		return nil, err
 	}
 	return &Remote{HasNodeData: facts["data"] != "", shell: shell, arch: facts["arch"], installed: facts["installed"], manager: facts["manager"],
-		isMember: facts["member"] != "", hostName: facts["host"]}, nil
+		isMember: facts["member"] != "", hostName: facts["host"], hasPackage: facts["package"] != ""}, nil
 }
 
 // Close removes what was copied to the machine, and logs out.
@@ -113,14 +120,14 @@ func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 // package if no other is given.
 func (r *Remote) Prepare(packages []string) (err error) {
 	switch {
-	case r.installed != "" && r.isMember, r.installed == PackagedProgram && len(packages) == 0:
+	case r.KeepsProgram(), r.installed == PackagedProgram && len(packages) == 0:
 		r.program = r.installed
 		if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
 			return fmt.Errorf("its %s is of another release, and may serve another cluster: upgrade it first, or leave the machine out", r.installed)
 		}
 		return nil
 	case len(packages) > 0 && r.installed == PlainProgram:
-		return fmt.Errorf("it has %s, which would hide the package's program: delete it and /etc/systemd/system/weir-*.service, or leave out --package", PlainProgram)
+		return fmt.Errorf("it has %s, which would hide the package's program: delete it and /etc/systemd/system/weir-*.service", PlainProgram)
 	case len(packages) > 0:
 		err = r.unpackPackage(packages)
 	default:
@@ -135,7 +142,53 @@ func (r *Remote) Prepare(packages []string) (err error) {
 	if said, _ := r.shell.Run(r.program + " setup remote --protocol"); said != RemoteProtocol {
 		return errors.New("the package is of another release than this program: use both from one release")
 	}
+	if _, differs := r.shell.Run("cmp weir " + PackagedProgram); r.hasPackage && differs == nil {
+		r.program, r.packageFile = r.installed, ""
+	}
 	return nil
+}
+
+// HasPackage reports whether the machine has weir's package.
+func (r *Remote) HasPackage() bool { return r.hasPackage }
+
+// KeepsProgram reports whether the machine has a weir that serves a cluster, which Prepare does not replace.
+func (r *Remote) KeepsProgram() bool { return r.installed != "" && r.isMember }
+
+// NeedsProgram reports whether the machine has neither such a weir nor the package.
+func (r *Remote) NeedsProgram() bool { return !r.hasPackage && !r.KeepsProgram() }
+
+// TakesPackages reports whether the machine has apt-get or dnf.
+func (r *Remote) TakesPackages() bool { return r.manager != "" }
+
+// WillInstall reports whether Install installs weir, after Prepare.
+func (r *Remote) WillInstall() bool { return r.program != r.installed }
+
+// DescribePrepared returns the version of the weir that Prepare has chosen, and whether that has RemoteSettingsFlag.
+func (r *Remote) DescribePrepared() (version string, takesSettings bool, err error) {
+	said, err := r.shell.Run(r.program + " --version")
+	if words := strings.Fields(said); len(words) > 1 {
+		version = words[1]
+	}
+	_, unknownFlag := r.shell.Run(r.program + " setup remote --protocol --" + RemoteSettingsFlag)
+	return version, unknownFlag == nil, err
+}
+
+// MergePackages returns the given packages, and those of the earlier ones that are for other systems or processors.
+func MergePackages(given, earlier []string) []string {
+	describe := func(file string) string {
+		ending := filepath.Ext(file)
+		processor := slices.IndexFunc(processorNames, func(names []string) bool {
+			return slices.ContainsFunc(names, func(name string) bool { return strings.HasSuffix(file, name+ending) })
+		})
+		return fmt.Sprint(ending, processor)
+	}
+	all := slices.Clone(given)
+	for _, file := range earlier {
+		if !slices.ContainsFunc(given, func(other string) bool { return describe(other) == describe(file) }) {
+			all = append(all, file)
+		}
+	}
+	return all
 }
 
 // processorNames has the names of each processor in Go, in uname, and in the names of packages.
@@ -249,7 +302,7 @@ const finishDpkg = `[ -z "$(ls /var/lib/dpkg/updates)" ] || DEBIAN_FRONTEND=noni
 func (r *Remote) Install(isWorker bool) (said string, err error) {
 	install, onlyNeeded, repair, refresh := "dnf -q -y install", "--setopt=install_weak_deps=False", ":", ":"
 	if r.manager == "apt-get" {
-		install, onlyNeeded, repair, refresh = aptGet+" install --no-remove", "--no-install-recommends", finishDpkg, aptUpdate
+		install, onlyNeeded, repair, refresh = aptGet+" install --no-remove --allow-downgrades", "--no-install-recommends", finishDpkg, aptUpdate
 	}
 	switch {
 	case r.packageFile != "":
@@ -268,6 +321,6 @@ for name in git runc slirp4netns; do
 	! command -v $name >/dev/null || continue
 	[ -n "$refreshed" ] || { ` + repair + "; " + refresh + `; }
 	refreshed=yes
-	` + install + ` $name >log 2>&1 || echo "warning: could not install $name: $(tail -n 1 log)"
+	` + install + ` $name >log 2>&1 && echo "installed $name" || echo "warning: could not install $name: $(tail -n 1 log)"
 done`)
 }

@@ -67,6 +67,17 @@ func (s Service) IsRunning(ctx context.Context) bool {
 	return err == nil && pid != "0"
 }
 
+// ResolvePath returns a path under which this process finds a directory as the running service does, with that
+// service's own mounts.
+func (s Service) ResolvePath(ctx context.Context, dir string) string {
+	pid, _ := s.readProperty(ctx, "MainPID") // without it, there is no such path
+	seen := "/proc/" + pid + "/root" + dir
+	if _, err := os.Stat(seen); err != nil {
+		return dir
+	}
+	return seen
+}
+
 // Start starts the service, now and at every boot.
 func (s Service) Start(ctx context.Context) error {
 	_, err := runTool(ctx, "systemctl", "enable", "--now", "--quiet", s.Unit)

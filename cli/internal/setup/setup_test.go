@@ -63,7 +63,7 @@ func newAuthority() *mtls.Authority { return must(mtls.NewAuthority("weir", time
 
 func newNodeFile(ca *mtls.Authority, name string) NodeFile {
 	pair := must(ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: name, Hosts: []string{"203.0.113.201"}, Valid: time.Hour}))
-	return NodeFile{must(NewPlan([]string{"203.0.113.201", "203.0.113.202", "203.0.113.203"}, "linux", "wan")), name, map[string]string{
+	return NodeFile{Plan: must(NewPlan([]string{"203.0.113.201", "203.0.113.202", "203.0.113.203"}, "linux", "wan")), Name: name, TLS: map[string]string{
 		caFile: string(ca.CertPEM()), certFile: string(pair.CertPEM), "node-key.pem": string(pair.KeyPEM), "gossip.key": "key",
 	}}
 }

@@ -25,7 +25,8 @@ type Worker struct {
 	Slots      int
 	ExtraSlots int
 	Teams      bool
-	Containers bool // the machine can run and isolate them
+	Containers bool   // the machine can run and isolate them
+	Settings   string // further ones, in YAML
 }
 
 func workerConfig(w Worker) config {
@@ -47,7 +48,7 @@ func workerConfig(w Worker) config {
 	if w.Containers {
 		containers = "allow-sandbox: true\nallow-obuilder: true"
 	}
-	return config{WorkerConfig, strings.Join([]string{
+	return config{WorkerConfig, appendSettings(strings.Join([]string{
 		"# From weir setup. The keys are the flags of `weir worker`; see its --help.",
 		"",
 		"connect: " + workerCap,
@@ -68,10 +69,10 @@ func workerConfig(w Worker) config {
 		"# git-credentials-for: [ci]",
 		"",
 		"state-dir: " + WorkerState,
-		"work-dir: " + workerWork,
+		"work-dir: " + WorkerWork,
 		"log-json: true",
 		"",
-	}, "\n"), required}
+	}, "\n"), w.Settings), required}
 }
 
 // IsWorker reports whether the machine has a worker's capability.
@@ -102,6 +103,8 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 	case err != nil:
 	case !sharePin(c.have.Pins(), w.Capability.Pins()):
 		err = fmt.Errorf("%s is for another cluster: if this machine has left it, stop weir-worker and move away that file and %s", workerCap, WorkerState)
+	case c.have.Param(capability.ParamPool) != w.Capability.Param(capability.ParamPool):
+		err = fmt.Errorf("this machine is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove --delete-data` for it, or replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
 	case !c.have.Token().Equal(w.Capability.Token()):
 		err = fmt.Errorf("this machine is already a worker of pool %s, with another capability: to change that, replace %s and restart weir-worker", c.have.Param(capability.ParamPool), workerCap)
 	}
@@ -126,7 +129,7 @@ func (m Machine) planWorker(w Worker) (c workerChange, err error) {
 // readUneditedWorker returns the choices in a configuration that is still as weir setup wrote it.
 func (m Machine) readUneditedWorker() (w Worker, ok bool) {
 	setting := func(key string) string { value, _ := m.Setting(WorkerConfig, key); return value }
-	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true"}
+	w = Worker{Name: setting("name"), Teams: m.HasTeams(), Containers: setting("allow-sandbox") == "true", Settings: m.readAddedSettings(WorkerConfig)}
 	w.Slots, _ = strconv.Atoi(setting("slots")) // if it is no number, the texts differ
 	w.ExtraSlots, _ = strconv.Atoi(setting("extra-slots"))
 	have, _ := m.readIfExists(WorkerConfigPath)
@@ -150,6 +153,9 @@ func (m Machine) InstallWorker(w Worker) error {
 		return err
 	}
 	if c.have.IsZero() {
+		if added := m.readAddedSettings(WorkerConfig); added != "" {
+			m.Notify("added these settings to %s: %s", WorkerConfigPath, ListSettingKeys(added))
+		}
 		return w.Capability.Save(m.underRoot(workerCap))
 	}
 	if c.have.Reveal() != w.Capability.Reveal() {

@@ -12,6 +12,8 @@ import (
 // step is a command of the manual, and the machine that it runs on.
 type step struct{ machine, command string }
 
+const addClient = "weir client add team-b --connect admin.cap --file team-b.cap"
+
 // readInstallSteps returns the commands of the manual's first page that need no ssh. They run on the operator's own
 // machine, unless a comment in their block names another.
 func readInstallSteps(t *testing.T) (steps []step) {
@@ -25,7 +27,7 @@ func readInstallSteps(t *testing.T) (steps []step) {
 			line = strings.TrimSpace(line)
 			if name, ok := strings.CutPrefix(line, "# on "); ok {
 				on = name
-			} else if i%2 == 1 && line != "" && !strings.HasPrefix(line, sshCommand) {
+			} else if i%2 == 1 && line != "" && !strings.HasPrefix(line, sshCommand) && line != removeWorker && line != addClient {
 				steps = append(steps, step{on, line})
 			}
 		}
@@ -63,6 +65,7 @@ func checkSetup(t *testing.T, program, deb string) {
 		}
 		m.run(s.command)
 	}
+	own.run("cd weir-cluster; " + addClient + "; weir submit --connect team-b.cap --pool linux -- true")
 	own.expect("weir submit --connect weir-cluster/ci.cap --pool linux --label isolate/tmp=yes --wait-limit 1m -- id -un", 0, "weir-job-70000")
 	own.expect("find weir-cluster -type f -perm /077 ! -name ca.pem ! -name node.pem ! -path '*/.issued/*' | wc -l", 0, "0\n")
 	key := strings.Fields(own.run("sed -n 2p weir-cluster/tls/ca-key.pem"))[0]

@@ -17,16 +17,27 @@ const (
 	asAdmin    = " --connect weir-cluster/admin.cap"
 )
 
-// readSSHCommands returns the operator's manual's commands that use ssh, in the order of its pages.
-func readSSHCommands(t *testing.T) (commands []string) {
+// The commands of the operator's manual that add and remove machines.
+const (
+	createCluster = sshCommand + "n1 n2 n3 --worker w1 --worker w2 --teams --package weir_1.2.3_amd64.deb"
+	createSmall   = sshCommand + "n1 n2 n3 --worker n1 --worker n2 --worker n3"
+	addWorker     = sshCommand + "--worker w3"
+	addToPool     = sshCommand + "--worker w4 --pool arm"
+	addNode       = sshCommand + "n4"
+	removeWorker  = "weir setup remove w3"
+	removeNode    = "weir setup remove n4"
+)
+
+func TestManualShowsTheTestedSSHCommands(t *testing.T) {
 	pages, _ := filepath.Glob("../../../docs/operate/*.md")
+	var shown []string
 	for _, page := range pages {
-		commands = append(commands, regexp.MustCompile(sshCommand+"[^`\n]*").FindAllString(readText(t, page), -1)...)
+		shown = append(shown, regexp.MustCompile("weir setup (ssh|remove) [^`\n]*").FindAllString(readText(t, page), -1)...)
 	}
-	if len(commands) != 3 {
-		t.Fatalf("the test knows a new cluster, a new worker and a new node, but the manual has %q", commands)
+	tested := []string{createCluster, createSmall, addWorker, addToPool, removeWorker, addNode, removeNode}
+	if !slices.Equal(shown, tested) {
+		t.Errorf("the manual has %q, and the tests run %q", shown, tested)
 	}
-	return commands
 }
 
 func readText(t *testing.T, file string) string {
@@ -98,16 +109,14 @@ func bootSSHMachines(t *testing.T, program, deb string) (own *machine, named map
 // checkSetupOverSSH runs the manual's commands with a real ssh, sshd and sudo.
 func checkSetupOverSSH(t *testing.T, program, deb string) {
 	own, named := bootSSHMachines(t, program, deb)
-	commands := readSSHCommands(t)
-	create, addWorker, addNode := commands[0], commands[1], commands[2]
 	checkRefusalsOverSSH(own, named)
 
 	// The command is killed while it installs. Then n3 admits only the operator's machine to its port.
-	own.run(create + ` >log 2>&1 & until grep -q 'installing weir' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.05; done; kill -9 $!`)
+	own.run(createCluster + ` >log 2>&1 & until grep -q 'installing weir' log; do kill -0 $! || { cat log; exit 1; }; sleep 0.05; done; kill -9 $!`)
 	named["n3"].run("ip rule add to 203.0.113.1 lookup main pref 1; ip rule add ipproto tcp sport 7000 blackhole pref 2")
-	own.expect(create+" --wait 8s", 3, "cannot reach node n3 at n3.example.org:7000: open TCP port 7000")
+	own.expect(createCluster+" --wait 8s", 3, "cannot reach node n3 at n3.example.org:7000: open TCP port 7000")
 	named["n3"].run("ip rule del pref 2")
-	said := own.expect(create, 0, "The cluster works")
+	said := own.expect(createCluster, 0, "The cluster works")
 	t.Log(said)
 	for _, want := range []string{"worker w1 takes command, container, obuilder jobs, and keeps clients apart", "worker w2 takes command jobs", "install runc"} {
 		if !strings.Contains(said, want) {
@@ -119,7 +128,7 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	const describe = "systemctl show --property MainPID weir-server weir-worker; cat /etc/weir/*.yaml"
 	before := named["n1"].run(describe) + named["w1"].run(describe)
 	named["w2"].run(offerRunc)
-	own.expect(create, 0, "worker w2 takes command, container, obuilder jobs")
+	own.expect(createCluster, 0, "worker w2 takes command, container, obuilder jobs")
 	for _, other := range []string{"n1", "w1", "w3 --worker n1", "w3 --worker w1"} {
 		own.expect(sshCommand+"--dir other "+other, 2, "belongs to another cluster")
 	}
@@ -129,9 +138,11 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 
 	own.expect(addWorker, 2, "--teams would not work on this machine: job user weir-build is in the group docker")
 	named["w3"].run("gpasswd --delete weir-build docker")
-	own.expect(addWorker, 0, "worker w3 takes command, container, obuilder jobs, and keeps clients apart")
+	checkAddingToPausedPool(own, named)
+	named["n4"].run("rm /usr/bin/apt-get") // so it gets the program
 	own.expect(addNode, 2, "sudo wants a password")
 	own.expect(`printf 'wrong\nopen-sesame\n' | script --quiet --return --command '`+addNode+"' typescript", 0, "that was wrong")
+	named["n4"].run("[ -x /usr/local/bin/weir ]")
 	own.run("grep -q n4.example.org weir-cluster/ci.cap")
 	named["n2"].expect("grep -e bootstrap -e n4 /etc/weir/node.yaml | head -n 1", 0, "n4.example.org:7000")
 
@@ -142,7 +153,9 @@ func checkSetupOverSSH(t *testing.T, program, deb string) {
 	checkAutoscaledWorker(own, named["w3"])
 	own.await("weir raft list" + asAdmin + " | grep 'n4 .* voter'")
 
-	for _, name := range []string{"n1", "n2", "n3", "n4"} {
+	checkRemovals(own, named)
+
+	for _, name := range []string{"n1", "n2", "n3"} {
 		named[name].run("systemctl kill --signal KILL weir-server; systemctl stop weir-server")
 	}
 	named["n1"].run("find /var/lib/weir -mindepth 1 -delete")
@@ -164,6 +177,7 @@ func checkRefusalsOverSSH(own *machine, named map[string]*machine) {
 	} {
 		own.expect(sshCommand+arguments, 2, says)
 	}
+	checkPortsAndDisks(own, named["n1"])
 	named["n1"].run("systemctl mask weir-server")
 	own.expect(sshCommand+"n1", 2, "service weir-server is masked")
 	named["n1"].run("systemctl unmask weir-server")
@@ -205,7 +219,7 @@ func checkAutoscaledWorker(own, w *machine) {
 	}
 	const file = "/etc/systemd/system/weir-worker.service.d/autoscale.conf"
 	w.run("mkdir -p " + filepath.Dir(file) + "; cat >" + file + " <<'END'" + dropIn + "END\nsystemctl daemon-reload; systemctl restart weir-worker")
-	w.await("/usr/local/bin/weir health")
+	w.await("weir health")
 	w.run("sed -i s/=10m/=1s/ " + file + "; systemctl daemon-reload; [ ! -e /run/powered-off ]; systemctl stop weir-worker; [ ! -e /run/powered-off ]; systemctl start weir-worker")
 	w.await("[ -e /run/powered-off ]")
 

@@ -51,6 +51,11 @@ if [ ! -e /etc/weir/.worker-home-checked ]; then
 	touch /etc/weir/.worker-home-checked
 fi
 
+if [ -e /usr/local/bin/weir ]; then
+	echo "Warning: /usr/local/bin/weir hides the package's program. Delete it and the units of"
+	echo "weir setup, /etc/systemd/system/weir-*.service, then restart weir's services."
+fi
+
 [ -d /run/systemd/system ] || exit 0
 systemctl daemon-reload
 

@@ -26,10 +26,13 @@ purge() {
 	fi
 }
 
-if [ "$1" = purge ] && [ -e /etc/systemd/system/weir-worker.service.d/00-no-home.conf ]; then
-	rm /etc/systemd/system/weir-worker.service.d/00-no-home.conf
-	rmdir --ignore-fail-on-non-empty /etc/systemd/system/weir-worker.service.d
-fi
+drop_ins=/etc/systemd/system/weir-worker.service.d
+for file in $drop_ins/00-no-home.conf $drop_ins/00-weir-setup-proxy.conf; do
+	if [ "$1" = purge ] && [ -e "$file" ]; then
+		rm "$file"
+		rmdir --ignore-fail-on-non-empty $drop_ins
+	fi
+done
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; fi
 if [ "$1" = purge ]; then
 	for dir in /etc/weir /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /var/lib/weir-web /var/log/weir; do

@@ -1,0 +1,273 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
+	"github.com/weirbuild/weir/scheduler/stopcheck"
+)
+
+type removeOptions struct {
+	dir             string
+	deleteData, yes bool
+	wait            time.Duration
+}
+
+func newSetupRemove(e *env) *cobra.Command {
+	var o removeOptions
+	c := &cobra.Command{
+		Use: "remove HOST", Short: "Take a node or a worker out of the cluster, and stop its service",
+		Long: "Take a machine out of the cluster, and stop and disable its services over ssh. HOST is its name for ssh, or the name of " +
+			"its node or worker. A worker first finishes its builds. A node leaves only if the others keep a majority and have its " +
+			"build logs and stored files.\n\n" +
+			"A machine that neither ssh nor the cluster can reach is only taken off the lists. If it comes back, run the command again. " +
+			"After a failure or an interruption, run it again too.\n\n" +
+			"Exit codes:\n" +
+			"  0  the machine has left the cluster\n" +
+			"  2  there is no such machine, or it runs and ssh does not reach it\n" +
+			"  3  the cluster has no quorum, or cannot be reached\n" +
+			"  4  votes, logs or files depend on the node",
+		Example: "  weir setup remove w2\n" +
+			"  weir setup remove admin@n4 --delete-data",
+		Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			cluster, err := e.openCluster(c.Context(), o.dir, o.wait)
+			if err != nil {
+				return err
+			}
+			defer cluster.Close()
+			r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: args[0], ssh: &sshSetup{env: e}}
+			defer r.ssh.logOut()
+			if err := r.findMachine(c.Context()); err != nil {
+				return err
+			}
+			return r.removeMachine(c.Context())
+		},
+	}
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
+	c.Flags().BoolVar(&o.deleteData, "delete-data", false, "also delete the data, caches and keys that weir has put on the machine")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask if the cluster could then not survive the loss of another node")
+	c.Flags().DurationVar(&o.wait, "wait", time.Minute, "longest `time` to wait for the cluster, and for copies of a node's files; builds may take any time")
+	e.addProxyFlag(c.Flags())
+	return c
+}
+
+// hostRemoval is one run of weir setup remove. Each step first looks whether it is done, and the plan changes last,
+// so that a repeat finds the machine and goes on.
+type hostRemoval struct {
+	*env
+	removeOptions
+	cluster *openedCluster
+	ssh     *sshSetup
+	name    string // on the command line
+
+	host       setup.Host  // what is to leave the cluster and the plan
+	machine    *sshMachine // nil: it is dead
+	whyNoLogin error
+}
+
+func (r *hostRemoval) removeMachine(ctx context.Context) error {
+	if r.host.Member != nil { // first, since only this can be refused
+		if err := r.removeMember(ctx, r.host.Member); err != nil {
+			return err
+		}
+	}
+	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker, r.forgetWorkers, r.deleteMachineData, r.updateDirectory} {
+		if err := step(ctx); err != nil {
+			return withRepeatAdvice(err)
+		}
+	}
+	switch {
+	case r.machine == nil:
+		r.printStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run this command again", r.whyNoLogin)
+		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
+	case r.machine.identity == setup.Identity{}:
+		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine has no keys of this cluster, and was not changed.\n", r.name)
+	case r.deleteData:
+		fmt.Fprintf(r.stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
+	default:
+		fmt.Fprintf(r.stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run this command again with --delete-data.\n", r.name)
+	}
+	return nil
+}
+
+// removeMember takes a node out of the cluster while it still runs, so that the others can copy from it.
+func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	voters, working := 0, 0 // without this node
+	for _, other := range list.Members {
+		if other.Suffrage == "voter" && other.NodeId != m.NodeId {
+			voters++
+			if other.Health != "silent" {
+				working++
+			}
+		}
+	}
+	majority, isVoter := voters/2+1, m.Suffrage == "voter"
+	if isVoter && working < majority {
+		return &codedError{exitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working)}
+	}
+	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
+	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
+	if losesSpare {
+		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails. To avoid that, add a node first.", m.Name)
+		if err := r.askConfirmation(r.yes, question); err != nil {
+			return err
+		}
+	}
+	if voters > 1 { // may-stop says no to each of two voters, although one may leave
+		check, err := (&mayStopOptions{wait: r.wait}).awaitYes(ctx, r.env, r.cluster.admin, m.NodeId)
+		if check == nil {
+			return err
+		}
+		if check.Answer == stopcheck.StopNo || check.Answer != stopcheck.StopYes && losesSpare {
+			return &codedError{exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; ")))}
+		}
+	}
+	err = r.repeatWhileRefused(ctx, func() error {
+		_, err := r.cluster.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: losesSpare})
+		return err
+	})
+	if err != nil {
+		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
+	}
+	r.printStatus("removed node %s from the cluster", m.Name)
+	return nil
+}
+
+// repeatWhileRefused repeats a removal for as long as --wait allows. What is gone already counts as removed.
+func (r *hostRemoval) repeatWhileRefused(ctx context.Context, remove func() error) error {
+	deadline := r.now().Add(r.wait)
+	return pollUntil(ctx, workerPollInterval, func() (bool, error) {
+		switch err := remove(); {
+		case err == nil, client.Reason(err) == reason.NotFound:
+			return true, nil
+		case client.Reason(err) == reason.Refused && r.now().Before(deadline):
+			return false, nil
+		default:
+			return false, err
+		}
+	})
+}
+
+func (r *hostRemoval) stopNode(context.Context) error {
+	if r.machine == nil || r.machine.identity.Node == "" {
+		return nil
+	}
+	return r.disableService(setup.NodeService)
+}
+
+func (r *hostRemoval) stopWorker(context.Context) error {
+	if r.machine == nil || r.machine.identity.Worker == "" {
+		return nil
+	}
+	return r.disableService(setup.WorkerService)
+}
+
+func (r *hostRemoval) disableService(s setup.Service) error {
+	err := r.machine.describeError(r.machine.remote.DisableService(s))
+	return r.reportSuccess(err, "stopped and disabled %s on %s", s.Unit, r.machine.Text)
+}
+
+// removalReason is why the workers are paused.
+const removalReason = "it is leaving the cluster"
+
+// drainWorkers waits for the builds here, since systemd would end them after two hours. Those of a dead worker
+// run again elsewhere when their leases end.
+func (r *hostRemoval) drainWorkers(ctx context.Context) error {
+	for _, w := range r.host.Workers {
+		if w.Status == nil {
+			continue
+		}
+		_, err := r.cluster.admin.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: w.Pool, Names: []string{w.Name}, Reason: removalReason})
+		if client.Reason(err) == reason.NotFound {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("pause worker %s: %w", w.Name, err)
+		}
+		r.printStatus("paused worker %s; if you stop here, `weir worker unpause %s %[1]s` undoes that", w.Name, w.Pool)
+		if err := r.awaitIdle(ctx, r.cluster.admin.RetryFor(outageTimeout), w.Pool, []string{w.Name}, 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) forgetWorkers(ctx context.Context) error {
+	for _, w := range r.host.Workers {
+		err := r.repeatWhileRefused(ctx, func() error {
+			_, err := r.cluster.admin.Admin().ForgetWorker(ctx, &pb.ForgetWorkerRequest{Pool: w.Pool, Name: w.Name})
+			return err
+		})
+		if err != nil {
+			return fmt.Errorf("take worker %s off the list: %w", w.Name, err)
+		}
+		if w.Status != nil {
+			r.printStatus("removed worker %s from pool %s", w.Name, w.Pool)
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) deleteMachineData(context.Context) error {
+	if !r.deleteData {
+		return nil
+	}
+	return r.ssh.runOnMachines([]*sshMachine{r.machine}, func(m *sshMachine) (string, error) {
+		var ofNode, ofWorker string
+		var err error
+		if m.identity.Node != "" {
+			ofNode, err = m.remote.DeleteNodeData()
+		}
+		if m.identity.Worker != "" && err == nil {
+			ofWorker, err = m.remote.DeleteWorkerData()
+		}
+		return strings.TrimSpace(ofNode + "\n" + ofWorker), err
+	})
+}
+
+// updateDirectory takes the machine out of the capabilities and the plan. A node's certificate stays, since
+// revoking it needs the file.
+func (r *hostRemoval) updateDirectory(ctx context.Context) error {
+	dir, plan := r.cluster.dir, &r.cluster.plan
+	for _, w := range r.host.Workers {
+		plan.RemoveWorker(w.Pool, w.Name)
+	}
+	if r.host.Node == nil {
+		return dir.savePlan(*plan)
+	}
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	r.refreshCapabilities(ctx, dir, *plan)
+	plan.SetMembers(list.Members)
+	plan.RemoveNode(r.host.Node.Name)
+	if err := os.Remove(dir.nodeFile(*r.host.Node)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if err := dir.savePlan(*plan); err != nil {
+		return err
+	}
+	if err := dir.writePlan(*plan); err != nil {
+		r.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
+	}
+	return nil
+}

@@ -1,0 +1,174 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// inheritance is what added machines take from those that the cluster has.
+type inheritance struct {
+	node, worker setup.Inheritance
+	hasPackage   bool // the machine that was asked has the package
+}
+
+// maxModels limits the machines that set-up tries for the settings of one role. Each may be down.
+const maxModels = 2
+
+// learnFromOthers reads the settings of a node and of a worker of the pool, as far as machines are to get these
+// roles. Settings that were edited after set-up are only there, and the plans of 0.4.0 do not tell of a package.
+func (s *sshSetup) learnFromOthers(ctx context.Context, machines []*sshMachine) {
+	if s.isClusterSilent || len(s.members) == 0 {
+		return
+	}
+	hosts := s.plan.ListHosts(s.members, s.listedWorkers)
+	slices.SortStableFunc(hosts, func(a, b setup.Host) int { return rankModel(a) - rankModel(b) })
+	hasLearned := false
+	if slices.ContainsFunc(machines, (*sshMachine).becomesWorker) {
+		isModel := func(h setup.Host) bool {
+			return slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Pool == s.pool && w.Status.GetConnected() })
+		}
+		s.inherited.worker, hasLearned = s.readModel(ctx, hosts, setup.WorkerConfig, isModel)
+	}
+	isNode := func(h setup.Host) bool { return h.Member != nil && h.Member.Health != "silent" }
+	switch {
+	case slices.ContainsFunc(machines, (*sshMachine).becomesNode):
+		s.inherited.node, _ = s.readModel(ctx, hosts, setup.NodeConfig, isNode)
+	case !hasLearned && len(s.packages)+len(s.plan.Packages) == 0 && slices.ContainsFunc(machines, func(m *sshMachine) bool { return m.remote.NeedsProgram() }):
+		s.readModel(ctx, hosts, "", isNode)
+	}
+}
+
+// rankModel puts the machines first whose destinations are known.
+func rankModel(h setup.Host) int {
+	if h.IsGuess {
+		return 1
+	}
+	return 0
+}
+
+// readModel reads a configuration on the first suitable machine that lets it in. Without the name of one, it only
+// looks for the package.
+func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
+	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
+	var failure error
+	for _, h := range models[:min(len(models), maxModels)] {
+		m := &sshMachine{Destination: sshshell.Destination{Text: h.Login}}
+		s.printStatus("reading the settings of %s", ui.Clean(h.Login))
+		found, err := s.readSettingsOf(ctx, m, config)
+		if err != nil {
+			failure = m.describeError(err)
+			continue
+		}
+		if len(found.Skipped) > 0 {
+			s.printStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
+				ui.Clean(h.Login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
+		}
+		return found, true
+	}
+	if failure != nil {
+		s.printStatus("warning: %v\n  So the new machines get weir's usual settings: compare their files in /etc/weir with those of the others", failure)
+	}
+	return setup.Inheritance{}, false
+}
+
+func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config string) (found setup.Inheritance, err error) {
+	if i := slices.IndexFunc(s.machines, func(named *sshMachine) bool { return named.Text == m.Text && named.remote != nil }); i >= 0 {
+		m = s.machines[i]
+	} else {
+		if err := s.logInTo(ctx, m); err != nil {
+			return found, err
+		}
+		defer m.remote.Close()
+	}
+	id, err := m.remote.ReadIdentity(s.pins)
+	if err != nil {
+		return found, err
+	}
+	if config == setup.WorkerConfig && id.Pool != s.pool || config != setup.WorkerConfig && id.Node == "" {
+		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
+	}
+	s.inherited.hasPackage = m.remote.HasPackage()
+	if config == "" {
+		return found, nil
+	}
+	return m.remote.ReadInheritance(config)
+}
+
+// logInTo opens a machine of which only the destination's text is known.
+func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
+	d, err := sshshell.LookUp(ctx, m.Text)
+	if err != nil {
+		return err
+	}
+	m.remote, err = setup.OpenRemote(ctx, d, s.askForPassword(m))
+	return err
+}
+
+// prepareProgram gives a machine the weir that it is to have, without installing it: the package on the command line,
+// or else that of the other machines. It returns warnings.
+func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
+	packages, remembered := s.packages, s.dir.listPackages(s.plan)
+	if !m.remote.KeepsProgram() && m.remote.TakesPackages() {
+		packages = setup.MergePackages(s.packages, remembered)
+		if len(packages) == 0 && s.inherited.hasPackage && m.remote.NeedsProgram() {
+			return "", fmt.Errorf("the other machines have weir's package, but %s has no copy of it: give it once with --package", s.dir)
+		}
+		if i := slices.IndexFunc(packages, func(file string) bool { return !hasFile(file) }); i >= 0 {
+			return "", fmt.Errorf("the other machines have the package %s, which is missing: give it with --package", packages[i])
+		}
+	}
+	if err := m.remote.Prepare(packages); err != nil {
+		return "", err
+	}
+	version, takesSettings, err := m.remote.DescribePrepared()
+	if err != nil {
+		return "", err
+	}
+	isOtherVersion := len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
+	switch running := strings.Join(s.nodeVersions, " and "); {
+	case !m.remote.WillInstall() && isOtherVersion:
+		said = fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
+	case m.remote.KeepsProgram() && len(s.packages) > 0:
+		said = fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
+	case !m.remote.WillInstall():
+	case isOtherVersion && len(s.packages) == 0 && len(packages) > 0:
+		return "", fmt.Errorf("the nodes run weir %s, but the package in %s has %s: give their package with --package", running, s.dir.joinPath("packages"), version)
+	case isOtherVersion:
+		said = fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
+	case len(packages) == 0 && len(remembered) > 0:
+		said = "warning: it has neither apt-get nor dnf, so it gets this program instead of the package\n"
+	}
+	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
+		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: upgrade the cluster first, or do that by hand\n", version)
+	}
+	return said, nil
+}
+
+// rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them.
+func (s *sshSetup) rememberPackages() error {
+	isUsed := func(m *sshMachine) bool {
+		return m.remote.WillInstall() || m.remote.HasPackage() && len(s.plan.Packages) == 0
+	}
+	if len(s.packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
+		return nil
+	}
+	earlier := slices.DeleteFunc(s.dir.listPackages(s.plan), func(file string) bool { return !hasFile(file) })
+	if err := s.dir.savePackages(&s.plan, setup.MergePackages(s.packages, earlier)); err != nil {
+		return fmt.Errorf("keep a copy of the package in %s: %w", s.dir.joinPath("packages"), err)
+	}
+	return nil
+}
+
+// noteVersion keeps the version that a node runs.
+func (s *sshSetup) noteVersion(status *pb.NodeStatus) {
+	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
+		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))
+	}
+}

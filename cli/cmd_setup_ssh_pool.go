@@ -1,0 +1,114 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// findPoolFile returns the file with the capability of a pool's workers. For another pool than the plan's, that is
+// any such file in the directory, or else the place for a new one.
+func (d clusterDir) findPoolFile(plan setup.Plan, pool string) string {
+	if pool == plan.Pool {
+		return d.workerFile()
+	}
+	own := d.joinPath("worker-" + pool + ".cap")
+	for _, file := range slices.Concat([]string{own}, d.listCapabilityFiles()) {
+		if c, err := capability.Load(file); err == nil && c.Param(capability.ParamKind) == "worker" && c.Param(capability.ParamPool) == pool {
+			return file
+		}
+	}
+	return own
+}
+
+func (d clusterDir) listCapabilityFiles() (files []string) {
+	entries, _ := os.ReadDir(string(d)) // its plan has just been read
+	for _, e := range entries {
+		if filepath.Ext(e.Name()) == ".cap" {
+			files = append(files, d.joinPath(e.Name()))
+		}
+	}
+	return files
+}
+
+// refreshCapabilities writes the present nodes into the capabilities that set-up has made.
+func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.Plan) {
+	files := []string{d.adminFile(), d.joinPath(defaultSetupClient + ".cap"), d.workerFile()}
+	for _, w := range plan.Workers {
+		files = append(files, d.findPoolFile(plan, w.Pool))
+	}
+	slices.Sort(files)
+	for _, file := range slices.Compact(files) {
+		if !hasFile(file) {
+			continue
+		}
+		if err := (refreshOptions{}).refreshFile(ctx, e, file); err != nil {
+			e.printStatus("warning: %v", err)
+		}
+	}
+}
+
+// choosePool settles the pool of the named workers in a cluster that exists: that of --pool, or the one in which the
+// plan has them all, or the cluster's first.
+func (s *sshSetup) choosePool(isGiven bool) error {
+	if !isGiven {
+		var pools []string
+		for _, login := range s.workers {
+			pool := s.plan.Pool
+			if i := slices.IndexFunc(s.plan.Workers, func(w setup.PlannedWorker) bool { return w.Login == login }); i >= 0 {
+				pool = s.plan.Workers[i].Pool
+			}
+			pools = append(pools, pool)
+		}
+		s.pool = s.plan.Pool
+		if len(slices.Compact(pools)) == 1 {
+			s.pool = pools[0]
+		}
+	}
+	switch {
+	case s.pool == s.plan.Pool:
+		return nil
+	case len(s.workers) == 0:
+		return fmt.Errorf("the cluster of %s began with pool %s: name workers for pool %s with --worker, or a new directory with --dir", s.dir, s.plan.Pool, s.pool)
+	case !hasFile(s.dir.adminFile()):
+		return fmt.Errorf("the cluster of %s is not finished, so it cannot get pool %s: first run the command with --pool %s", s.dir, s.pool, s.plan.Pool)
+	}
+	return fsm.ValidateName("pool", s.pool)
+}
+
+// loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
+func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
+	file := s.dir.findPoolFile(s.plan, s.pool)
+	if hasFile(file) || s.pool == s.plan.Pool {
+		return capability.Load(file)
+	}
+	if slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool }) {
+		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: copy /etc/weir/worker.cap from one of them to %s", s.pool, s.dir, file)
+	}
+	if len(s.listedPools) == 0 {
+		return capability.Capability{}, fmt.Errorf("the cluster does not list its pools, so it cannot get pool %s: see `weir status`", s.pool)
+	}
+	plan := s.plan
+	plan.Pool = s.pool
+	return newPendingCapability(plan, s.pins...)
+}
+
+// savePoolCapability writes the capability of a new pool before the cluster learns of it, so that a repeat has the same.
+func (s *sshSetup) savePoolCapability() error {
+	file := s.dir.findPoolFile(s.plan, s.pool)
+	if hasFile(file) {
+		return nil
+	}
+	c, err := s.loadPoolCapability()
+	if err != nil {
+		return err
+	}
+	return c.Save(file)
+}
