@@ -117,3 +117,23 @@ func (d Dir) SetTime(base string, t int64) error {
 	}
 	return nil
 }
+
+// MoveIn gives a file, link or empty directory from elsewhere on the same disk the name of an entry.
+func (d Dir) MoveIn(from, base string) error {
+	if err := unix.Renameat(unix.AT_FDCWD, from, d.fd, base); err != nil {
+		return &fs.PathError{Op: "replace", Path: base, Err: err}
+	}
+	return nil
+}
+
+// Remove removes an entry. If it is a directory, that must be empty.
+func (d Dir) Remove(base string, isDir bool) error {
+	flags := 0
+	if isDir {
+		flags = unix.AT_REMOVEDIR
+	}
+	if err := unix.Unlinkat(d.fd, base, flags); err != nil {
+		return &fs.PathError{Op: "remove", Path: base, Err: err}
+	}
+	return nil
+}

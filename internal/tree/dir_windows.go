@@ -77,3 +77,11 @@ func (d Dir) SetTime(base string, t int64) error {
 	}
 	return d.root.Chtimes(base, time.Unix(0, t), time.Unix(0, t))
 }
+
+// MoveIn gives a file, link or empty directory from elsewhere on the same disk the name of an entry.
+func (d Dir) MoveIn(from, base string) error {
+	return os.Rename(from, filepath.Join(d.root.Name(), base))
+}
+
+// Remove removes an entry. If it is a directory, that must be empty.
+func (d Dir) Remove(base string, _ bool) error { return d.root.Remove(base) }

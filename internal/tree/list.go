@@ -108,3 +108,15 @@ func Diff(before, after []File) iter.Seq2[*File, *File] {
 		}
 	}
 }
+
+// Patch returns a list with some changes, which it sorts. One of type Absent takes its name out.
+func Patch(files, changes []File) []File {
+	Sort(changes)
+	patched := make([]File, 0, len(files)+len(changes))
+	for old, change := range Pair(files, changes) {
+		if f := cmp.Or(change, old); f.Type != Absent {
+			patched = append(patched, *f)
+		}
+	}
+	return patched
+}

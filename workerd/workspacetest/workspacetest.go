@@ -3,6 +3,7 @@
 package workspacetest
 
 import (
+	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -79,6 +80,47 @@ func (w *Workspace) beginEmpty(ctx context.Context, upload *layers.Tree, request
 		return err
 	}
 	return w.update.BeginJob(ctx, root, w.Dir, nil, false)
+}
+
+// ServeEdits applies the edits on a stream while a command runs, until the stream ends.
+func (w *Workspace) ServeEdits(ctx context.Context, stream io.ReadWriter) error {
+	for from := bufio.NewReader(stream); ; {
+		header, pieces, err := layers.ReceiveEdit(from)
+		if err != nil {
+			return err
+		}
+		receipt := &pb.EditReceipt{}
+		receipt.Refused, err = w.applyEdit(ctx, header, pieces)
+		if err != nil {
+			receipt.Error = err.Error()
+		}
+		if err := layers.SendReceipt(stream, receipt); err != nil {
+			return err
+		}
+	}
+}
+
+func (w *Workspace) applyEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader) ([]*pb.RefusedEdit, error) {
+	scratchDir, err := os.MkdirTemp(w.Dir, "edit-")
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = os.RemoveAll(scratchDir) }() // it goes with w.Dir
+	scratch, err := os.Create(filepath.Join(scratchDir, "pieces"))
+	if err != nil {
+		return nil, err
+	}
+	defer scratch.Close()
+	edit, err := layers.OpenEdit(ctx, header, pieces, scratch)
+	if err != nil {
+		return nil, err
+	}
+	root, err := os.OpenRoot(w.Checkout())
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	return w.update.ApplyEdit(ctx, root, edit, scratchDir, nil)
 }
 
 // HasChangedFiles reports whether the command that has ended has written or removed a source.

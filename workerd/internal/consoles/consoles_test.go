@@ -123,6 +123,21 @@ func TestWorkerKeepsInputFromJobsWithSecrets(t *testing.T) {
 	}
 }
 
+func TestWorkerKeepsEditsFromJobsWithSecrets(t *testing.T) {
+	for _, allowsShell := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			f := openJob(t, &pb.JobSpec{Streams: true, Sealed: &pb.SealedSecrets{}, AllowShell: allowsShell, Workspace: &pb.Workspace{FollowsEdits: true}})
+			f.attach(console.New(), &pb.AttachRequest{Id: "a"})
+			if _, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "a", Resume: true, Edits: true}); (refusal == "") != allowsShell {
+				t.Errorf("with allow_shell %v: refusal %q", allowsShell, refusal)
+			}
+			if _, refusal := f.attach(console.New(), &pb.AttachRequest{Id: "b", Resume: true, Edits: true}); refusal == "" {
+				t.Error("another program than the command's client may send edits")
+			}
+		})
+	}
+}
+
 func TestGuestNeverRunsTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, request := openJob(t, &pb.JobSpec{AllowShell: true}), &pb.AttachRequest{Id: "a", Guest: &pb.GuestProcess{}}

@@ -28,6 +28,9 @@ type Job struct {
 	ended   chan struct{} // closed when the executor has returned
 	serving sync.WaitGroup
 
+	edits      *process // nil: the job follows none
+	closeEdits func()
+
 	mu        sync.Mutex
 	commandID string              // of the client that has attached to the command
 	guests    map[string]*process // by id
@@ -65,6 +68,9 @@ func (h *Hub) Open(t *executor.Task, cancel func(*executor.CancelledError)) *Job
 		t.Guests = j.offers
 	}
 	j.announceTimeLimit(t.TimeLimit)
+	if jobkind.TakesEdits(t.Spec) {
+		j.serveEdits(t.Files)
+	}
 	h.addJob(t.Lease, j)
 	return j
 }
@@ -87,6 +93,9 @@ func (j *Job) Close() {
 	if j.command != nil {
 		j.command.deliverEnd(nil, j.kill)
 	}
+	if j.edits != nil {
+		j.closeEdits()
+	}
 	j.serving.Wait()
 	j.hub.removeJob(j.lease)
 }
@@ -98,6 +107,9 @@ func (j *Job) findProcess(r *pb.AttachRequest) (*process, error) {
 	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
+	if r.Edits {
+		return j.findEdits(r)
+	}
 	if r.Guest == nil {
 		if j.commandID == "" && !r.Resume {
 			j.commandID = r.Id

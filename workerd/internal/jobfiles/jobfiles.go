@@ -100,6 +100,7 @@ type Attempt struct {
 	inputFiles  map[string]bool   // the XML files of its inputs, by their names in the checkout
 	update      *workspace.Update // of an upload in layers
 	workspace   *openWorkspace
+	edits       editGate
 	kept        *copies.Copy // the failed job's directory that it has opened
 	hasKeptCopy bool         // it runs in a copy of another client's
 	cacheDirs   []string     // the paths of its caches in the attempt's directory

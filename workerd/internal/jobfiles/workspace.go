@@ -231,6 +231,9 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 	} else {
 		writeLine(log, "Workspace: kept on this worker; wrote %s", describeSize(u.Written, u.Bytes))
 	}
+	if w.request.FollowsEdits {
+		writeLine(log, "Workspace: follows its client's edits, so the upload is only what the command begins with")
+	}
 	if u.IsCold() && w.request.Command > 1 && !w.request.Fresh {
 		w.tellUser(log, "%s starts with an empty workspace, since %s", worker, whyCold)
 	}
@@ -258,6 +261,7 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 	if a == nil || a.workspace == nil || !end.HasStarted {
 		return nil
 	}
+	a.endEdits()
 	w, log := a.workspace, &afterOutput{to: log}
 	a.update.Command = w.request.Command
 	a.update.Job = a.grant.Proof.GetJob()
@@ -326,6 +330,7 @@ func (a *Attempt) CloseWorkspace(ctx context.Context, end WorkspaceEnd) {
 	if a == nil || a.workspace == nil {
 		return
 	}
+	a.endEdits()
 	w := a.workspace
 	switch {
 	case end.WasKilled:
@@ -344,6 +349,7 @@ func (a *Attempt) keepWorkspace(ctx context.Context, w *openWorkspace, hasStarte
 	store := a.manager.store
 	if !hasStarted {
 		err = a.FinishSource(context.WithoutCancel(ctx), Tree{Root: w.Dir, Dir: w.dirName}, w.Owner)
+		a.endEdits()
 		if err == nil {
 			_, err = a.endUpdate(w)
 		}

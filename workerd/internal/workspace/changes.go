@@ -63,7 +63,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	files = dropOutputDirs(files)
 	hasLostContent, hasAddedObject := false, false
-	u.IsIndexStale = hasTouchedIndex(disk, u.files, u.startedAt)
+	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true

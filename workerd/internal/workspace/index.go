@@ -75,6 +75,8 @@ type indexWriter struct {
 	prefix string // of the names in its working tree
 
 	converter *converter
+	// isAsRecorded is needed while a job runs, which may have changed a file. It may be nil.
+	isAsRecorded func(*tree.File) bool
 }
 
 // hasCleanFile reports whether one of some files is as the index has it.
@@ -136,24 +138,31 @@ func (w *indexWriter) identifyBlob(content io.Reader, size int64) tree.GitID {
 	return tree.GitID(sum.Sum(nil))
 }
 
-func (w *indexWriter) writeFile(root *os.Root, files []tree.File, owner *bundle.Owner) error {
+// encodeIndex returns the index, with the times of those of some files that are clean.
+func (w *indexWriter) encodeIndex(files []tree.File) []byte {
 	// The parts have the entries in no useful order, and the cursor is fast only in that of names.
 	slices.SortFunc(w.Entries, func(a, b gitindex.Entry) int { return strings.Compare(a.Name, b.Name) })
 	for i := range w.Entries {
 		e := &w.Entries[i]
 		f := tree.Find(files, w.prefix+e.Name)
-		if !w.isClean(f, e) {
+		if f == nil {
 			continue
 		}
-		if stat, err := w.disk.Stat(f.Name); err == nil { // otherwise git compares the content
+		stat, err := w.disk.Stat(f.Name)
+		isKnown := err == nil && (w.isAsRecorded == nil || stat.Stamp() == f.Stamp || w.isAsRecorded(f))
+		if isKnown && w.isClean(f, e) { // otherwise git compares the content
 			e.SetStat(stat)
 		}
 	}
+	return w.Encode()
+}
+
+func (w *indexWriter) writeFile(root *os.Root, files []tree.File, owner *bundle.Owner) error {
 	name := w.prefix + ".git/index"
 	if err := root.RemoveAll(name); err != nil { // the last job may have left a link
 		return err
 	}
-	err := root.WriteFile(name, w.Encode(), 0o644)
+	err := root.WriteFile(name, w.encodeIndex(files), 0o644)
 	if owner != nil {
 		err = errors.Join(err, root.Lchown(name, owner.UID, owner.GID))
 	}

@@ -40,6 +40,7 @@ type Update struct {
 	// From then on:
 	startedAt   int64
 	gitSettings map[string][]byte // as they were sent, since the job's own never reach the user
+	hasEdits    bool              // see ApplyEdit
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and

@@ -1,0 +1,133 @@
+package layers
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"os"
+
+	"google.golang.org/protobuf/encoding/protodelim"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// An edit is a layer for a job that is running already. It does not go through the cluster's store: the client
+// writes it to a stream of the job's console, and waits for its receipt before it writes the next.
+
+// Edit is what a layer changes.
+type Edit struct {
+	IsGit   bool
+	Written []tree.File // in order, with the directories above them; regular files have no digest yet
+	Touched []tree.File // only their names and new times
+	Removed []string    // in order
+	Reader  *bundle.Reader
+}
+
+// SendEdit writes a layer to a stream.
+func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool) error {
+	if _, err := protodelim.MarshalTo(to, &pb.TreeEdit{Layer: layer.Manifest, IsGit: isGit}); err != nil {
+		return err
+	}
+	for i := range layer.Manifest.Pieces {
+		if _, err := io.Copy(to, layer.Piece(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ReceiveEdit reads the beginning of the next edit, and returns the rest of it, which the caller must read to its end.
+func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err error) {
+	header = &pb.TreeEdit{}
+	if err := protodelim.UnmarshalFrom(from, header); err != nil {
+		return nil, nil, err
+	}
+	if err := bundle.CheckManifest(header.Layer); err != nil {
+		return nil, nil, err
+	}
+	return header, io.LimitReader(from, bundle.StoredBytes(header.Layer)), nil
+}
+
+// SendReceipt answers an edit.
+func SendReceipt(to io.Writer, receipt *pb.EditReceipt) error {
+	_, err := protodelim.MarshalTo(to, receipt)
+	return err
+}
+
+// ReceiveReceipt waits for the answer to an edit.
+func ReceiveReceipt(from *bufio.Reader) (*pb.EditReceipt, error) {
+	receipt := &pb.EditReceipt{}
+	return receipt, protodelim.UnmarshalOptions{MaxSize: maxListingBytes}.UnmarshalFrom(from, receipt)
+}
+
+// OpenEdit copies the pieces of an edit into an empty scratch file, and reads what it changes. The result is valid while
+// that file is open.
+func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratch *os.File) (*Edit, error) {
+	if _, err := io.CopyN(scratch, pieces, bundle.StoredBytes(header.Layer)); err != nil {
+		return nil, err
+	}
+	offsets := []int64{0}
+	for i, piece := range header.Layer.Pieces {
+		offsets = append(offsets, offsets[i]+piece.StoredBytes)
+	}
+	reader, err := bundle.NewReader(header.Layer, func(_ context.Context, i int) ([]byte, error) {
+		stored := make([]byte, offsets[i+1]-offsets[i])
+		_, err := scratch.ReadAt(stored, offsets[i])
+		return stored, err
+	})
+	if err != nil {
+		return nil, err
+	}
+	entries, err := reader.Entries(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listing, err := readListing(ctx, reader)
+	if err != nil {
+		return nil, err
+	}
+	edit := &Edit{IsGit: header.IsGit, Reader: reader}
+	for i := range entries {
+		e := &entries[i]
+		if e.Type == bundle.HardLink {
+			return nil, fmt.Errorf("%q is a hard link, which a layer cannot have", e.Name)
+		}
+		if edit.speaksFor(e.Name) {
+			edit.Written = append(edit.Written, FileOf(e))
+		}
+	}
+	return edit, edit.addListing(listing)
+}
+
+func (e *Edit) speaksFor(name string) bool {
+	return tree.IsInGit(name) == e.IsGit && name != ListingName
+}
+
+func (e *Edit) addListing(encoded []byte) error {
+	listing := &pb.LayerListing{}
+	if err := proto.Unmarshal(encoded, listing); err != nil {
+		return err
+	}
+	if len(listing.Dated) != len(listing.TimeSteps) {
+		return fmt.Errorf("the listing has %d times for %d files", len(listing.TimeSteps), len(listing.Dated))
+	}
+	for _, name := range listing.Removed {
+		if e.speaksFor(string(name)) {
+			e.Removed = append(e.Removed, string(name))
+		}
+	}
+	var t int64
+	for i, name := range listing.Dated {
+		t += listing.TimeSteps[i]
+		if f := tree.Find(e.Written, string(name)); f != nil {
+			f.Time = t
+		} else if e.speaksFor(string(name)) {
+			e.Touched = append(e.Touched, tree.File{Name: string(name), Time: t})
+		}
+	}
+	return nil
+}

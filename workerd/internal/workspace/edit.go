@@ -1,0 +1,288 @@
+package workspace
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// An edit arrives while the job runs. The job can change any name at any moment, so each file is prepared out of its
+// reach, and then renamed into a directory that was opened without following a link. The record gets what has
+// arrived, so EndJob takes only the job's own work for changes.
+
+// editLayer is the layer of a file that has come with an edit. No later upload has that layer.
+const editLayer = noLayer - 1
+
+// Why an edit is refused.
+var (
+	errChangedByJob = errors.New("the command has changed it too")
+	errLostParent   = errors.New("the command has moved or deleted its directory")
+	errHasOutputs   = errors.New("the command has files of its own in that directory")
+	errMovedHead    = errors.New("the command has moved HEAD")
+)
+
+// editor applies one edit.
+type editor struct {
+	*Update
+	*staging
+	edit    *layers.Edit
+	root    *os.Root
+	disk    *tree.Cursor
+	changed map[string]tree.File // for the record
+	refused []*pb.RefusedEdit
+}
+
+// ApplyEdit changes the directory between BeginJob and EndJob, and returns the names that it has left alone.
+// scratchDir is empty, on the same disk, and out of the job's reach. owner may be nil.
+func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit, scratchDir string, owner *bundle.Owner) ([]*pb.RefusedEdit, error) {
+	e := &editor{
+		Update: u, staging: &staging{dir: scratchDir, owner: owner}, edit: edit, root: root, disk: tree.NewCursor(root),
+		changed: map[string]tree.File{},
+	}
+	defer e.disk.Close()
+	if err := e.stageFiles(ctx, edit); err != nil {
+		return nil, err
+	}
+	if edit.IsGit && e.hasMovedHead() {
+		return nil, errMovedHead
+	}
+	times, err := e.chooseTimes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range slices.Backward(edit.Removed) { // a directory after its files
+		e.noteRefusal(name, e.removeName(name))
+	}
+	for i := range edit.Written {
+		f := &edit.Written[i]
+		e.noteRefusal(f.Name, e.writeName(f, times[f.Time]))
+	}
+	for _, f := range edit.Touched {
+		e.noteRefusal(f.Name, e.touchFile(f, times[f.Time]))
+	}
+	e.updateRecord()
+	if edit.IsGit {
+		e.refreshRepositories()
+	}
+	return e.refused, nil
+}
+
+// CountWith returns how many names and bytes the directory would have at most after an edit.
+func (u *Update) CountWith(edit *layers.Edit) (names, bytes int64) {
+	for old, f := range tree.Pair(u.files, edit.Written) {
+		names++
+		bytes += cmp.Or(f, old).Size
+	}
+	return names, bytes
+}
+
+func (e *editor) noteRefusal(name string, why error) {
+	if why == nil {
+		return
+	}
+	if pathErr, ok := errors.AsType[*fs.PathError](why); ok {
+		why = pathErr.Err
+	}
+	e.refused = append(e.refused, &pb.RefusedEdit{Name: []byte(name), Reason: strings.ToValidUTF8(why.Error(), "?")})
+}
+
+// isOnDisk reports whether a name has the content of a file. For nil, it must not exist.
+func (e *editor) isOnDisk(name string, f *tree.File) bool {
+	stat, err := e.disk.Stat(name)
+	switch {
+	case err != nil || f == nil:
+		return tree.IsGone(err) && f == nil
+	case tree.TypeOf(stat.Mode) != f.Type || f.Type == tree.Regular && stat.Size != f.Size:
+		return false
+	case f.Type == tree.Directory || stat.Stamp() == f.Stamp:
+		return true
+	}
+	now, described, err := e.disk.Describe(name)
+	if !hasModes {
+		now.IsExecutable = f.IsExecutable
+	}
+	after, _ := e.disk.Stat(name) // the job may have written to a large file meanwhile
+	return err == nil && now.HasSameContent(f) && after == described
+}
+
+// mayReplace reports whether a name has nothing of the job's work. What the job does in .git never comes back.
+func (e *editor) mayReplace(name string) bool {
+	return e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name))
+}
+
+func (e *editor) removeName(name string) error {
+	if !e.Has(name) {
+		return nil
+	}
+	if !e.isOnDisk(name, nil) {
+		if !e.mayReplace(name) {
+			return errChangedByJob
+		}
+		if err := e.removeEntry(name); err != nil {
+			return err
+		}
+	}
+	e.changed[name] = tree.File{Name: name}
+	return nil
+}
+
+func (e *editor) removeEntry(name string) error {
+	if e.edit.IsGit {
+		e.disk.Close()
+		return e.root.RemoveAll(name)
+	}
+	dir, base, err := e.disk.EnterParent(name)
+	if err != nil {
+		return err
+	}
+	err = dir.Remove(base, tree.Find(e.files, name).Type == tree.Directory)
+	if errors.Is(err, fs.ErrExist) {
+		return errHasOutputs
+	}
+	return err
+}
+
+// writeName lets a staged file take its name, with a time.
+func (e *editor) writeName(f *tree.File, t int64) error {
+	old := tree.Find(e.files, f.Name)
+	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory { // it is in the layer for its files
+		return nil
+	}
+	if _, _, err := e.disk.EnterParent(f.Name); tree.IsGone(err) || !e.hasParent(f.Name) {
+		return errLostParent
+	}
+	switch {
+	case e.isOnDisk(f.Name, f): // the job has made the same change
+	case !e.mayReplace(f.Name):
+		return errChangedByJob
+	default:
+		if err := e.replaceEntry(old, f, t); err != nil {
+			return err
+		}
+	}
+	f.Layer = editLayer
+	e.recordArrival(*f)
+	return nil
+}
+
+// hasParent reports whether the record will have the directory of a name.
+func (e *editor) hasParent(name string) bool {
+	dir := path.Dir(name)
+	if f, isChanged := e.changed[dir]; isChanged {
+		return f.Type == tree.Directory
+	}
+	f := tree.Find(e.files, dir)
+	return dir == "." || f != nil && f.Type == tree.Directory
+}
+
+func (e *editor) replaceEntry(old, f *tree.File, t int64) error {
+	if old != nil && (old.Type == tree.Directory || f.Type == tree.Directory) {
+		if err := e.removeEntry(f.Name); err != nil {
+			return err
+		}
+	}
+	dir, base, err := e.disk.EnterParent(f.Name)
+	if err != nil {
+		return err
+	}
+	return e.moveInto(dir, base, f, t)
+}
+
+// touchFile gives a time to a file that the user has saved unchanged, unless the job has changed it.
+func (e *editor) touchFile(touched tree.File, t int64) error {
+	old := tree.Find(e.files, touched.Name)
+	if old == nil || old.Type != tree.Regular {
+		return nil
+	}
+	f := *old
+	f.Time = touched.Time
+	if !e.isOnDisk(f.Name, old) {
+		e.changed[f.Name] = f
+		return nil
+	}
+	if err := e.disk.SetTime(f.Name, t); err != nil {
+		return err
+	}
+	f.Flags &^= hasOldTime
+	e.recordArrival(f)
+	return nil
+}
+
+// recordArrival records no stamp, since the job could change the file within the same tick of the clock.
+func (e *editor) recordArrival(f tree.File) {
+	stat, _ := e.disk.Stat(f.Name) // if the job has removed it already, EndJob finds that
+	f.OnDisk = stat.Attributes()
+	f.Stamp = 0
+	e.changed[f.Name] = f
+}
+
+func (e *editor) updateRecord() {
+	for _, f := range slices.Collect(maps.Values(e.changed)) {
+		old := tree.Find(e.files, f.Name)
+		if f.Type == tree.Absent {
+			e.Departed.noteDeparture(old, nil)
+		} else if f.Type != tree.Directory {
+			e.Departed.noteReturn(&arrival{}, &f)
+		}
+		if parent := tree.Find(e.files, path.Dir(f.Name)); parent != nil {
+			parent.Stamp = 0
+		}
+		if f.Type != tree.Directory {
+			for _, below := range tree.Below(e.files, f.Name) {
+				e.changed[below.Name] = tree.File{Name: below.Name}
+			}
+		}
+	}
+	e.files = tree.Patch(e.files, slices.Collect(maps.Values(e.changed)))
+	e.hasEdits = true
+}
+
+// hasMovedHead reports whether the job has made a commit or checked one out, which the edit would undo.
+func (e *editor) hasMovedHead() bool {
+	for old, f := range tree.Pair(e.files, e.edit.Written) {
+		file := cmp.Or(old, f)
+		isRef := file.Type == tree.Regular && (path.Base(file.Name) == "HEAD" || strings.Contains(file.Name, ".git/refs/heads/"))
+		if isRef && !e.isOnDisk(file.Name, old) && isMoveOfHead(e.root, e.files, file.Name) {
+			return true
+		}
+	}
+	return false
+}
+
+// refreshRepositories writes git's indexes again, and notes the user's new settings for EndJob.
+func (e *editor) refreshRepositories() {
+	maps.Copy(e.gitSettings, e.settings)
+	for _, prefix := range listRepositories(e.files) {
+		e.noteRefusal(prefix+".git/index", e.replaceIndex(prefix))
+	}
+}
+
+func (e *editor) replaceIndex(prefix string) error {
+	read := readFromDisk(e.root)
+	index, err := readSentIndex(e.files, prefix, read)
+	if err != nil {
+		return err
+	}
+	w := &indexWriter{Index: index, disk: e.disk, prefix: prefix, converter: newConverter(e.files, prefix, read)}
+	w.isAsRecorded = func(f *tree.File) bool { return e.isOnDisk(f.Name, f) }
+	staged, err := e.stageContent(w.encodeIndex(e.files))
+	if err != nil {
+		return err
+	}
+	dir, err := e.disk.EnterDir(prefix + ".git")
+	if err != nil {
+		return err
+	}
+	return dir.MoveIn(staged, "index")
+}
