@@ -28,6 +28,9 @@ type Console struct {
 
 	// Starting is called just before the process starts, with the checkout's path as the process sees it.
 	Starting func(checkout string)
+	// Edits is called just before Starting, for a job with Workspace.follows_edits. It gets the stream for pb.TreeEdit
+	// and pb.EditReceipt, whose calls fail once the process has ended.
+	Edits func(stream io.ReadWriter)
 	// Notice gets lines of weir's own for the user, in order with the output. They come from the worker.
 	Notice func(line string)
 	// Suspended is called when a process on a terminal has stopped, as after Ctrl-Z, and its output has been

@@ -34,6 +34,7 @@ type remoteProcess struct {
 	fail     func(error) // ends the whole call
 
 	stop         func()
+	connectEdits func() // called when the process is ready
 	helpers      sync.WaitGroup
 	disconnected chan struct{} // closed when no more frames can come
 	shown        chan struct{} // closed when all frames have been passed on
@@ -59,6 +60,7 @@ func (c *Client) connectProcess(ctx context.Context, request *pb.AttachRequest, 
 		}
 	})
 	p.helpers.Go(func() { p.passControl(connected) })
+	p.prepareEdits(connected)
 	go func() { // disconnect waits for it, unless a Write blocks
 		defer close(p.shown)
 		if err := p.showFrames(ctx, connected); err != nil {
@@ -168,6 +170,7 @@ func (p *remoteProcess) showFrames(ctx, connected context.Context) error {
 			}
 		case *pb.ConsoleFrame_Ready:
 			if !p.hasStarted && connected.Err() == nil {
+				p.connectEdits()
 				p.startProcess(f.Ready)
 			}
 		case *pb.ConsoleFrame_Suspended:

@@ -52,11 +52,7 @@ func listSeeds() (seeds []uint64) {
 }
 
 func TestHistories(t *testing.T) {
-	home := makeScratchDir(t)
-	t.Setenv("HOME", home)
-	t.Setenv("XDG_CONFIG_HOME", home)
-	t.Setenv("XDG_CACHE_HOME", home)
-	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
+	useEmptyHome(t)
 	var mu sync.Mutex
 	totals := map[string]int{}
 	t.Cleanup(func() { t.Log(totals) })
@@ -77,6 +73,14 @@ func TestHistories(t *testing.T) {
 			}
 		})
 	}
+}
+
+func useEmptyHome(t *testing.T) {
+	home := makeScratchDir(t)
+	t.Setenv("HOME", home)
+	t.Setenv("XDG_CONFIG_HOME", home)
+	t.Setenv("XDG_CACHE_HOME", home)
+	t.Setenv("GIT_CONFIG_NOSYSTEM", "1")
 }
 
 // makeScratchDir prefers memory, where waiting for the disk costs nothing.

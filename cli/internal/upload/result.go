@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -23,6 +24,13 @@ type Result struct {
 	startedAt    time.Time   // before the files were listed
 	files        []tree.File // as they were sent
 	repositories []repository
+
+	// For those who look at the tree again:
+	options  Options
+	topTime  int64 // of dir, before the files were listed
+	gitFiles []tree.File
+	skipped  []bundle.Skipped
+	hasEdits bool // a Follower has sent some
 }
 
 // findSent returns a file as it was uploaded, or nil.
@@ -60,6 +68,9 @@ func (r *Result) readLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 // job has not seen, so that a local make does not take such a file for up to date.
 func (r *Result) ChooseNewestTime() time.Time {
 	newest := time.Now()
+	if r.hasEdits { // the job may have made a file before it got the edit of its source
+		newest = r.startedAt
+	}
 	keepBefore := func(edit time.Time) {
 		newest = slices.MinFunc([]time.Time{newest, r.startedAt, edit.Add(-time.Millisecond)}, time.Time.Compare)
 	}

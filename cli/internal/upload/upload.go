@@ -71,7 +71,7 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 	defer release()
 	startedAt := time.Now()
 	for try := 1; ; try++ {
-		r := &Result{dir: o.Dir, startedAt: startedAt, Layers: &pb.UploadLayers{}}
+		r := &Result{dir: o.Dir, startedAt: startedAt, options: o, Layers: &pb.UploadLayers{}}
 		err := r.sendOnce(ctx, store, o, stateDir)
 		if err == nil {
 			return r, nil
@@ -83,6 +83,9 @@ func Send(ctx context.Context, store Store, o Options) (*Result, error) {
 }
 
 func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir string) error {
+	if top, err := os.Lstat(o.Dir); err == nil { // otherwise the listing fails
+		r.topTime = top.ModTime().UnixNano()
+	}
 	listing := bundle.TreeOptions{Include: o.Include, ListIgnored: o.ListsIgnored, EmptyDirs: o.EmptyDirs, Stamps: true}
 	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, listing)
 	if err == nil && o.Selected != nil {
@@ -145,6 +148,7 @@ func (r *Result) sendOnce(ctx context.Context, store Store, o Options, stateDir 
 		o.WithGit, git = false, &stack{}
 	}
 	r.files, r.Grown = files.files, files.grown
+	r.gitFiles, r.skipped = git.files, selection.Skipped
 	r.Layers.Files, r.Layers.Git = files.listDigests(), git.listDigests()
 	r.Layers.Tree = layers.Digest(files.files, git.files)
 	switch {

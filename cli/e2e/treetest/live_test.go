@@ -1,0 +1,273 @@
+//go:build linux
+
+package treetest
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/upload"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// TestLiveHistories lets the user and a running command change their trees in turns.
+func TestLiveHistories(t *testing.T) {
+	useEmptyHome(t)
+	for i := range *histories / 2 {
+		seed := *firstSeed + uint64(i)
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			t.Parallel()
+			h := newHistory(t, seed)
+			var last *liveCommand
+			for range *commands / 10 {
+				last = h.playLiveCommand(last, seed%2 == 0)
+			}
+			t.Log(h.counts)
+		})
+	}
+}
+
+// liveCommand is a command that follows edits.
+type liveCommand struct {
+	*history
+	*command
+	follower *upload.Follower
+
+	arrived   files           // the user's versions that the workspace has got last
+	isWarned  map[string]bool // in the last delivery
+	isTouched map[string]bool // by the command
+	isDeleted map[string]bool // by the user, and so in the workspace
+}
+
+func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
+	h.job++
+	h.includes = h.random.IntN(3) == 0
+	h.noteStep("weir shell, with --include: %v", h.includes)
+	c := &liveCommand{history: h, command: &command{}, isTouched: map[string]bool{}, isDeleted: map[string]bool{}}
+	c.sent = c.selectSent()
+	said := h.beginCommand(c.command)
+	c.arrived = h.readFiles(h.workspace.Checkout())
+	c.checkBeginning(last, said)
+	maps.DeleteFunc(c.arrived, func(name string, n node) bool { return !c.sent[name].hasSameContent(n) })
+
+	stop := c.startFollowing(polls)
+	for range 10 {
+		if h.random.IntN(4) == 0 {
+			c.playCommandsTurn()
+		} else {
+			c.playUsersTurn()
+		}
+	}
+	stop()
+	c.checkEnd()
+	return c
+}
+
+func (c *liveCommand) selectSent() files {
+	sent := c.user.selectSources(c.isTracked)
+	if c.includes {
+		sent[includedName] = c.user[includedName]
+	}
+	return sent
+}
+
+// checkBeginning shows that the edits of the last command have left a true record.
+func (c *liveCommand) checkBeginning(last *liveCommand, said notes) {
+	for name, n := range c.sent {
+		if !c.arrived[name].hasSameContent(n) && !said.mention("keeps a command's version") {
+			c.failf("the command finds %s as %s, and locally as %s", name, describeNode(c.arrived[name]), describeNode(n))
+		}
+	}
+	if last == nil {
+		return
+	}
+	for name := range last.isDeleted {
+		if c.arrived[name].isFile() && !c.user[name].isFile() && !last.isTouched[name] {
+			c.failf("the command finds %s, which is gone locally", name)
+		}
+	}
+}
+
+func (c *liveCommand) startFollowing(polls bool) (stop func()) {
+	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_CLOEXEC|syscall.SOCK_NONBLOCK, 0)
+	c.must(err)
+	client, worker := os.NewFile(uintptr(ends[0]), "client"), os.NewFile(uintptr(ends[1]), "worker")
+	var serving sync.WaitGroup
+	serving.Go(func() { _ = c.workspace.ServeEdits(c.t.Context(), worker) })
+	c.follower = c.result.Follow(client, upload.FollowOptions{
+		Polls:  polls,
+		Failed: func(err error) { c.failf("the edits have failed: %v", err) },
+		Note:   func(line string) { c.failf("weir: %s", line) },
+		Refused: func(refused []bundle.Skipped) {
+			for _, s := range refused {
+				c.noteStep("weir: left %s alone: %s", s.Name, s.Reason)
+				c.isWarned[s.Name] = true
+			}
+		},
+	})
+	stop = sync.OnceFunc(func() {
+		c.follower.Close()
+		client.Close()
+		serving.Wait()
+		worker.Close()
+	})
+	c.t.Cleanup(stop)
+	c.follower.Deliver(c.t.Context())
+	return stop
+}
+
+func (c *liveCommand) playCommandsTurn() {
+	c.actor = "    command: "
+	defer func() { c.actor = "" }()
+	before := c.readFiles(c.workspace.Checkout())
+	e := &editor{history: c.history, top: c.workspace.Checkout(), files: maps.Clone(before), isCommand: true, sent: c.sent}
+	e.playCommandsStep()
+	after := c.readFiles(e.top)
+	for _, name := range slices.Concat(before.listNames(), after.listNames()) {
+		c.isTouched[name] = c.isTouched[name] || before[name] != after[name]
+	}
+}
+
+func (c *liveCommand) playUsersTurn() {
+	for range 1 + c.random.IntN(2) {
+		c.playUsersStep()
+	}
+	c.noteStep("Enter")
+	sent, before := c.selectSent(), c.readFiles(c.workspace.Checkout())
+	c.isWarned = map[string]bool{}
+	c.follower.Deliver(c.t.Context())
+	after := c.readFiles(c.workspace.Checkout())
+	names := slices.Concat(c.sent.listNames(), sent.listNames(), before.listNames(), after.listNames())
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		c.checkName(name, sent[name], before, after)
+	}
+	c.sent = sent
+	c.checkIndex()
+}
+
+// checkName compares what a delivery has done to a name with the user's version.
+func (c *liveCommand) checkName(name string, users node, before, after files) {
+	had, has := before[name], after[name]
+	isCommandsWork := !had.hasSameContent(c.arrived[name])
+	isNewlyIgnored := users.kind == tree.Absent && c.user[name].kind != tree.Absent
+	wasNeverThere := users.kind == tree.Absent && c.arrived[name].kind == tree.Absent
+	isEdited := !users.hasSameContent(c.sent[name]) && !isNewlyIgnored && !wasNeverThere
+	switch {
+	case had.isFile() && isCommandsWork && !has.hasSameContent(had):
+		c.failf("the command's %s has become %s", name, describeNode(has))
+	case c.isWarned[name]:
+		c.counts["warnings"]++
+		if !isCommandsWork && !c.hasObstacle(name, before) {
+			c.failf("nothing calls for a warning about %s", name)
+		}
+	case isEdited && !has.hasSameContent(users):
+		c.failf("the command finds %s as %s, and locally as %s", name, describeNode(has), describeNode(users))
+	case !has.hasSameContent(users) && !has.hasSameContent(had):
+		c.failf("%s has become %s, and is %s locally", name, describeNode(has), describeNode(users))
+	case has.hasSameContent(users) && (isEdited || users != c.sent[name] || has != had || has.isDir()):
+		c.noteArrival(name, before, after)
+	}
+}
+
+// hasObstacle reports whether the workspace differs from what has arrived above a name, or below it.
+func (c *liveCommand) hasObstacle(name string, real files) bool {
+	for other, n := range real {
+		if tree.IsWithin(other, name) && (!n.hasSameContent(c.arrived[other]) || c.sent[other].kind == tree.Absent || c.isWarned[other] && other != name) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(listAbove(name), func(dir string) bool { return !real[dir].isDir() })
+}
+
+func (c *liveCommand) noteArrival(name string, before, after files) {
+	has := after[name]
+	c.arrived[name] = has
+	if has.kind == tree.Absent && before[name].isFile() {
+		c.isDeleted[name] = true
+	} else {
+		delete(c.isDeleted, name)
+	}
+	if has.kind != tree.Regular || has == before[name] {
+		return
+	}
+	c.counts["files delivered"]++
+	for other, n := range before {
+		if n.time >= has.time {
+			c.failf("%s has arrived, but is no newer than %s", name, other)
+		}
+	}
+}
+
+// checkIndex compares the indexes, which follow git add.
+func (c *liveCommand) checkIndex() {
+	if c.random.IntN(4) > 0 {
+		return
+	}
+	listIndex := func(dir string) string {
+		out, err := exec.Command("git", "-C", dir, "ls-files", "--stage").Output()
+		c.must(err)
+		return string(out)
+	}
+	if remote, local := listIndex(c.workspace.Checkout()), listIndex(c.top); remote != local {
+		c.failf("the command's index has\n%s\nand the user's\n%s", remote, local)
+	}
+}
+
+// checkEnd shows that only the command's own work comes back, and that it does unless the user is told.
+func (c *liveCommand) checkEnd() {
+	ctx := c.t.Context()
+	left := c.readFiles(c.workspace.Checkout())
+	scratch, err := os.Create(filepath.Join(c.workspace.Dir, "changes"))
+	c.must(err)
+	defer scratch.Close()
+	packed, err := c.workspace.End(ctx, c.job, c.request, scratch)
+	c.must(err)
+	if c.random.IntN(6) == 0 {
+		c.noteStep("Ctrl-C")
+		c.must(c.state.EndCommand(ctx, c.request, "worker", nil))
+		return
+	}
+	applied := &upload.Applied{}
+	if packed != nil {
+		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
+		c.must(err)
+		applied, err = c.result.WriteBack(ctx, c.job, reader, c.result.ChooseNewestTime())
+		c.must(err)
+		c.must(c.state.EndCommand(ctx, c.request, "worker", applied))
+		c.must(os.RemoveAll(applied.BackupDir))
+	}
+	mentioned := slices.Concat(applied.Changed, applied.Made, applied.Deleted)
+	for _, s := range applied.Skipped {
+		c.noteStep("weir: skipped %s: %s", s.Name, s.Reason)
+		mentioned = append(mentioned, s.Name)
+	}
+	c.noteStep("weir: changed, made, deleted or skipped %s", strings.Join(mentioned, " "))
+	for _, name := range mentioned {
+		if left[name].isFile() && left[name].hasSameContent(c.arrived[name]) {
+			c.failf("%s has come back as it was delivered", name)
+		}
+	}
+	for _, name := range slices.Concat(applied.Changed, applied.Deleted) {
+		if !c.user[name].hasSameContent(c.arrived[name]) {
+			c.failf("the user's %s, which the command has never had, is lost", name)
+		}
+	}
+	after := c.readFiles(c.top)
+	for name, n := range c.arrived {
+		isChanged := n.isFile() && c.sent[name].hasSameContent(n) && !left[name].hasSameContent(n)
+		if isChanged && !after[name].hasSameContent(left[name]) && !slices.Contains(mentioned, name) && !left[name].isDir() {
+			c.failf("the command's change to %s has not come back", name)
+		}
+	}
+	c.user = after
+}

@@ -1,0 +1,140 @@
+package dirwatch
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const watchedEvents = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE |
+	unix.IN_ONLYDIR | unix.IN_DONT_FOLLOW | unix.IN_EXCL_UNLINK
+
+// sharedFileSystems can change without an event on this machine.
+var sharedFileSystems = []uint32{
+	unix.NFS_SUPER_MAGIC, unix.SMB_SUPER_MAGIC, unix.SMB2_SUPER_MAGIC, unix.CIFS_SUPER_MAGIC, unix.FUSE_SUPER_MAGIC, unix.V9FS_MAGIC,
+	unix.CEPH_SUPER_MAGIC, unix.AFS_SUPER_MAGIC, unix.AFS_FS_MAGIC, unix.CODA_SUPER_MAGIC, unix.OCFS2_SUPER_MAGIC,
+	0x786f4256, // VirtualBox
+	0x7c7c6673, // Parallels
+	0x0bd00bd0, // Lustre
+	0x47504653, // GPFS
+	0x01161970, // GFS2
+	0x6a656a63, // Docker Desktop
+}
+
+// Watcher is an instance of inotify. Only Wait may be called at the same time as another method.
+type Watcher struct {
+	fd     int
+	file   *os.File
+	conn   syscall.RawConn
+	dirs   map[int]string // by their watches
+	buffer []byte
+}
+
+// Open returns a watcher without directories.
+func Open() (*Watcher, error) {
+	fd, err := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC)
+	if err != nil {
+		return nil, fmt.Errorf("watch for changes: %w; raise fs.inotify.max_user_instances", err)
+	}
+	w := &Watcher{fd: fd, file: os.NewFile(uintptr(fd), "inotify"), buffer: make([]byte, 64<<10)}
+	w.conn, _ = w.file.SyscallConn() // it fails only for nil
+	return w, nil
+}
+
+// Close ends all watches, and a call of Wait.
+func (w *Watcher) Close() { _ = w.file.Close() } // nothing was written
+
+// SetDirs replaces the watched directories, and passes over those that do not exist. It reports whether one of them was not
+// watched under that path before.
+func (w *Watcher) SetDirs(paths []string) (hasNew bool, err error) {
+	dirs := make(map[int]string, len(paths))
+	for _, path := range paths {
+		watch, err := unix.InotifyAddWatch(w.fd, path, watchedEvents)
+		switch {
+		case err == unix.ENOENT || err == unix.ENOTDIR:
+			continue
+		case err == unix.ENOSPC:
+			return false, fmt.Errorf("the system cannot watch %d more directories; raise fs.inotify.max_user_watches", len(paths))
+		case err != nil:
+			return false, fmt.Errorf("watch %s: %w", path, err)
+		case dirs[watch] != "" && dirs[watch] != path:
+			return false, fmt.Errorf("%s and %s are the same directory", dirs[watch], path)
+		case w.dirs[watch] != path:
+			hasNew = true
+			if isShared(path) {
+				return false, errors.New("a shared file system reports no changes")
+			}
+		}
+		dirs[watch] = path
+	}
+	for watch := range w.dirs {
+		if dirs[watch] == "" {
+			_, _ = unix.InotifyRmWatch(w.fd, uint32(watch)) // it may have gone with its directory
+		}
+	}
+	w.dirs = dirs
+	return hasNew, nil
+}
+
+func isShared(path string) bool {
+	var about unix.Statfs_t
+	return unix.Statfs(path, &about) == nil && slices.Contains(sharedFileSystems, uint32(about.Type))
+}
+
+// countQueuedBytes returns the size of the unread events.
+func countQueuedBytes(fd int) (int, error) { return unix.IoctlGetInt(fd, unix.TIOCINQ) }
+
+// ReadChanges returns the entries that have changed since the last call. It does not wait. Unless the list is complete,
+// anything may have changed.
+func (w *Watcher) ReadChanges() (paths []string, isComplete bool) {
+	changed := map[string]bool{}
+	left, err := countQueuedBytes(w.fd) // a busy program must not keep this loop going
+	isComplete = err == nil
+	for left > 0 {
+		n, err := unix.Read(w.fd, w.buffer)
+		if err != nil {
+			return nil, false
+		}
+		left -= n
+		isComplete = w.addEvents(w.buffer[:n], changed) && isComplete
+	}
+	return slices.Collect(maps.Keys(changed)), isComplete
+}
+
+// addEvents reads a sequence of unix.InotifyEvent, and reports whether none is missing.
+func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete bool) {
+	isComplete = true
+	for len(events) > 0 {
+		order := binary.NativeEndian
+		watch, mask := int(int32(order.Uint32(events))), order.Uint32(events[4:])
+		end := unix.SizeofInotifyEvent + order.Uint32(events[12:])
+		base := string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00"))
+		events = events[end:]
+		if mask&(unix.IN_Q_OVERFLOW|unix.IN_UNMOUNT) != 0 {
+			isComplete = false
+		} else if dir := w.dirs[watch]; dir != "" && base != "" {
+			changed[filepath.Join(dir, base)] = true
+		}
+	}
+	return isComplete
+}
+
+// Wait returns when there are changes to read, the watcher is closed, or ctx ends. After that, it never waits again.
+func (w *Watcher) Wait(ctx context.Context) {
+	// Each of the errors means that it is time to return.
+	defer context.AfterFunc(ctx, func() { _ = w.file.SetReadDeadline(time.Now()) })()
+	_ = w.conn.Read(func(fd uintptr) bool {
+		queued, err := countQueuedBytes(int(fd))
+		return queued > 0 || err != nil
+	})
+}

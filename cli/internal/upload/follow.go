@@ -1,0 +1,189 @@
+package upload
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/retry"
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/console"
+)
+
+const (
+	// settleDelay lets an editor finish the steps of a save, so that they travel as one edit.
+	settleDelay = 5 * time.Millisecond
+	// maxRest limits the pause after a delivery, which is as long as that was: a growing log must not take a whole core.
+	maxRest = time.Second
+	// repeatWarningDelay is how long the same failure is not reported again.
+	repeatWarningDelay = 5 * time.Second
+)
+
+// FollowOptions mostly tell the user what does not reach a job.
+type FollowOptions struct {
+	Failed  func(error) // nothing has arrived; it is tried again
+	Refused func([]bundle.Skipped)
+	Note    func(line string)
+	Polls   bool // although the system reports changes
+}
+
+// Follower keeps the workspace of a running job equal to the working tree. What has arrived counts as sent for the
+// write-back, so the Result must not be used until Close.
+type Follower struct {
+	result   *Result
+	options  FollowOptions
+	stream   io.Writer
+	receipts *bufio.Reader
+
+	mu        sync.Mutex // held during a delivery
+	view      *view
+	monitor   *monitor
+	seenGit   []tree.File
+	isSkipped map[string]bool // the names that cannot be sent, and that the user was told of
+	failure   string          // of the last delivery
+	warnedAt  time.Time
+}
+
+// Follow returns a follower that sends edits to the stream of client.Console.Edits.
+func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
+	r.files = tree.Patch(r.files, nil)
+	r.gitFiles = tree.Patch(r.gitFiles, nil)
+	f := &Follower{
+		result: r, options: o, stream: stream, receipts: bufio.NewReader(stream),
+		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{},
+	}
+	f.monitor = newMonitor(f.view, o)
+	for _, s := range r.skipped {
+		f.isSkipped[s.Name] = true
+	}
+	return f
+}
+
+// Run delivers edits as they are made, until ctx ends.
+func (f *Follower) Run(ctx context.Context) {
+	for ctx.Err() == nil {
+		startedAt := time.Now()
+		f.deliverEdits(ctx, false)
+		restsUntil := time.Now().Add(min(time.Since(startedAt), maxRest))
+		f.monitor.awaitChange(ctx)
+		_ = retry.Sleep(ctx, max(settleDelay, time.Until(restsUntil))) // the loop sees that ctx has ended
+	}
+}
+
+// Deliver returns once all that was saved before the call has arrived, or the user has been told otherwise.
+func (f *Follower) Deliver(ctx context.Context) { f.deliverEdits(ctx, true) }
+
+// Close waits for a delivery, which ends with its context and the stream. Run must have returned.
+func (f *Follower) Close() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.monitor.closeWatcher()
+}
+
+func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if ctx.Err() != nil {
+		return
+	}
+	var err error
+	for range maxTries {
+		err = f.deliverOnce(ctx, isThorough)
+		if !mayPass(err) {
+			break
+		}
+	}
+	switch {
+	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the command has ended
+	case err != nil:
+		if err.Error() != f.failure || time.Since(f.warnedAt) > repeatWarningDelay {
+			f.failure, f.warnedAt = err.Error(), time.Now()
+			f.options.Failed(err)
+		}
+	case f.failure != "":
+		f.failure = ""
+		f.options.Note("your edits reach the command again")
+	}
+}
+
+func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
+	startedAt := time.Now()
+	news, err := f.monitor.collectNews(ctx, isThorough)
+	if err == nil && (news.needsListing || len(news.names) > 0) {
+		err = f.deliverFiles(ctx, news)
+	}
+	if err == nil && news.hasGitChanged {
+		err = f.deliverGit(ctx)
+	}
+	if err != nil {
+		f.monitor.restoreNews(news)
+		return err
+	}
+	f.view.seenAt = startedAt
+	return nil
+}
+
+// deliverFiles looks again if it has found new directories, since those were not watched during the first look.
+func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
+	for {
+		now, err := f.listNews(ctx, news)
+		if err != nil {
+			return err
+		}
+		changes, err := f.sendListing(ctx, now, &f.result.files)
+		if err != nil {
+			return err
+		}
+		f.view.files = tree.Patch(f.view.files, changes)
+		f.result.repositories = f.view.repositories
+		f.reportSkipped(now.skipped)
+		if !now.isComplete || !f.monitor.watchDirs() {
+			return nil
+		}
+		news.needsListing = true
+		news.hasGitChanged = true // one of them may be a repository
+	}
+}
+
+func (f *Follower) listNews(ctx context.Context, news *news) (*listing, error) {
+	if news.needsListing {
+		return f.view.listAll(ctx)
+	}
+	return f.view.listNames(ctx, news.names)
+}
+
+func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
+	var unknown []bundle.Skipped
+	for _, s := range skipped {
+		if !f.isSkipped[s.Name] {
+			f.isSkipped[s.Name] = true
+			unknown = append(unknown, s)
+		}
+	}
+	if len(unknown) > 0 {
+		f.options.Refused(unknown)
+	}
+}
+
+// deliverGit brings the export up to date, which the tree's other commands share, and sends what the job lacks of it.
+func (f *Follower) deliverGit(ctx context.Context) error {
+	now, release, err := f.listExport(ctx)
+	if err != nil {
+		return err
+	}
+	defer release()
+	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
+	if refusal, ok := errors.AsType[*editError](err); ok { // it would be the same until git has other news
+		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refusal))
+		return nil
+	}
+	if err == nil {
+		f.seenGit = tree.Patch(f.seenGit, changes)
+	}
+	return err
+}

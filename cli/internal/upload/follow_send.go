@@ -1,0 +1,167 @@
+package upload
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// editError is why a worker has taken nothing of an edit.
+type editError struct{ why string }
+
+func (e *editError) Error() string { return e.why }
+
+// editStore is a running job as the Store for one layer.
+type editStore struct {
+	Store    // is never asked to renew
+	follower *Follower
+	isGit    bool
+	refused  []*pb.RefusedEdit
+}
+
+func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, total int64)) error {
+	if err := layers.SendEdit(s.follower.stream, packed, s.isGit); err != nil {
+		return fmt.Errorf("send them to the worker: %w", err)
+	}
+	receipt, err := layers.ReceiveReceipt(s.follower.receipts)
+	if err != nil {
+		return fmt.Errorf("read the worker's answer: %w", err)
+	}
+	if receipt.Error != "" {
+		return &editError{receipt.Error}
+	}
+	s.refused = receipt.Refused
+	return nil
+}
+
+// sendListing sends what has changed since the last look, and brings the list of what the job has up to date. It
+// returns the changes for the list of what was seen. So a name that the worker refuses is sent again only when it changes again.
+func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.File) (seen []tree.File, err error) {
+	root, err := os.OpenRoot(now.dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	seen = now.files
+	for old, file := range tree.Pair(now.before, now.files) {
+		if file == nil {
+			seen = append(seen, tree.File{Name: old.Name})
+		}
+	}
+	store := &editStore{follower: f, isGit: now.isGit}
+	layer := &stack{
+		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
+		files: now.selectChanges(root, *sent), checkLimits: func() error { return nil }, // the listing has
+	}
+	if len(layer.files) == 0 {
+		return seen, nil
+	}
+	f.result.hasEdits = f.result.hasEdits || !now.isGit
+	if err := layer.sendLayer(ctx, now.entries, true); err != nil {
+		return nil, err
+	}
+	tree.Sort(seen)
+	for _, packed := range layer.files {
+		*tree.Find(seen, packed.Name) = packed
+	}
+	*sent = tree.Patch(*sent, f.dropRefused(layer.files, store.refused))
+	return seen, nil
+}
+
+// dropRefused tells the user of the names that the worker has left alone, and returns the other files.
+func (f *Follower) dropRefused(files []tree.File, refused []*pb.RefusedEdit) []tree.File {
+	isRefused := map[string]bool{}
+	var skipped []bundle.Skipped
+	for _, r := range refused {
+		isRefused[string(r.Name)] = true
+		skipped = append(skipped, bundle.Skipped{Name: string(r.Name), Reason: r.Reason})
+	}
+	if len(skipped) > 0 {
+		f.options.Refused(skipped)
+	}
+	return slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
+}
+
+// selectChanges returns the files of a layer for a job that has some others.
+func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree.File) {
+	var left []string
+	isNeededDir := map[string]bool{}
+	for old, f := range tree.Pair(l.before, l.files) {
+		if f == nil {
+			left = append(left, old.Name)
+			continue
+		}
+		if old != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time) {
+			continue
+		}
+		change := *f
+		change.Layer, change.TimeLayer = pending, pending
+		if has := tree.Find(sent, f.Name); has != nil && has.HasSameContent(f) {
+			change.Layer = 0 // only its time travels
+		}
+		changes = append(changes, change)
+		isNeededDir[f.Name] = true
+		for dir := path.Dir(f.Name); change.Layer == pending && !isNeededDir[dir]; dir = path.Dir(dir) {
+			isNeededDir[dir] = true
+			if parent := tree.Find(l.files, dir); parent != nil { // the worker may have refused it before
+				changes = append(changes, *parent)
+			}
+		}
+	}
+	for _, name := range l.selectDeleted(root, left) {
+		changes = append(changes, tree.File{Name: name, Layer: pending, TimeLayer: pending})
+	}
+	tree.Sort(changes)
+	return changes
+}
+
+// selectDeleted drops those of the names that have left the listing only because git now ignores them. They may be
+// outputs, so the next command decides about them.
+func (l *listing) selectDeleted(root *os.Root, left []string) []string {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	var isListed map[string]bool // by folded names, since the disk may answer to a file's former spelling
+	return slices.DeleteFunc(left, func(name string) bool {
+		stat, err := disk.Stat(name)
+		if err != nil || tree.TypeOf(stat.Mode) == tree.Absent {
+			return false
+		}
+		if isListed == nil {
+			isListed = map[string]bool{}
+			for i := range l.files {
+				isListed[tree.FoldName(l.files[i].Name)] = true
+			}
+		}
+		return !isListed[tree.FoldName(name)]
+	})
+}
+
+// listExport lists the export of the tree's repositories. It stays as it is until release is called.
+func (f *Follower) listExport(ctx context.Context) (_ *listing, release func(), err error) {
+	o := f.view.options
+	stateDir, release, err := claimStateDir(ctx, o.Dir, o.Place)
+	if err != nil {
+		return nil, nil, err
+	}
+	l := &listing{stack: &stack{dir: filepath.Join(stateDir, "export"), isGit: true}}
+	exported, _, err := exportGit(ctx, l.dir, f.view.repositories, nil)
+	if err == nil {
+		// The report is about the commands before this one.
+		l.entries = slices.DeleteFunc(exported.Entries, func(e bundle.Entry) bool { return e.Name == layers.ReportName })
+		l.before = tree.Patch(f.seenGit, []tree.File{{Name: layers.ReportName}})
+		err = l.describeEntries(ctx)
+	}
+	if err != nil {
+		release()
+		return nil, nil, err
+	}
+	return l, release, nil
+}

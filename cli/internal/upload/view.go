@@ -1,0 +1,185 @@
+package upload
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/tree"
+	"github.com/weirbuild/weir/proto/bundle"
+)
+
+// view is a working tree as it was last seen. It finds out what has changed since, and asks git only if it must.
+type view struct {
+	options      *Options
+	repositories []repository
+	files        []tree.File // a regular file has no digest if it was never needed
+	topTime      int64
+	seenAt       time.Time // before the last look at all of it
+}
+
+// listing describes some or all of the names in a directory as they would be sent.
+type listing struct {
+	*stack
+	entries []bundle.Entry
+	before  []tree.File // what was last seen of the same names
+
+	isComplete bool // it has all of the working tree
+	skipped    []bundle.Skipped
+}
+
+func (r *Result) newView() *view {
+	return &view{options: &r.options, repositories: r.repositories, files: tree.Patch(r.files, nil), topTime: r.topTime, seenAt: r.startedAt}
+}
+
+// ListEdits returns the files and links that differ from what the job has got.
+func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
+	v := r.newView()
+	suspects, err := v.findSuspects()
+	if err != nil || len(suspects) == 0 {
+		return nil, err
+	}
+	now, err := v.listNames(ctx, suspects)
+	if err != nil {
+		return nil, err
+	}
+	for old, f := range tree.Diff(now.before, now.files) {
+		if isFileOrLink(old) || isFileOrLink(f) {
+			edited = append(edited, cmp.Or(old, f).Name)
+		}
+	}
+	return edited, nil
+}
+
+func isFileOrLink(f *tree.File) bool { return f != nil && f.Type != tree.Directory }
+
+// findSuspects returns the names that may have changed, in order. A new name shows in its directory, which may be ".".
+func (v *view) findSuspects() ([]string, error) {
+	root, err := os.OpenRoot(v.options.Dir)
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close()
+	top, err := tree.OpenDir(root, ".")
+	if err != nil {
+		return nil, err
+	}
+	defer top.Close()
+	const minPart, maxParts = 1000, 8
+	partSize := max(minPart, len(v.files)/min(maxParts, runtime.GOMAXPROCS(0))+1)
+	parts := slices.Collect(slices.Chunk(v.files, partSize))
+	parts = slices.Insert(parts, 0, []tree.File{{Name: ".", Type: tree.Directory, Time: v.topTime}})
+	suspects := make([][]string, len(parts))
+	var checks sync.WaitGroup
+	for i, part := range parts {
+		checks.Go(func() {
+			for j := range part { // opening each directory would cost more, and a link in place of one is a suspect itself
+				if stat, err := top.Stat(part[j].Name); err != nil || v.isSuspect(&part[j], stat) {
+					suspects[i] = append(suspects[i], part[j].Name)
+				}
+			}
+		})
+	}
+	checks.Wait()
+	return slices.Concat(suspects...), nil
+}
+
+func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
+	tick := 20 * time.Millisecond // of the file system's clock
+	if stat.Changed%int64(time.Second) == 0 {
+		tick = 2 * time.Second
+	}
+	hasOtherSize := f.Type == tree.Regular && f.Flags&isConverted == 0 && stat.Size != f.Size
+	return hasOtherSize || stat.Modified != f.Time || stat.Changed >= v.seenAt.Add(-tick).UnixNano()
+}
+
+// listNames lists only some names if they are files that have stayed files, and cannot change what else belongs to
+// the tree. Otherwise it lists everything.
+func (v *view) listNames(ctx context.Context, names []string) (*listing, error) {
+	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) {
+		return v.listAll(ctx)
+	}
+	entries := map[string]bundle.Entry{}
+	for _, name := range names {
+		f := tree.Find(v.files, name)
+		info, err := v.statName(name)
+		if f == nil || f.Type != tree.Regular || isRulesFile(name) || err != nil || !info.Mode().IsRegular() {
+			return v.listAll(ctx)
+		}
+		entries[name] = bundle.Entry{Name: name, Type: bundle.File, Mode: info.Mode(), Size: info.Size(), ModTime: info.ModTime()}
+		for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+			entries[dir] = bundle.Entry{Name: dir, Type: bundle.Dir, ModTime: time.Unix(0, tree.Find(v.files, dir).Time)}
+		}
+	}
+	l := &listing{stack: &stack{dir: v.options.Dir}}
+	for _, name := range slices.SortedFunc(maps.Keys(entries), tree.CompareNames) {
+		l.entries = append(l.entries, entries[name])
+		l.before = append(l.before, *tree.Find(v.files, name))
+	}
+	return l, l.describeEntries(ctx)
+}
+
+func (v *view) statName(name string) (fs.FileInfo, error) {
+	return os.Lstat(filepath.Join(v.options.Dir, filepath.FromSlash(name)))
+}
+
+// listAll selects the files as an upload does.
+func (v *view) listAll(ctx context.Context) (*listing, error) {
+	o := v.options
+	top, err := v.statName(".")
+	if err != nil {
+		return nil, err
+	}
+	selection, err := bundle.WorkingTreeWith(ctx, o.Dir, bundle.Limits{}, bundle.TreeOptions{Include: o.Include, EmptyDirs: o.EmptyDirs, Stamps: true})
+	if err != nil {
+		return nil, err
+	}
+	if err := o.checkLimits(selection.Files(), selection.Bytes); err != nil {
+		return nil, err
+	}
+	repositories, err := readRepositories(ctx, o.Dir, selection.Repositories)
+	if err != nil {
+		return nil, err
+	}
+	v.repositories = repositories
+	v.topTime = top.ModTime().UnixNano()
+	l := &listing{stack: &stack{dir: o.Dir, repositories: repositories}, entries: selection.Entries, before: v.files}
+	l.isComplete, l.skipped = true, selection.Skipped
+	return l, l.describeEntries(ctx)
+}
+
+// describeEntries fills in the files. It reads only those that may be as they were before.
+func (l *listing) describeEntries(ctx context.Context) (err error) {
+	l.root, err = os.OpenRoot(l.dir)
+	if err != nil {
+		return err
+	}
+	defer l.root.Close()
+	if err := l.listFiles(ctx, l.entries); err != nil {
+		return err
+	}
+	var doubtful []tree.File
+	for old, f := range tree.Pair(l.before, l.files) {
+		switch {
+		case old == nil || f == nil || old.Type != tree.Regular || f.Type != tree.Regular:
+		case f.Stamp != 0 && f.Stamp == old.Stamp:
+			f.Size, f.Digest, f.Flags = old.Size, old.Digest, old.Flags
+		default:
+			doubtful = append(doubtful, *old)
+		}
+	}
+	_, err = l.readUnknown(ctx, doubtful)
+	return err
+}
+
+// mayPass reports whether another look may well succeed, since somebody was changing a file during this one.
+func mayPass(err error) bool { return errors.Is(err, bundle.ErrChanged) || tree.IsGone(err) }

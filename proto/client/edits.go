@@ -1,0 +1,62 @@
+package client
+
+import (
+	"context"
+	"io"
+
+	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// prepareEdits sets p.connectEdits, which opens the second console of a job that follows edits, and hands it to
+// the caller. That console lasts as long as ctx.
+func (p *remoteProcess) prepareEdits(ctx context.Context) {
+	if p.local.Edits == nil {
+		p.connectEdits = func() {}
+		return
+	}
+	// The command's console begins this id, and has its line in the audit.
+	request := &pb.AttachRequest{Job: p.request.Job, Lease: p.request.Lease, Id: p.request.Id, Resume: true, Edits: true}
+	edits := &remoteProcess{client: p.client, request: request, endpoint: console.New()}
+	isReady := make(chan struct{})
+	p.connectEdits = func() {
+		close(isReady)
+		p.local.Edits(&editStream{Writer: edits.endpoint.Data(), from: edits.endpoint})
+	}
+	p.helpers.Go(func() {
+		defer edits.endpoint.Close()
+		select {
+		case <-isReady:
+		case <-ctx.Done():
+			return
+		}
+		if err := edits.stayAttached(ctx); err != nil {
+			p.fail(err)
+		}
+	})
+}
+
+// editStream is the data of a console in both directions.
+type editStream struct {
+	io.Writer
+	from *console.Endpoint
+	rest []byte
+	err  error
+}
+
+func (s *editStream) Read(p []byte) (int, error) {
+	for len(s.rest) == 0 && s.err == nil {
+		var f *pb.ConsoleFrame
+		f, s.err = s.from.NextFrame()
+		if f.GetEnd() != nil {
+			s.err = io.EOF
+		}
+		s.rest = f.GetData()
+	}
+	if len(s.rest) == 0 {
+		return 0, s.err
+	}
+	n := copy(p, s.rest)
+	s.rest = s.rest[n:]
+	return n, nil
+}
