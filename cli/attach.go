@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/tty"
+	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
@@ -69,7 +70,8 @@ type attachedJob struct {
 	secrets  map[string][]byte
 	sealWith *secretOptions
 	console  consoleOptions
-	localTop string // the directory here that matches the job's checkout; empty: there is none
+	localTop string         // the directory here that matches the job's checkout; empty: there is none
+	followed *upload.Result // the tree whose edits reach the command; nil: none do
 
 	hasStarted atomic.Bool // the command
 	// releaseMark is set once the job is submitted. Call it for a job with a workspace.
@@ -162,7 +164,9 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		j.hasStarted.Store(true)
 		starting(checkout)
 	}
+	stopFollowing := a.followEdits(j.followed, &local, spec.Terminal != nil && tty.File(e.stdin) != nil)
 	job, err := cl.Attach(ctx, reply, local)
+	stopFollowing()
 	return job, a.endAttachment(job.GetOutcome(), err)
 }
 

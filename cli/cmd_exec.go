@@ -19,6 +19,7 @@ type execOptions struct {
 	submitOptions
 	console   consoleOptions
 	workspace workspaceOptions
+	live      liveOptions
 	job       string
 }
 
@@ -41,6 +42,7 @@ func newExec(e *env) *cobra.Command {
 	_ = c.RegisterFlagCompletionFunc("job", func(c *cobra.Command, _ []string, word string) ([]string, cobra.ShellCompDirective) {
 		return e.completeJobs(c, nil, word)
 	})
+	c.Flags().BoolVar(&o.live.isAsked, "live", false, "send your edits to the command while it runs, as weir shell does")
 	o.addExecFlags(c, e)
 	c.Flags().SetInterspersed(false)
 	return c
@@ -56,7 +58,7 @@ func (o *execOptions) addExecFlags(c *cobra.Command, e *env) {
 	o.workspace.addFlags(c.Flags())
 	common, ofKinds := o.kindOptions.Sections()
 	setFlagSections(c,
-		everydayTitle, keepKnownFlags(c, "pool image env include artifact fresh job"),
+		everydayTitle, keepKnownFlags(c, "pool image env include artifact live fresh job"),
 		"What to run", keepKnownFlags(c, common),
 		ofKinds[0], ofKinds[1], // the network and services
 		"Input and output", consoleFlags,
@@ -119,7 +121,9 @@ func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
 		return err
 	}
 	o.workspace.addToSpec(c.Context(), e, run.request.Spec, &o.files)
+	o.live.addToJob(e, run, &o.files)
 	job, err := e.runAttached(c.Context(), cl, run)
+	o.live.reportUnseenEdits(c.Context(), e, run, job, &o.files)
 	e.adviseShell(run.request.Spec, job)
 	return o.workspace.collectResults(c.Context(), e, cl, &o.files, run, job, err)
 }
@@ -151,7 +155,7 @@ func (o *execOptions) describeJob(c *cobra.Command, e *env, argv []string) (*att
 		return nil, err
 	}
 	o.translatePaths(e, req.Spec)
-	return run, nil
+	return run, o.live.checkSecrets(run)
 }
 
 // translatePaths lets the command find the arguments that are absolute paths into the working tree, if the user gets such

@@ -167,6 +167,8 @@ func explainFreshStart(old *pb.Job) string {
 		return fmt.Sprintf("the directory of job %d has expired: starting from its source", old.Id)
 	case jobspec.IsShared(old):
 		return fmt.Sprintf("starting a job of your own from the source of job %d, which client %s shares", old.Id, old.Client)
+	case old.Spec.Workspace.GetFollowsEdits():
+		return fmt.Sprintf("starting from the source of job %d, without later edits; what it built is in your workspace (`weir shell`)", old.Id)
 	case old.Spec.Workspace != nil:
 		return fmt.Sprintf("starting from the source of job %d; what it built is in your workspace (`weir shell`)", old.Id)
 	}

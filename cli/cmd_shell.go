@@ -11,7 +11,8 @@ func newShell(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "shell [flags] [JOB]",
 		Short: "Open a shell in your workspace, or where a job ran",
-		Long: "Open bash, or sh if there is none, in the workspace of `weir exec`, or in one of your jobs (see docs/shell.md).\n\n" +
+		Long: "Open bash, or sh if there is none, in the workspace of `weir exec`, or in one of your jobs (see docs/shell.md). " +
+			"In the workspace, what you save in your working tree is there before the next line that you enter runs.\n\n" +
 			"A running job must be from `weir exec`, or have --allow-shell. For a finished job, weir starts a new one with the " +
 			"same source, image, variables, services, inputs and limits, but without its secrets. If the job failed with " +
 			"--keep-failed, you get its directory as the failure left it.\n\n" +
@@ -26,6 +27,7 @@ func newShell(e *env) *cobra.Command {
 				return usageError("a shell with secrets needs --allow-shell, which trusts the nodes with them")
 			}
 			if len(args) == 0 {
+				o.live.isShell = true
 				return runExec(c, e, &o, shellcmd.Unix())
 			}
 			return o.runInJob(c, e, args[0], nil)

@@ -81,6 +81,7 @@ func (d *description) addFiles(s *pb.JobSpec) {
 	d.addIf(s.Git.GetNoHistory(), "history", "not needed")
 	d.addIf(s.Git.GetCredentialsSecret() != "", "credentials", "the job's own")
 	d.addIf(s.Upload != "", "source", fmt.Sprintf("uploaded directory %.12s", s.Upload))
+	d.addIf(s.Workspace.GetFollowsEdits(), "edits", "followed while it ran, so the source is only what it began with")
 	d.addIf(s.Workspace != nil, "workspace", fmt.Sprintf("%.12s, command %d", s.Workspace.GetId(), s.Workspace.GetCommand()))
 	d.addIf(len(s.Inputs) > 0, "inputs", "the artifacts of job "+joinNumbers(s.Inputs, ", "))
 	d.addLines("caches", s.Caches...)

@@ -1,0 +1,223 @@
+//go:build linux
+
+package streamtest
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+func TestLiveEdits(t *testing.T) {
+	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
+		"before the next line": editsArriveBeforeLine,
+		"git":                  gitFollows,
+		"conflicts":            commandsChangesStay,
+		"links":                editsFollowNoLink,
+		"watchers":             watchersSeeEdits,
+		"terminal":             keysPassHeldLine,
+		"failure":              failedEditsAreReported,
+		"without --live":       unseenEditsAreNamed,
+		"secrets":              secretsNeedAllowShell,
+	})
+}
+
+// pipedShell is weir with a shell that reads its lines from the test.
+type pipedShell struct {
+	w         *world
+	cmd       *exec.Cmd
+	lines     io.WriteCloser
+	out, errs sharedText
+	count     int
+}
+
+func (w *world) startPipedShell(args ...string) *pipedShell {
+	s := &pipedShell{w: w, cmd: w.command(*program, args...)}
+	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.errs
+	var err error
+	s.lines, err = s.cmd.StdinPipe()
+	w.must(err)
+	w.must(s.cmd.Start())
+	w.Cleanup(func() { _ = s.cmd.Wait() })
+	s.expectLine("true", "")
+	return s
+}
+
+// expectLine enters a line, which must print exactly want.
+func (s *pipedShell) expectLine(line, want string) {
+	s.w.Helper()
+	s.count++
+	start, end := len(s.out.String()), fmt.Sprintf("end of %d\n", s.count)
+	_, err := fmt.Fprintf(s.lines, "{ %s; } 2>&1; echo %s", line, end)
+	s.w.must(err)
+	s.w.waitUntil("the output of "+line, func() bool { return strings.HasSuffix(s.out.String(), end) })
+	if got := strings.TrimSuffix(s.out.String()[start:], end); got != want {
+		s.w.Errorf("%s\n got %q\nwant %q\nweir has said %q", line, got, want, &s.errs)
+	}
+}
+
+// expectEnd closes the input. weir must have printed just one line for each of some texts.
+func (s *pipedShell) expectEnd(texts ...string) {
+	s.w.Helper()
+	s.w.must(s.lines.Close())
+	code, said := awaitExitCode(s.cmd), s.errs.String()
+	isMissing := func(text string) bool { return !strings.Contains(said, text) }
+	if code != 0 || strings.Count(said, "\n") != len(texts) || slices.ContainsFunc(texts, isMissing) {
+		s.w.Errorf("exit code %d and %q, want %q", code, said, texts)
+	}
+}
+
+func (w *world) saveFile(name, text string) {
+	w.must(os.WriteFile(filepath.Join(w.tree, name), []byte(text), 0o644))
+}
+
+func (w *world) editTree(script string) {
+	w.Helper()
+	w.expect(script, result{})
+}
+
+func editsArriveBeforeLine(w *world) {
+	w = w.inNewTree(`echo 0 >in; echo x >gone; mkdir dir; echo x >dir/x; printf 'out\n*.log\n.env\n' >.gitignore; echo 1 >.env; printf 'out: in\n\t@cp in out\n' >Makefile`)
+	s := w.startPipedShell("shell", "--include", ".env")
+	for i := range 20 {
+		w.saveFile("in", fmt.Sprintln(i))
+		s.expectLine("make -s; cat out", fmt.Sprintln(i))
+	}
+	w.editTree("mv gone moved; chmod +x moved; rm -r dir; echo now a file >dir; mkdir -p new/deep; ln -s ../../in new/deep/link; echo 2 >.env; echo x >my.log")
+	s.expectLine("ls; test -x moved && cat dir new/deep/link .env; find . ! -user $(id -u)", "Makefile\ndir\nin\nmoved\nnew\nout\nnow a file\n19\n2\n")
+	w.editTree("echo saved >new/deep/.tmp; mv new/deep/.tmp in")
+	s.expectLine("make -s; cat out; echo more >>moved", "saved\n")
+	s.expectEnd("changed moved;")
+	w.expect("cat moved; weir exec -- make", result{out: "x\nmore\nmake: 'out' is up to date.\n"})
+	w.expect(fmt.Sprintf("weir job show %d | grep -c 'only what it began with'", w.findLastJob().Id-1), result{out: "1\n"})
+}
+
+func gitFollows(w *world) {
+	const describe = "git status --short --branch; git log -1 --format='%H %s'"
+	w = w.inNewTree("echo 1 >a; echo 1 >b; git config user.name me; git config user.email me@example.org" + commitAll)
+	s := w.startPipedShell("shell")
+	for _, step := range []string{"echo 2 >a", "git add a", "git commit -qm two", "git switch -qc topic/x; git rm -q b; git commit -qm three", "git switch -q -"} {
+		w.editTree(step)
+		s.expectLine(describe, w.runScript(describe).out)
+	}
+	s.expectLine("echo 3 >b", "")
+	w.editTree("git commit -qm four --allow-empty")
+	s.expectLine("git status --short", " M b\n")
+	s.expectLine("git -c user.name=a -c user.email=a@example.org commit -qm theirs --allow-empty", "")
+	w.editTree("git commit -qm five --allow-empty")
+	s.expectLine("git log -1 --format=%s", "theirs\n")
+	s.expectEnd("git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back")
+}
+
+func commandsChangesStay(w *world) {
+	w = w.inNewTree("echo 1 >a; echo 1 >b")
+	s := w.startPipedShell("shell")
+	s.expectLine("echo theirs >a", "")
+	w.editTree("echo mine >a; echo mine >b")
+	s.expectLine("cat a b", "theirs\nmine\n")
+	s.expectEnd("left a alone on the worker: the command has changed it too", "did not get your edits of a\n", "you have changed it meanwhile")
+	w.expect("weir exec -- cat a b", result{out: "mine\nmine\n"})
+}
+
+func editsFollowNoLink(w *world) {
+	w = w.inNewTree("mkdir dir; echo 1 >dir/a; echo 1 >b")
+	s := w.startPipedShell("shell", "--no-write-back")
+	s.expectLine(fmt.Sprintf("mv dir %s/outside; ln -s %[1]s/outside dir; ln -sf dir/a b", w.shared), "")
+	w.editTree("echo 2 >dir/new; echo 2 >b")
+	s.expectLine("ls dir/; cat dir/a", "a\n1\n")
+	w.must(s.lines.Close())
+	awaitExitCode(s.cmd)
+	if said := s.errs.String(); !strings.Contains(said, "left dir/new alone") || !strings.Contains(said, "left b alone") {
+		w.Errorf("weir has said %q", said)
+	}
+}
+
+// watchersSeeEdits also shows that edits do not wait behind input that nobody reads.
+func watchersSeeEdits(w *world) {
+	testenv.Need(w, "python3", "python3")
+	const watcher = `import ctypes, os, struct
+libc = ctypes.CDLL(None)
+fd = libc.inotify_init()
+libc.inotify_add_watch(fd, b".", 0x3ca)
+print("up", flush=True)
+while True:
+    events = os.read(fd, 4096)
+    while events:
+        _, mask, _, size = struct.unpack_from("iIII", events)
+        name, events = events[16:16+size].rstrip(b"\0").decode(), events[16+size:]
+        print({2: "modify", 8: "close_write", 0x80: "moved_to"}.get(mask, mask), name, open(name).read().strip(), flush=True)
+        if mask == 8: exit()`
+	w = w.inNewTree("echo 1 >a")
+	c, out := w.command(*program, "exec", "--live", "--", "python3", "-c", watcher), &sharedText{}
+	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(strings.Repeat("unread\n", 1<<20)), out, out
+	w.must(c.Start())
+	w.waitUntil("the watcher", func() bool { return out.String() != "" })
+	w.editTree("echo 2 >../saved; mv ../saved a")
+	if code := awaitExitCode(c); code != 0 || out.String() != "up\nmoved_to a 2\nmodify a 2\nclose_write a 2\n" {
+		w.Errorf("exit code %d and %q", code, out)
+	}
+}
+
+func keysPassHeldLine(w *world) {
+	w = w.inNewTree("echo old >a")
+	t := w.startBash("--live")
+	w.saveFile("a", "first edit\n")
+	t.typeAndAwait("cat a\r", "first edit")
+	worker := w.workers["w1"].Pid()
+	w.must(syscall.Kill(worker, syscall.SIGSTOP))
+	defer func() { _ = syscall.Kill(worker, syscall.SIGCONT) }()
+	w.saveFile("a", "second edit\n")
+	t.typeAndAwait("touch dropped\r", "Ctrl-C drops it")
+	t.typeAndAwait("\x03", "")
+	t.typeAndAwait("\r", "Ctrl-C drops it")
+	w.must(syscall.Kill(worker, syscall.SIGCONT))
+	t.typeAndAwait("", "^C")
+	t.typeAndAwait("", prompt)
+	t.typeAndAwait("echo $(ls) $(cat a).\r", "a second edit.")
+	t.typeAndAwait("exit\r", "")
+	t.expectExit(0)
+}
+
+func failedEditsAreReported(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	w.editTree("truncate -s 1T huge; echo 2 >a")
+	s.expectLine("ls", "a\n")
+	w.editTree("rm huge")
+	s.expectLine("cat a", "2\n")
+	s.expectEnd("your edits do not reach the command: the total size of the files exceeds the limit", "your edits reach the command again")
+}
+
+func unseenEditsAreNamed(w *world) {
+	w = w.inNewTree("echo 1 >a; echo 1 >b; echo 1 >c; echo '*.log' >.gitignore")
+	s := w.startPipedShell("exec", "sh")
+	w.editTree("echo 2 >a; touch b my.log; echo 1 >new")
+	s.expectLine("cat a; echo 2 >c", "1\n")
+	s.expectEnd("did not see your later edits of a new; --live sends them", "changed c;")
+	w.expect("weir exec -- cat a >result; cat result", result{out: "2\n"})
+}
+
+func secretsNeedAllowShell(w *world) {
+	w = w.inNewTree("echo 1 >a; echo hidden-value >../secret")
+	w.expect("weir exec --live --secret s:../secret -- true", result{code: 255, err: "a job with secrets gets no edits"})
+}
+
+func TestLiveEditsSurviveFailover(t *testing.T) {
+	w := startWorld(t, 3, 1).inNewTree("echo 0 >a")
+	network := w.routeThroughProxies()
+	s := w.startPipedShell("shell")
+	w.editTree("head -c 20M /dev/urandom >large")
+	network.setDown(false)
+	w.killLeader()
+	w.saveFile("a", "1\n")
+	s.expectLine("cat a; cksum large", w.runScript("cat a; cksum large").out)
+	s.expectEnd()
+}
