@@ -44,12 +44,14 @@ func BenchmarkLiveEdits(b *testing.B) {
 			}
 			for kind, chooseName := range saves {
 				median := w.measureArrival(arrivals, chooseName)
+				b.Logf("%s: %v", kind, median) // a failed benchmark prints no metrics
 				b.ReportMetric(median.Seconds()*1000, "ms/"+kind)
 				if median > limits[files] {
 					b.Errorf("a save (%s) arrives after %v; the limit is %v", kind, median, limits[files])
 				}
 			}
 			share := w.measureIdleShare(c.Process.Pid)
+			b.Logf("idle: %.1f %%", share*100)
 			b.ReportMetric(share*100, "%-idle")
 			if share >= 0.01 {
 				b.Errorf("the idle client takes %.1f %% of a core; the limit is 1 %%", share*100)

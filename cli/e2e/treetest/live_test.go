@@ -43,6 +43,7 @@ type liveCommand struct {
 	follower *upload.Follower
 
 	arrived   files           // the user's versions that the workspace has got last
+	kept      files           // an earlier command's versions, which give way to the user's next
 	isWarned  map[string]bool // in the last delivery
 	isTouched map[string]bool // by the command
 	isDeleted map[string]bool // by the user, and so in the workspace
@@ -57,6 +58,8 @@ func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
 	said := h.beginCommand(c.command)
 	c.arrived = h.readFiles(h.workspace.Checkout())
 	c.checkBeginning(last, said)
+	c.kept = maps.Clone(c.arrived)
+	maps.DeleteFunc(c.kept, func(name string, _ node) bool { return !c.sent[name].isFile() })
 	maps.DeleteFunc(c.arrived, func(name string, n node) bool { return !c.sent[name].hasSameContent(n) })
 
 	stop := c.startFollowing(polls)
@@ -163,13 +166,14 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 	wasNeverThere := users.kind == tree.Absent && c.arrived[name].kind == tree.Absent
 	isEdited := !users.hasSameContent(c.sent[name]) && !isNewlyIgnored && !wasNeverThere
 	switch {
-	case had.isFile() && isCommandsWork && !has.hasSameContent(had):
+	case had.isFile() && isCommandsWork && !had.hasSameContent(c.kept[name]) && !has.hasSameContent(had):
 		c.failf("the command's %s has become %s", name, describeNode(has))
 	case c.isWarned[name]:
 		c.counts["warnings"]++
 		if !isCommandsWork && !c.hasObstacle(name, before) {
 			c.failf("nothing calls for a warning about %s", name)
 		}
+	case users.isDir() && c.arrived[name].isDir() && has == had: // it is as it was sent, whatever the command has made of it
 	case isEdited && !has.hasSameContent(users):
 		c.failf("the command finds %s as %s, and locally as %s", name, describeNode(has), describeNode(users))
 	case !has.hasSameContent(users) && !has.hasSameContent(had):
