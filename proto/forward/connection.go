@@ -1,0 +1,224 @@
+package forward
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+)
+
+// resetGrace is how long a broken connection may still pass on the data that came before the break.
+const resetGrace = time.Second
+
+// connection is one side of a forwarded connection. It joins a socket to the other side's messages.
+type connection struct {
+	id     uint32
+	sender *sender
+
+	// writing is held from a write to the socket until its result is recorded.
+	writing sync.Mutex
+
+	mu sync.Mutex
+	// Separate conditions, since each needless wake-up delays a request.
+	hasInput, hasCredit sync.Cond
+	socket              *net.TCPConn // nil: it is not connected yet
+	inbox               bytes.Buffer // received, and not yet written to the socket
+	uncredited          int          // bytes received, for which the other side has not got credit again
+	credit              int          // bytes that may be sent
+	hasEnd              bool         // the other side has sent all its data
+	isReset             bool         // the other side is broken or gone
+	hasWriteFailed      bool
+	grace               *time.Timer // nil: nothing is broken
+	isClosed            bool
+}
+
+func newConnection(id uint32, s *sender) *connection {
+	c := &connection{id: id, sender: s, credit: window}
+	c.hasInput.L, c.hasCredit.L = &c.mu, &c.mu
+	return c
+}
+
+// acceptMessage takes in a message of a kind that both sides send. It never waits.
+func (c *connection) acceptMessage(m message) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case m.kind == kindData && !c.hasEnd && c.uncredited+len(m.data) <= window:
+		c.uncredited += len(m.data)
+		c.inbox.Write(m.data)
+		c.hasInput.Signal()
+	case m.kind == kindCredit && m.value <= uint32(window-c.credit):
+		c.credit += int(m.value)
+		c.hasCredit.Signal()
+	case m.kind == kindEnd:
+		c.hasEnd = true
+		c.hasInput.Signal()
+	case m.kind == kindReset:
+		c.isReset = true
+		c.hasInput.Signal()
+		c.beginGrace()
+	default:
+		return fmt.Errorf("%w: it may not send a message of kind %d now", errProtocol, m.kind)
+	}
+	return nil
+}
+
+// reset tells the connection that its other side is gone.
+func (c *connection) reset() { _ = c.acceptMessage(message{kind: kindReset}) } // which is always allowed
+
+// beginGrace closes the socket after resetGrace. The lock is held.
+func (c *connection) beginGrace() {
+	if c.grace == nil && !c.isClosed {
+		c.grace = time.AfterFunc(resetGrace, c.closeSocket)
+	}
+}
+
+// closeSocket ends all copying. The socket's peer gets a reset, unless it has been sent a clean end.
+func (c *connection) closeSocket() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.isClosed = true
+	c.hasInput.Signal()
+	c.hasCredit.Signal()
+	if c.grace != nil {
+		c.grace.Stop()
+	}
+	if c.socket != nil {
+		_ = c.socket.Close() // it may be closed already
+	}
+}
+
+// serveSocket copies in both directions until both have ended or one is broken, and closes the socket.
+func (c *connection) serveSocket(socket *net.TCPConn) {
+	_ = socket.SetLinger(0) // so the peer gets a reset even if this process is killed
+	c.mu.Lock()
+	c.socket = socket
+	if c.isClosed {
+		_ = socket.Close()
+	}
+	c.mu.Unlock()
+	var writer sync.WaitGroup
+	var isWritten bool
+	writer.Go(func() { isWritten = c.copyToSocket() })
+	isRead := c.copyFromSocket()
+	if isRead {
+		c.sender.sendMessage(message{kind: kindEnd, id: c.id})
+	} else {
+		c.closeSocket()
+	}
+	writer.Wait()
+	c.closeSocket()
+	if !isRead || !isWritten {
+		c.sender.sendMessage(message{kind: kindReset, id: c.id})
+	}
+}
+
+// copyFromSocket reports whether the socket's data has come to a clean end.
+func (c *connection) copyFromSocket() bool {
+	buffer := make([]byte, maxDataBytes)
+	for {
+		room := c.awaitCredit()
+		if room == 0 {
+			return false
+		}
+		n, err := c.socket.Read(buffer[:min(room, len(buffer))])
+		if n > 0 {
+			c.mu.Lock()
+			c.credit -= n
+			c.mu.Unlock()
+			c.sender.sendMessage(message{kind: kindData, id: c.id, data: buffer[:n]})
+		}
+		if err != nil {
+			return errors.Is(err, io.EOF) && !c.hasWriterSeenReset()
+		}
+	}
+}
+
+// awaitCredit returns how many bytes may be sent; 0: the socket is closed.
+func (c *connection) awaitCredit() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.credit == 0 && !c.isClosed {
+		c.hasCredit.Wait()
+	}
+	if c.isClosed {
+		return 0
+	}
+	return c.credit
+}
+
+// hasWriterSeenReset reports whether a write has failed. The kernel reports a reset only once: if a write gets it,
+// a read finds what looks like a clean end. So this interrupts a write that is under way, and waits for its result.
+func (c *connection) hasWriterSeenReset() bool {
+	_ = c.socket.SetWriteDeadline(time.Unix(1, 0)) // it fails only if the socket is closed, and so does the write
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	_ = c.socket.SetWriteDeadline(time.Time{})
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.hasWriteFailed
+}
+
+// copyToSocket reports whether it has passed on all data of the other side, and its end.
+func (c *connection) copyToSocket() bool {
+	buffer, written := make([]byte, maxDataBytes), 0
+	for {
+		n, err := c.awaitInput(buffer)
+		if errors.Is(err, io.EOF) {
+			_ = c.socket.SetLinger(-1) // the kernel may still have data to deliver
+			_ = c.socket.CloseWrite()  // if it fails, so does the next read
+			return true
+		} else if err != nil {
+			c.closeSocket()
+			return false
+		}
+		if !c.writeToSocket(buffer[:n]) {
+			return false
+		}
+		if written += n; written >= window/4 {
+			c.mu.Lock()
+			c.uncredited -= written
+			c.mu.Unlock()
+			c.sender.sendMessage(message{kind: kindCredit, id: c.id, value: uint32(written)})
+			written = 0
+		}
+	}
+}
+
+// awaitInput is a Read of the other side's data.
+func (c *connection) awaitInput(buffer []byte) (int, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.inbox.Len() == 0 && !c.hasEnd && !c.isReset && !c.isClosed {
+		c.hasInput.Wait()
+	}
+	if c.isClosed || c.inbox.Len() == 0 && !c.hasEnd {
+		return 0, net.ErrClosed
+	}
+	return c.inbox.Read(buffer)
+}
+
+// writeToSocket reports whether it has written all. If not, the socket stays open for what its peer has sent before.
+func (c *connection) writeToSocket(data []byte) bool {
+	for len(data) > 0 {
+		c.writing.Lock()
+		n, err := c.socket.Write(data)
+		hasFailed := err != nil && !errors.Is(err, os.ErrDeadlineExceeded)
+		if hasFailed {
+			c.mu.Lock()
+			c.hasWriteFailed = true
+			c.beginGrace()
+			c.mu.Unlock()
+		}
+		c.writing.Unlock()
+		if hasFailed {
+			return false
+		}
+		data = data[n:]
+	}
+	return true
+}

@@ -1,0 +1,163 @@
+package forward
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+)
+
+// noticeInterval is the least time between two equal notices. A page may ask for its server every second.
+const noticeInterval = time.Minute
+
+// Tunnel is the user's end of a stream to a relay.
+type Tunnel struct {
+	Listeners *Listeners
+	// Ready is called when the relay has answered.
+	Ready func()
+	// Notice gets lines for the user, which may quote the relay. Connections do not wait for it.
+	Notice func(line string)
+
+	sender   sender
+	notices  chan string
+	slots    chan struct{} // has a value for each connection
+	ended    chan struct{} // closed when the stream has ended
+	serving  sync.WaitGroup
+	hasHello bool
+
+	mu          sync.Mutex
+	connections map[uint32]*localConnection
+	noticeTimes map[uint16]time.Time // by the port that the notice was about; 0: the limit on connections
+}
+
+type localConnection struct {
+	*connection
+	port       uint16
+	isReleased bool          // the relay has let go of it; the tunnel's lock guards this
+	released   chan struct{} // closed then
+}
+
+// Run forwards connections until from ends. It resets those that are unfinished then. It closes both
+// pipes. A tunnel runs only once.
+func (t *Tunnel) Run(from io.ReadCloser, to io.WriteCloser) error {
+	t.sender.to, t.notices, t.slots, t.ended = to, make(chan string, 16), make(chan struct{}, MaxConnections), make(chan struct{})
+	t.connections, t.noticeTimes = map[uint32]*localConnection{}, map[uint16]time.Time{}
+	t.serving.Go(t.showNotices)
+	err := readMessages(from, t.acceptMessage)
+	_, _ = from.Close(), to.Close() // so that nobody waits for them
+	t.mu.Lock()
+	close(t.ended)
+	for _, c := range t.connections {
+		c.reset()
+	}
+	t.mu.Unlock()
+	t.serving.Wait()
+	return err
+}
+
+func (t *Tunnel) acceptMessage(m message) error {
+	if !t.hasHello {
+		return t.acceptHello(m)
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c := t.connections[m.id]
+	switch {
+	case c == nil || c.isReleased:
+		return fmt.Errorf("%w: there is no connection %d", errProtocol, m.id)
+	case m.kind == kindRefused:
+		t.queueNotice(c.port, fmt.Sprintf("cannot reach port %d in the job: %.200s", c.port, m.data))
+		c.reset()
+	case m.kind == kindClosed:
+		c.isReleased = true
+		close(c.released)
+	default:
+		return c.acceptMessage(m)
+	}
+	return nil
+}
+
+func (t *Tunnel) acceptHello(m message) error {
+	if m.kind != kindHello {
+		return fmt.Errorf("%w: it has not said hello", errProtocol)
+	}
+	if own := newHello(); m.id == own.id && m.value == own.value {
+		for _, port := range t.Listeners.ports {
+			if slices.Contains(t.Listeners.RemotePorts(), uint32(port.Local)) { // the relay would connect to this tunnel
+				return fmt.Errorf("the job runs on this machine's network, where port %d needs no forwarding: leave out --forward", port.Local)
+			}
+		}
+	}
+	t.hasHello = true
+	t.Ready()
+	t.serving.Go(t.openConnections)
+	return nil
+}
+
+// openConnections takes connections from the listeners. Beyond the limit, they wait for others to end.
+func (t *Tunnel) openConnections() {
+	for id := uint32(0); ; id++ {
+		select {
+		case t.slots <- struct{}{}:
+		case <-t.ended:
+			return
+		}
+		select {
+		case a := <-t.Listeners.arrivals:
+			t.openConnection(id, a)
+		case <-t.ended:
+			return
+		}
+	}
+}
+
+func (t *Tunnel) openConnection(id uint32, a arrival) {
+	c := &localConnection{connection: newConnection(id, &t.sender), port: a.port, released: make(chan struct{})}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	select {
+	case <-t.ended:
+		c.reset()
+	default:
+	}
+	t.connections[id] = c
+	if len(t.slots) == MaxConnections {
+		t.queueNotice(0, fmt.Sprintf("%d forwarded connections are open; further ones wait until one ends", MaxConnections))
+	}
+	t.serving.Go(func() {
+		t.sender.sendMessage(message{kind: kindOpen, id: id, value: uint32(a.port)})
+		c.serveSocket(a.socket)
+		select {
+		case <-c.released:
+		case <-t.ended:
+		}
+		t.mu.Lock()
+		delete(t.connections, id)
+		t.mu.Unlock()
+		<-t.slots
+	})
+}
+
+// queueNotice never waits. The lock is held.
+func (t *Tunnel) queueNotice(port uint16, line string) {
+	if time.Since(t.noticeTimes[port]) < noticeInterval {
+		return
+	}
+	t.noticeTimes[port] = time.Now()
+	select {
+	case t.notices <- line:
+	default:
+	}
+}
+
+func (t *Tunnel) showNotices() {
+	for {
+		select {
+		case line := <-t.notices:
+			t.Notice(line)
+		case <-t.ended:
+			return
+		}
+	}
+}
