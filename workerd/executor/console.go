@@ -49,6 +49,7 @@ type WindowSize = supervise.WindowSize
 // namespaces and limits, and ends with the job at the latest.
 type Guest struct {
 	Argv    []string // empty: a shell
+	Ports   []uint32 // if there are any, it is the relay to them, and Argv does not count
 	Console *Console
 	// Hangup, once closed, ends the process; nil never does.
 	Hangup <-chan struct{}

@@ -10,11 +10,14 @@ import (
 	"runtime"
 	"strconv"
 	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/portrelay"
 )
 
 // Main must be the first call in main and in a test's TestMain. If this process was
-// started as a supervisor, Main does that work and exits. Otherwise it returns at once.
+// started as a supervisor or as the relay of forwarded ports, Main does that work and exits. Otherwise it returns at once.
 func Main() {
+	portrelay.Main()
 	if len(os.Args) != 2 || os.Args[0] != processTitle {
 		mainCalled.Store(true)
 		return

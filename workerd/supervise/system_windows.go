@@ -5,10 +5,16 @@ import (
 	"fmt"
 	"os"
 	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/portrelay"
 )
 
-// Main must be the first call in main and in a test's TestMain. On Windows, it returns at once.
-func Main() { mainCalled.Store(true) }
+// Main must be the first call in main and in a test's TestMain. It returns at once, unless this process is
+// the relay of forwarded ports.
+func Main() {
+	portrelay.Main()
+	mainCalled.Store(true)
+}
 
 func listModes() []Mode { return []Mode{JobObject} }
 

@@ -104,6 +104,9 @@ type Command struct {
 	OnStart func(listProcesses func() []int)
 }
 
+// OwnProgram is the path at which a guest can run the worker's own program. /dev is not part of the tree.
+const OwnProgram = "/dev/weir/relay"
+
 // RunGuest runs a second process in a container, with the command's user, working directory and limits.
 // When ctx ends, the process gets SIGHUP, and is then killed. The error is a *jobfault.Failure if its
 // program cannot be started, and supervise.ErrCommandEnded if the container has ended first.

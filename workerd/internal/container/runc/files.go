@@ -37,6 +37,9 @@ func (k *instance) writeFiles() error {
 			errs = append(errs, err, k.writeFile("/etc/resolv.conf", resolver, 0o644))
 		}
 	}
+	if k.ServeGuests != nil {
+		errs = append(errs, k.mountOwnProgramDir())
+	}
 	if pidone.Available() {
 		errs = append(errs, k.writeFile(initPath, pidone.Program(k.programPaths(), k.awaitsLeftovers()), 0o755, "ro"))
 	}

@@ -85,6 +85,11 @@ func (g guest) prepareCommand(wanted supervise.Guest) (c supervise.Command, err 
 	if g.gvisor && wanted.Streams.Terminal != nil {
 		return c, jobfault.Failed("%s", ErrNoTerminals)
 	}
+	if wanted.Argv[0] == container.OwnProgram {
+		if err := g.provideOwnProgram(); err != nil {
+			return c, err
+		}
+	}
 	process := g.processConfig()
 	process.Args, process.Env = wanted.Argv, wanted.Env
 	addTerminal(process, wanted.Streams)

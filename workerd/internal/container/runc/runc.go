@@ -64,6 +64,8 @@ type Sandbox struct {
 	next      atomic.Int64
 	remapper  Remapper // may be nil
 
+	copyingProgram sync.Mutex // see provideOwnProgram
+
 	gvisor      bool
 	gvisorFlags []string
 }

@@ -183,6 +183,9 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 	if a.Task.Guests != nil {
 		command.ServeGuests = a.serveGuests
 	}
+	if a.Task.Spec.GetForwardsPorts() {
+		a.warnOfSharedPorts(a.Task.Console)
+	}
 	a.Task.Console.ReportStart(a.jobPath(a.Checkout()))
 	exit, outOfMemory, err := a.runProgram(ctx, command, out)
 	var fault *supervise.StartError

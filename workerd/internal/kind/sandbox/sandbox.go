@@ -149,6 +149,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		binds = append(binds, container.Bind{Source: m.Source, Target: m.Target, Setuid: true})
 	}
 	c.ShowHint = t.Console.ShowNotice
+	if t.Spec.GetForwardsPorts() {
+		around.warnOfSharedPorts(t, t.Console)
+	}
 	t.Console.ReportStart(Mount)
 	exit, err := c.Run(ctx, container.Command{
 		Argv:    job.GetCommand().GetArgv(),
@@ -165,7 +168,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		Kill:    t.Kill,
 
 		Streams:     t.Console.Streams(),
-		ServeGuests: serveGuests(t, env),
+		ServeGuests: around.serveGuests(t, env),
 	}, out)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,71 @@
+//go:build linux
+
+package runc
+
+import (
+	"debug/elf"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"syscall"
+
+	"github.com/weirbuild/weir/workerd/internal/container"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
+)
+
+// ownProgram also names the file after an upgrade has replaced it.
+const ownProgram = "/proc/self/exe"
+
+// ownProgramDir returns the directory that containers with guests share, read-only. It is empty until a guest
+// needs the worker's program. They get a copy, so that no flaw of a runtime lets them change the worker's.
+func (s *Sandbox) ownProgramDir() string { return filepath.Join(s.pathTo("bundles"), "program") }
+
+// mountOwnProgramDir must be called before the container starts, since gVisor cannot add a mount later.
+func (k *instance) mountOwnProgramDir() error {
+	dir := k.ownProgramDir()
+	k.files = append(k.files, mountEntry("bind", dir, path.Dir(container.OwnProgram), "bind", "ro", "rprivate", "nosuid", "nodev"))
+	return errors.Join(os.MkdirAll(dir, 0o700), os.Chmod(dir, 0o755)) // whatever the umask
+}
+
+// provideOwnProgram copies the worker's program into ownProgramDir, unless it is there.
+func (s *Sandbox) provideOwnProgram() error {
+	s.copyingProgram.Lock()
+	defer s.copyingProgram.Unlock()
+	target := filepath.Join(s.ownProgramDir(), path.Base(container.OwnProgram))
+	if _, err := os.Stat(target); err == nil {
+		return nil
+	}
+	source, err := os.Open(ownProgram)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	if needsLoader(source) {
+		return jobfault.Failed("the worker's program is linked dynamically, so it cannot run in a container: install a release there, or build it with CGO_ENABLED=0")
+	}
+	draft := s.ownProgramDir() + ".draft"
+	if err := writeProgram(draft, source); err != nil {
+		return fmt.Errorf("copy the worker's program: %w", errors.Join(err, os.RemoveAll(draft)))
+	}
+	return os.Rename(draft, target)
+}
+
+func needsLoader(program io.ReaderAt) bool {
+	file, err := elf.NewFile(program)
+	return err == nil && slices.ContainsFunc(file.Progs, func(p *elf.Prog) bool { return p.Type == elf.PT_INTERP })
+}
+
+func writeProgram(name string, content io.Reader) error {
+	syscall.ForkLock.RLock() // a concurrent fork would keep the program open for writing, so it could not be run
+	defer syscall.ForkLock.RUnlock()
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(file, content)
+	return errors.Join(err, file.Chmod(0o555), file.Close())
+}

@@ -1,0 +1,5 @@
+package portrelay
+
+import "os"
+
+func usePoller(pipe *os.File) *os.File { return pipe }
