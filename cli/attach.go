@@ -28,9 +28,10 @@ const escapeHelp = "At a terminal, type Enter and then ~. to leave at once, even
 type consoleOptions struct {
 	forceTerminal, noTerminal bool
 	localPaths                bool
+	forwards                  []string
 }
 
-const consoleFlags = "tty no-tty local-paths"
+const consoleFlags = "tty no-tty local-paths forward"
 
 // addFlags also gives the command the exit codes of attachedExitHelp.
 func (o *consoleOptions) addFlags(c *cobra.Command) {
@@ -38,6 +39,7 @@ func (o *consoleOptions) addFlags(c *cobra.Command) {
 	f.BoolVarP(&o.forceTerminal, "tty", "t", false, "give the command a terminal (default: if input, output and errors are all your terminal)")
 	f.BoolVarP(&o.noTerminal, "no-tty", "T", false, "never give the command a terminal")
 	f.BoolVar(&o.localPaths, "local-paths", false, "translate between the worker's paths and your own also if output goes to a pipe or file")
+	f.StringArrayVar(&o.forwards, "forward", nil, "let localhost here reach a port of the job, as `PORT` or LOCAL:PORT; may be repeated")
 	c.MarkFlagsMutuallyExclusive("tty", "no-tty")
 	passExitCode(c)
 }
@@ -82,10 +84,13 @@ type attachedJob struct {
 func (j *attachedJob) chooseStreams(e *env) error {
 	spec := j.request.Spec
 	spec.Streams, spec.Terminal, spec.JoinsErrors = true, nil, isSameOutput(e.stdout, e.stderr)
+	spec.ForwardsPorts = len(j.console.forwards) > 0
 	const remedy = "add --allow-shell, which trusts the nodes with the secrets"
 	switch {
 	case len(j.secrets) == 0 || spec.AllowShell:
 		spec.Terminal = j.console.chooseTerminal(e)
+	case spec.ForwardsPorts:
+		return usageError("no port is forwarded into a job with secrets: leave out --forward, or %s", remedy)
 	case j.console.forceTerminal:
 		return usageError("a job with secrets gets no terminal: leave out --tty, or %s", remedy)
 	case hasPipedInput(e) && !j.sealWith.readsStdin():
@@ -133,6 +138,11 @@ func (e *env) newAttachingClient(retryFor time.Duration) (*client.Client, error)
 // runAttached seals the secrets, submits the job, and connects its command to this process. Call
 // chooseStreams first. It returns the job if that has finished, and the error that weir exits with.
 func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob) (*pb.Job, error) {
+	forwarder, err := j.console.listenForForwards()
+	if err != nil {
+		return nil, err
+	}
+	defer forwarder.stopForwarding()
 	marks := e.findJobMarks(j.request.Spec.Workspace)
 	marks.endAbandonedJobs(ctx, e, cl)
 	var reply *pb.SubmitReply
@@ -148,7 +158,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		}
 		return nil
 	})
-	reply, err := j.submitJob(ctx, e, cl)
+	reply, err = j.submitJob(ctx, e, cl)
 	if err != nil {
 		return nil, a.endAttachment(nil, err)
 	}
@@ -165,6 +175,7 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 		starting(checkout)
 	}
 	stopFollowing := a.followEdits(j.followed, &local, spec.Terminal != nil && tty.File(e.stdin) != nil)
+	forwarder.startWithCommand(ctx, cl, reply.Job, &local)
 	job, err := cl.Attach(ctx, reply, local)
 	stopFollowing()
 	return job, a.endAttachment(job.GetOutcome(), err)
@@ -202,11 +213,19 @@ func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, a
 	if err := checkText(guest); err != nil {
 		return err
 	}
+	forwarder, err := o.listenForForwards()
+	if err != nil {
+		return err
+	}
+	defer forwarder.stopForwarding()
 	interrupt := make(chan syscall.Signal, 1)
 	ctx, a := e.beginAttachment(ctx, func(_ context.Context, stop *stopRequest) error {
 		interrupt <- cmp.Or(stop.signal, syscall.SIGHUP)
 		return nil
 	})
+	if err := forwarder.startInRunningJob(ctx, cl, job.Id, a.printLine, interrupt); err != nil {
+		return a.endAttachment(nil, err)
+	}
 	local := a.newConsole(guest.Terminal != nil, o.findLocalTop(), o.localPaths)
 	local.Interrupt = interrupt
 	return a.endAttachment(cl.AttachGuest(ctx, job, guest, local))

@@ -21,6 +21,8 @@ type execOptions struct {
 	workspace workspaceOptions
 	live      liveOptions
 	job       string
+
+	onlyForwards bool // into a running job, without a command
 }
 
 func newExec(e *env) *cobra.Command {
@@ -35,6 +37,7 @@ func newExec(e *env) *cobra.Command {
 			escapeHelp + "\n\n" + attachedExitHelp,
 		Example: "  weir exec -- make test\n" +
 			"  weir exec --image python:3.14 -- python3 <script.py >result.json\n" +
+			"  weir exec --forward 3000 -- npm run dev\n" +
 			"  weir exec --job 42 -- cat build/test.log",
 		RunE: func(c *cobra.Command, args []string) error { return runExec(c, e, &o, args) },
 	}
@@ -99,7 +102,8 @@ func keepKnownFlags(c *cobra.Command, names string) string {
 }
 
 func runExec(c *cobra.Command, e *env, o *execOptions, argv []string) error {
-	if len(argv) == 0 {
+	o.onlyForwards = len(argv) == 0 && len(o.console.forwards) > 0 && c.Flags().Changed("job")
+	if len(argv) == 0 && !o.onlyForwards {
 		return usageError("nothing to run: give a command after --")
 	}
 	if c.Flags().Changed("job") {

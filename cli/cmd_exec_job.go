@@ -45,6 +45,8 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 		return err
 	case jobspec.CommandOf(job.Spec) == nil:
 		return refusedError("job %d is not a command: only jobs on the host and with --image have a shell", id)
+	case o.onlyForwards && (job.State == pb.JobState_JOB_STATE_SETTLED || jobspec.IsShared(job)):
+		return refusedError("job %d has finished or is another client's: give a command after --, which runs in a new job like it", id)
 	case job.State == pb.JobState_JOB_STATE_SETTLED, jobspec.IsShared(job):
 		return o.reopenJob(c, e, cl, job, argv)
 	case job.State != pb.JobState_JOB_STATE_RUNNING:
@@ -52,6 +54,9 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 	}
 	if name := findGivenFlagExcept(c.Flags(), runningJobFlags); name != "" {
 		return usageError("--%s does not work in job %d, which is still running: leave it out", name, id)
+	}
+	if o.onlyForwards {
+		return e.forwardWithoutCommand(c.Context(), cl, job, o.console)
 	}
 	return e.attachGuest(c.Context(), cl, job, argv, o.console)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -18,6 +19,11 @@ var errNoForwarding = errors.New("ports are forwarded only into a job with --all
 // the ports, and would take an empty command for a shell. So the command is one that they refuse.
 func NewForwardGuest(ports []uint32) *pb.GuestProcess {
 	return &pb.GuestProcess{Argv: []string{"\x00"}, ForwardedPorts: ports}
+}
+
+// IsOldRefusalOfForward reports whether a message is the answer of an earlier release to NewForwardGuest.
+func IsOldRefusalOfForward(message string) bool {
+	return strings.HasSuffix(message, "an argument of the command contains a zero byte")
 }
 
 func checkForward(spec *pb.JobSpec, guest *pb.GuestProcess) error {
