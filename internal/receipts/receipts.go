@@ -1,7 +1,7 @@
 // Package receipts keeps gRPC connections alive on slow lines. There a ping waits behind the sender's own data, and gRPC
 // confirms data only after half a megabyte, so the sender takes a peer that is busy receiving for dead. A connection
-// of this package answers a steady flow of data with a receipt: an HTTP/2 ping acknowledgement that nobody has asked
-// for. Every release ignores it, except as a sign of life.
+// of this package answers a steady flow of data with a receipt: one more byte for the connection's flow-control
+// window. Every HTTP/2 peer takes that without an answer, whereas Node.js hangs up on an acknowledgement of no ping.
 package receipts
 
 import (
@@ -18,13 +18,12 @@ const (
 	prefaceBytes     = 24 // of a client
 	headerBytes      = 9  // of a frame: three of length, the type, the flags, and four of stream
 	typeHeaders      = 1
-	typePing         = 6
+	typeWindowUpdate = 8
 	typeContinuation = 9
-	flagAck          = 1
 	flagEndHeaders   = 4
 )
 
-var receipt = append([]byte{0, 0, 8, typePing, flagAck, 0, 0, 0, 0}, "receipt!"...)
+var receipt = []byte{0, 0, 4, typeWindowUpdate, 0, 0, 0, 0, 0, 0, 0, 0, 1}
 
 // WrapClient adds receipts to a client's connection, above TLS.
 func WrapClient(c net.Conn) net.Conn {

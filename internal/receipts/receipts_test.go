@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"net"
+	"os/exec"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -57,5 +58,24 @@ func TestReceiptsStandOnlyBetweenFrames(t *testing.T) {
 				t.Errorf("seed %d: wrote\n%v, want\n%v", seed, peer.written, want)
 			}
 		})
+	}
+}
+
+// The gRPC library of Node.js is built on this client, which is stricter than Go's.
+func TestNodeTakesReceipts(t *testing.T) {
+	if _, err := exec.LookPath("node"); err != nil {
+		t.Skip("needs Node.js")
+	}
+	const typeSettings, typeGoAway = 4, 7
+	const script = `
+		const line = new (require("stream").Duplex)({read() {}, write(data, encoding, done) { done() }})
+		require("http2").connect("http://weir", {createConnection: () => line}).on("goaway", () => console.log("read all"))
+		process.stdin.on("data", data => line.push(data))`
+	settings := []byte{0, 0, 0, typeSettings, 0, 0, 0, 0, 0}
+	goAway := append([]byte{0, 0, 8, typeGoAway, 0, 0, 0, 0, 0}, make([]byte, 8)...)
+	node := exec.CommandContext(t.Context(), "node", "-e", script)
+	node.Stdin = bytes.NewReader(slices.Concat(settings, receipt, receipt, goAway))
+	if out, err := node.CombinedOutput(); err != nil || string(out) != "read all\n" {
+		t.Errorf("%v: %s", err, out)
 	}
 }
