@@ -148,12 +148,14 @@ func (e *env) runAttached(ctx context.Context, cl *client.Client, j *attachedJob
 	var reply *pb.SubmitReply
 	submitted := make(chan struct{})
 	ctx, a := e.beginAttachment(ctx, func(ctx context.Context, stop *stopRequest) error {
+		submitting, cancel := context.WithTimeout(ctx, stopTimeout)
+		defer cancel()
 		select {
 		case <-submitted:
-		case <-ctx.Done():
+		case <-submitting.Done():
 			return errors.New("the cluster has not answered; if it has taken the job, the command does not start")
 		}
-		if _, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: reply.Job, Reason: stop.describeCancellation()}); err != nil {
+		if err := cl.CancelAttached(ctx, &pb.CancelRequest{Id: reply.Job, Reason: stop.describeCancellation()}); err != nil {
 			return fmt.Errorf("the cluster has not answered; job %d ends when it has missed its client for two minutes", reply.Job)
 		}
 		return nil

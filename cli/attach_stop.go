@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// stopTimeout is how long the cluster has to accept the request to stop a process.
+	// stopTimeout is how long the cluster has to accept a job that is to be stopped.
 	stopTimeout = 5 * time.Second
 	// urgentStopTimeout is how long weir waits for the process once nobody sees its output any more. After ~. it is
 	// all the time that the cluster gets.
@@ -55,7 +55,7 @@ func stopForOutput(err error) *stopRequest {
 	return r
 }
 
-// stopProcess asks the cluster to end the remote process.
+// stopProcess asks the cluster to end the remote process. It gives up by itself if that does not answer.
 type stopProcess func(ctx context.Context, request *stopRequest) error
 
 // describeCancellation returns the reason with which the request cancels a job. It tells the worker the signal.
@@ -117,15 +117,19 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 			a.leaveSoon()
 		}
 	})
-	timeout, urgentOver := stopTimeout, time.After(urgentStopTimeout)
+	if !a.stopped.isUrgent && tty.File(a.env.stderr) != nil {
+		a.helpers.Go(a.explainWait)
+	}
+	urgentOver := time.After(urgentStopTimeout)
 	if a.stopped.isUrgent && a.hasTerminal.Load() { // whichever way weir has noticed that its user is gone
 		a.stopped.signal = syscall.SIGHUP
 	}
+	asking := a.ctx
 	if a.stopped.isEscape {
-		timeout = urgentStopTimeout
+		limited, cancel := context.WithTimeout(a.ctx, urgentStopTimeout)
+		defer cancel()
+		asking = limited
 	}
-	asking, cancel := context.WithTimeout(a.ctx, timeout)
-	defer cancel()
 	a.stopped.problem = stop(asking, a.stopped)
 	if a.stopped.problem != nil || a.stopped.isUrgent {
 		if a.stopped.problem == nil {
@@ -135,16 +139,17 @@ func (a *attachment) stopAndWait(stop stopProcess, again *interrupts) {
 			}
 		}
 		a.leave(errInterrupted)
-		return
-	}
-	select {
-	case <-time.After(stopNoticeDelay):
-		if tty.File(a.env.stderr) != nil {
-			a.printLine("waiting for the command to end (interrupt again to stop it now)")
-		}
-	case <-a.ctx.Done():
 	}
 	<-a.ctx.Done()
+}
+
+// explainWait tells a person what weir waits for, unless the process ends soon.
+func (a *attachment) explainWait() {
+	select {
+	case <-time.After(stopNoticeDelay):
+		a.printLine("waiting for the command to end (interrupt again to stop it now)")
+	case <-a.ctx.Done():
+	}
 }
 
 // leaveSoon stops waiting for the process, after a moment in which it may still end.

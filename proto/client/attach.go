@@ -60,6 +60,30 @@ func (c *Client) Attach(ctx context.Context, submitted *pb.SubmitReply, local Co
 	return job, err
 }
 
+// CancelAttached cancels a job that this client is attached to. On a slow line the request waits behind the job's
+// input, and the answer behind its output, so the call waits as long as bytes arrive. Otherwise it gives up within seconds.
+func (c *Client) CancelAttached(ctx context.Context, req *pb.CancelRequest) error {
+	if c.cancelBehindData(ctx, req) == nil {
+		return nil
+	}
+	_, err := c.RetryFor(DefaultRetryFor).Jobs().Cancel(ctx, req)
+	return err
+}
+
+func (c *Client) cancelBehindData(ctx context.Context, req *pb.CancelRequest) error {
+	n, err := c.pool.readyNode(ctx)
+	if err != nil {
+		return err
+	}
+	return watchForStall(ctx, initialAnswerTimeout, n.traffic, func(ctx context.Context, _ func()) error {
+		_, err := pb.NewJobServiceClient(n.conn).Cancel(c.pool.outgoingContext(ctx), req)
+		if err != nil && ctx.Err() != nil {
+			c.pool.deprioritizeNode(n)
+		}
+		return err
+	})
+}
+
 func (c *Client) attachToCommand(ctx context.Context, submitted *pb.SubmitReply, local Console) (*pb.Job, error) {
 	ctx, fail := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup

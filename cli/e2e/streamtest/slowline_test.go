@@ -97,7 +97,7 @@ func (w *world) behindSlowLine() (own *world, up, down *slowDirection) {
 
 func TestSlowLine(t *testing.T) {
 	t.Parallel()
-	w := startWorld(t, 1, 4)
+	w := startWorld(t, 1, 5)
 	w.expect(fmt.Sprintf(`head -c %d /dev/urandom >$SHARED/random`, *slowBytes), result{})
 	// Each has a line of its own, and they run at once however few tests may.
 	var running sync.WaitGroup
@@ -107,11 +107,13 @@ func TestSlowLine(t *testing.T) {
 		"output":   `weir exec -- cat $SHARED/random | cmp - $SHARED/random`,
 		"upload":   `cp $SHARED/random file && weir exec -- cmp file $SHARED/random`,
 		"download": `weir exec -- cp $SHARED/random file 2>$SHARED/said && cmp file $SHARED/random && ! grep -v 'made file' $SHARED/said`,
+		"signal": `weir exec -- sh -c 'trap "echo stopped; exit" TERM; head -c 50000 >/dev/null; echo up; sleep 200 & wait' <$SHARED/random >$SHARED/out &
+			until grep -qs up $SHARED/out; do sleep 0.1; done; kill $!; wait $!; grep -q stopped $SHARED/out`,
 	} {
 		slow, up, down := w.behindSlowLine()
 		running.Go(func() {
 			begun := time.Now()
-			slow.expect(fmt.Sprintf(`git init -q $SHARED/%[1]s && cd $SHARED/%[1]s && echo %[1]s >name && %[2]s`, name, script), result{})
+			slow.expect(fmt.Sprintf(`git init -q $SHARED/%[1]s && cd $SHARED/%[1]s && echo %[1]s >name && { %[2]s; }`, name, script), result{})
 			sent := up.bytes.Load() + down.bytes.Load()
 			t.Logf("%s: %v for %d bytes, with %d on the line", name, time.Since(begun).Round(time.Second), *slowBytes, sent)
 			if sent > int64(*slowBytes)*5/4 {
