@@ -120,8 +120,18 @@ func (a *attachment) chooseInput(hasTerminal bool) io.Reader {
 			a.requestStop(&stopRequest{why: "its client has left with ~.", exit: errors.New("disconnected"), isUrgent: true, isEscape: true})
 		})
 	default:
-		return a.holdEndOfInput(tty.NewSharedReader(keys))
+		return a.holdEndOfInput(tty.NewSharedReader(keys, isPipe(a.env.stdout) || isPipe(a.env.stderr)))
 	}
+}
+
+// isPipe reports whether an output leads to another program. Some shells use sockets for that.
+func isPipe(output io.Writer) bool {
+	file, isFile := output.(*os.File)
+	if !isFile {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&(os.ModeNamedPipe|os.ModeSocket) != 0
 }
 
 // optionalInput takes an input that cannot be read at all, as under nohup, for an empty one.

@@ -256,6 +256,9 @@ func testSharedTerminal(w *world) {
 	t.typeAndAwait("weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x; cat' 2\r", "up-2")
 	t.typeAndAwait("abc\r", "got-abc")
 	t.typeAndAwait("\x04", prompt)
+	t.typeAndAwait("stty -echo; weir exec -T -- sh -c 'echo up-$0; read x; echo got-$x' 3; stty echo\r", "up-3")
+	t.typeAndAwait("hidden\r", "got-hidden")
+	t.typeAndAwait("", prompt)
 	t.typeAndAwait("exit\r", "exit")
 	t.expectExit(0)
 }

@@ -65,13 +65,16 @@ func stopOwnGroup() {
 }
 
 // NewSharedReader reads lines from a terminal that other programs may want: it leaves the keys alone while this
-// process is in the background, a program such as a pager has switched off line editing, or one that asks for a
-// password has switched off the echo.
-func NewSharedReader(f *os.File) io.Reader {
+// process is in the background, a program such as a pager has switched off line editing, or the next one of a
+// pipeline has switched off the echo to ask for a password. Outside a pipeline, such a password is for this process.
+func NewSharedReader(f *os.File, isInPipeline bool) io.Reader {
 	return &gatedReader{file: f, isOpen: func() bool {
-		const usualModes = unix.ICANON | unix.ECHO
 		state, err := term.GetState(f.Fd())
-		return err != nil || state.Lflag&usualModes == usualModes && !IsBackground(f)
+		if err != nil {
+			return true
+		}
+		isOthersPassword := isInPipeline && state.Lflag&unix.ECHO == 0
+		return state.Lflag&unix.ICANON != 0 && !isOthersPassword && !IsBackground(f)
 	}}
 }
 

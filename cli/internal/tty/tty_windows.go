@@ -51,7 +51,7 @@ func announceResize() {}
 func IsBackground(*os.File) bool { return false }
 
 // NewSharedReader reads lines from a terminal that other programs may want.
-func NewSharedReader(f *os.File) io.Reader { return f }
+func NewSharedReader(f *os.File, _ bool) io.Reader { return f }
 
 func (r *gatedReader) Read(p []byte) (int, error) { return r.file.Read(p) }
 
