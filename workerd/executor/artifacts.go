@@ -1,6 +1,7 @@
 package executor
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,6 +120,7 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 		if c.isStored = c.err == nil; c.artifacts.Bundle != "" {
 			o.ArtifactsBundle = new(c.artifacts.Bundle)
 		}
+		c.err = cmp.Or(c.err, c.artifacts.Refusal)
 	case c.err == nil && ctx.Err() == nil:
 		c.writeLine("No artifacts were stored: the build has left no files to take them from")
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/mask"
 )
 
 // The changes of a command that was stopped may be typed by hand, so the worker still stores them.
@@ -54,13 +55,19 @@ func (c *collection) rescueChanges(ctx, stopped context.Context, user *Console) 
 		c.err = c.artifacts.Upload(ctx, c)
 	}
 	if c.err != nil {
-		line := fmt.Sprintf("the command's changes could not be stored after all: %v", c.err)
-		c.writeLine(line)
-		user.ShowNotice(oneLine(line))
+		c.tellUser(user, fmt.Sprintf("the command's changes could not be stored after all: %v", c.err))
 		return outcome, err
+	}
+	if c.artifacts.Refusal != nil {
+		c.tellUser(user, c.artifacts.Refusal.Error())
 	}
 	if err != nil {
 		outcome = &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: err.Error()}
 	}
 	return outcome, nil
+}
+
+func (c *collection) tellUser(user *Console, line string) {
+	c.writeLine(line)
+	user.ShowNotice(oneLine(mask.String(line, c.secrets...)))
 }

@@ -43,6 +43,21 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	}
 }
 
+func TestWorkOutlastsThePoolsLimits(t *testing.T) {
+	w := startWorld(t, 1, 2)
+	w.runAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "30")
+	const work = "echo typed >sub/notes; seq 50000 >core; mkdir deps; (cd deps; touch $(seq 50)); echo saved-$?\r"
+	for end, answer := range map[string]string{"exit\r": `except "core" and`, "\r~.": "disconnected"} {
+		shell := w.startBash()
+		job := w.findLastJob().Id
+		shell.typeAndAwait(work, "saved-0")
+		shell.typeAndAwait(end, answer)
+		shell.expectExit(255)
+		w.runScript(`weir exec -- true`)
+		w.expect(fmt.Sprintf(`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/sub/notes`, job), result{out: "typed\n"})
+	}
+}
+
 func stopWorkerUnderShell(w *world, t *terminal) {
 	w.must(w.workers["w1"].Signal(syscall.SIGTERM))
 	t.typeAndAwait("", "worker w1 is about to stop")

@@ -2,6 +2,7 @@ package jobfiles
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -25,6 +26,8 @@ const maxUploadFaults = 5
 type Artifacts struct {
 	*artifacts.Packed
 	Bundle string // its id, once Upload has stored any
+	// Refusal is a *jobfault.Failure if these are only the changes that fit into the pool's limits.
+	Refusal error
 
 	attempt *Attempt
 }
@@ -41,6 +44,7 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from Tree) (*Artifacts, err
 	if err == nil {
 		return &Artifacts{Packed: packed, attempt: a}, nil
 	}
+	_, isOverLimit := errors.AsType[*bundle.LimitError](err)
 	err = a.explainLimit(err)
 	if syserr.IsDiskFull(err) { // another attempt would cost a whole build, and most likely end in the same way
 		return nil, NoRoomForArtifacts(err)
@@ -48,7 +52,11 @@ func (a *Attempt) PackArtifacts(ctx context.Context, from Tree) (*Artifacts, err
 	if ctx.Err() != nil || isMachineFault(err) {
 		return nil, fmt.Errorf("pack the artifacts: %w", err)
 	}
-	return nil, newFailure("the artifacts were not stored: %v", err)
+	refusal := newFailure("the artifacts were not stored: %v", err)
+	if isOverLimit && request.Changes != nil {
+		return a.salvageChanges(ctx, request, refusal)
+	}
+	return nil, refusal
 }
 
 func (a *Attempt) describeArtifacts(from Tree) artifacts.Request {
