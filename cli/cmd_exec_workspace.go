@@ -55,8 +55,9 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 	if o.state != nil && !run.hasStarted.Load() {
 		_ = o.state.UndoCommand(context.WithoutCancel(ctx), request)
 	}
+	isSettled := job != nil && job.Artifacts == nil
 	if run.releaseMark != nil {
-		defer run.releaseMark(job != nil && (job.Artifacts == nil || hasExited(job)))
+		defer func() { run.releaseMark(isSettled) }()
 	}
 	if job == nil || !run.hasStarted.Load() {
 		return result
@@ -66,6 +67,7 @@ func (o *workspaceOptions) collectResults(ctx context.Context, e *env, cl *clien
 	var err error
 	if job.Artifacts != nil {
 		applied, entries, err = files.writeBack(ctx, e, cl, job.Id)
+		isSettled = hasExited(job) && err == nil
 	}
 	if err != nil {
 		applied, result = nil, fmt.Errorf("bring back the changes of job %d: %w; weir job download %[1]d has them in %[3]s", job.Id, err, layers.ChangedFiles)
