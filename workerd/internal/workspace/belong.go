@@ -19,6 +19,16 @@ func readFromDisk(root *os.Root) readFunc {
 	return func(name string) ([]byte, error) { return tree.ReadFile(root, name, maxSmallFileBytes) }
 }
 
+// preferTexts reads only the names that are not among some texts.
+func preferTexts(texts map[string][]byte, read readFunc) readFunc {
+	return func(name string) ([]byte, error) {
+		if text, ok := texts[name]; ok {
+			return text, nil
+		}
+		return read(name)
+	}
+}
+
 // gitView is the worker's one answer to which files belong to a working tree: those that git tracks or would add.
 // The worker cannot ask git, since a job may have configured it to run any program. If the user's git
 // disagrees, the client's report says so.

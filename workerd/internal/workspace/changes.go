@@ -47,11 +47,11 @@ func (c *Changes) IsEmpty() bool {
 func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
-	files, err := scanFiles(root, u.files, func(name string) ([]byte, error) {
-		if text, isSetting := u.gitSettings[name]; isSetting {
-			return text, nil
-		}
-		return readFromDisk(root)(name)
+	read := preferTexts(u.gitSettings, readFromDisk(root))
+	current, former := newGitView(u.files, read), newGitView(u.files, preferTexts(u.formerRules, read))
+	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
+		// The rules for the outputs in a directory may have gone with it. That does not make them sources.
+		return current.belongs(name, t) && (!u.isInDeletedDir(name) || former.belongs(name, t))
 	})
 	if err != nil {
 		return nil, err
@@ -130,7 +130,7 @@ func describeChange(disk *tree.Cursor, f *tree.File) (bundle.Entry, error) {
 // Refresh records what has happened to the directory since the last job, such as the work of a program that cleans
 // disks, so that the next update undoes it. Otherwise the next job would run with it, and pass it to the user's tree as its own.
 func (r *Record) Refresh(root *os.Root) error {
-	files, err := scanFiles(root, r.files, readFromDisk(root))
+	files, err := scanFiles(root, r.files, newGitView(r.files, readFromDisk(root)).belongs)
 	if err != nil {
 		return err
 	}
@@ -153,8 +153,8 @@ func (r *Record) Refresh(root *os.Root) error {
 }
 
 // scanFiles returns the record of a directory as it is now.
-func scanFiles(root *os.Root, previous []tree.File, read readFunc) ([]tree.File, error) {
-	files, err := tree.Scan(root, previous, newGitView(previous, read).belongs)
+func scanFiles(root *os.Root, previous []tree.File, belongs func(string, tree.Type) bool) ([]tree.File, error) {
+	files, err := tree.Scan(root, previous, belongs)
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,8 @@ const editLayer = noLayer - 1
 
 // Why an edit is refused.
 var (
-	errChangedByJob = errors.New("the command has changed it too")
+	errChangedByJob = errors.New("the command has changed it too; to get yours, delete it there")
+	errDeletedByJob = errors.New("the command has moved or deleted it")
 	errLostParent   = errors.New("the command has moved or deleted its directory")
 	errHasOutputs   = errors.New("the command has files of its own in that directory")
 	errMovedHead    = errors.New("the command has moved HEAD")
@@ -137,7 +138,27 @@ func (e *editor) removeName(name string) error {
 	return nil
 }
 
+// rememberRules is called before a name is removed or replaced.
+func (e *editor) rememberRules(name string) {
+	if !isIgnoreFile(name) || e.formerRules[name] != nil {
+		return
+	}
+	if text, err := readFromDisk(e.root)(name); err == nil {
+		e.formerRules[name] = text
+	}
+}
+
+func (u *Update) isInDeletedDir(name string) bool {
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if u.deletedDirs[dir] {
+			return true
+		}
+	}
+	return false
+}
+
 func (e *editor) removeEntry(name string) error {
+	e.rememberRules(name)
 	if e.edit.IsGit {
 		e.disk.Close()
 		return e.root.RemoveAll(name)
@@ -148,6 +169,7 @@ func (e *editor) removeEntry(name string) error {
 	}
 	err = dir.Remove(base, tree.Find(e.files, name).Type == tree.Directory)
 	if errors.Is(err, fs.ErrExist) {
+		e.deletedDirs[name] = true
 		return errHasOutputs
 	}
 	return err
@@ -157,20 +179,31 @@ func (e *editor) removeEntry(name string) error {
 func (e *editor) writeName(f *tree.File, t int64) error {
 	old := tree.Find(e.files, f.Name)
 	if f.Type == tree.Directory && old != nil && old.Type == tree.Directory { // it is in the layer for its files
-		return nil
+		delete(e.deletedDirs, f.Name)
+		if !e.edit.IsGit || e.isOnDisk(f.Name, old) { // git gc removes directories of refs
+			return nil
+		}
 	}
 	if _, _, err := e.disk.EnterParent(f.Name); tree.IsGone(err) || !e.hasParent(f.Name) {
 		return errLostParent
 	}
 	switch {
 	case e.isOnDisk(f.Name, f): // the job has made the same change
-	case !e.mayReplace(f.Name):
-		return errChangedByJob
-	default:
+	case e.mayReplace(f.Name):
 		if err := e.replaceEntry(old, f, t); err != nil {
 			return err
 		}
+	case !e.isOnDisk(f.Name, nil):
+		e.conflicts[f.Name] = true
+		return errChangedByJob
+	case !e.conflicts[f.Name]:
+		return errDeletedByJob
+	default: // the user has followed the advice
+		if err := e.replaceEntry(nil, f, t); err != nil {
+			return err
+		}
 	}
+	delete(e.conflicts, f.Name)
 	f.Layer = editLayer
 	e.recordArrival(*f)
 	return nil
@@ -196,6 +229,7 @@ func (e *editor) replaceEntry(old, f *tree.File, t int64) error {
 	if err != nil {
 		return err
 	}
+	e.rememberRules(f.Name)
 	return e.moveInto(dir, base, f, t)
 }
 

@@ -41,6 +41,9 @@ type Update struct {
 	startedAt   int64
 	gitSettings map[string][]byte // as they were sent, since the job's own never reach the user
 	hasEdits    bool              // see ApplyEdit
+	conflicts   map[string]bool   // the job's version of these names has kept the user's out
+	deletedDirs map[string]bool   // the user's edits have removed them, but the job has files there
+	formerRules map[string][]byte // each file with ignore rules, as it was before an edit first changed it
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
@@ -224,6 +227,9 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	u.arrivals = nil // they may be large
 	u.redated = nil
 	u.gitSettings = map[string][]byte{}
+	u.conflicts = map[string]bool{}
+	u.deletedDirs = map[string]bool{}
+	u.formerRules = map[string][]byte{}
 	disk := tree.NewCursor(root)
 	defer disk.Close()
 	for _, prefix := range listRepositories(u.files) {
