@@ -21,7 +21,12 @@ func TestLiveEdits(t *testing.T) {
 		"before the next line": editsArriveBeforeLine,
 		"git":                  gitFollows,
 		"conflicts":            commandsChangesStay,
+		"resolved conflicts":   refusedFilesAreRetried,
 		"links":                editsFollowNoLink,
+		"without an event":     silentWritesArrive,
+		"ignored, then gone":   ignoredFileIsDeleted,
+		"deleted directories":  outputsOfDeletedDirsStayAway,
+		"git gc":               gitFollowsAfterGC,
 		"watchers":             watchersSeeEdits,
 		"terminal":             keysPassHeldLine,
 		"failure":              failedEditsAreReported,
@@ -125,6 +130,70 @@ func commandsChangesStay(w *world) {
 	s.expectLine("cat a b", "theirs\nmine\n")
 	s.expectEnd("left a alone on the worker: the command has changed it too", "did not get your edits of a\n", "you have changed it meanwhile")
 	w.expect("weir exec -- cat a b", result{out: "mine\nmine\n"})
+}
+
+func refusedFilesAreRetried(w *world) {
+	w = w.inNewTree("echo 1 >a; echo 1 >b; echo 1 >c")
+	s := w.startPipedShell("shell")
+	s.expectLine("echo theirs >a; echo theirs >b; rm c", "")
+	for _, name := range []string{"a", "b", "c"} {
+		w.editTree("echo mine >../saved; mv ../saved " + name)
+	}
+	s.expectLine("echo 1 >a; rm b", "")
+	s.expectLine("ls; cat a b; echo mine >c", "a\nb\nmine\nmine\n")
+	w.must(s.lines.Close())
+	awaitExitCode(s.cmd)
+	if said := s.errs.String(); !strings.Contains(said, "to get yours, delete it there") || strings.Contains(said, "did not get") {
+		w.Errorf("weir has said %q", said)
+	}
+}
+
+func silentWritesArrive(w *world) {
+	w = w.inNewTree("echo 1 >a; ln a ../other-name")
+	s := w.startPipedShell("shell")
+	w.editTree("echo 2 >../other-name")
+	w.waitUntil("the edit", func() bool { // in a stream of lines, only some cause a check
+		s.expectLine(fmt.Sprintf("cp a %s/seen", w.shared), "")
+		seen, _ := os.ReadFile(filepath.Join(w.shared, "seen"))
+		return string(seen) == "2\n"
+	})
+	w.must(os.Rename(w.tree, w.tree+".old"))
+	w.must(exec.Command("cp", "-a", w.tree+".old", w.tree).Run())
+	s.expectLine("true", "")
+	w.saveFile("new", "3\n")
+	s.expectLine("cat new", "3\n")
+	w.must(s.lines.Close())
+	awaitExitCode(s.cmd)
+}
+
+func ignoredFileIsDeleted(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	s := w.startPipedShell("shell")
+	w.saveFile(".gitignore", "a\n")
+	s.expectLine("ls", "a\n")
+	w.editTree("rm a")
+	s.expectLine("ls", "")
+	s.expectEnd()
+}
+
+func outputsOfDeletedDirsStayAway(w *world) {
+	w = w.inNewTree("mkdir web api; echo out >web/.gitignore; echo 1 >api/a; echo /api/out >.gitignore")
+	s := w.startPipedShell("shell")
+	s.expectLine("mkdir web/out; touch web/out/o api/out api/work", "")
+	w.editTree("rm -r web")
+	s.expectLine("true", "")
+	w.editTree("mv api proto; echo /proto/out >.gitignore")
+	s.expectEnd("left web alone", "left api alone", "made api/work\n")
+	w.expect("weir exec -- sh -c 'echo * api/*'", result{out: "api proto api/work\n"})
+}
+
+func gitFollowsAfterGC(w *world) {
+	w = w.inNewTree("echo 1 >a; git switch -qc topic/x" + commitAll)
+	s := w.startPipedShell("shell")
+	s.expectLine("git gc -q", "")
+	w.editTree("git commit -qm two --allow-empty")
+	s.expectLine("git log -1 --format=%s", "two\n")
+	s.expectEnd()
 }
 
 func editsFollowNoLink(w *world) {

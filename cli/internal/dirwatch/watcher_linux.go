@@ -17,7 +17,7 @@ import (
 )
 
 const watchedEvents = unix.IN_CREATE | unix.IN_DELETE | unix.IN_MODIFY | unix.IN_CLOSE_WRITE | unix.IN_ATTRIB | unix.IN_MOVE |
-	unix.IN_ONLYDIR | unix.IN_DONT_FOLLOW | unix.IN_EXCL_UNLINK
+	unix.IN_MOVE_SELF | unix.IN_ONLYDIR | unix.IN_DONT_FOLLOW | unix.IN_EXCL_UNLINK
 
 // sharedFileSystems can change without an event on this machine.
 var sharedFileSystems = []uint32{
@@ -120,7 +120,7 @@ func (w *Watcher) addEvents(events []byte, changed map[string]bool) (isComplete 
 		end := unix.SizeofInotifyEvent + order.Uint32(events[12:])
 		base := string(bytes.TrimRight(events[unix.SizeofInotifyEvent:end], "\x00"))
 		events = events[end:]
-		if mask&(unix.IN_Q_OVERFLOW|unix.IN_UNMOUNT) != 0 {
+		if mask&(unix.IN_Q_OVERFLOW|unix.IN_UNMOUNT|unix.IN_MOVE_SELF) != 0 {
 			isComplete = false
 		} else if dir := w.dirs[watch]; dir != "" && base != "" {
 			changed[filepath.Join(dir, base)] = true

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +24,10 @@ const (
 	maxRest = time.Second
 	// repeatWarningDelay is how long the same failure is not reported again.
 	repeatWarningDelay = 5 * time.Second
+	// repeatRefusalDelay is the same for a file that is still refused. It is longer, since the user may be in an editor there.
+	repeatRefusalDelay = time.Minute
+	// maxRetriedBytes limits the refused files that a line waits for again.
+	maxRetriedBytes = 1 << 20
 )
 
 // FollowOptions mostly tell the user what does not reach a job.
@@ -44,8 +50,9 @@ type Follower struct {
 	view      *view
 	monitor   *monitor
 	seenGit   []tree.File
-	isSkipped map[string]bool // the names that cannot be sent, and that the user was told of
-	failure   string          // of the last delivery
+	isSkipped map[string]bool      // the names that cannot be sent, and that the user was told of
+	refusedAt map[string]time.Time // the files that the worker has left alone, and when the user was last told
+	failure   string               // of the last delivery
 	warnedAt  time.Time
 }
 
@@ -55,7 +62,7 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	r.gitFiles = tree.Patch(r.gitFiles, nil)
 	f := &Follower{
 		result: r, options: o, stream: stream, receipts: bufio.NewReader(stream),
-		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{},
+		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusedAt: map[string]time.Time{},
 	}
 	f.monitor = newMonitor(f.view, o)
 	for _, s := range r.skipped {
@@ -114,6 +121,10 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	startedAt := time.Now()
 	news, err := f.monitor.collectNews(ctx, isThorough)
+	if isThorough {
+		news.retried = f.listRetried()
+		news.names = append(news.names, news.retried...)
+	}
 	if err == nil && (news.needsListing || len(news.names) > 0) {
 		err = f.deliverFiles(ctx, news)
 	}
@@ -128,6 +139,19 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	return nil
 }
 
+// listRetried returns the refused files to send again, since the command may have made way for them.
+func (f *Follower) listRetried() (names []string) {
+	var bytes int64
+	for _, name := range slices.Sorted(maps.Keys(f.refusedAt)) {
+		file := tree.Find(f.view.files, name)
+		if file != nil && file.Type == tree.Regular && bytes+file.Size+entryCost <= maxRetriedBytes {
+			bytes += file.Size + entryCost
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
 // deliverFiles looks again if it has found new directories, since those were not watched during the first look.
 func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
 	for {
@@ -135,6 +159,7 @@ func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
 		if err != nil {
 			return err
 		}
+		now.retried = news.retried
 		changes, err := f.sendListing(ctx, now, &f.result.files)
 		if err != nil {
 			return err
@@ -142,9 +167,14 @@ func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
 		f.view.files = tree.Patch(f.view.files, changes)
 		f.result.repositories = f.view.repositories
 		f.reportSkipped(now.skipped)
-		if !now.isComplete || !f.monitor.watchDirs() {
+		if !now.isComplete {
 			return nil
 		}
+		f.view.unlisted = now.unlisted
+		if !f.monitor.watchDirs() {
+			return nil
+		}
+		news.retried = nil
 		news.needsListing = true
 		news.hasGitChanged = true // one of them may be a repository
 	}

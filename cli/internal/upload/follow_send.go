@@ -7,6 +7,7 @@ import (
 	"path"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -43,7 +44,7 @@ func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, t
 }
 
 // sendListing sends what has changed since the last look, and brings the list of what the job has up to date. It
-// returns the changes for the list of what was seen. So a name that the worker refuses is sent again only when it changes again.
+// returns the changes for the list of what was seen. That includes the names that the worker refuses.
 func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.File) (seen []tree.File, err error) {
 	root, err := os.OpenRoot(now.dir)
 	if err != nil {
@@ -70,36 +71,56 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 	}
 	tree.Sort(seen)
 	for _, packed := range layer.files {
-		*tree.Find(seen, packed.Name) = packed
+		if file := tree.Find(seen, packed.Name); file != nil { // otherwise it was unlisted
+			*file = packed
+		}
 	}
-	*sent = tree.Patch(*sent, f.dropRefused(layer.files, store.refused))
+	*sent = tree.Patch(*sent, f.dropRefused(now.before, layer.files, store.refused))
 	return seen, nil
 }
 
 // dropRefused tells the user of the names that the worker has left alone, and returns the other files.
-func (f *Follower) dropRefused(files []tree.File, refused []*pb.RefusedEdit) []tree.File {
+func (f *Follower) dropRefused(before, files []tree.File, refused []*pb.RefusedEdit) []tree.File {
 	isRefused := map[string]bool{}
 	var skipped []bundle.Skipped
 	for _, r := range refused {
-		isRefused[string(r.Name)] = true
-		skipped = append(skipped, bundle.Skipped{Name: string(r.Name), Reason: r.Reason})
+		name := string(r.Name)
+		isRefused[name] = true
+		if !isUnchanged(tree.Find(before, name), tree.Find(files, name)) || time.Since(f.refusedAt[name]) > repeatRefusalDelay {
+			f.refusedAt[name] = time.Now()
+			skipped = append(skipped, bundle.Skipped{Name: name, Reason: r.Reason})
+		}
 	}
 	if len(skipped) > 0 {
 		f.options.Refused(skipped)
 	}
-	return slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
+	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
+	for i := range arrived {
+		delete(f.refusedAt, arrived[i].Name)
+	}
+	return arrived
+}
+
+func isUnchanged(old, f *tree.File) bool {
+	return old != nil && f != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time)
 }
 
 // selectChanges returns the files of a layer for a job that has some others.
 func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree.File) {
 	var left []string
+	for name := range l.unlisted {
+		if tree.Find(l.files, name) == nil {
+			left = append(left, name)
+		}
+	}
 	isNeededDir := map[string]bool{}
 	for old, f := range tree.Pair(l.before, l.files) {
 		if f == nil {
 			left = append(left, old.Name)
 			continue
 		}
-		if old != nil && old.HasSameContent(f) && (f.Type != tree.Regular || f.Time == old.Time) {
+		_, isRetried := slices.BinarySearch(l.retried, f.Name)
+		if isUnchanged(old, f) && !isRetried {
 			continue
 		}
 		change := *f
@@ -123,11 +144,12 @@ func (l *listing) selectChanges(root *os.Root, sent []tree.File) (changes []tree
 	return changes
 }
 
-// selectDeleted drops those of the names that have left the listing only because git now ignores them. They may be
-// outputs, so the next command decides about them.
+// selectDeleted keeps as unlisted those of the names that have left the listing, but are on disk. git may now ignore
+// them, and then they may be outputs. Or they were gone for a moment.
 func (l *listing) selectDeleted(root *os.Root, left []string) []string {
 	disk := tree.NewCursor(root)
 	defer disk.Close()
+	l.unlisted = map[string]bool{}
 	var isListed map[string]bool // by folded names, since the disk may answer to a file's former spelling
 	return slices.DeleteFunc(left, func(name string) bool {
 		stat, err := disk.Stat(name)
@@ -140,7 +162,11 @@ func (l *listing) selectDeleted(root *os.Root, left []string) []string {
 				isListed[tree.FoldName(l.files[i].Name)] = true
 			}
 		}
-		return !isListed[tree.FoldName(name)]
+		if isListed[tree.FoldName(name)] {
+			return false
+		}
+		l.unlisted[name] = true
+		return true
 	})
 }
 

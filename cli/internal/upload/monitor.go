@@ -23,11 +23,14 @@ const (
 	minPollInterval = 100 * time.Millisecond
 	// pollPauseFactor keeps the polling of a large tree under 1 % of a core, even though it uses several for a moment.
 	pollPauseFactor = 250
+	// checkPauseFactor keeps the checks for writes without an event from slowing down a stream of lines.
+	checkPauseFactor = 20
 )
 
 // news say where a follower must look.
 type news struct {
 	names         []string // that the view has
+	retried       []string // those of them that are sent even if they are unchanged; sorted
 	needsListing  bool
 	hasGitChanged bool
 }
@@ -42,6 +45,7 @@ type monitor struct {
 
 	unread       news
 	needsWatcher bool
+	nextCheck    time.Time // see findSilentWrites
 	gitDirs      []string
 	gitTimes     string          // see describeGitDirs
 	isIgnored    map[string]bool // some files, since the last listing
@@ -117,6 +121,9 @@ func (m *monitor) collectNews(ctx context.Context, isThorough bool) (*news, erro
 	var err error
 	if watcher := m.watcher.Load(); watcher != nil {
 		err = m.readEvents(ctx, watcher, &n)
+		if err == nil && isThorough {
+			err = m.findSilentWrites(&n)
+		}
 	} else {
 		err = m.pollTimes(&n)
 	}
@@ -156,6 +163,22 @@ func (m *monitor) pollTimes(n *news) (err error) {
 	return err
 }
 
+// findSilentWrites asks for the times of all files, since a write through a hard link or a memory mapping causes no event.
+func (m *monitor) findSilentWrites(n *news) error {
+	startedAt := time.Now()
+	if startedAt.Before(m.nextCheck) {
+		return nil
+	}
+	suspects, err := m.view.findSuspects()
+	for _, name := range suspects {
+		if isFileOrLink(tree.Find(m.view.files, name)) {
+			n.names = append(n.names, name)
+		}
+	}
+	m.nextCheck = startedAt.Add(checkPauseFactor * time.Since(startedAt))
+	return err
+}
+
 func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, n *news) error {
 	paths, isComplete := watcher.ReadChanges()
 	n.hasGitChanged = n.hasGitChanged || !isComplete
@@ -183,13 +206,13 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, n *
 	return err
 }
 
-// mayBelong reports whether one of some new names may belong to the tree. Most are an editor's temporary files,
-// which are gone again, or the outputs of a local build.
+// mayBelong reports whether one of some unknown names may belong to the tree, or has left it. Most are an
+// editor's temporary files, which are gone again, or the outputs of a local build.
 func (m *monitor) mayBelong(ctx context.Context, names []string) (bool, error) {
 	asked := map[*repository][]string{}
 	for _, name := range names {
 		info, err := m.view.statName(name)
-		if tree.IsGone(err) {
+		if tree.IsGone(err) && !m.view.unlisted[name] {
 			continue
 		}
 		r := findRepository(m.view.repositories, name)

@@ -25,6 +25,8 @@ type view struct {
 	files        []tree.File // a regular file has no digest if it was never needed
 	topTime      int64
 	seenAt       time.Time // before the last look at all of it
+	// unlisted has the names that the job still has, since they were on disk when they left the listing.
+	unlisted map[string]bool
 }
 
 // listing describes some or all of the names in a directory as they would be sent.
@@ -35,6 +37,8 @@ type listing struct {
 
 	isComplete bool // it has all of the working tree
 	skipped    []bundle.Skipped
+	retried    []string        // see news
+	unlisted   map[string]bool // see view; selectChanges brings it up to date
 }
 
 func (r *Result) newView() *view {
@@ -153,7 +157,7 @@ func (v *view) listAll(ctx context.Context) (*listing, error) {
 	v.repositories = repositories
 	v.topTime = top.ModTime().UnixNano()
 	l := &listing{stack: &stack{dir: o.Dir, repositories: repositories}, entries: selection.Entries, before: v.files}
-	l.isComplete, l.skipped = true, selection.Skipped
+	l.isComplete, l.skipped, l.unlisted = true, selection.Skipped, v.unlisted
 	return l, l.describeEntries(ctx)
 }
 
