@@ -112,6 +112,9 @@ func (s *staging) moveInto(dir tree.Dir, base string, f *tree.File, t int64) err
 	if runtime.GOOS != "linux" || tree.IsInGit(f.Name) {
 		return dir.MoveIn(path, base)
 	}
+	if overwriteFile(dir, base, path, modified) {
+		return nil
+	}
 	// Some watchers wait only for IN_MODIFY or IN_CLOSE_WRITE. Setting just the time of modification causes
 	// the first, and closing the file under its new name the second.
 	file, err := os.OpenFile(path, os.O_WRONLY, 0)
@@ -122,9 +125,12 @@ func (s *staging) moveInto(dir tree.Dir, base string, f *tree.File, t int64) err
 	if err := dir.MoveIn(path, base); err != nil {
 		return err
 	}
-	_ = os.Chtimes(fmt.Sprint("/proc/self/fd/", file.Fd()), time.Time{}, modified) // it has that time already
+	_ = os.Chtimes(formatOpenPath(file), time.Time{}, modified) // it has that time already
 	return nil
 }
+
+// formatOpenPath returns a path for an open file on Linux, whatever has become of its name.
+func formatOpenPath(file *os.File) string { return fmt.Sprint("/proc/self/fd/", file.Fd()) }
 
 // chooseTimes maps the user's times in an edit to those that its files get here. They keep their order, and are
 // later than all that the job has built so far.
