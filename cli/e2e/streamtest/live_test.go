@@ -28,6 +28,8 @@ func TestLiveEdits(t *testing.T) {
 		"deleted directories":  outputsOfDeletedDirsStayAway,
 		"git gc":               gitFollowsAfterGC,
 		"watchers":             watchersSeeEdits,
+		"inodes":               editsKeepInodes,
+		"second shell":         secondShellIsWarned,
 		"terminal":             keysPassHeldLine,
 		"failure":              failedEditsAreReported,
 		"without --live":       unseenEditsAreNamed,
@@ -216,12 +218,16 @@ func watchersSeeEdits(w *world) {
 libc = ctypes.CDLL(None)
 fd = libc.inotify_init()
 libc.inotify_add_watch(fd, b".", 0x3ca)
+reader = open("a") # so it cannot be overwritten
+isMoved = False
 print("up", flush=True)
 while True:
     events = os.read(fd, 4096)
     while events:
         _, mask, _, size = struct.unpack_from("iIII", events)
         name, events = events[16:16+size].rstrip(b"\0").decode(), events[16+size:]
+        isMoved = isMoved or mask == 0x80
+        if not isMoved: continue
         print({2: "modify", 8: "close_write", 0x80: "moved_to"}.get(mask, mask), name, open(name).read().strip(), flush=True)
         if mask == 8: exit()`
 	w = w.inNewTree("echo 1 >a")
@@ -233,6 +239,23 @@ while True:
 	if code := awaitExitCode(c); code != 0 || out.String() != "up\nmoved_to a 2\nmodify a 2\nclose_write a 2\n" {
 		w.Errorf("exit code %d and %q", code, out)
 	}
+}
+
+// editsKeepInodes is for watchers of single files, such as node --watch.
+func editsKeepInodes(w *world) {
+	w = w.inNewTree("echo longer >a; echo 1 >linked; echo 1 >open")
+	s := w.startPipedShell("shell", "--no-write-back")
+	s.expectLine("inode=$(ls -i a); ln linked ~/other-name; exec 3<open", "")
+	w.editTree("for name in a linked open; do echo 2 >../saved; mv ../saved $name; done")
+	s.expectLine(`test "$inode" = "$(ls -i a)" && cat a linked open ~/other-name - <&3`, "2\n2\n2\n1\n1\n")
+	s.expectEnd()
+}
+
+func secondShellIsWarned(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	first := w.startPipedShell("shell")
+	w.startPipedShell("shell", fmt.Sprint(w.findLastJob().Id)).expectEnd("lines here do not wait for your edits")
+	first.expectEnd()
 }
 
 func keysPassHeldLine(w *world) {

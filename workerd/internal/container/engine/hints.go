@@ -38,12 +38,8 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" {
 		return nil
 	}
-	var isolation container.Isolation
-	if s, ok := e.sandbox.(container.Isolating); ok {
-		isolation = s.Isolation()
-	}
 	output := strings.ToLower(log.tail.String())
-	for _, hint := range listIsolationHints(isolation, c, output) {
+	for _, hint := range listIsolationHints(e.Isolation(), c, output) {
 		err = errors.Join(err, log.writeHint("this worker's isolation may be the cause: "+hint))
 	}
 	lacksHistory := strings.Contains(output, "weir: git needs older files") // git then says that it could not fetch them
@@ -51,6 +47,14 @@ func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Ex
 		err = errors.Join(err, log.writeHint("the command ran without a network; if it needs one, "+getNetwork))
 	}
 	return err
+}
+
+// Isolation returns the protections that containers have.
+func (e *Engine) Isolation() container.Isolation {
+	if s, ok := e.sandbox.(container.Isolating); ok {
+		return s.Isolation()
+	}
+	return container.Isolation{}
 }
 
 func (l *Log) writeHint(hint string) error {

@@ -36,6 +36,7 @@ const SecretMount = "/run/secrets"
 type Engine interface {
 	Prepare(ctx context.Context, r engine.ImageRequest, out io.Writer) (*engine.Container, error)
 	Healthcheck(ctx context.Context) error
+	Isolation() container.Isolation
 }
 
 // Config configures an Executor.
@@ -151,6 +152,9 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	c.ShowHint = t.Console.ShowNotice
 	if t.Spec.GetForwardsPorts() {
 		around.warnOfSharedPorts(t, t.Console)
+	}
+	if t.Spec.GetWorkspace().GetFollowsEdits() && e.cfg.Engine.Isolation().GVisor {
+		t.Console.ShowNotice("warning: in gVisor, a program that watches files sees your edits only if it polls")
 	}
 	t.Console.ReportStart(Mount)
 	exit, err := c.Run(ctx, container.Command{
