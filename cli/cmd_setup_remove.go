@@ -98,7 +98,7 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	case r.deleteData:
 		fmt.Fprintf(r.stdout, "%s has left the cluster, and weir's data and keys there are deleted.\n", r.name)
 	default:
-		fmt.Fprintf(r.stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run this command again with --delete-data.\n", r.name)
+		fmt.Fprintf(r.stdout, "%s has left the cluster. Its data and keys are still on the machine:\nto delete them, run `weir setup remove %s --delete-data`.\n", r.name, r.machine.Text)
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 	if err != nil {
 		return usageError("%w", err)
 	}
-	for _, login := range listLoginsToTry(named, r.name) {
+	for _, login := range listLoginsToTry(r.cluster.plan, named, r.name) {
 		r.printStatus("logging in to %s", ui.Clean(login))
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
 		r.ssh.machines = append(r.ssh.machines, m)
@@ -47,12 +47,13 @@ func (r *hostRemoval) findMachine(ctx context.Context) error {
 // findNamedHost returns the machine that the command line names, or nil. A destination for ssh counts before other names.
 func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 	bare := setup.WorkerNameFor(name)
+	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
 	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == bare }
 	hasName := func(h setup.Host) bool {
 		return h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare) ||
 			slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == bare })
 	}
-	for _, isNamed := range []func(setup.Host) bool{hasLogin, hasName} {
+	for _, isNamed := range []func(setup.Host) bool{hasExactLogin, hasLogin, hasName} {
 		switch found := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isNamed(h) }); len(found) {
 		case 0:
 		case 1:
@@ -65,14 +66,19 @@ func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 }
 
 // listLoginsToTry puts the name first if it says more than the plan knows.
-func listLoginsToTry(named *setup.Host, name string) []string {
-	switch {
-	case named == nil:
-		return []string{name}
-	case strings.ContainsAny(name, "@/") || named.IsGuess:
-		return slices.Compact([]string{name, named.Login})
+func listLoginsToTry(plan setup.Plan, named *setup.Host, name string) (logins []string) {
+	if named == nil || named.IsGuess || strings.ContainsAny(name, "@/") {
+		logins = plan.ListLogins(setup.Host{Login: name, IsGuess: true})
 	}
-	return []string{named.Login}
+	if named == nil {
+		return logins
+	}
+	for _, login := range plan.ListLogins(*named) {
+		if !slices.Contains(logins, login) {
+			logins = append(logins, login)
+		}
+	}
+	return logins
 }
 
 // recognizeMachine logs in, and takes the roles that are to be removed from the machine's own files. It refuses a

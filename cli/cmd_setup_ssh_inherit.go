@@ -57,10 +57,14 @@ func rankModel(h setup.Host) int {
 // looks for the package.
 func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config string, isModel func(setup.Host) bool) (_ setup.Inheritance, ok bool) {
 	models := slices.DeleteFunc(slices.Clone(hosts), func(h setup.Host) bool { return !isModel(h) })
-	var failure error
+	var logins []string
 	for _, h := range models[:min(len(models), maxModels)] {
-		m := &sshMachine{Destination: sshshell.Destination{Text: h.Login}}
-		s.printStatus("reading the settings of %s", ui.Clean(h.Login))
+		logins = append(logins, s.plan.ListLogins(h)...)
+	}
+	var failure error
+	for _, login := range logins {
+		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
+		s.printStatus("reading the settings of %s", ui.Clean(login))
 		found, err := s.readSettingsOf(ctx, m, config)
 		if err != nil {
 			failure = m.describeError(err)
@@ -68,7 +72,7 @@ func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config str
 		}
 		if len(found.Skipped) > 0 {
 			s.printStatus("warning: the new machines do not get these settings of %s, which may not suit them: %s. If they do, add them to /etc/weir/%s there",
-				ui.Clean(h.Login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
+				ui.Clean(login), ui.Clean(strings.Join(found.Skipped, ", ")), config)
 		}
 		return found, true
 	}

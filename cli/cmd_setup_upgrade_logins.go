@@ -102,7 +102,7 @@ func (s *maintenance) logInToHosts(ctx context.Context, hosts []setup.Host) (mis
 	}
 	failures := make([]error, len(hosts))
 	for i, h := range hosts {
-		for _, login := range s.listLogins(h) {
+		for _, login := range s.plan.ListLogins(h) {
 			if s.hasFoundAll(h) {
 				break
 			}
@@ -134,19 +134,6 @@ func (s *maintenance) adviseOnRepeat() string {
 		return advice
 	}
 	return advice + ". If ssh knows a machine by another name, give\nthat with --login. If it is gone for good, use `weir setup remove`"
-}
-
-// listLogins returns the destinations to try. A worker's name lacks the user that ssh was given for it, which
-// is likely that of the nodes.
-func (s *maintenance) listLogins(h setup.Host) []string {
-	if h.IsGuess {
-		for _, n := range s.plan.AllNodes() {
-			if user, _, ok := strings.Cut(strings.TrimPrefix(s.plan.Logins[n.Name], "ssh://"), "@"); ok {
-				return []string{user + "@" + h.Login, h.Login}
-			}
-		}
-	}
-	return []string{h.Login}
 }
 
 // logInToMachine adds a machine in each role that it has and that no other has been found for.

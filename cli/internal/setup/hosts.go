@@ -58,6 +58,20 @@ func (p Plan) ListHosts(members []*pb.Member, workers []*pb.Worker) []Host {
 	return hosts
 }
 
+// ListLogins returns the destinations to try for a host. A guess lacks the user that ssh was given for the machine,
+// which is likely that of the nodes.
+func (p Plan) ListLogins(h Host) []string {
+	if !h.IsGuess || strings.ContainsAny(h.Login, "@/") {
+		return []string{h.Login}
+	}
+	for _, n := range p.AllNodes() {
+		if user, _, ok := strings.Cut(strings.TrimPrefix(p.Logins[n.Name], "ssh://"), "@"); ok {
+			return []string{user + "@" + h.Login, h.Login}
+		}
+	}
+	return []string{h.Login}
+}
+
 func (w HostWorker) isListedAs(listed *pb.Worker) bool {
 	return listed.Name == w.Name && listed.Pool == w.Pool
 }
