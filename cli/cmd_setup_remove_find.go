@@ -94,6 +94,11 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *sshMachine, named
 	if err := checkIsNoTwin(m, found); err != nil {
 		return err
 	}
+	if found.Member != nil {
+		if err := r.checkRunsMember(ctx, r.cluster.admin, m.remote, found.Member); err != nil {
+			return err
+		}
+	}
 	switch isEmpty := m.identity == (setup.Identity{}); {
 	case isEmpty && (named == nil || named.IsGuess || isHostAlive(*named)):
 		return errors.New("it has no node or worker of this cluster in /etc/weir")
@@ -102,6 +107,7 @@ func (r *hostRemoval) recognizeMachine(ctx context.Context, m *sshMachine, named
 		return fmt.Errorf("it is %s, and not the machine that the plan has there", describeRoles(found))
 	default:
 		found = addDeadRoles(found, *named)
+		r.warnOfRolesElsewhere(found, *named)
 	}
 	r.host = found
 	return nil
@@ -141,7 +147,7 @@ func checkIsNoTwin(m *sshMachine, found setup.Host) error {
 		}
 	}
 	for _, w := range found.Workers {
-		if !isWorkerAlive(w) || w.Status.Pause.GetReason() == removalReason {
+		if !isWorkerAlive(w) || !w.Status.Connected || w.Status.Pause.GetReason() == removalReason {
 			continue
 		}
 		if isActive, err := m.remote.IsServiceActive(setup.WorkerService); err != nil || !isActive {
@@ -170,6 +176,17 @@ func addDeadRoles(found, named setup.Host) setup.Host {
 		}
 	}
 	return found
+}
+
+// warnOfRolesElsewhere names what the lists have for the machine, but what works on another one.
+func (r *hostRemoval) warnOfRolesElsewhere(found, named setup.Host) {
+	rest := setup.Host{Workers: slices.DeleteFunc(slices.Clone(named.Workers), func(w setup.HostWorker) bool { return hasWorker(found, w) })}
+	if found.Node == nil {
+		rest.Node = named.Node
+	}
+	if roles := describeRoles(rest); roles != "" {
+		r.printStatus("warning: the cluster keeps %s, which this machine does not run", roles)
+	}
 }
 
 func describeRoles(h setup.Host) string {

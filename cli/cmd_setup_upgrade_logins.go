@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -59,7 +60,6 @@ func (e *env) beginMaintenance(ctx context.Context, o maintenanceOptions) (*main
 	if err != nil {
 		return nil, err
 	}
-	e.connect = c.dir.adminFile() // for statusOfNodes
 	return &maintenance{env: e, openedCluster: c, maintenanceOptions: o, prompter: &sshSetup{env: e}}, nil
 }
 
@@ -150,9 +150,13 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	if err == nil && id.Node == "" && id.Worker == "" {
 		err = errors.New("it is no node or worker of this cluster")
 	}
+	var notTheNode error
 	for _, h := range hosts {
 		if h.Node != nil && h.Node.Name == id.Node && !s.hasFoundNode(id.Node) {
-			m.node = h.Node
+			notTheNode = s.checkRunsMember(ctx, s.admin, m.remote, h.Member)
+			if notTheNode == nil {
+				m.node = h.Node
+			}
 		}
 		for _, w := range h.Workers {
 			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
@@ -162,10 +166,10 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	}
 	if err != nil || m.node == nil && m.worker == nil {
 		m.remote.Close()
-		return m.describeError(err)
+		return m.describeError(cmp.Or(err, notTheNode))
 	}
 	s.machines = append(s.machines, m)
-	return nil
+	return m.describeError(notTheNode)
 }
 
 func (s *maintenance) hasFoundNode(name string) bool {

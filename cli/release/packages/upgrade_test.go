@@ -185,12 +185,25 @@ func (c *oldCluster) checkUpgradeRefusals() {
 	c.own.expect(upgradePackage, 2, "node n2 was not reached")
 	checkSays(c.t, c.own.expect("weir setup renew", 7, ""), "node n1 uses", "node n3 uses", "node n2 was not reached")
 	c.named["n2"].run("sed -i /DenyUsers/d /etc/ssh/sshd_config; systemctl restart sshd-test")
+	c.checkCopyOfNodeIsRefused()
 	if now := c.listPIDs("n1", "n2", "n3", "w1", "w2"); now != pids {
 		c.t.Errorf("the processes have changed from %q to %q", pids, now)
 	}
 	for _, m := range c.named {
 		m.expect("weir --version", 0, "weir 0.4.0 ")
 	}
+}
+
+// checkCopyOfNodeIsRefused has ssh lead to a machine that has the files of n2, as if the node had moved away from it.
+func (c *oldCluster) checkCopyOfNodeIsRefused() {
+	c.own.run(`ssh admin@n2 sudo tar -C / -c etc/weir/tls var/lib/weir/node-id | ssh admin@w2 sudo tar -C / -x
+		cp /root/.ssh/config config; sed -i '1i Host n2\n HostName w2.example.org' /root/.ssh/config`)
+	const says = "weir-server does not run there, but node n2 answers"
+	c.own.expect(upgradePackage, 2, says)
+	c.own.expect("weir setup renew", 7, says)
+	c.own.expect("weir setup remove n2 --yes --wait 1s", 2, says)
+	c.own.run("cp config /root/.ssh/config")
+	c.named["w2"].run("rm /etc/weir/tls/* /var/lib/weir/node-id")
 }
 
 // A cluster with one voter has an outage, and no leader at all if the new weir crashes.
