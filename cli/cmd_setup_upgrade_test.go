@@ -48,6 +48,17 @@ func TestUpgradeSavesNoSnapshotFromAfterIt(t *testing.T) {
 	}
 }
 
+// An interrupted upgrade has installed the new weir for the machine's node.
+func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T) {
+	for build, want := range map[setup.Build]bool{oldBuild: true, newBuild: false, {}: false} {
+		v := serviceRunning(build, &pb.Worker{Why: "its disk is full"})
+		v.wasInstalled = true
+		if got := v.hasOldTrouble(); got != want {
+			t.Errorf("with a process of %q, its trouble counts as old: %v", build.Version, got)
+		}
+	}
+}
+
 func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
 	u := &upgrader{upgradeOptions: upgradeOptions{parallel: 4}}
 	for _, w := range []*pb.Worker{

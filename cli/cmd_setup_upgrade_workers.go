@@ -72,7 +72,8 @@ func (v *memberService) isListedAs(w *pb.Worker) bool {
 
 // hasOldTrouble reports whether a worker is away or not ready, for a reason that cannot be the new weir.
 func (v *memberService) hasOldTrouble() bool {
-	return !v.wasInstalled && (v.worker.State == "disconnected" || v.worker.Why != "")
+	hasNeverRunNew := !v.wasInstalled || v.runsOld(v.found)
+	return hasNeverRunNew && (v.worker.State == "disconnected" || v.worker.Why != "")
 }
 
 // findObstacle says why a worker can only have the new weir installed, but not be restarted with it.
