@@ -61,7 +61,7 @@ test-release: bin/vet ## as root, before a release: weir builds and installs its
 	@$(MAKE) -s platforms SYSTEMS='freebsd/amd64 openbsd/amd64'
 	@for arch in ppc64le riscv64 s390x; do \
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
-	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 30m
+	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 90m
 
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
 	@.ci/deps

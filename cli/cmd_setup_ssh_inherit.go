@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -115,20 +116,9 @@ func (s *sshSetup) logInTo(ctx context.Context, m *sshMachine) error {
 	return err
 }
 
-// prepareProgram gives a machine the weir that it is to have, without installing it: the package on the command line,
-// or else that of the other machines. It returns warnings.
+// prepareProgram gives a machine the weir that it is to have, without installing it. It returns warnings.
 func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
-	packages, remembered := s.packages, s.dir.listPackages(s.plan)
-	if !m.remote.KeepsProgram() && m.remote.TakesPackages() {
-		packages = setup.MergePackages(s.packages, remembered)
-		if len(packages) == 0 && s.inherited.hasPackage && m.remote.NeedsProgram() {
-			return "", fmt.Errorf("the other machines have weir's package, but %s has no copy of it: give it once with --package", s.dir)
-		}
-		if i := slices.IndexFunc(packages, func(file string) bool { return !hasFile(file) }); i >= 0 {
-			return "", fmt.Errorf("the other machines have the package %s, which is missing: give it with --package", packages[i])
-		}
-	}
-	if err := m.remote.Prepare(packages); err != nil {
+	if said, err = s.preparePackageOrProgram(m); err != nil {
 		return "", err
 	}
 	version, takesSettings, err := m.remote.DescribePrepared()
@@ -138,21 +128,56 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	isOtherVersion := len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
 	switch running := strings.Join(s.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && isOtherVersion:
-		said = fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
+		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
 	case m.remote.KeepsProgram() && len(s.packages) > 0:
-		said = fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
-	case !m.remote.WillInstall():
-	case isOtherVersion && len(s.packages) == 0 && len(packages) > 0:
-		return "", fmt.Errorf("the nodes run weir %s, but the package in %s has %s: give their package with --package", running, s.dir.joinPath("packages"), version)
+		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
 	case isOtherVersion:
-		said = fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
-	case len(packages) == 0 && len(remembered) > 0:
-		said = "warning: it has neither apt-get nor dnf, so it gets this program instead of the package\n"
+		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
 	}
 	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
 		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: upgrade the cluster first, or do that by hand\n", version)
 	}
 	return said, nil
+}
+
+// preparePackageOrProgram takes the package on the command line, or else that of the other machines. If that cannot
+// be had, the machine gets this program and a warning, since --package has always been optional.
+func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err error) {
+	remembered := s.dir.listPackages(s.plan)
+	var whyNoPackage error
+	switch {
+	case len(s.packages) > 0:
+		return "", m.remote.Prepare(setup.MergePackages(s.packages, remembered))
+	case m.remote.KeepsProgram():
+	case len(remembered) > 0:
+		whyNoPackage = s.prepareRememberedPackage(m, remembered)
+		if whyNoPackage == nil {
+			return "", nil
+		}
+	case s.inherited.hasPackage:
+		whyNoPackage = fmt.Errorf("%s has no copy of it", s.dir)
+	}
+	err = m.remote.Prepare(nil)
+	if whyNoPackage == nil || err == nil && !m.remote.WillInstall() {
+		return "", err
+	}
+	return fmt.Sprintf("warning: it gets this program as %s instead of the others' package: %v\n"+
+		"`weir setup upgrade` keeps that up to date. To give later machines the package, add --package once\n", setup.PlainProgram, whyNoPackage), err
+}
+
+// prepareRememberedPackage refuses a package that the nodes have left behind, as by an upgrade by hand.
+func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) error {
+	if !m.remote.TakesPackages() {
+		return errors.New("it has neither apt-get nor dnf")
+	}
+	if err := m.remote.Prepare(packages); err != nil {
+		return err
+	}
+	version, _, err := m.remote.DescribePrepared()
+	if err == nil && len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version) {
+		return fmt.Errorf("the copy in %s has weir %s, but the nodes run %s", s.dir.joinPath("packages"), version, strings.Join(s.nodeVersions, " and "))
+	}
+	return err
 }
 
 // rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them.

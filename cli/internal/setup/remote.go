@@ -119,6 +119,7 @@ func (r *Remote) FindSameMachine(others []*Remote) (int, error) {
 // fits, or else this program. A node or worker keeps the weir that it has, and so does a machine with the
 // package if no other is given.
 func (r *Remote) Prepare(packages []string) (err error) {
+	r.packageFile = "" // from an earlier call
 	switch {
 	case r.KeepsProgram(), r.installed == PackagedProgram && len(packages) == 0:
 		r.program = r.installed

@@ -110,6 +110,18 @@ func TestSetupUpgradeOfWorkers(t *testing.T) {
 	}
 }
 
+// A directory of release 0.4.0 has neither its workers' logins nor the package.
+func TestSetupChangesToOldCluster(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	c := bootPlainMachines(t, buildReleases(t, true), "n1", "w1", "w2")
+	c.own.expect(oldProgram+" setup ssh --profile local admin@n1 --worker admin@w1 --package "+oldPackage, 0, "The cluster works")
+	c.named["w1"].run("echo 'git-credentials-for: [ci]' >>/etc/weir/worker.yaml")
+	c.own.expect(sshCommand+"--worker admin@w2", 0, "instead of the others' package: weir-cluster has no copy of it")
+	c.named["w2"].run("grep -x 'git-credentials-for: .ci.' /etc/weir/worker.yaml")
+	c.own.expect("weir setup remove w1", 0, "stopped and disabled weir-worker on admin@w1")
+	c.own.expect("weir setup remove w1 --delete-data", 0, "are deleted")
+}
+
 // crashNewWeir kills a service three seconds after each start of release 1.3.0, until healNewWeir.
 func crashNewWeir(m *machine, unit string) {
 	m.run(`mkdir -p /etc/systemd/system/` + unit + `.service.d; cat >/etc/systemd/system/` + unit + `.service.d/crash.conf <<'END'
