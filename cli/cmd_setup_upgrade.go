@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -117,6 +118,8 @@ type memberService struct {
 	title string        // as in "node n1"
 	found setup.Process // by the checks
 
+	busyFor time.Duration // how long a worker's oldest build has run
+
 	healthyPID int // of the process that has proved healthy with the new weir; the machine's mutex guards it
 }
 
@@ -136,6 +139,7 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	if err := u.checkCluster(ctx); err != nil {
 		return err
 	}
+	u.noteBuildAges(ctx)
 	u.printSteps()
 	risk := u.describeOutage()
 	if u.isDryRun {

@@ -62,12 +62,14 @@ func TestRepeatedUpgradeDoesNotBlameAWorkersOldTroubleOnTheNewWeir(t *testing.T)
 func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
 	u := &upgrader{upgradeOptions: upgradeOptions{parallel: 4}}
 	for _, w := range []*pb.Worker{
+		{Pool: "linux", Name: "long", Running: 1},
 		{Pool: "linux", Name: "paused", Pause: &pb.Pause{}}, {Pool: "linux", Name: "busy", Running: 3}, {Pool: "arm", Name: "arm", Running: 1},
 		{Pool: "linux", Name: "idle"}, {Pool: "linux", Name: "begun", State: "draining", Running: 9},
 	} {
 		w.Connected = true
 		u.workers = append(u.workers, serviceRunning(oldBuild, w))
 	}
+	u.workers[0].busyFor = time.Hour
 	sortWorkers(u.workers)
 	var got []string
 	for _, group := range groupWorkers(u.workers) {
@@ -76,10 +78,10 @@ func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
 		}
 		got = append(got, "|")
 	}
-	if want := strings.Fields("begun | idle busy paused | arm |"); !slices.Equal(got, want) {
+	if want := strings.Fields("begun | idle busy long paused | arm |"); !slices.Equal(got, want) {
 		t.Errorf("the order is %v, want %v", got, want)
 	}
 	if linux, arm := u.limitWorkersAtOnce("linux"), u.limitWorkersAtOnce("arm"); linux != 2 || arm != 1 {
-		t.Errorf("it takes %d of four workers at once, and %d of one", linux, arm)
+		t.Errorf("it takes %d of five workers at once, and %d of one", linux, arm)
 	}
 }

@@ -36,6 +36,9 @@ func (u *upgrader) upgradeWorkers(ctx context.Context) error {
 		}
 	}
 	sortWorkers(working)
+	if len(working) > 0 {
+		u.printStatus("the workers are next; if you interrupt, those that have begun still restart")
+	}
 	for _, group := range groupWorkers(working) {
 		if err := u.upgradeWorkerGroup(ctx, group); err != nil {
 			return err
@@ -63,7 +66,28 @@ func (u *upgrader) refreshWorkers(ctx context.Context) error {
 			v.worker = list.Workers[i]
 		}
 	}
+	u.noteBuildAges(ctx)
 	return nil
+}
+
+// noteBuildAges sets busyFor as far as the cluster tells. It only decides the order of the workers.
+func (u *upgrader) noteBuildAges(ctx context.Context) {
+	type place struct{ pool, worker string }
+	ages := map[place]time.Duration{}
+	request := &pb.ListJobsRequest{States: []pb.JobState{pb.JobState_JOB_STATE_RUNNING}, Limit: 1000}
+	for hasMore := u.before.Quorum; hasMore; hasMore = request.Before != 0 {
+		page, _ := u.admin.Jobs().ListJobs(ctx, request) // the next call that matters reports the error
+		for _, job := range page.GetJobs() {
+			if n := len(job.Attempts); n > 0 {
+				at := place{job.Pool, job.Attempts[n-1].Worker}
+				ages[at] = max(ages[at], u.now().Sub(time.UnixMilli(job.Attempts[n-1].StartedMs)))
+			}
+		}
+		request.Before = page.GetNextBefore()
+	}
+	for _, v := range u.workers {
+		v.busyFor = ages[place{v.worker.Pool, v.worker.Name}]
+	}
 }
 
 func (v *memberService) isListedAs(w *pb.Worker) bool {
@@ -87,8 +111,8 @@ func (v *memberService) findObstacle() error {
 	return nil
 }
 
-// sortWorkers puts those first that an earlier run has begun with, and then those with the fewest builds. A paused one
-// runs none, so it would prove little.
+// sortWorkers puts those first that an earlier run has begun with, and then those with the youngest builds: all others
+// wait for the first. A paused one runs none, so it would prove little.
 func sortWorkers(workers []*memberService) {
 	rank := func(v *memberService) int {
 		switch {
@@ -99,9 +123,11 @@ func sortWorkers(workers []*memberService) {
 		case v.worker.Pause != nil:
 			return math.MaxInt - 1
 		}
-		return int(v.worker.Running)
+		return 0
 	}
-	slices.SortStableFunc(workers, func(a, b *memberService) int { return cmp.Compare(rank(a), rank(b)) })
+	slices.SortStableFunc(workers, func(a, b *memberService) int {
+		return cmp.Or(cmp.Compare(rank(a), rank(b)), cmp.Compare(a.busyFor, b.busyFor), cmp.Compare(a.worker.Running, b.worker.Running))
+	})
 }
 
 // groupWorkers returns the first worker as a group of its own, and then the others by pool.
@@ -194,7 +220,7 @@ func (u *upgrader) drainWorker(ctx context.Context, v *memberService, pid int) e
 			deadline = time.Now().Add(u.wait)
 		}
 		if builds > 0 && builds != said {
-			u.printStatus("%s restarts after its %s", v.title, ui.Count(builds, "running build", "running builds"))
+			u.printStatus("%s restarts after its %s: see `weir jobs --worker %s`", v.title, ui.Count(builds, "running build", "running builds"), ui.Clean(v.worker.Name))
 		} else if said < 0 {
 			u.printStatus("restarting %s", v.title)
 		}
