@@ -119,7 +119,13 @@ func (u *upgrader) checkResult(ctx context.Context) error {
 			u.leaveOut(fmt.Errorf("%s has joined meanwhile, and runs %s", nameWorker(w), ui.Clean(w.Version)))
 		}
 	}
-	return nil
+	all, err := u.statusOfNodes(ctx, u.admin)
+	for _, m := range membersOf(all.GetNodes()) {
+		if !u.hasFoundNode(m.Name) {
+			u.leaveOut(fmt.Errorf("node %s has joined meanwhile", ui.Clean(m.Name)))
+		}
+	}
+	return err
 }
 
 func (v *memberService) getHealthyPID() int {
