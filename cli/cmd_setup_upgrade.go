@@ -42,7 +42,13 @@ func newSetupUpgrade(e *env) *cobra.Command {
 	var o upgradeOptions
 	var shared maintenanceOptions
 	c := &cobra.Command{
-		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp, Args: cobra.NoArgs,
+		Use: "upgrade", Short: "Upgrade all nodes and workers over ssh", Long: setupUpgradeHelp,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usageError("unexpected argument %q: the command upgrades all machines, and takes a package with --package", args[0])
+			}
+			return nil
+		},
 		Example: "  weir setup upgrade --package weir_1.3.0_amd64.deb --dry-run\n" +
 			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
 			"  weir setup upgrade --login admin@10.0.1.9",

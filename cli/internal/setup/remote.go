@@ -250,7 +250,8 @@ func (r *Remote) unpackPackage(packages []string) error {
 		script = unpackRPM
 	}
 	if _, err := r.shell.Run(script + " >weir; [ -s weir ]; chmod 755 weir"); err != nil {
-		return fmt.Errorf("%s is not a whole package of weir: %w", file, err)
+		cause, _, _ := strings.Cut(err.Error(), "\n") // the other programs of the pipe only repeat it
+		return fmt.Errorf("%s is not a whole package of weir: %s", file, cause)
 	}
 	return nil
 }
