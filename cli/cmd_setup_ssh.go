@@ -101,6 +101,8 @@ type sshMachine struct {
 	workerName string      // empty: it is only a node
 	remote     *setup.Remote
 	identity   setup.Identity // what it is in the cluster already
+
+	hasOtherVersion bool // it has or gets a weir that no node runs
 }
 
 func (m *sshMachine) becomesNode() bool   { return m.node != nil && m.identity.Node == "" }

@@ -125,17 +125,17 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	if err != nil {
 		return "", err
 	}
-	isOtherVersion := len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
+	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
 	switch running := strings.Join(s.nodeVersions, " and "); {
-	case !m.remote.WillInstall() && isOtherVersion:
+	case !m.remote.WillInstall() && m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
 	case m.remote.KeepsProgram() && len(s.packages) > 0:
 		said += fmt.Sprintf("it keeps its weir %s; `weir setup upgrade` installs another\n", version)
-	case isOtherVersion:
+	case m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it gets weir %s, but the nodes run %s\n", version, running)
 	}
 	if !takesSettings && (m.becomesNode() || m.becomesWorker()) {
-		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: upgrade the cluster first, or do that by hand\n", version)
+		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
 	return said, nil
 }
@@ -180,10 +180,11 @@ func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) er
 	return err
 }
 
-// rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them.
+// rememberPackages keeps the packages of the command line for machines that are added later, if any machine gets them
+// and the nodes run their version.
 func (s *sshSetup) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
-		return m.remote.WillInstall() || m.remote.HasPackage() && len(s.plan.Packages) == 0
+		return !m.hasOtherVersion && (m.remote.WillInstall() || m.remote.HasPackage() && len(s.plan.Packages) == 0)
 	}
 	if len(s.packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
 		return nil
