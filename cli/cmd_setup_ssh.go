@@ -134,7 +134,9 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 		return err
 	}
 	s.learnFromOthers(ctx, open)
-	s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+	if len(open) > 0 {
+		s.printStatus("checking %s", ui.Count(len(open), "machine", "machines"))
+	}
 	return errors.Join(append(errs, s.checkAddresses(ctx), s.refuseSecondCluster(), s.runOnMachines(open, func(m *sshMachine) (string, error) {
 		warnings, err := s.prepareProgram(m)
 		if err != nil {

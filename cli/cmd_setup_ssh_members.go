@@ -71,6 +71,9 @@ func (s *sshSetup) recognizeMachine(m *sshMachine) (err error) {
 	if m.workerName != "" {
 		m.workerName = cmp.Or(m.identity.Worker, m.workerName)
 	}
+	if m.workerName != "" && m.identity.Pool != "" && m.identity.Pool != s.pool { // a weir of 0.4.0 there would not know the command
+		return fmt.Errorf("it is already a worker of pool %s, and serves one pool: to move it, first run `weir setup remove %s --delete-data`", m.identity.Pool, m.Text)
+	}
 	isMember := slices.ContainsFunc(s.members, func(member *pb.Member) bool { return member.Name == m.identity.Node })
 	if m.node != nil && slices.Contains(s.added, *m.node) && m.identity.Node != "" && m.remote.HasNodeData && len(s.members) > 0 && !isMember {
 		return fmt.Errorf("it has the data of node %s, which was removed: to add it again, first run `weir setup remove %s --delete-data`", m.identity.Node, m.Text)
