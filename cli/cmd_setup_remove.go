@@ -91,7 +91,8 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 	}
 	switch {
 	case r.machine == nil:
-		r.printStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run this command again", r.whyNoLogin)
+		r.printStatus("warning: %v\n  Its services are still enabled, and a worker would join again. If the machine comes back, run `weir setup remove %s`",
+			r.whyNoLogin, ui.Clean(r.ssh.machines[0].Text))
 		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine itself was not changed.\n", r.name)
 	case r.machine.identity == setup.Identity{}:
 		fmt.Fprintf(r.stdout, "%s has left the cluster. The machine has no keys of this cluster, and was not changed.\n", r.name)
@@ -221,9 +222,17 @@ func (r *hostRemoval) forgetWorkers(ctx context.Context) error {
 		}
 		if w.Status != nil {
 			r.printStatus("removed worker %s from pool %s", w.Name, w.Pool)
+			r.warnOfEmptyPool(ctx, w.Pool)
 		}
 	}
 	return nil
+}
+
+func (r *hostRemoval) warnOfEmptyPool(ctx context.Context, pool string) {
+	list, err := r.cluster.admin.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: pool})
+	if err == nil && len(list.Workers) == 0 {
+		r.printStatus("warning: pool %s has no workers now, so its jobs wait", pool)
+	}
 }
 
 func (r *hostRemoval) deleteMachineData(context.Context) error {

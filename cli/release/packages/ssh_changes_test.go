@@ -164,6 +164,14 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	named["n3"].run("ip link set eth0 up")
 	own.await("ssh n3 true")
 	own.expect("weir setup remove n3", 0, "stopped and disabled weir-worker on n3")
+	for _, name := range []string{"n2", "n4"} { // they lose their files, and cannot copy them
+		named[name].run("cd /var/lib/weir/files; find . -type f -name '*.[0-9]*' -delete; chown -R root .; chmod -R 555 .")
+	}
+	own.expect("weir setup remove n1 --yes --delete-data --wait 1s", 4, "artifacts and uploaded directories")
+	for _, name := range []string{"n2", "n4"} {
+		named[name].run("cd /var/lib/weir/files; chown -R weir .; chmod -R 700 .; systemctl restart weir-server")
+		own.await("weir raft may-stop n1 --votes-only" + asAdmin)
+	}
 	own.expect("weir setup remove n1 --yes --delete-data", 0, "removed node n1")
 	own.run(`sed -i '/ProxyJump/d' /root/.ssh/config`)
 	own.expect("weir setup remove n4", 0, "removed node n4")

@@ -120,6 +120,7 @@ func TestSetupChangesToOldCluster(t *testing.T) {
 	c.named["w2"].run("grep -x 'git-credentials-for: .ci.' /etc/weir/worker.yaml")
 	c.own.expect("weir setup remove w1", 0, "stopped and disabled weir-worker on admin@w1")
 	c.own.expect("weir setup remove w1 --delete-data", 0, "are deleted")
+	c.own.expect("weir setup remove w2", 0, "pool linux has no workers now")
 	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run 0.4.0")
 	c.own.run("[ ! -e weir-cluster/packages ]")
 }
