@@ -38,9 +38,11 @@ func (d clusterDir) listCapabilityFiles() (files []string) {
 	return files
 }
 
-// refreshCapabilities writes the present nodes into the capabilities that set-up has made.
+// refreshCapabilities writes the present nodes into the capabilities that set-up has made, also those of pools that
+// have no workers now.
 func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.Plan) {
 	files := []string{d.adminFile(), d.joinPath(defaultSetupClient + ".cap"), d.workerFile()}
+	files = append(files, globIn(string(d), "worker-*.cap")...)
 	for _, w := range plan.Workers {
 		files = append(files, d.findPoolFile(plan, w.Pool))
 	}
@@ -53,6 +55,7 @@ func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.
 			e.printStatus("warning: %v", err)
 		}
 	}
+	e.printStatus("run `weir cap refresh` on your other capability files too")
 }
 
 // choosePool settles the pool of the named workers in a cluster that exists: that of --pool, or the one in which the

@@ -130,6 +130,7 @@ func TestSetupChangesSurviveInterruptions(t *testing.T) {
 			own.expect(remove, 0, "has left the cluster")
 		}
 		own.expect("(weir raft list"+asAdmin+"; weir worker list"+asAdmin+"; cat weir-cluster/plan.json) | grep n4", 1, "")
+		own.expect("grep n4.example.org weir-cluster/*.cap", 1, "")
 		named["n4"].run(fmt.Sprintf(isDisabled, "weir-server") + "\n" + fmt.Sprintf(isDisabled, "weir-worker") + `
 			! find /var/lib/weir /var/lib/weir-worker /var/lib/weir-work /etc/weir/tls -mindepth 1 | grep .`)
 	}
