@@ -127,7 +127,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
 	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
 	if losesSpare {
-		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails. To avoid that, add a node first.", m.Name)
+		question := fmt.Sprintf("Without node %s, the cluster stops if any other voter fails.\nTo avoid that, add a node first.", m.Name)
 		if err := r.askConfirmation(r.yes, question); err != nil {
 			return err
 		}
@@ -149,6 +149,9 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		return withRepeatAdvice(fmt.Errorf("remove node %s: %w", m.Name, err))
 	}
 	r.printStatus("removed node %s from the cluster", m.Name)
+	if working == majority {
+		r.printStatus("warning: the cluster now stops if any voter fails: add a node with `weir setup ssh`")
+	}
 	return nil
 }
 

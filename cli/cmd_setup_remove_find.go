@@ -226,6 +226,7 @@ func (r *hostRemoval) awaitSilence(ctx context.Context) error {
 		r.host = *named
 		switch {
 		case !isHostAlive(r.host):
+			r.printStatus("ssh and the cluster do not reach it, so it counts as dead; its builds, if any, run again elsewhere")
 			return true, nil
 		case r.now().After(deadline):
 			return false, usageError("%w\nThe cluster still hears from %s, so nothing has been changed. Name the machine as you would for ssh, "+

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -65,7 +66,7 @@ func (s *sshSetup) readModel(ctx context.Context, hosts []setup.Host, config str
 	var failure error
 	for _, login := range logins {
 		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
-		s.printStatus("reading the settings of %s", ui.Clean(login))
+		s.printStatus("reading %s of %s", cmp.Or(config, "the settings"), ui.Clean(login))
 		found, err := s.readSettingsOf(ctx, m, config)
 		if err != nil {
 			failure = m.describeError(err)

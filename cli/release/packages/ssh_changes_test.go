@@ -155,7 +155,7 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	own.await("weir raft list" + asAdmin + " | grep 'n3 .* silent'")
 	own.expect("weir setup remove n2 --yes", 4, "would lose its majority")
 	own.expect("weir setup remove n3 --delete-data", 2, "its data cannot be deleted")
-	own.expect("weir setup remove n3", 0, "The machine itself was not changed")
+	checkSaid(own, own.expect("weir setup remove n3", 0, "The machine itself was not changed"), "counts as dead", "now stops if any voter fails")
 	own.expect("(weir raft list"+asAdmin+"; weir worker list"+asAdmin+"; cat weir-cluster/plan.json) | grep n3", 1, "")
 	named["n1"].run("echo 'log-budget: 5GiB' >>/etc/weir/node.yaml")
 	own.expect(addNode, 0, "took these settings from the other node: log-budget")
