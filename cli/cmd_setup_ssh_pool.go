@@ -86,6 +86,19 @@ func (s *sshSetup) choosePool(isGiven bool) error {
 	return fsm.ValidateName("pool", s.pool)
 }
 
+// refuseDeletedPoolFile refuses the capability of a further pool that the cluster no longer has. It was revoked with the pool.
+func (s *sshSetup) refuseDeletedPoolFile() error {
+	isListed := slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool })
+	if s.pool == s.plan.Pool || isListed || len(s.listedPools) == 0 {
+		return nil
+	}
+	file := s.dir.findPoolFile(s.plan, s.pool)
+	if c, err := capability.Load(file); err == nil && c.Param(capability.ParamPending) == "" {
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.pool, file)
+	}
+	return nil
+}
+
 // loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
 func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
 	file := s.dir.findPoolFile(s.plan, s.pool)

@@ -123,6 +123,12 @@ func TestSetupChangesToOldCluster(t *testing.T) {
 	c.own.expect("weir setup remove w2", 0, "pool linux has no workers now")
 	c.own.expect(sshCommand+"--worker admin@w1 --package "+newPackage, 0, "it gets weir 1.3.0, but the nodes run 0.4.0")
 	c.own.run("[ ! -e weir-cluster/packages ]")
+
+	const addToArm = sshCommand + "--worker admin@w2 --pool arm"
+	c.own.expect(addToArm, 2, "first run `weir setup remove admin@w2 --delete-data`")
+	c.own.run("weir setup remove w2 --delete-data; " + addToArm + "; weir setup remove w2 --delete-data; weir pool delete arm" + asAdmin)
+	c.own.expect(addToArm, 2, "pool arm was deleted")
+	c.own.expect("rm weir-cluster/worker-arm.cap; "+addToArm, 0, "succeeded on worker w2")
 }
 
 // crashNewWeir kills a service three seconds after each start of release 1.3.0, until healNewWeir.
