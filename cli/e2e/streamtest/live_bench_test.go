@@ -40,7 +40,7 @@ func BenchmarkLiveEdits(b *testing.B) {
 			b.ReportMetric(0, "ns/op")
 			saves := map[string]func(i int) string{
 				"edit": func(int) string { return "edited" },
-				"new":  func(i int) string { return fmt.Sprint("new", i) }, // for which git lists the tree again
+				"new":  func(i int) string { return fmt.Sprint("new", i) },
 			}
 			for kind, chooseName := range saves {
 				median := w.measureArrival(arrivals, chooseName)

@@ -29,7 +29,7 @@ const (
 
 // news say where a follower must look.
 type news struct {
-	names         []string // that the view has
+	names         []string // that the view has, or that git does not ignore
 	retried       []string // those of them that are sent even if they are unchanged; sorted
 	needsListing  bool
 	hasGitChanged bool
@@ -201,14 +201,12 @@ func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, n *
 	if n.needsListing || n.hasGitChanged {
 		return nil
 	}
-	var err error
-	n.needsListing, err = m.mayBelong(ctx, unknown)
-	return err
+	return m.addUnknownNames(ctx, unknown, n)
 }
 
-// mayBelong reports whether one of some unknown names may belong to the tree, or has left it. Most are an
+// addUnknownNames adds those of some names that may belong to the tree, or have left it. Most are an
 // editor's temporary files, which are gone again, or the outputs of a local build.
-func (m *monitor) mayBelong(ctx context.Context, names []string) (bool, error) {
+func (m *monitor) addUnknownNames(ctx context.Context, names []string, n *news) error {
 	asked := map[*repository][]string{}
 	for _, name := range names {
 		info, err := m.view.statName(name)
@@ -217,7 +215,8 @@ func (m *monitor) mayBelong(ctx context.Context, names []string) (bool, error) {
 		}
 		r := findRepository(m.view.repositories, name)
 		if err != nil || r == nil || m.mayInclude(name) {
-			return true, nil
+			n.needsListing = true
+			return nil
 		}
 		if info.IsDir() || !m.isIgnored[name] {
 			asked[r] = append(asked[r], name[len(r.prefix):])
@@ -226,17 +225,19 @@ func (m *monitor) mayBelong(ctx context.Context, names []string) (bool, error) {
 	for r, names := range asked {
 		isIgnored, err := tree.FindIgnored(ctx, r.dir, names)
 		if err != nil { // as when a link has just taken the place of their directory
-			return true, ctx.Err()
+			n.needsListing = true
+			return ctx.Err()
 		}
 		for _, name := range names {
 			if !isIgnored[name] {
-				return true, nil
+				n.names = append(n.names, r.prefix+name)
+				continue
 			}
 			info, err := m.view.statName(r.prefix + name)
 			m.isIgnored[r.prefix+name] = err == nil && !info.IsDir() // a rule may be for directories only
 		}
 	}
-	return false, nil
+	return nil
 }
 
 // listGitDirs returns the directories in which git keeps HEAD, the index, the refs and the settings of some repositories.

@@ -106,17 +106,16 @@ func (v *view) isSuspect(f *tree.File, stat tree.Stat) bool {
 	return hasOtherSize || stat.Modified != f.Time || stat.Changed >= v.seenAt.Add(-tick).UnixNano()
 }
 
-// listNames lists only some names if they are files that have stayed files, and cannot change what else belongs to
-// the tree. Otherwise it lists everything.
+// listNames lists only some names if they are files that have stayed files or are new in a known directory, and cannot
+// change what else belongs to the tree. Otherwise it lists everything. git must not ignore a new one.
 func (v *view) listNames(ctx context.Context, names []string) (*listing, error) {
 	if slices.ContainsFunc(v.repositories, func(r repository) bool { return r.convertsLineEnds || r.ignoresModes }) {
 		return v.listAll(ctx)
 	}
 	entries := map[string]bundle.Entry{}
 	for _, name := range names {
-		f := tree.Find(v.files, name)
 		info, err := v.statName(name)
-		if f == nil || f.Type != tree.Regular || isRulesFile(name) || err != nil || !info.Mode().IsRegular() {
+		if !v.hasPlaceForFile(name) || isRulesFile(name) || err != nil || !info.Mode().IsRegular() {
 			return v.listAll(ctx)
 		}
 		entries[name] = bundle.Entry{Name: name, Type: bundle.File, Mode: info.Mode(), Size: info.Size(), ModTime: info.ModTime()}
@@ -124,12 +123,44 @@ func (v *view) listNames(ctx context.Context, names []string) (*listing, error) 
 			entries[dir] = bundle.Entry{Name: dir, Type: bundle.Dir, ModTime: time.Unix(0, tree.Find(v.files, dir).Time)}
 		}
 	}
+	if err := v.checkLimitsWith(entries); err != nil {
+		return nil, err
+	}
 	l := &listing{stack: &stack{dir: v.options.Dir}}
 	for _, name := range slices.SortedFunc(maps.Keys(entries), tree.CompareNames) {
 		l.entries = append(l.entries, entries[name])
-		l.before = append(l.before, *tree.Find(v.files, name))
+		if old := tree.Find(v.files, name); old != nil {
+			l.before = append(l.before, *old)
+		}
 	}
 	return l, l.describeEntries(ctx)
+}
+
+// checkLimitsWith checks the size that the tree has with some new or changed entries.
+func (v *view) checkLimitsWith(entries map[string]bundle.Entry) error {
+	var files, bytes int64
+	for i := range v.files {
+		if _, isChanged := entries[v.files[i].Name]; !isChanged && isFileOrLink(&v.files[i]) {
+			files++
+			bytes += v.files[i].Size
+		}
+	}
+	for _, e := range entries {
+		if e.Type == bundle.File {
+			files++
+			bytes += e.Size
+		}
+	}
+	return v.options.checkLimits(files, bytes)
+}
+
+// hasPlaceForFile reports whether a name was a regular file, or was missing from a known directory.
+func (v *view) hasPlaceForFile(name string) bool {
+	if f := tree.Find(v.files, name); f != nil {
+		return f.Type == tree.Regular
+	}
+	parent := tree.Find(v.files, path.Dir(name))
+	return bundle.IsSafeName(name) && (path.Dir(name) == "." || parent != nil && parent.Type == tree.Directory)
 }
 
 func (v *view) statName(name string) (fs.FileInfo, error) {
