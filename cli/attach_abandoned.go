@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -141,6 +142,9 @@ func (e *env) offerStoredChanges(ctx context.Context, cl *client.Client, job *pb
 	if len(names) > 0 {
 		e.printStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
 			job.Id, listNames(names), layers.ChangedFiles)
+	}
+	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangedGit }) {
+		e.printStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s", job.Id, layers.ChangedGit)
 	}
 	return err
 }

@@ -60,6 +60,8 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 	}
 	if len(argv) == 0 && job.Spec.Workspace.GetFollowsEdits() {
 		e.printStatus("warning: lines here do not wait for your edits, and only the first terminal of job %d says if one does not arrive", id)
+	} else if len(argv) == 0 && job.Spec.Workspace != nil {
+		e.printStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
 	}
 	return e.attachGuest(c.Context(), cl, job, argv, o.console)
 }
@@ -162,6 +164,9 @@ func (e *env) introduceShell(old *pb.Job, spec *pb.JobSpec, secrets map[string][
 		e.printStatus("its secrets are not shared; pass your own with --allow-shell %s", strings.Join(flags, " "))
 	} else if len(flags) > 0 {
 		e.printStatus("its secrets are not here; pass them again with --allow-shell %s", strings.Join(flags, " "))
+	}
+	if spec.KeptOn == "" {
+		e.printStatus("what you change in this shell is dropped at its end")
 	}
 	if limit := time.Duration(spec.TimeLimitMs) * time.Millisecond; limit > 0 {
 		e.printStatus("the shell ends after %s; --timeout changes that", ui.Short(limit))

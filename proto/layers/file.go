@@ -22,6 +22,8 @@ const (
 	ChangesDir = ".weir-changes"
 	// ChangedFiles is the directory with the files that the job has written, under their names in the checkout.
 	ChangedFiles = ChangesDir + "/files"
+	// ChangedGit is the directory with the objects and refs of the commits that were made in a shell, as .git had them.
+	ChangedGit = ChangesDir + "/git"
 	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
 )

@@ -16,6 +16,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	testenv.Slow(t, "runs a cluster as processes")
 	testenv.Need(t, "vim", "vim")
 	w := startWorld(t, 1, 2)
+	w.runSubtests(map[string]func(*world){"commits": commitsAreStored, "second workspace": secondWorkspaceIsNamed})
 	for _, end := range []struct {
 		name           string
 		do             func(*world, *terminal)
@@ -74,4 +75,21 @@ func testTimeLimitNotice(w *world) {
 	t.typeAndAwait("", "time limit in 2s")
 	t.expectExit(255)
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_TIMED_OUT)
+}
+
+func commitsAreStored(w *world) {
+	const git = "git -c user.name=a -c user.email=a@example.org "
+	w = w.inNewTree("echo old >a; git add a; " + git + "commit -qm start")
+	script := "git checkout -qb fix; echo committed >a; " + git + "commit -qam fix; git checkout -q -; echo stashed >a; " + git + "stash -q"
+	w.expect("echo '"+script+"' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
+	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
+		cp -Rn objects $OLDPWD/.git; stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
+		cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
+}
+
+func secondWorkspaceIsNamed(w *world) {
+	w = w.inNewTree("echo 1 >a")
+	w.startBash()
+	w.expect("weir exec -- true", result{err: "another command is using"})
+	w.expect("weir exec -- true", result{err: "this is a second workspace"})
 }

@@ -121,7 +121,7 @@ func gitFollows(w *world) {
 	s.expectLine("git -c user.name=a -c user.email=a@example.org commit -qm theirs --allow-empty", "")
 	w.editTree("git commit -qm five --allow-empty")
 	s.expectLine("git log -1 --format=%s", "theirs\n")
-	s.expectEnd("git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back")
+	s.expectEnd("git does not follow yours: the command has moved HEAD", "its changes to \"b\" do not come back", "commits and stashes do not come back")
 }
 
 func commandsChangesStay(w *world) {

@@ -47,6 +47,7 @@ type openWorkspace struct {
 	copy       *copies.Copy
 	dirName    string // of the checkout, in Dir
 	isReowned  bool
+	isSpare    bool               // another command is using another one of the same working tree
 	changes    *workspace.Changes // after the job; nil: none are stored
 	isWithheld bool               // they are stored only for the user to look at
 	isRescued  bool               // and without the artifacts
@@ -116,6 +117,7 @@ func (a *Attempt) takeWorkspace(w *openWorkspace, next *layers.Tree) (_ *workspa
 	if w.copy == nil {
 		return nil, a.explainMissingWorkspace(w, strings.TrimPrefix(note, "; "))
 	}
+	w.isSpare = store.CountCopies(w.key.ID()) > 1
 	last, err := workspace.ReadRecord(w.copy.SourcesFile(), next.Files)
 	err = cmp.Or(err, store.MarkInUse(w.copy), os.Remove(filepath.Join(w.Dir, "home")))
 	if err == nil {
@@ -237,6 +239,9 @@ func (a *Attempt) describeStart(w *openWorkspace, whyCold string, log io.Writer)
 	if u.IsCold() && w.request.Command > 1 && !w.request.Fresh {
 		w.tellUser(log, "%s starts with an empty workspace, since %s", worker, whyCold)
 	}
+	if w.isSpare && !u.IsCold() {
+		w.tellUser(log, "this is a second workspace, with its own ignored files, since another command is using the first; --job runs a command there")
+	}
 	for _, note := range u.Notes {
 		w.tellUser(log, "%s", note)
 	}
@@ -293,19 +298,10 @@ func (a *Attempt) ScanWorkspace(end WorkspaceEnd, log io.Writer) error {
 			w.changes = changes
 		}
 	}
-	return nil
-}
-
-// withholdChanges stores the files that a job has written, but not for write-back: they may be typed by hand. It
-// returns words that say so.
-func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
-	kind := end.Outcome.GetKind()
-	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
-	if !hasResult && !end.IsRescuable || len(changes.Written) == 0 {
-		return ""
+	if err == nil {
+		a.withholdCommits(changes, end, log)
 	}
-	a.workspace.changes, a.workspace.isWithheld, a.workspace.isRescued = changes, true, !hasResult
-	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), layers.ChangedFiles)
+	return nil
 }
 
 func (a *Attempt) endUpdate(w *openWorkspace) (*workspace.Changes, error) {

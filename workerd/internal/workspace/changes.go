@@ -22,6 +22,9 @@ import (
 type Changes struct {
 	Written []bundle.Entry // files and links, in order
 	Removed []string       // in order, with directories
+	// HasCommits means that the job has made commits or stashes. Commits has their files in .git, unless they are too many.
+	HasCommits bool
+	Commits    []bundle.Entry
 	// Notes tell the user of changes that cannot come back.
 	Notes []string
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
@@ -63,6 +66,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	files = dropOutputDirs(files)
 	hasLostContent, hasAddedObject := false, false
+	var commits commitFiles
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
@@ -70,6 +74,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
 			changes.HasLackedObject = changes.HasLackedObject || old == nil && isMarkOfLackedObject(name)
 			hasAddedObject = hasAddedObject || old == nil && looseObjectName.MatchString(name)
+			commits.addChange(f)
 			continue
 		}
 		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size < old.Size)
@@ -90,6 +95,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
+	changes.HasCommits, changes.Commits = commits.hasCommits(), commits.describeFiles(disk)
 	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
 	if hasAddedObject && changes.HasFiles() { // in a pre-commit hook, the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")

@@ -35,8 +35,12 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 		all.Entries = append(all.Entries, bundle.Entry{Name: layers.ChangeList, Type: bundle.File, Mode: 0o644, Size: int64(len(text))})
 	}
 	dirs := map[string]bool{layers.ChangesDir: true}
-	for _, e := range c.Written {
-		e.Name = layers.ChangedFiles + "/" + e.Name
+	for _, e := range slices.Concat(c.Written, c.Commits) {
+		if inGit, isCommit := strings.CutPrefix(e.Name, ".git/"); isCommit {
+			e.Name = layers.ChangedGit + "/" + inGit
+		} else {
+			e.Name = layers.ChangedFiles + "/" + e.Name
+		}
 		all.Entries = append(all.Entries, e)
 		all.Bytes += e.Size
 		for dir := path.Dir(e.Name); !dirs[dir]; dir = path.Dir(dir) {
@@ -53,6 +57,9 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 		}
 		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange {
 			return openChanged(name)
+		}
+		if name, isCommit := strings.CutPrefix(e.Name, layers.ChangedGit+"/"); isCommit {
+			return openChanged(".git/" + name)
 		}
 		return nil, nil
 	}

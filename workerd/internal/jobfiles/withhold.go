@@ -1,0 +1,47 @@
+package jobfiles
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/weirbuild/weir/proto/layers"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/workspace"
+)
+
+// Work that does not come back may be typed by hand. So it is stored with the job, but not for write-back.
+
+// withholdChanges stores the files that a job has written. It returns words that say so.
+func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
+	if len(changes.Written) == 0 || !a.workspace.storeForDownload(changes, end) {
+		return ""
+	}
+	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), layers.ChangedFiles)
+}
+
+// withholdCommits stores the commits and stashes that a person has made. Those of a script are dropped.
+func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, log io.Writer) {
+	w, spec := a.workspace, a.grant.Spec
+	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
+	if !changes.HasCommits || !isByHand || !w.request.WriteBack {
+		changes.Commits = nil
+		return
+	}
+	// If nothing else is stored, the other changes are none or must not be.
+	if len(changes.Commits) > 0 && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end)) {
+		w.tellUser(log, "commits and stashes do not come back; weir job download %d has them in %s (see docs/reference/exec.md)", a.grant.Proof.GetJob(), layers.ChangedGit)
+		return
+	}
+	w.tellUser(log, "warning: the command's commits and stashes do not come back, and could not be stored")
+}
+
+// storeForDownload reports whether a job that has ended in this way can still store anything.
+func (w *openWorkspace) storeForDownload(changes *workspace.Changes, end WorkspaceEnd) bool {
+	kind := end.Outcome.GetKind()
+	hasResult := kind == pb.OutcomeKind_OUTCOME_SUCCEEDED || kind == pb.OutcomeKind_OUTCOME_FAILED || kind == pb.OutcomeKind_OUTCOME_TIMED_OUT
+	if !hasResult && !end.IsRescuable {
+		return false
+	}
+	w.changes, w.isWithheld, w.isRescued = changes, true, !hasResult
+	return true
+}
