@@ -28,6 +28,7 @@ func TestLiveEdits(t *testing.T) {
 		"deleted directories":  outputsOfDeletedDirsStayAway,
 		"git gc":               gitFollowsAfterGC,
 		"watchers":             watchersSeeEdits,
+		"chmod":                commandsModeStays,
 		"inodes":               editsKeepInodes,
 		"second shell":         secondShellIsWarned,
 		"terminal":             keysPassHeldLine,
@@ -132,6 +133,16 @@ func commandsChangesStay(w *world) {
 	s.expectLine("cat a b", "theirs\nmine\n")
 	s.expectEnd("left a alone on the worker: the command has changed it too", "did not get your edits of a\n", "you have changed it meanwhile")
 	w.expect("weir exec -- cat a b", result{out: "mine\nmine\n"})
+}
+
+func commandsModeStays(w *world) {
+	w = w.inNewTree("echo echo 1 >a")
+	s := w.startPipedShell("shell")
+	s.expectLine("chmod +x a", "")
+	w.saveFile("a", "echo 2\n")
+	s.expectLine("./a", "2\n")
+	s.expectEnd("changed a")
+	w.expect("./a", result{out: "2\n"})
 }
 
 func refusedFilesAreRetried(w *world) {

@@ -165,7 +165,11 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 	isNewlyIgnored := users.kind == tree.Absent && c.user[name].kind != tree.Absent
 	wasNeverThere := users.kind == tree.Absent && c.arrived[name].kind == tree.Absent
 	isEdited := !users.hasSameContent(c.sent[name]) && !isNewlyIgnored && !wasNeverThere
+	hasOnlyNewMode := isCommandsWork && had.kind == tree.Regular && c.arrived[name].kind == tree.Regular && had.content == c.arrived[name].content
+	merged := node{kind: users.kind, content: users.content, isExecutable: had.isExecutable}
 	switch {
+	case hasOnlyNewMode && has.hasSameContent(merged):
+		c.arrived[name] = users
 	case had.isFile() && isCommandsWork && !had.hasSameContent(c.kept[name]) && !has.hasSameContent(had):
 		c.failf("the command's %s has become %s", name, describeNode(has))
 	case c.isWarned[name]:

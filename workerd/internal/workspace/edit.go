@@ -122,6 +122,16 @@ func (e *editor) mayReplace(name string) bool {
 	return e.edit.IsGit || e.isOnDisk(name, tree.Find(e.files, name))
 }
 
+// hasOnlyNewMode reports whether the job has changed just the executable bit of a recorded file, which may be nil.
+func (e *editor) hasOnlyNewMode(old *tree.File) bool {
+	if old == nil || old.Type != tree.Regular {
+		return false
+	}
+	changed := *old
+	changed.IsExecutable, changed.Stamp = !old.IsExecutable, 0
+	return e.isOnDisk(old.Name, &changed)
+}
+
 func (e *editor) removeName(name string) error {
 	if !e.Has(name) {
 		return nil
@@ -190,6 +200,13 @@ func (e *editor) writeName(f *tree.File, t int64) error {
 	switch {
 	case e.isOnDisk(f.Name, f): // the job has made the same change
 	case e.mayReplace(f.Name):
+		if err := e.replaceEntry(old, f, t); err != nil {
+			return err
+		}
+	case f.Type == tree.Regular && e.hasOnlyNewMode(old): // which stays, and comes back at the end
+		if err := os.Chmod(e.paths[f.Name], chooseMode(!old.IsExecutable)); err != nil {
+			return err
+		}
 		if err := e.replaceEntry(old, f, t); err != nil {
 			return err
 		}

@@ -79,17 +79,20 @@ func (s *staging) makeDirOrLink(path string, e *bundle.Entry) error {
 	return errors.Join(os.Mkdir(path, 0o700), os.Chmod(path, 0o755), s.setOwner(path))
 }
 
-func (s *staging) writeFile(path string, content io.Reader, isExecutable bool) (tree.Digest, error) {
-	mode := fs.FileMode(0o644)
+func chooseMode(isExecutable bool) fs.FileMode {
 	if isExecutable {
-		mode = 0o755
+		return 0o755
 	}
+	return 0o644
+}
+
+func (s *staging) writeFile(path string, content io.Reader, isExecutable bool) (tree.Digest, error) {
 	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return tree.Digest{}, err
 	}
 	digest, _, err := tree.DigestContent(io.TeeReader(content, file))
-	return digest, errors.Join(err, file.Chmod(mode), file.Close(), s.setOwner(path))
+	return digest, errors.Join(err, file.Chmod(chooseMode(isExecutable)), file.Close(), s.setOwner(path))
 }
 
 func (s *staging) setOwner(path string) error {
