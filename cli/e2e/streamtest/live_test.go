@@ -292,7 +292,7 @@ func keysPassHeldLine(w *world) {
 func failedEditsAreReported(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	s := w.startPipedShell("shell")
-	w.editTree("truncate -s 1T huge; echo 2 >a")
+	w.editTree("truncate -s 100G huge; echo 2 >a")
 	s.expectLine("ls", "a\n")
 	w.editTree("rm huge")
 	s.expectLine("cat a", "2\n")
