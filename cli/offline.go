@@ -3,12 +3,10 @@
 package cli
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -56,19 +54,6 @@ func actAsOwner(dir string) error {
 	err = errors.Join(syscall.Setgroups(nil), syscall.Setgid(int(owner.Gid)), syscall.Setuid(int(owner.Uid)))
 	if err != nil {
 		return fmt.Errorf("act as the owner of %s: %w", dir, err)
-	}
-	return nil
-}
-
-// askConfirmation asks before a change that cannot be undone.
-func (e *env) askConfirmation(yes bool, question string) error {
-	if yes {
-		return nil
-	}
-	fmt.Fprintln(e.stderr, question, "Type yes to continue.")
-	answer, _ := bufio.NewReader(e.stdin).ReadString('\n')
-	if strings.TrimSpace(answer) != "yes" {
-		return usageError("not confirmed, so nothing was changed; in scripts, use --yes")
 	}
 	return nil
 }
