@@ -122,6 +122,9 @@ func (e *env) printApplied(a *upload.Applied) {
 	if a.BackupDir != "" {
 		parts = append(parts, describeBackups(a.BackupDir))
 	}
+	if a.IsBackdated && len(a.Changed) > 0 {
+		parts = append(parts, "the changes are dated before your edits, so touch those files if you have run make here meanwhile")
+	}
 	if len(parts) > 0 {
 		e.printStatus("%s", strings.Join(parts, "; "))
 	}

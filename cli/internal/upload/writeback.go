@@ -30,6 +30,7 @@ type Applied struct {
 	MadeDirs               []string // those that are empty
 	Skipped                []bundle.Skipped
 	BackupDir              string // has what was replaced or deleted; "": nothing was
+	IsBackdated            bool   // the files count as older than the edits that the job was sent, and thus than what was built since
 
 	receipt   layers.Receipt
 	newest    time.Time
@@ -42,7 +43,7 @@ type Applied struct {
 // a later time than newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
 	w := &writeBack{
-		Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
+		Result: r, Applied: &Applied{IsBackdated: r.hasEdits, newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
