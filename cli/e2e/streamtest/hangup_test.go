@@ -83,8 +83,8 @@ func commitsAreStored(w *world) {
 	script := "git checkout -qb fix; echo committed >a; " + git + "commit -qam fix; git checkout -q -; echo stashed >a; " + git + "stash -q"
 	w.expect("echo '"+script+"' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
-		cp -Rn objects $OLDPWD/.git; stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
-		cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
+		stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
+		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
 }
 
 func secondWorkspaceIsNamed(w *world) {
