@@ -3,6 +3,7 @@ package supervise
 import (
 	"errors"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -27,7 +28,10 @@ type SignalTarget struct {
 
 // PassSignal is the first step of stopping a process: it gets the signal that its user has sent, if cause has
 // one, and time to act on it. The caller then stops the process as usual, within the grace period that is
-// returned. At a terminal only SIGHUP is passed on, since keys send the others. s may be nil.
+// returned. s may be nil.
+//
+// At a terminal only SIGHUP is passed on, since keys send the others. The terminal is hung up once the process has
+// that signal. Earlier, a shell could end at the end of its input, and would seem to have finished by itself.
 func (s *Streams) PassSignal(cause error, grace time.Duration, to SignalTarget) (rest time.Duration) {
 	stop, hasSignal := errors.AsType[StopCause](cause)
 	if s == nil || !hasSignal || grace <= 0 {
@@ -38,7 +42,9 @@ func (s *Streams) PassSignal(cause error, grace time.Duration, to SignalTarget) 
 		return grace
 	}
 	end := time.Now().Add(grace)
-	s.Terminal.HangUp()
+	if s.Terminal != nil {
+		s.Terminal.hangup.followsSignal.Store(true)
+	}
 	to.Send(signal)
 	timeUp := time.After(grace - min(HangupGrace, grace/2))
 	for isWaiting := true; isWaiting; {
@@ -55,9 +61,15 @@ func (s *Streams) PassSignal(cause error, grace time.Duration, to SignalTarget) 
 	return time.Until(end)
 }
 
-// ReportSignal calls Signalled, if there is one. s may be nil.
+// ReportSignal says that a process that is being stopped has got its signal. s may be nil.
 func (s *Streams) ReportSignal() {
-	if s != nil && s.Signalled != nil {
+	if s == nil {
+		return
+	}
+	if s.Terminal != nil && s.Terminal.hangup.followsSignal.Load() {
+		s.Terminal.HangUp()
+	}
+	if s.Signalled != nil {
 		s.Signalled()
 	}
 }
@@ -66,6 +78,7 @@ func (s *Streams) ReportSignal() {
 type hangup struct {
 	making, closing sync.Once
 	done            chan struct{}
+	followsSignal   atomic.Bool // ReportSignal is to hang up
 }
 
 func (h *hangup) getChannel() chan struct{} {
