@@ -546,7 +546,9 @@ func (x *LayerListing) GetTimeSteps() []int64 {
 type TreeEdit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Layer         *Manifest              `protobuf:"bytes,1,opt,name=layer,proto3" json:"layer,omitempty"`
-	IsGit         bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"` // the layer speaks for the names in .git, and not for the others
+	IsGit         bool                   `protobuf:"varint,2,opt,name=is_git,json=isGit,proto3" json:"is_git,omitempty"`         // the layer speaks for the names in .git, and not for the others
+	SavedNs       int64                  `protobuf:"zigzag64,3,opt,name=saved_ns,json=savedNs,proto3" json:"saved_ns,omitempty"` // when the first of its changes was made, by the client's clock
+	Delivered     *EditsDelivered        `protobuf:"bytes,4,opt,name=delivered,proto3" json:"delivered,omitempty"`               // in place of all else; it gets no receipt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -595,18 +597,87 @@ func (x *TreeEdit) GetIsGit() bool {
 	return false
 }
 
+func (x *TreeEdit) GetSavedNs() int64 {
+	if x != nil {
+		return x.SavedNs
+	}
+	return 0
+}
+
+func (x *TreeEdit) GetDelivered() *EditsDelivered {
+	if x != nil {
+		return x.Delivered
+	}
+	return nil
+}
+
+// EditsDelivered says that all that was saved before a worker's request has arrived, unless a warning says otherwise.
+type EditsDelivered struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Request       uint64                 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"` // it also answers the earlier ones
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EditsDelivered) Reset() {
+	*x = EditsDelivered{}
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EditsDelivered) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EditsDelivered) ProtoMessage() {}
+
+func (x *EditsDelivered) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EditsDelivered.ProtoReflect.Descriptor instead.
+func (*EditsDelivered) Descriptor() ([]byte, []int) {
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *EditsDelivered) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
+func (x *EditsDelivered) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 // EditReceipt says that a workspace has got a TreeEdit, apart from some names.
 type EditReceipt struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Refused       []*RefusedEdit         `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
-	Error         string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why it has got nothing
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Refused []*RefusedEdit         `protobuf:"bytes,1,rep,name=refused,proto3" json:"refused,omitempty"`
+	Error   string                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"` // why it has got nothing
+	// Unless 0, this is no receipt: a second process of the job waits for EditsDelivered. It counts from 1.
+	Request       uint64 `protobuf:"varint,3,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *EditReceipt) Reset() {
 	*x = EditReceipt{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -618,7 +689,7 @@ func (x *EditReceipt) String() string {
 func (*EditReceipt) ProtoMessage() {}
 
 func (x *EditReceipt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[6]
+	mi := &file_weir_v1_bundle_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -631,7 +702,7 @@ func (x *EditReceipt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditReceipt.ProtoReflect.Descriptor instead.
 func (*EditReceipt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *EditReceipt) GetRefused() []*RefusedEdit {
@@ -648,6 +719,13 @@ func (x *EditReceipt) GetError() string {
 	return ""
 }
 
+func (x *EditReceipt) GetRequest() uint64 {
+	if x != nil {
+		return x.Request
+	}
+	return 0
+}
+
 // RefusedEdit is a name that stays as it is in a workspace.
 type RefusedEdit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -659,7 +737,7 @@ type RefusedEdit struct {
 
 func (x *RefusedEdit) Reset() {
 	*x = RefusedEdit{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -671,7 +749,7 @@ func (x *RefusedEdit) String() string {
 func (*RefusedEdit) ProtoMessage() {}
 
 func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[7]
+	mi := &file_weir_v1_bundle_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -684,7 +762,7 @@ func (x *RefusedEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefusedEdit.ProtoReflect.Descriptor instead.
 func (*RefusedEdit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RefusedEdit) GetName() []byte {
@@ -710,13 +788,14 @@ type WorkspaceChanges struct {
 	Touched       []*FileTime    `protobuf:"bytes,3,rep,name=touched,proto3" json:"touched,omitempty"`                               // files with only a new time, by the worker's clock
 	OldFiles      []*FileTime    `protobuf:"bytes,4,rep,name=old_files,json=oldFiles,proto3" json:"old_files,omitempty"`             // written or touched files that are older than the job, by the client's clock
 	IgnoredMoves  []*IgnoredMove `protobuf:"bytes,5,rep,name=ignored_moves,json=ignoredMoves,proto3" json:"ignored_moves,omitempty"` // of removed files
+	BeforeEdits   []*FileTime    `protobuf:"bytes,6,rep,name=before_edits,json=beforeEdits,proto3" json:"before_edits,omitempty"`    // written or touched files that are older than a TreeEdit, by the client's clock
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WorkspaceChanges) Reset() {
 	*x = WorkspaceChanges{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -728,7 +807,7 @@ func (x *WorkspaceChanges) String() string {
 func (*WorkspaceChanges) ProtoMessage() {}
 
 func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[8]
+	mi := &file_weir_v1_bundle_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -741,7 +820,7 @@ func (x *WorkspaceChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkspaceChanges.ProtoReflect.Descriptor instead.
 func (*WorkspaceChanges) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *WorkspaceChanges) GetRemoved() [][]byte {
@@ -779,6 +858,13 @@ func (x *WorkspaceChanges) GetIgnoredMoves() []*IgnoredMove {
 	return nil
 }
 
+func (x *WorkspaceChanges) GetBeforeEdits() []*FileTime {
+	if x != nil {
+		return x.BeforeEdits
+	}
+	return nil
+}
+
 // FileTime is when a file was modified.
 type FileTime struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -790,7 +876,7 @@ type FileTime struct {
 
 func (x *FileTime) Reset() {
 	*x = FileTime{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +888,7 @@ func (x *FileTime) String() string {
 func (*FileTime) ProtoMessage() {}
 
 func (x *FileTime) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[9]
+	mi := &file_weir_v1_bundle_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +901,7 @@ func (x *FileTime) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileTime.ProtoReflect.Descriptor instead.
 func (*FileTime) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *FileTime) GetName() []byte {
@@ -843,7 +929,7 @@ type IgnoredMove struct {
 
 func (x *IgnoredMove) Reset() {
 	*x = IgnoredMove{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -855,7 +941,7 @@ func (x *IgnoredMove) String() string {
 func (*IgnoredMove) ProtoMessage() {}
 
 func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[10]
+	mi := &file_weir_v1_bundle_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -868,7 +954,7 @@ func (x *IgnoredMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use IgnoredMove.ProtoReflect.Descriptor instead.
 func (*IgnoredMove) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *IgnoredMove) GetOldName() []byte {
@@ -898,7 +984,7 @@ type Artifacts struct {
 
 func (x *Artifacts) Reset() {
 	*x = Artifacts{}
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +996,7 @@ func (x *Artifacts) String() string {
 func (*Artifacts) ProtoMessage() {}
 
 func (x *Artifacts) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_bundle_proto_msgTypes[11]
+	mi := &file_weir_v1_bundle_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +1009,7 @@ func (x *Artifacts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Artifacts.ProtoReflect.Descriptor instead.
 func (*Artifacts) Descriptor() ([]byte, []int) {
-	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_bundle_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Artifacts) GetBundle() string {
@@ -998,22 +1084,29 @@ const file_weir_v1_bundle_proto_rawDesc = "" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x14\n" +
 	"\x05dated\x18\x02 \x03(\fR\x05dated\x12\x1d\n" +
 	"\n" +
-	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"J\n" +
+	"time_steps\x18\x03 \x03(\x12R\ttimeSteps\"\x9c\x01\n" +
 	"\bTreeEdit\x12'\n" +
 	"\x05layer\x18\x01 \x01(\v2\x11.weir.v1.ManifestR\x05layer\x12\x15\n" +
-	"\x06is_git\x18\x02 \x01(\bR\x05isGit\"S\n" +
+	"\x06is_git\x18\x02 \x01(\bR\x05isGit\x12\x19\n" +
+	"\bsaved_ns\x18\x03 \x01(\x12R\asavedNs\x125\n" +
+	"\tdelivered\x18\x04 \x01(\v2\x17.weir.v1.EditsDeliveredR\tdelivered\"F\n" +
+	"\x0eEditsDelivered\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\x04R\arequest\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"m\n" +
 	"\vEditReceipt\x12.\n" +
 	"\arefused\x18\x01 \x03(\v2\x14.weir.v1.RefusedEditR\arefused\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"9\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\x12\x18\n" +
+	"\arequest\x18\x03 \x01(\x04R\arequest\"9\n" +
 	"\vRefusedEdit\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xe1\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x97\x02\n" +
 	"\x10WorkspaceChanges\x12\x18\n" +
 	"\aremoved\x18\x01 \x03(\fR\aremoved\x12\x1b\n" +
 	"\tmade_dirs\x18\x02 \x03(\fR\bmadeDirs\x12+\n" +
 	"\atouched\x18\x03 \x03(\v2\x11.weir.v1.FileTimeR\atouched\x12.\n" +
 	"\told_files\x18\x04 \x03(\v2\x11.weir.v1.FileTimeR\boldFiles\x129\n" +
-	"\rignored_moves\x18\x05 \x03(\v2\x14.weir.v1.IgnoredMoveR\fignoredMoves\"7\n" +
+	"\rignored_moves\x18\x05 \x03(\v2\x14.weir.v1.IgnoredMoveR\fignoredMoves\x124\n" +
+	"\fbefore_edits\x18\x06 \x03(\v2\x11.weir.v1.FileTimeR\vbeforeEdits\"7\n" +
 	"\bFileTime\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x17\n" +
 	"\atime_ns\x18\x02 \x01(\x12R\x06timeNs\"C\n" +
@@ -1050,7 +1143,7 @@ func file_weir_v1_bundle_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_bundle_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_weir_v1_bundle_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_weir_v1_bundle_proto_goTypes = []any{
 	(BundleKind)(0),          // 0: weir.v1.BundleKind
 	(CacheSharing)(0),        // 1: weir.v1.CacheSharing
@@ -1060,27 +1153,30 @@ var file_weir_v1_bundle_proto_goTypes = []any{
 	(*UploadDetails)(nil),    // 5: weir.v1.UploadDetails
 	(*LayerListing)(nil),     // 6: weir.v1.LayerListing
 	(*TreeEdit)(nil),         // 7: weir.v1.TreeEdit
-	(*EditReceipt)(nil),      // 8: weir.v1.EditReceipt
-	(*RefusedEdit)(nil),      // 9: weir.v1.RefusedEdit
-	(*WorkspaceChanges)(nil), // 10: weir.v1.WorkspaceChanges
-	(*FileTime)(nil),         // 11: weir.v1.FileTime
-	(*IgnoredMove)(nil),      // 12: weir.v1.IgnoredMove
-	(*Artifacts)(nil),        // 13: weir.v1.Artifacts
+	(*EditsDelivered)(nil),   // 8: weir.v1.EditsDelivered
+	(*EditReceipt)(nil),      // 9: weir.v1.EditReceipt
+	(*RefusedEdit)(nil),      // 10: weir.v1.RefusedEdit
+	(*WorkspaceChanges)(nil), // 11: weir.v1.WorkspaceChanges
+	(*FileTime)(nil),         // 12: weir.v1.FileTime
+	(*IgnoredMove)(nil),      // 13: weir.v1.IgnoredMove
+	(*Artifacts)(nil),        // 14: weir.v1.Artifacts
 }
 var file_weir_v1_bundle_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Manifest.pieces:type_name -> weir.v1.Piece
 	0,  // 1: weir.v1.Bundle.kind:type_name -> weir.v1.BundleKind
 	2,  // 2: weir.v1.Bundle.manifest:type_name -> weir.v1.Manifest
 	2,  // 3: weir.v1.TreeEdit.layer:type_name -> weir.v1.Manifest
-	9,  // 4: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
-	11, // 5: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
-	11, // 6: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
-	12, // 7: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	8,  // 4: weir.v1.TreeEdit.delivered:type_name -> weir.v1.EditsDelivered
+	10, // 5: weir.v1.EditReceipt.refused:type_name -> weir.v1.RefusedEdit
+	12, // 6: weir.v1.WorkspaceChanges.touched:type_name -> weir.v1.FileTime
+	12, // 7: weir.v1.WorkspaceChanges.old_files:type_name -> weir.v1.FileTime
+	13, // 8: weir.v1.WorkspaceChanges.ignored_moves:type_name -> weir.v1.IgnoredMove
+	12, // 9: weir.v1.WorkspaceChanges.before_edits:type_name -> weir.v1.FileTime
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_bundle_proto_init() }
@@ -1094,7 +1190,7 @@ func file_weir_v1_bundle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_bundle_proto_rawDesc), len(file_weir_v1_bundle_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   12,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
