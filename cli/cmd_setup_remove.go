@@ -50,6 +50,7 @@ func newSetupRemove(e *env) *cobra.Command {
 			defer cluster.Close()
 			r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: args[0], ssh: &sshSetup{env: e}}
 			defer r.ssh.logOut()
+			defer e.explainInterrupts(&r.interruptNote)()
 			if err := r.findMachine(c.Context()); err != nil {
 				return err
 			}
@@ -69,6 +70,7 @@ func newSetupRemove(e *env) *cobra.Command {
 type hostRemoval struct {
 	*env
 	removeOptions
+	interruptNote
 	cluster *openedCluster
 	ssh     *sshSetup
 	name    string // on the command line
@@ -141,6 +143,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			return &codedError{exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; ")))}
 		}
 	}
+	r.noteState("node %s still runs, and may have left the cluster: see `weir raft list`", m.Name)
 	err = r.repeatWhileRefused(ctx, func() error {
 		_, err := r.cluster.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: losesSpare})
 		return err
@@ -199,6 +202,7 @@ func (r *hostRemoval) drainWorkers(ctx context.Context) error {
 		if w.Status == nil {
 			continue
 		}
+		r.noteState("worker %s stays paused, and finishes its builds\nTo keep it, run `weir worker unpause %s %[1]s`.", w.Name, w.Pool)
 		_, err := r.cluster.admin.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: w.Pool, Names: []string{w.Name}, Reason: removalReason})
 		if client.Reason(err) == reason.NotFound {
 			continue

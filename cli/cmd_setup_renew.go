@@ -44,6 +44,7 @@ func newSetupRenew(e *env) *cobra.Command {
 				return err
 			}
 			defer s.endMaintenance()
+			defer e.explainInterrupts(&s.interruptNote)()
 			return s.renewAllNodes(c.Context())
 		},
 	}

@@ -49,6 +49,7 @@ func newSetupSSH(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, nodes []string) error {
 			s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
 			defer s.logOut()
+			defer e.explainInterrupts(&s.interruptNote)()
 			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
 				return usageError("%w", err)
 			}
@@ -73,6 +74,7 @@ func newSetupSSH(e *env) *cobra.Command {
 type sshSetup struct {
 	*env
 	sshOptions
+	interruptNote
 	dir clusterDir
 
 	unlock          func() // nil: the directory is not locked

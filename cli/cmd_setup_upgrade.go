@@ -61,6 +61,7 @@ func newSetupUpgrade(e *env) *cobra.Command {
 				return err
 			}
 			defer s.endMaintenance()
+			defer e.explainInterrupts(&s.interruptNote)()
 			return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(c.Context())
 		},
 	}
@@ -126,6 +127,8 @@ type memberService struct {
 
 	busyFor time.Duration // how long a worker's oldest build has run
 
+	stage upgradeStage // the upgrader's mutex guards it
+
 	healthyPID int // of the process that has proved healthy with the new weir; the machine's mutex guards it
 }
 
@@ -160,6 +163,7 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 			return err
 		}
 	}
+	u.noteFoundStages()
 	if err := u.saveLogins(); err != nil {
 		return err
 	}

@@ -20,6 +20,7 @@ const settleTime = 10 * time.Second
 const settleTimeAfterCrash = time.Minute
 
 func (u *upgrader) restartService(v *memberService) error {
+	u.noteStage(v, stageStarting)
 	u.printStatus("restarting %s", v.title)
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -68,6 +69,7 @@ func (u *upgrader) awaitHealthy(ctx context.Context, v *memberService, findProbl
 	v.mu.Lock()
 	v.healthyPID = pid
 	v.mu.Unlock()
+	u.noteStage(v, stageDone)
 	if pid != v.found.PID {
 		u.printStatus("%s runs %s, and is healthy", v.title, ui.Clean(u.target.Release()))
 	}

@@ -39,6 +39,7 @@ type maintenance struct {
 	*env
 	*openedCluster
 	maintenanceOptions
+	interruptNote
 
 	machines   []*memberMachine
 	hasMissing bool      // a node or worker is not among them

@@ -192,11 +192,13 @@ func (u *upgrader) upgradeWorker(ctx context.Context, v *memberService) error {
 	case p.HasFailed:
 		err = u.restartService(v)
 	case v.runsOld(p):
+		u.noteStage(v, stageDraining)
 		err = u.drainWorker(ctx, v, p.PID)
 	}
 	if err != nil {
 		return err
 	}
+	u.noteStage(v, stageStarting)
 	return u.awaitHealthy(ctx, v, u.findWorkerProblem)
 }
 
