@@ -155,24 +155,6 @@ func (c *openedCluster) Close() {
 	c.unlock()
 }
 
-// checkRunsMember refuses a machine whose node's service is down although that member answers. The machine then has
-// only a copy of the node's files, as after a move, and a copy must never be started.
-func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
-	if isActive, err := remote.IsServiceActive(setup.NodeService); err != nil || isActive {
-		return err
-	}
-	all, err := e.statusOfNodes(ctx, admin)
-	if err != nil {
-		return err
-	}
-	for _, n := range all.Nodes {
-		if n.Status != nil && n.Status.NodeId == member.NodeId {
-			return fmt.Errorf("%s does not run there, but node %s answers at %s: it has moved, or was started in another way", setup.NodeService.Unit, member.Name, n.Address)
-		}
-	}
-	return nil
-}
-
 // listHosts returns the machines that the cluster or its plan knows. It needs a leader.
 func (c *openedCluster) listHosts(ctx context.Context) ([]setup.Host, error) {
 	members, err := c.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})

@@ -28,6 +28,9 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if len(u.copies) > 0 {
+		return usageError("%w\nNothing has been changed. Fix this and run the command again", errors.Join(u.copies...))
+	}
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
 		return usageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())

@@ -43,6 +43,7 @@ type maintenance struct {
 
 	machines   []*memberMachine
 	hasMissing bool      // a node or worker is not among them
+	copies     []error   // about machines that run a second copy of a node
 	prompter   *sshSetup // asks for sudo's passwords
 }
 
@@ -153,11 +154,8 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	}
 	var notTheNode error
 	for _, h := range hosts {
-		if h.Node != nil && h.Node.Name == id.Node && !s.hasFoundNode(id.Node) {
-			notTheNode = s.checkRunsMember(ctx, s.admin, m.remote, h.Member)
-			if notTheNode == nil {
-				m.node = h.Node
-			}
+		if h.Node != nil && h.Node.Name == id.Node {
+			notTheNode = s.recognizeNode(ctx, m, h)
 		}
 		for _, w := range h.Workers {
 			if w.Name == id.Worker && w.Pool == id.Pool && !s.hasFoundWorker(w.Status) {
@@ -171,6 +169,21 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 	}
 	s.machines = append(s.machines, m)
 	return m.describeError(notTheNode)
+}
+
+// recognizeNode takes a machine that has a node's keys for that node, unless it is a copy or the node has been found.
+func (s *maintenance) recognizeNode(ctx context.Context, m *memberMachine, h setup.Host) error {
+	err := s.checkRunsMember(ctx, s.admin, m.remote, h.Member)
+	if errors.Is(err, errRunningCopy) {
+		s.copies = append(s.copies, m.describeError(err))
+	}
+	if s.hasFoundNode(h.Node.Name) {
+		return nil
+	}
+	if err == nil {
+		m.node = h.Node
+	}
+	return err
 }
 
 func (s *maintenance) hasFoundNode(name string) bool {

@@ -1,7 +1,9 @@
 package setup
 
 import (
+	"cmp"
 	"fmt"
+	"net"
 	"strconv"
 	"strings"
 	"time"
@@ -96,6 +98,19 @@ func parseProcess(text string) Process {
 func (p Process) HasKnownProgram() bool {
 	return p.Program == PackagedProgram || p.Program == PlainProgram
 }
+
+// IsNodeUnready reports whether the machine's node says that it is not ready. One without a health page says nothing.
+func (r *Remote) IsNodeUnready() (bool, error) {
+	text, err := r.readFile(configDir + "/" + NodeConfig)
+	if err != nil || r.installed == "" {
+		return false, err
+	}
+	_, port, _ := net.SplitHostPort(parseSettings([]byte(text))["http-listen"].Value)
+	return r.runCondition(fmt.Sprintf("%s health %s 2>&1 | grep -q 'answers 503'", r.installed, sshshell.Quote(":"+cmp.Or(port, healthPort))))
+}
+
+// healthPort is that of a node without http-listen.
+const healthPort = "7001"
 
 // RestartService stops a service if it runs, and starts it.
 func (r *Remote) RestartService(s Service) error {

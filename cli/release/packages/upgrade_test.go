@@ -216,15 +216,32 @@ func (c *oldCluster) checkUpgradeRefusals() {
 }
 
 // checkCopyOfNodeIsRefused has ssh lead to a machine that has the files of n2, as if the node had moved away from it.
+// Then that copy runs, as in a cloned machine.
 func (c *oldCluster) checkCopyOfNodeIsRefused() {
-	c.own.run(`ssh admin@n2 sudo tar -C / -c etc/weir/tls var/lib/weir/node-id | ssh admin@w2 sudo tar -C / -x
+	c.own.run(`ssh admin@n2 sudo tar -C / -c etc/weir/tls etc/weir/node.yaml var/lib/weir/node-id | ssh admin@w2 sudo tar -C / -x
 		cp /root/.ssh/config config; sed -i '1i Host n2\n HostName w2.example.org' /root/.ssh/config`)
-	const says = "weir-server does not run there, but node n2 answers"
-	c.own.expect(upgradePackage, 2, says)
-	c.own.expect("weir setup renew", 7, says)
-	c.own.expect("weir setup remove n2 --yes --wait 1s", 2, says)
+	checkRefusals := func(says string) {
+		c.own.expect(upgradePackage, 2, says)
+		c.own.expect("weir setup renew", 7, says)
+		c.own.expect("weir setup remove n2 --yes --wait 1s", 2, says)
+	}
+	checkRefusals("weir-server does not run there, but node n2 answers")
+	c.named["w2"].run("systemctl start weir-server")
+	c.named["w2"].await("weir health :7001 2>&1 | grep 'not ready'")
+	checkRefusals("it runs a second copy of a node")
 	c.own.run("cp config /root/.ssh/config")
-	c.named["w2"].run("rm /etc/weir/tls/* /var/lib/weir/node-id")
+	c.own.expect(upgradePackage, 2, "admin@w2: it runs a second copy of a node")
+	c.named["w2"].run("systemctl stop weir-server; rm -r /etc/weir/tls/* /var/lib/weir/*")
+}
+
+func (c *oldCluster) checkRevokedNodeGetsNoKey() {
+	const showKey = "sha256sum /etc/weir/tls/node-key.pem"
+	key := c.named["n2"].run(showKey)
+	c.own.run("cp -a weir-cluster/tls tls; weir tls cert revoke --dir weir-cluster/tls weir-cluster/tls/n2/node.pem")
+	checkSays(c.t, c.own.expect("weir setup renew", 7, ""), "node n1 uses", "node n3 uses", "the certificate of node n2 is revoked")
+	c.own.expect(upgradePackage, 2, "the certificate of node n2 is revoked")
+	c.named["n2"].expect(showKey, 0, key)
+	c.own.run("cp tls/ca.pem weir-cluster/tls")
 }
 
 // A cluster with one voter has an outage, and no leader at all if the new weir crashes.

@@ -1,0 +1,60 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// errRunningCopy forbids restarting the original too: the other nodes refuse a copy only while they reach the original.
+var errRunningCopy = errors.New("it runs a second copy of a node")
+
+// copyProofTime is how long a machine and its member must disagree. An election makes them do so for a moment.
+const copyProofTime = 3 * time.Second
+
+// checkRunsMember refuses a machine that has only a copy of a node's files, as after a move or in a cloned virtual
+// machine. Such a machine's service is down although the member answers, or not ready although the member is.
+func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote *setup.Remote, member *pb.Member) error {
+	isActive, err := remote.IsServiceActive(setup.NodeService)
+	if err != nil {
+		return err
+	}
+	if !isActive {
+		n, err := e.findAnsweringNode(ctx, admin, member)
+		if n != nil {
+			err = fmt.Errorf("%s does not run there, but node %s answers at %s: it has moved, or was started in another way", setup.NodeService.Unit, member.Name, n.Address)
+		}
+		return err
+	}
+	deadline := time.Now().Add(copyProofTime)
+	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
+		if isUnready, err := remote.IsNodeUnready(); err != nil || !isUnready {
+			return true, err
+		}
+		n, err := e.findAnsweringNode(ctx, admin, member)
+		if err != nil || !n.GetStatus().GetReady() {
+			return true, err
+		}
+		if time.Now().Before(deadline) {
+			return false, nil
+		}
+		return true, fmt.Errorf("%w: the cluster's %s runs at %s, and both could vote. Run `systemctl disable --now %s` on the copy",
+			errRunningCopy, member.Name, n.Address, setup.NodeService.Unit)
+	})
+}
+
+// findAnsweringNode returns nil if the member does not answer.
+func (e *env) findAnsweringNode(ctx context.Context, admin *client.Client, member *pb.Member) (*pb.StatusOfNode, error) {
+	all, err := e.statusOfNodes(ctx, admin)
+	for _, n := range all.GetNodes() {
+		if n.Status != nil && n.Status.NodeId == member.NodeId {
+			return n, nil
+		}
+	}
+	return nil, err
+}
