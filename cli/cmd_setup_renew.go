@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"time"
@@ -34,7 +35,7 @@ func newSetupRenew(e *env) *cobra.Command {
 		Use: "renew", Short: "Give the nodes new certificates over ssh",
 		Long: "Give each node a new key and a certificate for another year, with the host names of its present one, and check " +
 			"that the node uses it. No node restarts, and builds continue. This also works after the certificates have expired.\n\n" +
-			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached, the others are renewed, " +
+			"Run it in or beside the directory that weir setup wrote. If a node cannot be reached or its certificate is revoked, the others are renewed, " +
 			"and the exit code is 7. After a failure, run the command again.",
 		Example: "  weir setup renew",
 		Args:    cobra.NoArgs,
@@ -55,7 +56,8 @@ func newSetupRenew(e *env) *cobra.Command {
 // renewal is a node that is to get a new certificate.
 type renewal struct {
 	*memberMachine
-	old setup.NodeTLS
+	old       setup.NodeTLS
+	isRevoked bool
 }
 
 func (s *maintenance) renewAllNodes(ctx context.Context) error {
@@ -79,7 +81,12 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 	if err := s.saveLogins(); err != nil {
 		return err
 	}
-	for _, r := range renewals {
+	for i, r := range renewals {
+		if r.isRevoked {
+			leftOut = append(leftOut, r.describeError(r.explainRevocation()))
+			continue
+		}
+		s.noteState("node %s, number %d of %d, was being renewed; those after it have their old certificates", r.node.Name, i+1, len(renewals))
 		err := s.renewNode(ctx, ca, r)
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
@@ -115,20 +122,47 @@ func (s *maintenance) loadRenewingCA() (*mtls.Authority, error) {
 	return ca, nil
 }
 
+// readCertificatesOf reads the certificates of nodes. A revocation counts if the directory or any of them knows of it,
+// since it may have been made with another copy of the CA.
+func (s *maintenance) readCertificatesOf(machines []*memberMachine) ([]renewal, error) {
+	trust, err := smallfile.Read(s.dir.joinPath("tls", caFile))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // an upgrade needs no CA
+		return nil, err
+	}
+	renewals, errs := make([]renewal, len(machines)), make([]error, len(machines))
+	for i, m := range machines {
+		old, err := m.remote.ReadNodeTLS()
+		renewals[i], errs[i] = renewal{memberMachine: m, old: old}, m.describeError(err)
+		trust = slices.Concat(trust, []byte("\n"), old.Trust)
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	for i, r := range renewals {
+		renewals[i].isRevoked = setup.IsRevoked(r.old.Certificate, trust)
+	}
+	return renewals, nil
+}
+
+// explainRevocation says why the node gets no new key, which would undo the revocation.
+func (r renewal) explainRevocation() error {
+	return fmt.Errorf("the certificate of node %s is revoked, so set-up gives its machine no new key\n"+
+		"Remove the node. If you trust the machine again, renew it by hand: see docs/operate/keys.md", r.node.Name)
+}
+
 // checkAllRenewals finds all that speaks against renewing, before any node is changed.
-func (s *maintenance) checkAllRenewals(ca *mtls.Authority) (renewals []renewal, err error) {
-	var errs []error
-	for _, m := range s.machines {
-		r := renewal{memberMachine: m}
-		if r.old, err = m.remote.ReadNodeTLS(); err == nil {
-			err = r.checkAccepts(ca)
+func (s *maintenance) checkAllRenewals(ca *mtls.Authority) ([]renewal, error) {
+	renewals, err := s.readCertificatesOf(s.machines)
+	errs := []error{err}
+	for _, r := range renewals {
+		if !r.isRevoked {
+			errs = append(errs, r.describeError(r.checkAccepts(ca)))
 		}
-		renewals, errs = append(renewals, r), append(errs, m.describeError(err))
 	}
 	if err := errors.Join(errs...); err != nil {
 		return nil, usageError("%w\nNothing has been changed. Fix this and run the command again", err)
 	}
-	if slices.ContainsFunc(renewals, func(r renewal) bool { return r.changesCA(ca) }) {
+	if slices.ContainsFunc(renewals, func(r renewal) bool { return !r.isRevoked && r.changesCA(ca) }) {
 		return renewals, s.confirmRisk("The new certificates come from the new CA. Workers and clients whose capabilities " +
 			"have not had `weir cap refresh` since the rotation began will no longer reach the cluster.")
 	}

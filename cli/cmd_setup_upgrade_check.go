@@ -179,10 +179,18 @@ func findAgreedLevel(all *pb.StatusOfNodes) (level uint32) {
 
 // checkCertificates fills renewals. A certificate that cannot be renewed does not hold up the upgrade.
 func (u *upgrader) checkCertificates() error {
+	var machines []*memberMachine
 	for _, v := range u.nodes {
-		old, err := v.remote.ReadNodeTLS()
-		if err != nil {
-			return v.describeError(err)
+		machines = append(machines, v.memberMachine)
+	}
+	all, err := u.readCertificatesOf(machines)
+	if err != nil {
+		return err
+	}
+	for i, v := range u.nodes {
+		old := all[i].old
+		if all[i].isRevoked {
+			return v.describeError(all[i].explainRevocation())
 		}
 		left := old.Certificate.NotAfter.Sub(u.now())
 		if left <= 0 {
@@ -191,7 +199,7 @@ func (u *upgrader) checkCertificates() error {
 		if left > renewalMargin {
 			continue
 		}
-		if err := u.planRenewal(renewal{v.memberMachine, old}); err != nil {
+		if err := u.planRenewal(all[i]); err != nil {
 			u.leaveOut(fmt.Errorf("the certificate of %s, which ends on %s: %w", v.title, formatEnd(old.Certificate), err))
 		}
 	}

@@ -1,9 +1,12 @@
 package setup
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,6 +18,7 @@ import (
 type NodeTLS struct {
 	Certificate *x509.Certificate // in its file
 	Pins        []mtls.Pin        // of the CAs that it trusts
+	Trust       []byte            // its ca.pem
 	ClockSkew   time.Duration     // how far its clock is ahead of this machine's
 
 	dir string
@@ -28,7 +32,8 @@ func (r *Remote) ReadNodeTLS() (t NodeTLS, err error) {
 		return []byte(text)
 	}
 	t.dir = cmp.Or(parseSettings(read(configDir + "/" + NodeConfig))["tls-dir"].Value, tlsDir)
-	t.Pins = pinsOf(read(t.dir + "/" + caFile))
+	t.Trust = read(t.dir + "/" + caFile)
+	t.Pins = pinsOf(t.Trust)
 	certs := parseCertificates(read(t.dir + "/" + certFile))
 	if err != nil {
 		return t, err
@@ -46,14 +51,27 @@ func (r *Remote) ReadNodeTLS() (t NodeTLS, err error) {
 	return t, err
 }
 
-// replacePair gives the new files the owners and modes of the old ones. Both are on disk before the first
-// replaces anything, since a node cannot start with only one of them. printf is built into sh, so the key
-// appears in no arguments.
-const replacePair = `cd "$dir"; trap 'rm -f node-key.pem.new node.pem.new' EXIT
-write_like() { install $(stat -L -c '-o %u -g %g -m %a' "$1") /dev/stdin "$1.new"; sync "$1.new"; }
-printf %s "$key" | write_like node-key.pem
-printf %s "$certificate" | write_like node.pem
-mv -f node-key.pem.new node-key.pem; mv -f node.pem.new node.pem; sync .`
+// IsRevoked reports whether a revocation list in the text of a ca.pem has the certificate.
+func IsRevoked(cert *x509.Certificate, trust []byte) bool {
+	hasSerial := func(e x509.RevocationListEntry) bool { return e.SerialNumber.Cmp(cert.SerialNumber) == 0 }
+	for block, rest := pem.Decode(trust); block != nil; block, rest = pem.Decode(rest) {
+		list, err := x509.ParseRevocationList(block.Bytes) // other blocks are certificates
+		if err == nil && bytes.Equal(list.AuthorityKeyId, cert.AuthorityKeyId) && slices.ContainsFunc(list.RevokedCertificateEntries, hasSerial) {
+			return true
+		}
+	}
+	return false
+}
+
+// replacePair gives the new files the places, owners and modes of the old ones: a link may lead to an encrypted disk.
+// Both are on disk before the first replaces anything, since a node cannot start with only one of them. printf is
+// built into sh, so the key appears in no arguments.
+const replacePair = `key_file=$(readlink -f "$dir/node-key.pem"); cert_file=$(readlink -f "$dir/node.pem")
+trap 'rm -f "$key_file.new" "$cert_file.new"' EXIT
+write_like() { install $(stat -c '-o %u -g %g -m %a' "$1") /dev/stdin "$1.new"; sync "$1.new"; }
+printf %s "$key" | write_like "$key_file"
+printf %s "$certificate" | write_like "$cert_file"
+mv -f "$key_file.new" "$key_file"; mv -f "$cert_file.new" "$cert_file"; sync "${key_file%/*}" "${cert_file%/*}"`
 
 // ReplaceCertificate gives the machine's node a new certificate and key. A running node notices them by itself.
 func (r *Remote) ReplaceCertificate(t NodeTLS, pair mtls.Pair) error {

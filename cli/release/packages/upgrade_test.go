@@ -207,6 +207,10 @@ func (c *oldCluster) checkUpgradeRefusals() {
 	checkSays(c.t, c.own.expect("weir setup renew", 7, ""), "node n1 uses", "node n3 uses", "node n2 was not reached")
 	c.named["n2"].run("sed -i /DenyUsers/d /etc/ssh/sshd_config; systemctl restart sshd-test")
 	c.checkCopyOfNodeIsRefused()
+	c.checkRevokedNodeGetsNoKey()
+	c.named["n1"].run("cp -p /etc/weir/node.yaml .; echo 'log-budgt: 5GiB' >>/etc/weir/node.yaml")
+	c.own.expect(upgradePackage, 2, "log-budgt")
+	c.named["n1"].run("cp -p node.yaml /etc/weir")
 	if now := c.listPIDs("n1", "n2", "n3", "w1", "w2"); now != pids {
 		c.t.Errorf("the processes have changed from %q to %q", pids, now)
 	}
