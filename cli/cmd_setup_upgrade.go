@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -24,7 +25,7 @@ const setupUpgradeHelp = "Take a package, or else this program, to every machine
 	"at a time, once `weir raft may-stop --votes-only` says yes, and the leader last. With one or two voters that is an outage, so " +
 	"it asks first. Then it restarts the workers, each when its builds have ended: one first, then a few at a time.\n\n" +
 	"It stops at the first machine that does not come back healthy. After a failure or an interruption, run it again: it skips " +
-	"what is done. Until the last node has been upgraded, the old package takes the cluster back." + `
+	"what is done. Until the last node has been upgraded, the old package takes the cluster back; the command asks before it installs an older release." + `
 
 Exit codes:
   0  all nodes and workers run the new weir
@@ -150,7 +151,7 @@ func (u *upgrader) upgradeCluster(ctx context.Context) error {
 	}
 	u.noteBuildAges(ctx)
 	u.printSteps()
-	risk := u.describeOutage()
+	risk := strings.TrimSpace(u.describeDowngrade() + " " + u.describeOutage())
 	if u.isDryRun {
 		u.printDryRunEnd(risk)
 		return u.reportLeftOut("the upgrade would leave out:")

@@ -92,6 +92,23 @@ func (v *memberService) nameOldBuild(b setup.Build) string {
 	return b.Release()
 }
 
+// describeDowngrade returns what the user must agree to if a service runs, or would start, a newer release than the target.
+func (u *upgrader) describeDowngrade() string {
+	var newer []string
+	for _, v := range slices.Concat(u.nodes, u.workers) {
+		for _, b := range []setup.Build{v.found.Build, v.staged.Installed} {
+			if setup.IsOlderRelease(u.target.Release(), b.Release()) {
+				newer = append(newer, v.title+" has "+b.Release())
+				break
+			}
+		}
+	}
+	if len(newer) == 0 {
+		return ""
+	}
+	return ui.Clean(fmt.Sprintf("This goes back to an older release, %s: %s.", u.target.Release(), abbreviateNames(newer)))
+}
+
 // describeOutage returns what the user must agree to, or "".
 func (u *upgrader) describeOutage() string {
 	if !u.before.Quorum {

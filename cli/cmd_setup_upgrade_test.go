@@ -85,3 +85,37 @@ func TestUpgradeTakesOneWorkerFirstAndThenHalfOfEachPool(t *testing.T) {
 		t.Errorf("it takes %d of five workers at once, and %d of one", linux, arm)
 	}
 }
+
+func TestUpgradeAsksBeforeItGoesBack(t *testing.T) {
+	for _, c := range []struct {
+		runs, installed string
+		asks            bool
+	}{
+		{"0.4.0", "0.4.0", false}, {"1.3.0-rc.1", "1.3.0", false}, {"dev", "dev", false},
+		{"1.10.0 (commit c, date d)", "1.3.0", true}, {"", "1.3.1", true},
+	} {
+		v := serviceRunning(setup.Build{Version: c.runs}, nil)
+		v.staged.Installed.Version = c.installed
+		u := &upgrader{target: newBuild, workers: []*memberService{v}}
+		if question := u.describeDowngrade(); (question != "") != c.asks {
+			t.Errorf("where %q runs and %q is installed, it asks %q", c.runs, c.installed, question)
+		}
+	}
+}
+
+func TestInterruptedUpgradeSaysHowFarItHasCome(t *testing.T) {
+	u := &upgrader{maintenance: &maintenance{}, target: newBuild}
+	checkNote := func(want string) {
+		t.Helper()
+		if got := strings.Join(strings.Fields(u.describeInterruption()), " "); !strings.HasSuffix(got, want+" To go on, run the same command again.") {
+			t.Errorf("it says %q, want %q", got, want)
+		}
+	}
+	checkNote("nothing has been changed")
+	u.workers = []*memberService{serviceRunning(newBuild, &pb.Worker{}), serviceRunning(oldBuild, &pb.Worker{})}
+	u.workers[0].title, u.workers[1].title = "w1", "w2"
+	u.noteFoundStages()
+	checkNote("with the new weir: w1 not restarted yet: w2")
+	u.noteStage(u.workers[1], stageDraining)
+	checkNote("after the running ones: w2")
+}

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/mod/semver"
+
 	"github.com/weirbuild/weir/cli/internal/sshshell"
 )
 
@@ -21,6 +23,12 @@ type Build struct {
 func (b Build) Release() string {
 	release, _, _ := strings.Cut(b.Version, " ")
 	return release
+}
+
+// IsOlderRelease reports whether release a came before b. A build without a number, such as dev, has no place in that order.
+func IsOlderRelease(a, b string) bool {
+	a, b = "v"+strings.TrimPrefix(a, "v"), "v"+strings.TrimPrefix(b, "v")
+	return semver.IsValid(a) && semver.Compare(a, b) < 0
 }
 
 // Process is the state of a service on another machine at one moment.

@@ -20,9 +20,10 @@ const PreviousProgram = PlainProgram + ".previous"
 // released ones cannot do, since it may be an earlier release that the cluster goes back to.
 type Upgrade struct {
 	New          Build
-	UsesPackage  bool // the machine has weir's package, and is to get the new one
-	UsesPlain    bool // a service runs PlainProgram, which is to be replaced
-	IsPathHidden bool // no service runs PlainProgram, but it is another build and comes first in PATH
+	Installed    Build // that its first service would start now
+	UsesPackage  bool  // the machine has weir's package, and is to get the new one
+	UsesPlain    bool  // a service runs PlainProgram, which is to be replaced
+	IsPathHidden bool  // no service runs PlainProgram, but it is another build and comes first in PATH
 
 	remote *Remote
 }
@@ -72,6 +73,9 @@ func (r *Remote) StageUpgrade(packages, programs []string) (u *Upgrade, err erro
 	}
 	u = &Upgrade{remote: r, UsesPlain: slices.Contains(programs, PlainProgram)}
 	if u.New, err = r.readBuild("weir"); err != nil {
+		return nil, err
+	}
+	if u.Installed, err = r.readBuild(programs[0]); err != nil {
 		return nil, err
 	}
 	plain, err := r.readBuild(PlainProgram)

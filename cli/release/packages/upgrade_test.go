@@ -158,7 +158,8 @@ func TestSetupUpgradeWithFaults(t *testing.T) {
 			t.Errorf("it has not stopped at the first node:\n%s", said)
 		}
 	}
-	c.own.expect(goBack, 0, "The cluster runs 0.4.0")
+	c.own.expect(goBack, 2, "This goes back to an older release, 0.4.0")
+	c.own.expect(goBack+" --yes", 0, "The cluster runs 0.4.0")
 	c.checkRuns("0.4.0", "n1", "n2", "n3", "w1", "w2")
 	for _, name := range []string{"n1", "n2", "n3"} {
 		healNewWeir(c.named[name])
