@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/sshshell"
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -86,7 +88,8 @@ func (r *hostRemoval) removeMachine(ctx context.Context) error {
 			return err
 		}
 	}
-	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker, r.forgetWorkers, r.deleteMachineData, r.updateDirectory} {
+	for _, step := range []func(context.Context) error{r.stopNode, r.drainWorkers, r.stopWorker, r.forgetWorkers, r.deleteMachineData, r.updateOtherNodes, r.updateDirectory} {
+		r.noteState("%s is partly removed: the steps above are done", r.name)
 		if err := step(ctx); err != nil {
 			return withRepeatAdvice(err)
 		}
@@ -257,6 +260,53 @@ func (r *hostRemoval) deleteMachineData(context.Context) error {
 		}
 		return strings.TrimSpace(ofNode + "\n" + ofWorker), err
 	})
+}
+
+// updateOtherNodes takes a removed node out of the others' join, since its address may later be given to another machine.
+func (r *hostRemoval) updateOtherNodes(ctx context.Context) error {
+	if r.host.Node == nil || r.host.Node.Host == "" { // no list has its address any more
+		return nil
+	}
+	list, err := r.cluster.admin.Members().ListMembers(ctx, &pb.ListMembersRequest{})
+	if err != nil {
+		return err
+	}
+	address := r.host.Node.Address()
+	if slices.ContainsFunc(list.Members, func(m *pb.Member) bool { return m.Address == address }) { // its successor
+		return nil
+	}
+	for _, h := range r.cluster.plan.ListHosts(list.Members, nil) {
+		if h.Member == nil {
+			continue
+		}
+		var peers []string
+		for _, m := range list.Members {
+			if m != h.Member {
+				peers = append(peers, m.Address)
+			}
+		}
+		r.printStatus("taking %s out of the configuration of node %s", ui.Clean(r.host.Node.Name), ui.Clean(h.Node.Name))
+		if err := r.removeFromJoin(ctx, h, peers); err != nil {
+			r.printStatus("warning: %v\n  Take %s out of join in its /etc/weir/node.yaml yourself; that needs no restart", err, ui.Clean(address))
+		}
+	}
+	return nil
+}
+
+func (r *hostRemoval) removeFromJoin(ctx context.Context, h setup.Host, peers []string) (failures error) {
+	for _, login := range r.cluster.plan.ListLogins(h) {
+		m := &sshMachine{Destination: sshshell.Destination{Text: login}}
+		err := r.ssh.logInTo(ctx, m)
+		if err == nil {
+			err = m.remote.RemoveFromJoin(r.cluster.pins, h.Node.Name, r.host.Node.Address(), peers)
+			m.remote.Close()
+		}
+		if err == nil {
+			return nil
+		}
+		failures = errors.Join(failures, m.describeError(err))
+	}
+	return failures
 }
 
 // updateDirectory takes the machine out of the capabilities and the plan. A node's certificate stays, since

@@ -37,12 +37,7 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 	if bootstrapExpect != "" {
 		fmt.Fprintf(&b, "bootstrap-expect: %s\n", bootstrapExpect)
 	}
-	if len(join) > 0 {
-		b.WriteString("join:\n")
-	}
-	for _, address := range join {
-		fmt.Fprintf(&b, "  - %q\n", address)
-	}
+	b.WriteString(formatJoin(join))
 	fmt.Fprintf(&b, "profile: %s\n\ntls-dir: %s\ndata-dir: %s\nlog-json: true\n\n", f.Profile, tlsDir, nodeDataDir)
 	b.WriteString("# To let other machines read /metrics:\n# http-listen: \":7001\"\n")
 	return config{NodeConfig, appendSettings(b.String(), f.Settings), map[string]string{"advertise": self.Address(), "tls-dir": tlsDir}}

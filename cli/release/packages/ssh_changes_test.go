@@ -86,6 +86,9 @@ func checkRemovals(own *machine, named map[string]*machine) {
 	n4.run(fmt.Sprintf(isDisabled, "weir-server") + "; [ -s /var/lib/weir/node-id ]")
 	own.expect("(weir raft list"+asAdmin+"; cd weir-cluster; cat plan.json n1.setup) | grep -w n4 | grep -v '^[A-Za-z0-9+/]*$'", 1, "")
 	own.expect("grep n4.example.org weir-cluster/*.cap", 1, "")
+	for _, name := range []string{"n1", "n2", "n3"} {
+		named[name].expect("grep n4.example.org /etc/weir/node.yaml", 1, "")
+	}
 	own.expect(addNode, 2, "which was removed")
 	own.expect("weir setup remove n3", 2, "the cluster stops if any other voter fails")
 	own.expect("weir setup remove w9", 2, "no machine called w9")
@@ -177,6 +180,7 @@ func TestSetupRemovesDeadAndLastMachines(t *testing.T) {
 	own.expect("weir setup remove n1 --yes --delete-data", 0, "removed node n1")
 	own.run(`sed -i '/ProxyJump/d' /root/.ssh/config`)
 	own.expect("weir setup remove n4", 0, "removed node n4")
+	named["n2"].expect("grep -e join -e n4.example.org /etc/weir/node.yaml", 1, "")
 	own.expect("weir setup remove n2", 4, "would lose its majority")
 	own.expect("weir job download "+job+" out --connect weir-cluster/ci.cap; cat out/file", 0, "kept")
 	own.expect(sshCommand+"n2 --worker n2", 0, "The cluster works")

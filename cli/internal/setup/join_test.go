@@ -1,0 +1,38 @@
+//go:build unix
+
+package setup
+
+import "testing"
+
+func TestRemoveFromJoinKeepsTheRestOfTheFile(t *testing.T) {
+	const head, tail = "# mine\nbootstrap-expect: 3\n", "# also mine\nlog-budget: 5GiB\n"
+	const onlyA, onlyC = head + "join:\n  - \"a:1\"\n" + tail, head + "join:\n  - \"c:1\"\n" + tail
+	for join, want := range map[string]string{
+		"join:\n  - \"a:1\"\n  - \"b:1\"\n": onlyA,
+		"join:\n- b:1\n- a:1\n":             onlyA,
+		"join: [a:1, \"b:1\"]\n":            onlyA,
+		"join: a:1,b:1\n":                   onlyA,
+		"join: [b:1]\n":                     onlyC,
+		"join: [b:11] # stays\n":            head + "join: [b:11] # stays\n" + tail,
+		"join: [\n  a:1, b:1\n]\n":          "",
+		"\"join\": [a:1, b:1]\n":            "",
+	} {
+		got, err := removeFromJoin(head+join+tail, "b:1", []string{"c:1"})
+		if got != want || (err != nil) != (want == "") {
+			t.Errorf("%q becomes %q, want %q: %v", join, got, want, err)
+		}
+	}
+}
+
+// Otherwise set-up would take the file for an edited one, and not tell it of nodes that are added later.
+func TestLastNodeGetsTheConfigurationOfAnOnlyNode(t *testing.T) {
+	f := newNodeFile(newAuthority(), "n1")
+	text := nodeConfig(f).text
+	for _, gone := range []Node{f.Nodes[1], f.Nodes[2]} {
+		f.RemoveNode(gone.Name)
+		text = must(removeFromJoin(text, gone.Address(), f.joinAddresses()))
+	}
+	if want := nodeConfig(f).text; text != want {
+		t.Errorf("got\n%s\nwant\n%s", text, want)
+	}
+}
