@@ -53,9 +53,16 @@ func newSetupSSH(e *env) *cobra.Command {
 			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
 				return usageError("%w", err)
 			}
+			if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
+				return err
+			}
 			if err := s.checkMachines(c.Context()); err != nil {
 				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
 			}
+			if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
+				return err
+			}
+			s.noteState("the machines are partly set up, and the services that have started keep running")
 			return s.setUpMachines(c.Context())
 		},
 	}
@@ -104,7 +111,8 @@ type sshMachine struct {
 	remote     *setup.Remote
 	identity   setup.Identity // what it is in the cluster already
 
-	hasOtherVersion bool // it has or gets a weir that no node runs
+	version         string // of the weir that it has or gets
+	hasOtherVersion bool   // it has or gets a weir that no node runs
 }
 
 func (m *sshMachine) becomesNode() bool   { return m.node != nil && m.identity.Node == "" }
@@ -133,6 +141,9 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 	}
 	files, err := s.draftFiles()
 	if err != nil {
+		return err
+	}
+	if err := s.refuseRevokedPoolFile(ctx, files.worker, open); err != nil {
 		return err
 	}
 	s.learnFromOthers(ctx, open)

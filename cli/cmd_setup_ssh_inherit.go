@@ -126,6 +126,7 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	if err != nil {
 		return "", err
 	}
+	m.version = version
 	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
 	switch running := strings.Join(s.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && m.hasOtherVersion:
@@ -139,6 +140,17 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
 	return said, nil
+}
+
+// describeOlderPackage returns a question about a --package that is older than every node, or "".
+func (s *sshSetup) describeOlderPackage() string {
+	for _, m := range s.machines {
+		isNotNewer := func(running string) bool { return !setup.IsOlderRelease(m.version, running) }
+		if len(s.packages) > 0 && m.hasOtherVersion && m.remote.WillInstall() && !slices.ContainsFunc(s.nodeVersions, isNotNewer) {
+			return ui.Clean(fmt.Sprintf("The package has weir %s, which is older than the nodes' %s.", m.version, strings.Join(s.nodeVersions, " and ")))
+		}
+	}
+	return ""
 }
 
 // preparePackageOrProgram takes the package on the command line, or else that of the other machines. If that cannot

@@ -123,7 +123,7 @@ func (s *sshSetup) extendPlan(ctx context.Context) error {
 	case len(s.added) >= 3 && len(s.added) == len(s.machines):
 		return fmt.Errorf("%s has a cluster of other nodes (%s): for a new one, name a new directory with --dir; to add these nodes, also name one of its own", s.dir, before)
 	}
-	return s.refuseDeletedPoolFile()
+	return nil
 }
 
 // planWorkers names each worker after its destination.

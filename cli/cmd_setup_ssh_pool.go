@@ -7,10 +7,15 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/charmbracelet/x/term"
+
 	"github.com/weirbuild/weir/cli/internal/setup"
+	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/capability"
+	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/proto/reason"
 )
 
 // findPoolFile returns the file with the capability of a pool's workers. For another pool than the plan's, that is
@@ -51,8 +56,11 @@ func (e *env) refreshCapabilities(ctx context.Context, d clusterDir, plan setup.
 		if !hasFile(file) {
 			continue
 		}
-		if err := (refreshOptions{}).refreshFile(ctx, e, file); err != nil {
-			e.printStatus("warning: %v", err)
+		switch err := (refreshOptions{}).refreshFile(ctx, e, file); {
+		case client.Reason(err) == reason.Unauthenticated:
+			e.printStatus("skipped %s, which was revoked, or whose pool or client was deleted", file)
+		case err != nil:
+			e.printStatus("warning: %s", errorMessage(err))
 		}
 	}
 	e.printStatus("run `weir cap refresh` on your other capability files too")
@@ -86,17 +94,54 @@ func (s *sshSetup) choosePool(isGiven bool) error {
 	return fsm.ValidateName("pool", s.pool)
 }
 
-// refuseDeletedPoolFile refuses the capability of a further pool that the cluster no longer has. It was revoked with the pool.
-func (s *sshSetup) refuseDeletedPoolFile() error {
-	isListed := slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool })
-	if s.pool == s.plan.Pool || isListed || len(s.listedPools) == 0 {
+func (s *sshSetup) isPoolListed() bool {
+	return slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool })
+}
+
+// describeNewPool returns a question about a further pool that is to be created, since its name may be mistyped, or "".
+func (s *sshSetup) describeNewPool() string {
+	if len(s.listedPools) == 0 || s.isPoolListed() || hasFile(s.dir.findPoolFile(s.plan, s.pool)) {
+		return ""
+	}
+	var names []string
+	for _, p := range s.listedPools {
+		names = append(names, ui.Clean(p.Name))
+	}
+	return fmt.Sprintf("This creates the new pool %s. So far the cluster has: %s.", s.pool, abbreviateNames(names))
+}
+
+// confirmAtTerminal announces what may be a mistake, if anything. It asks only at a terminal, so that scripts go on.
+func (s *sshSetup) confirmAtTerminal(doubt string) error {
+	if doubt == "" {
 		return nil
 	}
-	file := s.dir.findPoolFile(s.plan, s.pool)
-	if c, err := capability.Load(file); err == nil && c.Param(capability.ParamPending) == "" {
-		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.pool, file)
+	s.announceRisk(doubt)
+	in, isFile := s.stdin.(*os.File)
+	if isFile && term.IsTerminal(in.Fd()) && terminalWidth(s.stderr) > 0 && !s.askToGoOn() {
+		return usageError("nothing has been changed: the answer was not yes")
 	}
 	return nil
+}
+
+// refuseRevokedPoolFile refuses to hand out a capability that the cluster no longer takes, as after its pool was deleted.
+func (s *sshSetup) refuseRevokedPoolFile(ctx context.Context, c capability.Capability, machines []*sshMachine) error {
+	isNeeded := s.pool != s.plan.Pool || slices.ContainsFunc(machines, (*sshMachine).becomesWorker)
+	if !isNeeded || len(s.members) == 0 || c.Param(capability.ParamPending) != "" {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, stopCheckTimeout)
+	defer cancel()
+	_, err := refreshOptions{}.listMembers(ctx, s.env, c)
+	switch file := s.dir.findPoolFile(s.plan, s.pool); {
+	case client.Reason(err) != reason.Unauthenticated:
+		return nil
+	case s.isPoolListed():
+		return fmt.Errorf("%s was revoked: replace it with a capability that the workers of pool %s use now", file, s.pool)
+	case s.pool == s.plan.Pool:
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: name another pool with --pool, or delete that file and run `weir pool create %[1]s --worker-cap %[2]s`", s.pool, file)
+	default:
+		return fmt.Errorf("pool %s was deleted, so %s no longer works: to create the pool again, delete that file first", s.pool, file)
+	}
 }
 
 // loadPoolCapability returns the capability for the named workers. For a new pool it makes one, only in memory.
@@ -105,7 +150,7 @@ func (s *sshSetup) loadPoolCapability() (capability.Capability, error) {
 	if hasFile(file) || s.pool == s.plan.Pool {
 		return capability.Load(file)
 	}
-	if slices.ContainsFunc(s.listedPools, func(p *pb.Pool) bool { return p.Name == s.pool }) {
+	if s.isPoolListed() {
 		return capability.Capability{}, fmt.Errorf("pool %s exists, but %s has no capability for its workers: copy /etc/weir/worker.cap from one of them to %s", s.pool, s.dir, file)
 	}
 	if len(s.listedPools) == 0 {

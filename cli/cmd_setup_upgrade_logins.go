@@ -226,19 +226,24 @@ func nameWorker(w *pb.Worker) string { return ui.Clean("worker " + w.Pool + "/" 
 
 // confirmRisk announces a risk, and asks unless --yes was given.
 func (s *maintenance) confirmRisk(risk string) error {
-	fmt.Fprintf(s.stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
-	if s.yes {
-		return nil
-	}
-	fmt.Fprint(s.stderr, "Go on? Type yes: ")
-	var answer string
-	if _, err := fmt.Fscanln(s.stdin, &answer); err != nil {
-		fmt.Fprintln(s.stderr)
-	}
-	if answer != "yes" {
+	s.announceRisk(risk)
+	if !s.yes && !s.askToGoOn() {
 		return usageError("nothing has been changed: the answer was not yes; --yes goes on without asking")
 	}
 	return nil
+}
+
+func (e *env) announceRisk(risk string) {
+	fmt.Fprintf(e.stderr, "\n%s\n", strings.Join(ui.Wrap(risk, 78), "\n"))
+}
+
+func (e *env) askToGoOn() bool {
+	fmt.Fprint(e.stderr, "Go on? Type yes: ")
+	var answer string
+	if _, err := fmt.Fscanln(e.stdin, &answer); err != nil {
+		fmt.Fprintln(e.stderr)
+	}
+	return answer == "yes"
 }
 
 // listErrors puts errors below a heading, one to a paragraph.

@@ -78,7 +78,8 @@ func checkRemovals(own *machine, named map[string]*machine) {
 	own.expect("weir setup remove w1 --delete-data", 0, "kept /var/lib/weir-worker/notes")
 	w1.run(`rm /var/lib/weir-worker/notes; [ ! -e /etc/weir/worker.cap ]; ! find /var/lib/weir-worker /var/lib/weir-work -mindepth 1 | grep .`)
 	own.run("mv weir-cluster/ci.cap ci.removed")
-	own.expect(addToPool, 0, "succeeded on worker w4")
+	own.expect("echo no | script --quiet --return --command '"+addToPool+"' typescript", 2, "Go on?")
+	checkSaid(own, own.expect(addToPool, 0, "succeeded on worker w4"), "This creates the new pool arm")
 	own.expect("weir worker list arm"+asAdmin, 0, "w4")
 
 	n4.run("echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")

@@ -129,6 +129,15 @@ func TestSetupChangesToOldCluster(t *testing.T) {
 	c.own.run("weir setup remove w2 --delete-data; " + addToArm + "; weir setup remove w2 --delete-data; weir pool delete arm" + asAdmin)
 	c.own.expect(addToArm, 2, "pool arm was deleted")
 	c.own.expect("rm weir-cluster/worker-arm.cap; "+addToArm, 0, "succeeded on worker w2")
+
+	c.own.run("weir setup remove w1 --delete-data; weir pool delete linux" + asAdmin)
+	c.own.expect(sshCommand+"--worker admin@w1", 2, "pool linux was deleted")
+	c.own.run("weir pool create linux --worker-cap linux.cap" + asAdmin)
+	c.own.expect(sshCommand+"--worker admin@w1", 2, "weir-cluster/worker.cap was revoked")
+	said := c.own.expect(sshCommand+"admin@w1", 0, "skipped weir-cluster/worker.cap, which was revoked")
+	if strings.Contains(said, "rpc error") {
+		t.Errorf("it shows a raw error:\n%s", said)
+	}
 }
 
 // crashNewWeir kills a service three seconds after each start of release 1.3.0, until healNewWeir.
