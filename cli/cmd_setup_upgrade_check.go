@@ -116,7 +116,7 @@ func (u *upgrader) stageOnMachine(m *upgradeMachine) (err error) {
 	if err != nil || m.node == nil {
 		return err
 	}
-	return m.staged.CheckNodeConfig(programs[0])
+	return m.staged.CheckNodeConfig(m.services[0].found)
 }
 
 // findServices reads the state of a machine's node and worker, in this order.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/weirbuild/weir/internal/lazyregexp"
 	"github.com/weirbuild/weir/proto/pb"
@@ -166,12 +167,14 @@ mv -f %[1]s.new %[1]s`, PlainProgram, PreviousProgram, isOldSound))
 	return nil
 }
 
-// CheckNodeConfig refuses a configuration that the installed program accepts, and the new one does not. What
-// both refuse may work with the unit's environment.
-func (u *Upgrade) CheckNodeConfig(installed string) error {
-	const check = " server --check --config " + configDir + "/" + NodeConfig
-	if _, err := u.remote.shell.Run("! " + installed + check + " >/dev/null 2>&1 || ./weir" + check); err != nil {
-		return fmt.Errorf("the new weir refuses %s/%s: %w", configDir, NodeConfig, err)
+// CheckNodeConfig refuses a configuration with which the new program would not start. What the installed one refuses
+// too may work with the unit's environment, unless the file has changed since the node started with it.
+func (u *Upgrade) CheckNodeConfig(node Process) error {
+	const file = configDir + "/" + NodeConfig
+	const check = " server --check --config " + file
+	isProven := fmt.Sprintf("[ $(($(date +%%s) - $(stat -L -c %%Y %s))) -ge %d ]", file, node.Age/time.Second)
+	if _, err := u.remote.shell.Run(fmt.Sprintf("{ %s && ! %s%s; } >/dev/null 2>&1 || ./weir%[3]s", isProven, node.Program, check)); err != nil {
+		return fmt.Errorf("the new weir refuses %s: %w", file, err)
 	}
 	return nil
 }
