@@ -59,7 +59,7 @@ type Remote struct {
 	installed  string // path of its weir; empty: it has none
 	isMember   bool   // it has the keys of a node or a worker
 	hasPackage bool   // it is installed completely
-	manager    string // apt-get, dnf, or empty
+	manager    string // apt-get, dnf, or empty; dnf wherever rpm has installed weir
 
 	program     string // the weir that takes requests
 	packageFile string // in the shell's directory; empty: none is to be installed
@@ -72,7 +72,8 @@ for path in ` + PlainProgram + " " + PackagedProgram + `; do [ ! -x $path ] || e
 data=$(sed -n 's/ *#.*//; s/^data-dir: *//p' ` + configDir + "/" + NodeConfig + ` 2>/dev/null | tr -d "\"'")
 ! ls -A "${data:-` + nodeDataDir + `}" 2>/dev/null | grep -qvx lost+found || echo data=yes
 [ ! -x ` + PackagedProgram + ` ] || dpkg-query -W -f '${db:Status-Status}\n' weir 2>/dev/null | grep -qvx installed || echo package=yes
-for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done`
+for name in dnf apt-get; do ! command -v $name >/dev/null || echo manager=$name; done
+[ ! -x ` + PackagedProgram + ` ] || ! command -v rpm >/dev/null || dpkg-query -S ` + PackagedProgram + ` >/dev/null 2>&1 || ! rpm -q weir >/dev/null 2>&1 || echo manager=dnf`
 
 // OpenRemote logs in to a machine as root. The caller must call Close.
 func OpenRemote(ctx context.Context, d sshshell.Destination, ask sshshell.AskPassword) (*Remote, error) {

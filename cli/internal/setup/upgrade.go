@@ -36,24 +36,31 @@ type packageCommands struct {
 	install   string // also goes back, replaces a package of the same version, and repairs an interrupted installation
 }
 
-// These use dpkg and rpm themselves, as apt and dnf skip another build of the installed version. dpkg does not wait
-// for its lock, and forgets a hold.
+// awaitLock defines a function that repeats a command for up to ten minutes while another installation has the lock.
+// dpkg never waits for that, and rpm only at a terminal.
+const awaitLock = `await_lock() {
+	tries=0
+	until "$@" >log 2>&1; do
+		tries=$((tries + 1))
+		if [ $tries = 600 ] || ! grep -q -e 'locked by another' -e 'transaction lock .*temporarily unavailable' log; then cat log; exit 1; fi
+		sleep 1
+	done
+}
+`
+
+// These use dpkg and rpm themselves, as apt and dnf skip another build of the installed version. dpkg forgets a hold.
 var commandsByManager = map[string]packageCommands{
 	"apt-get": {
 		isPresent: `dpkg-query -W -f '${db:Status-Status}\n' weir | grep -qvx -e not-installed -e config-files`,
 		isCurrent: `[ "$(dpkg-query -W -f '${db:Status-Status} ${Version}' weir)" = "installed $(dpkg-deb -f weir.deb Version)" ]`,
-		install: `selection=$(dpkg --get-selections weir); tries=0
-until DEBIAN_FRONTEND=noninteractive dpkg --force-confold --install weir.deb >log 2>&1; do
-	tries=$((tries + 1))
-	if [ $tries = 600 ] || ! grep -q 'locked by another' log; then cat log; exit 1; fi
-	sleep 1
-done
+		install: awaitLock + `selection=$(dpkg --get-selections weir)
+await_lock env DEBIAN_FRONTEND=noninteractive dpkg --force-confold --install weir.deb
 case $selection in *hold) echo "$selection" | dpkg --set-selections ;; esac`,
 	},
 	"dnf": {
 		isPresent: `rpm -q weir`,
 		isCurrent: `[ "$(rpm -q weir)" = "$(rpm -qp weir.rpm)" ]`,
-		install:   `rpm --upgrade --force weir.rpm`,
+		install:   awaitLock + `await_lock rpm --upgrade --force weir.rpm`,
 	},
 }
 
