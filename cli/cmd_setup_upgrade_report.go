@@ -166,7 +166,7 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 func (v *memberService) describeState() string {
 	p, err := v.readProcess()
 	if err != nil {
-		return "unknown: the connection is lost"
+		return "unknown: it cannot be asked"
 	}
 	var state string
 	switch {

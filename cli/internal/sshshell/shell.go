@@ -137,9 +137,12 @@ done; echo "` + s.marker + ` $dir"; }`)
 	return err
 }
 
+// explainUnwritableDir follows each script, whose own words are lost if its output cannot be written.
+const explainUnwritableDir = `[ $code = 0 ] || (echo >room && rm room) 2>/dev/null || echo "cannot write to $dir: its disk is full, or it was deleted"`
+
 // Run runs a script with sh -e, and returns all that it prints. If it fails, that is the error's text.
 func (s *Shell) Run(script string) (string, error) {
-	code, said, err := s.sendLine(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; echo \"%s $code\"; }", script, s.marker))
+	code, said, err := s.sendLine(fmt.Sprintf("{ (set -e\n%s\n) </dev/null >output 2>&1; code=$?; cat output; %s; echo \"%s $code\"; }", script, explainUnwritableDir, s.marker))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("lost the connection: %w", err)
