@@ -65,6 +65,8 @@ type Endpoint struct {
 	kept        []*pb.ConsoleFrame // sent or to be sent, and not consumed
 	firstKept   uint64
 	keptBytes   int
+	totalBytes  int64     // of all frames so far
+	latest      *exchange // never nil
 	isDelivered bool
 	mayDrop     bool // data is dropped when the window is full
 	isCut       bool // some was
@@ -80,7 +82,7 @@ type Endpoint struct {
 
 // New returns an endpoint without a stream.
 func New() *Endpoint {
-	e := &Endpoint{delivered: make(chan struct{})}
+	e := &Endpoint{delivered: make(chan struct{}), latest: &exchange{over: true}}
 	e.hasRoom.L, e.hasFrame.L, e.hasMessage.L = &e.mu, &e.mu, &e.mu
 	return e
 }
@@ -112,9 +114,10 @@ func (e *Endpoint) SendEnd(outcome *pb.Outcome) {
 func (e *Endpoint) keepFrame(f *pb.ConsoleFrame) {
 	e.kept = append(e.kept, f)
 	e.keptBytes += frameCost(f)
+	e.totalBytes += int64(frameCost(f))
 }
 
-// Data returns a writer for standard input or standard output. It blocks while the window is full.
+// Data returns a writer for standard input or standard output. It blocks while the window or the line is full.
 func (e *Endpoint) Data() io.Writer { return dataWriter{e, false} }
 
 // ErrorData is like Data, for standard error.
@@ -144,7 +147,7 @@ func (w dataWriter) Write(p []byte) (n int, err error) {
 func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	for e.keptBytes >= Window && !e.closed && !e.mayDrop {
+	for (e.keptBytes >= Window || e.isLineFull()) && !e.closed && !e.mayDrop {
 		e.hasRoom.Wait()
 	}
 	switch {
@@ -157,6 +160,13 @@ func (e *Endpoint) sendData(f *pb.ConsoleFrame) error {
 		e.hasMessage.Broadcast()
 	}
 	return nil
+}
+
+// isLineFull reports whether further data would wait long for the line. Without a stream, the whole window may be used.
+func (e *Endpoint) isLineFull() bool {
+	x := e.latest
+	unsentBytes := min(int64(e.keptBytes), e.totalBytes-x.nextByte)
+	return !x.over && !x.pacer.hasRoomAfter(unsentBytes)
 }
 
 // StopWaiting makes writers drop the rest of their data once the window is full. The last frame says

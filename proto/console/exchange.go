@@ -15,16 +15,22 @@ type exchange struct {
 	over      bool
 	hasSent   bool
 	nextFrame uint64
+	nextByte  int64 // where that frame begins, in the endpoint's totalBytes
 	acksSent  uint64
 	toldEnd   bool
 	control   Control
+
+	pacer         pacer
+	receivedProbe uint64
+	answeredProbe uint64
 }
 
 // Exchange sends and receives over a stream until that breaks, and returns why. It begins with the first frame
 // that the other side has not consumed. inspect sees each message first, and may end the exchange with an
 // error. endStream must make the stream's calls return.
 func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.ConsoleMessage) error) error {
-	x := &exchange{}
+	x := &exchange{pacer: newPacer()}
+	e.changeAndWake(func() { e.latest = x })
 	var sender sync.WaitGroup
 	sender.Go(func() {
 		for m := e.awaitMessage(x); m != nil; m = e.awaitMessage(x) {
@@ -48,6 +54,22 @@ func (e *Endpoint) Exchange(s Stream, endStream func(), inspect func(*pb.Console
 		if err != nil {
 			return err
 		}
+		e.acceptProbes(x, m)
+	}
+}
+
+// acceptProbes takes in the other side's probe, and its answer to ours.
+func (e *Endpoint) acceptProbes(x *exchange, m *pb.ConsoleMessage) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	x.receivedProbe = max(x.receivedProbe, m.Probe)
+	if x.receivedProbe == 0 {
+		x.pacer.isOff = true
+	}
+	x.pacer.acceptAnswer(m.AnsweredProbe)
+	e.hasRoom.Broadcast()
+	if e.hasNews(x) {
+		e.hasMessage.Broadcast()
 	}
 }
 
@@ -66,18 +88,32 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 		m.Start, m.HangUp, m.Size, m.Resumed = e.control.Start, e.control.HangUp, e.control.Size, e.control.Resumed
 		m.Signal, m.Hurry = e.control.Signal, e.control.Hurry
 	}
-	room := messageBytes
+	if x.nextFrame < e.firstKept {
+		x.nextByte = e.totalBytes - int64(e.keptBytes)
+	}
+	size := 0
 	for _, f := range e.kept[m.Offset-e.firstKept:] {
-		if room -= frameCost(f); room < 0 && len(m.Frames) > 0 {
+		if !x.pacer.hasRoomAfter(0) || size > 0 && size+frameCost(f) > messageBytes {
 			break
 		}
 		m.Frames = append(m.Frames, f)
+		size += frameCost(f)
 	}
-	*x = exchange{hasSent: true, nextFrame: m.Offset + uint64(len(m.Frames)), acksSent: e.acksDue, toldEnd: e.hasEnd, control: e.control}
+	m.Probe = x.pacer.recordMessage(int64(size))
+	if x.answeredProbe != x.receivedProbe {
+		m.AnsweredProbe = x.receivedProbe
+	}
+	x.nextFrame = m.Offset + uint64(len(m.Frames))
+	x.nextByte += int64(size)
+	x.hasSent, x.acksSent, x.toldEnd = true, e.acksDue, e.hasEnd
+	x.control, x.answeredProbe = e.control, x.receivedProbe
 	return m
 }
 
 func (e *Endpoint) hasNews(x *exchange) bool {
 	hasFrames := max(x.nextFrame, e.firstKept) < e.firstKept+uint64(len(e.kept))
-	return !x.hasSent || hasFrames || x.acksSent != e.acksDue || x.toldEnd != e.hasEnd || x.control != e.control
+	if hasFrames && x.pacer.hasRoomAfter(0) || x.pacer.isProbeDue() || x.answeredProbe != x.receivedProbe {
+		return true
+	}
+	return !x.hasSent || x.acksSent != e.acksDue || x.toldEnd != e.hasEnd || x.control != e.control
 }

@@ -32,6 +32,10 @@ type ConsoleMessage struct {
 	Frames   []*ConsoleFrame `protobuf:"bytes,4,rep,name=frames,proto3" json:"frames,omitempty"`
 	Consumed uint64          `protobuf:"varint,5,opt,name=consumed,proto3" json:"consumed,omitempty"`           // the sender has passed on this many of the other side's frames
 	HasEnd   bool            `protobuf:"varint,6,opt,name=has_end,json=hasEnd,proto3" json:"has_end,omitempty"` // the sender has received all of the other side's frames
+	// Probes measure the line, so that little data waits on a slow one. They are numbered from 1 on each stream, and
+	// its first message has one. 0.4.0 neither sends nor answers them.
+	Probe         uint64 `protobuf:"varint,40,opt,name=probe,proto3" json:"probe,omitempty"`                                      // asks for an answer at once; 0: this message does not
+	AnsweredProbe uint64 `protobuf:"varint,41,opt,name=answered_probe,json=answeredProbe,proto3" json:"answered_probe,omitempty"` // the latest probe that the sender has received
 	// The client repeats these on every stream. They do not wait behind input that nobody reads.
 	Start         bool        `protobuf:"varint,7,opt,name=start,proto3" json:"start,omitempty"` // the command may start; a client says so to one attempt only
 	Size          *WindowSize `protobuf:"bytes,8,opt,name=size,proto3" json:"size,omitempty"`
@@ -114,6 +118,20 @@ func (x *ConsoleMessage) GetHasEnd() bool {
 		return x.HasEnd
 	}
 	return false
+}
+
+func (x *ConsoleMessage) GetProbe() uint64 {
+	if x != nil {
+		return x.Probe
+	}
+	return 0
+}
+
+func (x *ConsoleMessage) GetAnsweredProbe() uint64 {
+	if x != nil {
+		return x.AnsweredProbe
+	}
+	return 0
 }
 
 func (x *ConsoleMessage) GetStart() bool {
@@ -599,7 +617,7 @@ var File_weir_v1_console_proto protoreflect.FileDescriptor
 
 const file_weir_v1_console_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xa3\x03\n" +
+	"\x15weir/v1/console.proto\x12\aweir.v1\x1a\x11weir/v1/job.proto\"\xe0\x03\n" +
 	"\x0eConsoleMessage\x12.\n" +
 	"\x06attach\x18\x01 \x01(\v2\x16.weir.v1.AttachRequestR\x06attach\x12+\n" +
 	"\x05hello\x18\x02 \x01(\v2\x15.weir.v1.ConsoleHelloR\x05hello\x12\x16\n" +
@@ -607,6 +625,8 @@ const file_weir_v1_console_proto_rawDesc = "" +
 	"\x06frames\x18\x04 \x03(\v2\x15.weir.v1.ConsoleFrameR\x06frames\x12\x1a\n" +
 	"\bconsumed\x18\x05 \x01(\x04R\bconsumed\x12\x17\n" +
 	"\ahas_end\x18\x06 \x01(\bR\x06hasEnd\x12\x14\n" +
+	"\x05probe\x18( \x01(\x04R\x05probe\x12%\n" +
+	"\x0eanswered_probe\x18) \x01(\x04R\ransweredProbe\x12\x14\n" +
 	"\x05start\x18\a \x01(\bR\x05start\x12'\n" +
 	"\x04size\x18\b \x01(\v2\x13.weir.v1.WindowSizeR\x04size\x12\x17\n" +
 	"\ahang_up\x18\t \x01(\bR\x06hangUp\x12\x18\n" +
