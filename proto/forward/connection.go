@@ -77,6 +77,24 @@ func (c *connection) beginGrace() {
 	}
 }
 
+// resetIfAbandoned ends a connection whose socket's peer has gone after the end of its data. Nobody reads such a
+// socket, so only a write finds that out. An empty one fails once the peer has refused a keepalive probe.
+func (c *connection) resetIfAbandoned() {
+	if !c.writing.TryLock() { // that write will tell
+		return
+	}
+	defer c.writing.Unlock()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.socket == nil || c.hasEnd { // after our own end, every write fails
+		return
+	}
+	if _, err := c.socket.Write(nil); err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
+		c.hasWriteFailed = true
+		c.beginGrace()
+	}
+}
+
 // closeSocket ends all copying. The socket's peer gets a reset, unless it has been sent a clean end.
 func (c *connection) closeSocket() {
 	c.mu.Lock()

@@ -215,6 +215,26 @@ func TestConnectionsBeyondTheLimitWait(t *testing.T) {
 	testenv.Must(t, err)
 }
 
+func TestAbandonedConnectionsMakeRoom(t *testing.T) {
+	f := newFixture(t, "127.0.0.1")
+	waitingUser, slowServer := f.connect()
+	testenv.Must(t, waitingUser.CloseWrite())
+	for range MaxConnections - 1 {
+		user, server := f.connect()
+		testenv.Must(t, user.CloseWrite())
+		_, err := io.ReadAll(server)
+		// Without lingering, the system refuses at once what it would refuse after a minute.
+		testenv.Must(t, errors.Join(err, user.SetLinger(0), user.Close()))
+	}
+	testenv.Must(t, f.server.SetDeadline(time.Now().Add(time.Minute)))
+	f.connect()
+	_, err := slowServer.Write([]byte("answer"))
+	testenv.Must(t, errors.Join(err, slowServer.Close()))
+	if got, err := io.ReadAll(waitingUser); string(got) != "answer" || err != nil {
+		t.Errorf("a connection that was only half closed has got %q: %v", got, err)
+	}
+}
+
 func TestListenersTakeBothLoopbackAddresses(t *testing.T) {
 	for _, host := range []string{"127.0.0.1", "::1"} {
 		_, port := listenOnAnyPort(t, host)

@@ -11,6 +11,10 @@ import (
 // noticeInterval is the least time between two equal notices. A page may ask for its server every second.
 const noticeInterval = time.Minute
 
+// abandonedCheckInterval is how often a full tunnel looks for connections that their local program has closed. A server
+// that ignores the end of its input would keep those for ever.
+const abandonedCheckInterval = 500 * time.Millisecond
+
 // Tunnel is the user's end of a stream to a relay.
 type Tunnel struct {
 	Listeners *Listeners
@@ -97,18 +101,31 @@ func (t *Tunnel) acceptHello(m message) error {
 
 // openConnections takes connections from the listeners. Beyond the limit, they wait for others to end.
 func (t *Tunnel) openConnections() {
-	for id := uint32(0); ; id++ {
-		select {
-		case t.slots <- struct{}{}:
-		case <-t.ended:
-			return
-		}
+	for id := uint32(0); t.awaitSlot(); id++ {
 		select {
 		case a := <-t.Listeners.arrivals:
 			t.openConnection(id, a)
 		case <-t.ended:
 			return
 		}
+	}
+}
+
+// awaitSlot reports whether another connection may be opened; false: the stream has ended.
+func (t *Tunnel) awaitSlot() bool {
+	for {
+		select {
+		case t.slots <- struct{}{}:
+			return true
+		case <-t.ended:
+			return false
+		case <-time.After(abandonedCheckInterval):
+		}
+		t.mu.Lock()
+		for _, c := range t.connections {
+			c.resetIfAbandoned()
+		}
+		t.mu.Unlock()
 	}
 }
 
