@@ -61,7 +61,7 @@ func (c *Client) Attach(ctx context.Context, submitted *pb.SubmitReply, local Co
 }
 
 // CancelAttached cancels a job that this client is attached to. On a slow line the request waits behind the job's
-// input, and the answer behind its output, so the call waits as long as bytes arrive. Otherwise it gives up within seconds.
+// input, and the answer behind its output, so the call waits up to five minutes while bytes arrive. Otherwise it gives up within seconds.
 func (c *Client) CancelAttached(ctx context.Context, req *pb.CancelRequest) error {
 	if c.cancelBehindData(ctx, req) == nil {
 		return nil

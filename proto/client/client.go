@@ -20,7 +20,7 @@ import (
 )
 
 // DefaultRetryFor is how long a call retries while no node can answer it. Then the client asks the
-// nodes what is wrong. Both together take less than 5 s.
+// nodes what is wrong. Both together take less than 5 s. On a congested line, a call gets up to 20 s more.
 const DefaultRetryFor = 3500 * time.Millisecond
 
 // DefaultPatience is DefaultRetryFor.
@@ -141,7 +141,7 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 	repeat := mayRepeat(method, args)
 	before, timeout := triesOf(opts)
 	for {
-		err := c.invokeOnce(t.ctx, method, args, reply, opts, repeat, timeout)
+		err := c.invokeOnce(t, method, args, reply, opts, repeat, timeout)
 		late := status.Code(err) == codes.DeadlineExceeded
 		// A node that knows the deadline may report that it has passed before this client notices
 		// it.
@@ -164,12 +164,14 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 
 // invokeOnce sends a call to one node. If the call can also be sent to another node, it gives up on
 // a node that does not answer within timeout.
-func (c *Client) invokeOnce(ctx context.Context, method string, args, reply any, opts []grpc.CallOption, repeat bool, timeout time.Duration) error {
-	n, err := c.pool.readyNode(ctx)
+func (c *Client) invokeOnce(t *retryState, method string, args, reply any, opts []grpc.CallOption, repeat bool, timeout time.Duration) error {
+	n, err := c.pool.readyNode(t.ctx)
 	if err != nil {
 		return err
 	}
-	ctx, end := context.WithCancelCause(ctx)
+	t.allowForSlowLine()
+	timeout += delaysPerStep * t.line.recentDelay()
+	ctx, end := context.WithCancelCause(t.ctx)
 	defer end(nil)
 	if repeat { // not a deadline, because the node would then stop waiting for a leader too early
 		defer time.AfterFunc(timeout, func() { end(errLate) }).Stop()

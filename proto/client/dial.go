@@ -70,11 +70,13 @@ type nodeCredentials struct {
 }
 
 func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	begun := time.Now()
 	conn, info, err := c.TransportCredentials.ClientHandshake(ctx, authority, watchedConn{raw, c.node.traffic})
 	c.node.err.set(err)
 	if err != nil {
 		return nil, nil, err
 	}
+	c.node.line.recordRoundTrip(begun)
 	return receipts.WrapClient(conn), info, nil
 }
 

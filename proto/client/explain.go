@@ -277,10 +277,10 @@ func (c *Client) warnIfSlow(t *retryState) (stop func()) {
 	told := make(chan struct{})
 	timer := time.AfterFunc(DefaultRetryFor, func() {
 		defer close(told)
-		ctx, cancel := context.WithTimeout(t.ctx, explainTimeout)
+		ctx, cancel := context.WithTimeout(t.whole, explainTimeout)
 		defer cancel()
 		nodes := (&UnavailableError{Nodes: c.pool.surveyNodes(ctx)}).describeNodes()
-		if t.ctx.Err() == nil && !t.busy.Load() {
+		if t.whole.Err() == nil && !t.busy.Load() {
 			c.notices.reportRetry(fmt.Sprintf("no answer for %v; still trying. The nodes say:%s", DefaultRetryFor, nodes))
 		}
 	})
@@ -296,7 +296,7 @@ func (c *Client) warnIfSlow(t *retryState) (stop func()) {
 // none, it adds the reports of the other members that answer.
 func (c *Client) Survey(ctx context.Context) []NodeReport {
 	c.pool.awaitNames(ctx)
-	ctx, cancel := context.WithTimeout(ctx, 2*explainTimeout)
+	ctx, cancel := c.pool.line.withTimeout(ctx, 2*explainTimeout, delaysPerCall)
 	defer cancel()
 	return c.pool.surveyNodes(ctx)
 }
@@ -327,7 +327,8 @@ func (n *node) fetchReport(ctx context.Context, p *pool) NodeReport {
 		return r
 	}
 	r.Status, r.Err = pb.NewMembershipClient(n.conn).Status(p.outgoingContext(ctx), &pb.StatusRequest{})
-	if errors.Is(r.Err, context.DeadlineExceeded) || status.Code(r.Err) == codes.DeadlineExceeded {
+	isLate := errors.Is(r.Err, context.DeadlineExceeded) || status.Code(r.Err) == codes.DeadlineExceeded || context.Cause(ctx) == errLate
+	if r.Err != nil && isLate {
 		r.Err = fmt.Errorf("connected, but it does not answer within %v", explainTimeout)
 	}
 	return r

@@ -38,8 +38,8 @@ func watchForStall(ctx context.Context, timeout time.Duration, traffic *traffic,
 	defer end(nil)
 	isBusy := func() bool { return traffic.hasArrivedWithin(quietTimeout) }
 	timer := startPatientTimer(timeout, isBusy, func() { end(errStalled) })
-	defer timer.stop()
-	err := transfer(ctx, func() { timer.reset(timeout) })
+	defer timer.cancelTimeout()
+	err := transfer(ctx, timer.restartTimeout)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}

@@ -35,6 +35,7 @@ type node struct {
 	conn    *spread.Conn
 	err     *lastError
 	traffic *traffic
+	line    *slowLine
 }
 
 // pool has a connection to each address, and remembers which node answered last.
@@ -50,6 +51,7 @@ type pool struct {
 	level    atomic.Uint32 // a feature level that the cluster has reached; it never goes down
 	bulk     bulkNodes
 	bucket   *bucket
+	line     slowLine
 
 	releaseLookups func()
 
@@ -76,11 +78,16 @@ func newPool(addrs []string, creds credentials.TransportCredentials, header meta
 
 // newNode does not connect yet.
 func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
-	n := &node{addr: addr, err: new(lastError), traffic: traffic}
+	n := &node{addr: addr, err: new(lastError), traffic: traffic, line: &p.line}
 	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(nodeCredentials{p.creds, n}),
 		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return n.err.dialAndRecord(ctx, p.dialer, addr)
+			begun := time.Now()
+			conn, err := n.err.dialAndRecord(ctx, p.dialer, addr)
+			if err == nil {
+				p.line.recordRoundTrip(begun)
+			}
+			return conn, err
 		}),
 		grpc.WithUserAgent(p.agent),
 		grpc.WithInitialWindowSize(StreamWindow), grpc.WithInitialConnWindowSize(ConnWindow),
@@ -178,9 +185,9 @@ func (p *pool) readyListedNode(ctx context.Context, hurry bool) (*node, error) {
 
 func (n *node) isConnected() bool { return n.conn.GetState() == connectivity.Ready }
 
-// awaitConnection waits until the connection is up, for up to dialTimeout.
+// awaitConnection waits until the connection is up, for up to dialTimeout unless the line is slow.
 func (n *node) awaitConnection(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	ctx, cancel := n.line.withTimeout(ctx, dialTimeout, delaysPerStep)
 	defer cancel()
 	n.conn.Connect()
 	for {

@@ -25,12 +25,16 @@ const (
 
 // retryState is one call with its retries.
 type retryState struct {
-	ctx     context.Context
-	stop    context.CancelFunc
-	pause   time.Duration
-	last    error       // the error of the last try
-	busy    atomic.Bool // the cluster answered that it is busy
-	notices *notices
+	whole    context.Context // ends with the call
+	stop     context.CancelFunc
+	ctx      context.Context // also ends when the time for retries is over; replaced if the line turns out to be slow
+	release  context.CancelFunc
+	deadline time.Time // on a line that is not slow
+	line     *slowLine
+	pause    time.Duration
+	last     error       // the error of the last try
+	busy     atomic.Bool // the cluster answered that it is busy
+	notices  *notices
 }
 
 // notices tells the user about retries, rate-limited for each cause. During an outage it shows
@@ -76,9 +80,19 @@ func (c *Client) newTry(ctx context.Context) *retryState {
 }
 
 func (c *Client) tryFor(ctx context.Context, retryFor time.Duration) *retryState {
-	t := &retryState{pause: initialBackoff, notices: c.notices}
-	t.ctx, t.stop = context.WithTimeout(ctx, retryFor)
+	t := &retryState{pause: initialBackoff, notices: c.notices, deadline: time.Now().Add(retryFor), line: &c.pool.line}
+	t.whole, t.stop = context.WithCancel(ctx)
+	t.ctx, t.release = context.WithDeadline(t.whole, t.deadline)
 	return t
+}
+
+// allowForSlowLine puts off the end of the retries if the line has turned out to be slow.
+func (t *retryState) allowForSlowLine() {
+	delay := t.line.recentDelay()
+	if delay > 0 {
+		t.release()
+		t.ctx, t.release = context.WithDeadline(t.whole, t.deadline.Add(delaysPerCall*delay))
+	}
 }
 
 // deadlineMargin is the time before a call's deadline in which a failure says nothing about the node:
@@ -92,6 +106,7 @@ func (t *retryState) isNearDeadline() bool {
 
 // pauseForRetry pauses, and reports whether to try once more.
 func (t *retryState) pauseForRetry(err error) bool {
+	t.allowForSlowLine()
 	if t.ctx.Err() != nil {
 		return false
 	}
@@ -105,7 +120,8 @@ func (t *retryState) pauseForRetry(err error) bool {
 	t.pause = min(2*t.pause, maxBackoff)
 	select {
 	case <-t.ctx.Done():
-		return false
+		t.allowForSlowLine()
+		return t.ctx.Err() == nil
 	case <-timer.C:
 		return true
 	}

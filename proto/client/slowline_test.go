@@ -1,0 +1,102 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// queuedConn is a connection whose writes wait behind another program's upload.
+type queuedConn struct {
+	net.Conn
+	queue chan queuedWrite
+	wait  time.Duration
+}
+
+type queuedWrite struct {
+	data []byte
+	due  <-chan time.Time
+}
+
+func (c queuedConn) Write(p []byte) (int, error) {
+	c.queue <- queuedWrite{append([]byte(nil), p...), time.After(c.wait)}
+	return len(p), nil
+}
+
+func (c queuedConn) deliverWrites(ctx context.Context) {
+	for {
+		select {
+		case w := <-c.queue:
+			<-w.due
+			_, _ = c.Conn.Write(w.data) // a read notices a closed connection
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// newQueuedClient returns a client of three nodes, all of whose round trips take this long.
+func newQueuedClient(t *testing.T, roundTrip time.Duration) *Client {
+	submit := acceptAsJob(7)
+	status := func() (*pb.NodeStatus, error) { return &pb.NodeStatus{State: "leader"}, nil }
+	c := newMemoryCluster(t, &fakeNode{submit: submit, status: status}, &fakeNode{submit: submit, status: status}, &fakeNode{submit: submit, status: status})
+	t.Cleanup(func() { <-time.After(roundTrip) }) // for connections that are still being made
+	cl := c.client(t, Options{})
+	cl.pool.dialer.Connect = func(ctx context.Context, address string) (net.Conn, error) {
+		<-time.After(roundTrip)
+		raw, err := c.memory.Dial(ctx, address)
+		if err != nil {
+			return nil, err
+		}
+		conn := queuedConn{raw, make(chan queuedWrite, 100), roundTrip}
+		go conn.deliverWrites(t.Context())
+		return conn, nil
+	}
+	return cl
+}
+
+func TestFirstCallOnACongestedLine(t *testing.T) {
+	for _, roundTrip := range []time.Duration{400 * time.Millisecond, 900 * time.Millisecond, 1200 * time.Millisecond, 1900 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			if _, err := newQueuedClient(t, roundTrip).Submit(t.Context(), &pb.SubmitRequest{}); err != nil {
+				t.Errorf("with a round trip of %v: %v", roundTrip, err)
+			}
+		})
+	}
+}
+
+func TestSurveyOnACongestedLine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for _, report := range newQueuedClient(t, 900*time.Millisecond).Survey(t.Context()) {
+			if report.Err != nil {
+				t.Errorf("%s: %v", report.Address, report.Err)
+			}
+		}
+	})
+}
+
+func TestPatienceWithABusyLineEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var line traffic
+		var advanced time.Time
+		err := watchForStall(t.Context(), stallTimeout, &line, func(ctx context.Context, advance func()) error {
+			for second := 0; second < 3600 && ctx.Err() == nil; second++ {
+				line.last.Store(new(time.Now()))
+				if second == 200 {
+					advance()
+					advanced = time.Now()
+				}
+				<-time.After(time.Second)
+			}
+			return ctx.Err()
+		})
+		if waited := time.Since(advanced); !errors.Is(err, errStalled) || waited < minPatience || waited > minPatience+time.Second {
+			t.Errorf("%v after the last progress: %v", waited, err)
+		}
+	})
+}
