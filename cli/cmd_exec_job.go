@@ -58,9 +58,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 	if o.onlyForwards {
 		return e.forwardWithoutCommand(c.Context(), cl, job, o.console)
 	}
-	if len(argv) == 0 && job.Spec.Workspace.GetFollowsEdits() {
-		e.printStatus("warning: lines here do not wait for your edits, and only the first terminal of job %d says if one does not arrive", id)
-	} else if len(argv) == 0 && job.Spec.Workspace != nil {
+	if len(argv) == 0 && job.Spec.Workspace != nil && !job.Spec.Workspace.FollowsEdits {
 		e.printStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
 	}
 	return e.attachGuest(c.Context(), cl, job, argv, o.console)

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/cli/internal/upload"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/client"
+	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -52,13 +53,19 @@ func (a *attachment) followEdits(sent *upload.Result, local *client.Console, has
 	local.Edits = func(stream io.ReadWriter) {
 		mu.Lock()
 		defer mu.Unlock()
-		follower = sent.Follow(stream, upload.FollowOptions{Note: a.printLine, Failed: a.warnOfFailedEdits, Refused: a.warnOfRefusedEdits})
+		follower = sent.Follow(stream, upload.FollowOptions{
+			Note:     a.printLine,
+			Failed:   func(err error) { a.warnOfMissingEdits(err, nil) },
+			Refused:  func(refused []bundle.Skipped) { a.warnOfMissingEdits(nil, refused) },
+			Describe: describeMissingEdits,
+		})
+		running.Go(func() { follower.Serve(ctx) })
 		running.Go(func() { follower.Run(ctx) })
 	}
 	if local.Stdin != nil {
-		gate := &lineGate{from: local.Stdin, ctx: ctx, deliver: func(ctx context.Context) { follower.Deliver(ctx) }}
+		gate := &console.LineGate{From: local.Stdin, Context: ctx, HasKeys: hasKeys, Deliver: func(ctx context.Context) { follower.Deliver(ctx) }}
 		if hasKeys {
-			gate.announce = func() { a.printLine("your line waits for your edits to arrive; Ctrl-C drops it") }
+			gate.Announce = func() { a.printLine("your line waits for your edits to arrive; Ctrl-C drops it") }
 		}
 		local.Stdin = gate
 	}
@@ -73,12 +80,17 @@ func (a *attachment) followEdits(sent *upload.Result, local *client.Console, has
 	}
 }
 
-func (a *attachment) warnOfFailedEdits(err error) {
-	a.printLine("warning: your edits do not reach the command: " + errorMessage(err))
+func (a *attachment) warnOfMissingEdits(failure error, refused []bundle.Skipped) {
+	for _, line := range describeMissingEdits(failure, refused) {
+		a.printLine(line)
+	}
 }
 
-// warnOfRefusedEdits prints one line for each reason.
-func (a *attachment) warnOfRefusedEdits(refused []bundle.Skipped) {
+// describeMissingEdits returns one line for each reason. failure may be nil.
+func describeMissingEdits(failure error, refused []bundle.Skipped) (lines []string) {
+	if failure != nil {
+		lines = append(lines, "warning: your edits do not reach the command: "+errorMessage(failure))
+	}
 	var reasons []string
 	names := map[string][]string{}
 	for _, s := range refused {
@@ -88,8 +100,9 @@ func (a *attachment) warnOfRefusedEdits(refused []bundle.Skipped) {
 		names[s.Reason] = append(names[s.Reason], s.Name)
 	}
 	for _, reason := range reasons {
-		a.printLine(fmt.Sprintf("warning: left %s alone on the worker: %s", listNames(names[reason]), reason))
+		lines = append(lines, fmt.Sprintf("warning: left %s alone on the worker: %s", listNames(names[reason]), reason))
 	}
+	return lines
 }
 
 // reportUnseenEdits says which edits a finished command has not got. It must come before the write-back, whose files are no edits.

@@ -1,6 +1,6 @@
 // Package console carries the input and output of a process over streams that may break: every frame
 // arrives once and in order, and neither side holds more than a window of them. The client and the worker
-// each have an Endpoint. The package does not dial, and does not interpret frames. See docs/design/streams.md.
+// each have an Endpoint. The package does not dial, and only LineGate looks at the data. See docs/design/streams.md.
 package console
 
 import (

@@ -2,6 +2,7 @@ package layers
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -40,11 +41,21 @@ func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool) error {
 	return nil
 }
 
+// SendDelivered answers a worker's request for edits.
+func SendDelivered(to io.Writer, answer *pb.EditsDelivered) error {
+	_, err := protodelim.MarshalTo(to, &pb.TreeEdit{Delivered: answer})
+	return err
+}
+
 // ReceiveEdit reads the beginning of the next edit, and returns the rest of it, which the caller must read to its end.
+// There is no rest if the header has Delivered.
 func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err error) {
 	header = &pb.TreeEdit{}
 	if err := protodelim.UnmarshalFrom(from, header); err != nil {
 		return nil, nil, err
+	}
+	if header.Delivered != nil {
+		return header, nil, nil
 	}
 	if err := bundle.CheckManifest(header.Layer); err != nil {
 		return nil, nil, err
@@ -52,13 +63,17 @@ func ReceiveEdit(from *bufio.Reader) (header *pb.TreeEdit, pieces io.Reader, err
 	return header, io.LimitReader(from, bundle.StoredBytes(header.Layer)), nil
 }
 
-// SendReceipt answers an edit.
+// SendReceipt answers an edit, or requests some. It calls Write once, so that the two can share a stream.
 func SendReceipt(to io.Writer, receipt *pb.EditReceipt) error {
-	_, err := protodelim.MarshalTo(to, receipt)
+	var message bytes.Buffer
+	if _, err := protodelim.MarshalTo(&message, receipt); err != nil {
+		return err
+	}
+	_, err := to.Write(message.Bytes())
 	return err
 }
 
-// ReceiveReceipt waits for the answer to an edit.
+// ReceiveReceipt waits for the answer to an edit, or for a request.
 func ReceiveReceipt(from *bufio.Reader) (*pb.EditReceipt, error) {
 	receipt := &pb.EditReceipt{}
 	return receipt, protodelim.UnmarshalOptions{MaxSize: maxListingBytes}.UnmarshalFrom(from, receipt)

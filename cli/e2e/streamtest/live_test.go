@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -18,23 +19,24 @@ import (
 
 func TestLiveEdits(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
-		"before the next line": editsArriveBeforeLine,
-		"git":                  gitFollows,
-		"conflicts":            commandsChangesStay,
-		"resolved conflicts":   refusedFilesAreRetried,
-		"links":                editsFollowNoLink,
-		"without an event":     silentWritesArrive,
-		"ignored, then gone":   ignoredFileIsDeleted,
-		"deleted directories":  outputsOfDeletedDirsStayAway,
-		"git gc":               gitFollowsAfterGC,
-		"watchers":             watchersSeeEdits,
-		"chmod":                commandsModeStays,
-		"inodes":               editsKeepInodes,
-		"second shell":         secondShellIsWarned,
-		"terminal":             keysPassHeldLine,
-		"failure":              failedEditsAreReported,
-		"without --live":       unseenEditsAreNamed,
-		"secrets":              secretsNeedAllowShell,
+		"before the next line":  editsArriveBeforeLine,
+		"git":                   gitFollows,
+		"conflicts":             commandsChangesStay,
+		"resolved conflicts":    refusedFilesAreRetried,
+		"links":                 editsFollowNoLink,
+		"without an event":      silentWritesArrive,
+		"ignored, then gone":    ignoredFileIsDeleted,
+		"deleted directories":   outputsOfDeletedDirsStayAway,
+		"git gc":                gitFollowsAfterGC,
+		"watchers":              watchersSeeEdits,
+		"chmod":                 commandsModeStays,
+		"inodes":                editsKeepInodes,
+		"second shell":          secondShellWaitsForEdits,
+		"suspended first shell": secondTerminalNamesItsWait,
+		"terminal":              keysPassHeldLine,
+		"failure":               failedEditsAreReported,
+		"without --live":        unseenEditsAreNamed,
+		"secrets":               secretsNeedAllowShell,
 	})
 }
 
@@ -72,11 +74,15 @@ func (s *pipedShell) expectLine(line, want string) {
 	}
 }
 
+// waitNotice may appear at any time on a busy machine.
+var waitNotice = regexp.MustCompile(`weir: the \w+ waits for your edits.*\n`)
+
 // expectEnd closes the input. weir must have printed just one line for each of some texts.
 func (s *pipedShell) expectEnd(texts ...string) {
 	s.w.Helper()
 	s.w.must(s.lines.Close())
-	code, said := awaitExitCode(s.cmd), s.errs.String()
+	code := awaitExitCode(s.cmd)
+	said := waitNotice.ReplaceAllString(s.errs.String(), "")
 	isMissing := func(text string) bool { return !strings.Contains(said, text) }
 	if code != 0 || strings.Count(said, "\n") != len(texts) || slices.ContainsFunc(texts, isMissing) {
 		s.w.Errorf("exit code %d and %q, want %q", code, said, texts)
@@ -262,11 +268,57 @@ func editsKeepInodes(w *world) {
 	s.expectEnd()
 }
 
-func secondShellIsWarned(w *world) {
-	w = w.inNewTree("echo 1 >a")
+func secondShellWaitsForEdits(w *world) {
+	w = w.inNewTree("echo 1 >a; echo 1 >b")
+	first := w.startPipedShell("shell", "--no-write-back")
+	job := fmt.Sprint(w.findLastJob().Id)
+	second := w.startPipedShell("shell", job)
+	for i := range 20 {
+		w.saveFile("a", fmt.Sprintln(i))
+		second.expectLine("cat a", fmt.Sprintln(i))
+	}
+	second.expectLine("echo theirs >b", "")
+	w.editTree("echo mine >../saved; mv ../saved b")
+	second.expectLine("cat b", "theirs\n")
+	second.expectLine("true", "")
+	second.expectEnd("left b alone")
+	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{out: "300000\n", err: "left b alone"})
+	first.expectEnd("left b alone", "did not get your edits of b")
+}
+
+func secondTerminalNamesItsWait(w *world) {
+	w = w.inNewTree("echo old >a")
 	first := w.startPipedShell("shell")
-	w.startPipedShell("shell", fmt.Sprint(w.findLastJob().Id)).expectEnd("lines here do not wait for your edits")
+	job := fmt.Sprint(w.findLastJob().Id)
+	t := w.startBash("--job", job)
+	w.must(first.cmd.Process.Signal(syscall.SIGSTOP))
+	defer func() { _ = first.cmd.Process.Signal(syscall.SIGCONT) }()
+	w.waitUntil("the first client to stop", func() bool { return isStopped(first.cmd.Process.Pid) })
+	w.saveFile("a", "new\n")
+	resumed := w.startOnTerminal(*program, "exec", "--job", job, "--", "cat", "a")
+	interrupted := w.startOnTerminal(*program, "exec", "--job", job, "--", "touch", "interrupted")
+	t.typeAndAwait("touch dropped\r", "may be suspended or out of reach; Ctrl-C drops it")
+	t.typeAndAwait("\x03", prompt)
+	resumed.typeAndAwait("", "the command waits for your edits")
+	interrupted.typeAndAwait("", "the command waits for your edits")
+	interrupted.typeAndAwait("\x03", "")
+	awaitExitCode(interrupted.cmd)
+	w.must(first.cmd.Process.Signal(syscall.SIGCONT))
+	resumed.typeAndAwait("", "new")
+	resumed.expectExit(0)
+	t.typeAndAwait("echo $(ls) $(cat a).\r", "a new.")
+	t.typeAndAwait("exit\r", "")
+	t.expectExit(0)
 	first.expectEnd()
+}
+
+// isStopped reports whether all threads of a process have stopped.
+func isStopped(pid int) bool {
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid)) // the pattern is valid
+	return !slices.ContainsFunc(threads, func(file string) bool {
+		stat, _ := os.ReadFile(file) // the thread may have ended
+		return !strings.Contains(string(stat), ") T ")
+	})
 }
 
 func keysPassHeldLine(w *world) {

@@ -117,10 +117,11 @@ func (c *liveCommand) startFollowing(polls bool) (stop func()) {
 			}
 		},
 	})
+	serving.Go(func() { c.follower.Serve(c.t.Context()) })
 	stop = sync.OnceFunc(func() {
-		c.follower.Close()
 		client.Close()
 		serving.Wait()
+		c.follower.Close()
 		worker.Close()
 	})
 	c.t.Cleanup(stop)

@@ -1,7 +1,6 @@
 package upload
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
 	"github.com/weirbuild/weir/proto/console"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 const (
@@ -35,25 +35,33 @@ type FollowOptions struct {
 	Failed  func(error) // nothing has arrived; it is tried again
 	Refused func([]bundle.Skipped)
 	Note    func(line string)
-	Polls   bool // although the system reports changes
+	// Describe returns the lines that tell a second terminal of a failure, which may be nil, and of refused names.
+	Describe func(failure error, refused []bundle.Skipped) []string
+	Polls    bool // although the system reports changes
 }
 
 // Follower keeps the workspace of a running job equal to the working tree. What has arrived counts as sent for the
 // write-back, so the Result must not be used until Close.
 type Follower struct {
-	result   *Result
-	options  FollowOptions
-	stream   io.Writer
-	receipts *bufio.Reader
+	result    *Result
+	options   FollowOptions
+	stream    io.ReadWriter
+	receipts  chan *pb.EditReceipt // from Serve
+	readError error                // may be read once receipts is closed
 
 	mu        sync.Mutex // held during a delivery
 	view      *view
 	monitor   *monitor
 	seenGit   []tree.File
-	isSkipped map[string]bool      // the names that cannot be sent, and that the user was told of
-	refusedAt map[string]time.Time // the files that the worker has left alone, and when the user was last told
-	failure   string               // of the last delivery
+	isSkipped map[string]bool    // the names that cannot be sent, and that the user was told of
+	refusals  map[string]refusal // of the names that the worker has left alone
+	failure   error              // of the last delivery
 	warnedAt  time.Time
+}
+
+type refusal struct {
+	reason string
+	toldAt time.Time // when the user was last told
 }
 
 // Follow returns a follower that sends edits to the stream of client.Console.Edits.
@@ -61,8 +69,8 @@ func (r *Result) Follow(stream io.ReadWriter, o FollowOptions) *Follower {
 	r.files = tree.Patch(r.files, nil)
 	r.gitFiles = tree.Patch(r.gitFiles, nil)
 	f := &Follower{
-		result: r, options: o, stream: stream, receipts: bufio.NewReader(stream),
-		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusedAt: map[string]time.Time{},
+		result: r, options: o, stream: stream, receipts: make(chan *pb.EditReceipt),
+		view: r.newView(), seenGit: r.gitFiles, isSkipped: map[string]bool{}, refusals: map[string]refusal{},
 	}
 	f.monitor = newMonitor(f.view, o)
 	for _, s := range r.skipped {
@@ -85,7 +93,7 @@ func (f *Follower) Run(ctx context.Context) {
 // Deliver returns once all that was saved before the call has arrived, or the user has been told otherwise.
 func (f *Follower) Deliver(ctx context.Context) { f.deliverEdits(ctx, true) }
 
-// Close waits for a delivery, which ends with its context and the stream. Run must have returned.
+// Close waits for a delivery, which ends with its context and the stream. Run and Serve must have returned.
 func (f *Follower) Close() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -108,12 +116,12 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 	switch {
 	case ctx.Err() != nil, errors.Is(err, console.ErrClosed): // the command has ended
 	case err != nil:
-		if err.Error() != f.failure || time.Since(f.warnedAt) > repeatWarningDelay {
-			f.failure, f.warnedAt = err.Error(), time.Now()
+		if f.failure == nil || err.Error() != f.failure.Error() || time.Since(f.warnedAt) > repeatWarningDelay {
+			f.failure, f.warnedAt = err, time.Now()
 			f.options.Failed(err)
 		}
-	case f.failure != "":
-		f.failure = ""
+	case f.failure != nil:
+		f.failure = nil
 		f.options.Note("your edits reach the command again")
 	}
 }
@@ -142,7 +150,7 @@ func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 // listRetried returns the refused files to send again, since the command may have made way for them.
 func (f *Follower) listRetried() (names []string) {
 	var bytes int64
-	for _, name := range slices.Sorted(maps.Keys(f.refusedAt)) {
+	for _, name := range slices.Sorted(maps.Keys(f.refusals)) {
 		file := tree.Find(f.view.files, name)
 		if file != nil && file.Type == tree.Regular && bytes+file.Size+entryCost <= maxRetriedBytes {
 			bytes += file.Size + entryCost
@@ -208,12 +216,14 @@ func (f *Follower) deliverGit(ctx context.Context) error {
 	}
 	defer release()
 	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
-	if refusal, ok := errors.AsType[*editError](err); ok { // it would be the same until git has other news
-		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refusal))
+	if refused, ok := errors.AsType[*editError](err); ok { // it would be the same until git has other news
+		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
+		f.refusals[".git"] = refusal{refused.why, time.Now()}
 		return nil
 	}
 	if err == nil {
 		f.seenGit = tree.Patch(f.seenGit, changes)
+		delete(f.refusals, ".git")
 	}
 	return err
 }

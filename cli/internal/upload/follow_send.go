@@ -32,9 +32,9 @@ func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, t
 	if err := layers.SendEdit(s.follower.stream, packed, s.isGit); err != nil {
 		return fmt.Errorf("send them to the worker: %w", err)
 	}
-	receipt, err := layers.ReceiveReceipt(s.follower.receipts)
-	if err != nil {
-		return fmt.Errorf("read the worker's answer: %w", err)
+	receipt, ok := <-s.follower.receipts
+	if !ok {
+		return fmt.Errorf("read the worker's answer: %w", s.follower.readError)
 	}
 	if receipt.Error != "" {
 		return &editError{receipt.Error}
@@ -86,8 +86,8 @@ func (f *Follower) dropRefused(before, files []tree.File, refused []*pb.RefusedE
 	for _, r := range refused {
 		name := string(r.Name)
 		isRefused[name] = true
-		if !isUnchanged(tree.Find(before, name), tree.Find(files, name)) || time.Since(f.refusedAt[name]) > repeatRefusalDelay {
-			f.refusedAt[name] = time.Now()
+		if !isUnchanged(tree.Find(before, name), tree.Find(files, name)) || time.Since(f.refusals[name].toldAt) > repeatRefusalDelay {
+			f.refusals[name] = refusal{r.Reason, time.Now()}
 			skipped = append(skipped, bundle.Skipped{Name: name, Reason: r.Reason})
 		}
 	}
@@ -96,7 +96,7 @@ func (f *Follower) dropRefused(before, files []tree.File, refused []*pb.RefusedE
 	}
 	arrived := slices.DeleteFunc(files, func(file tree.File) bool { return isRefused[file.Name] })
 	for i := range arrived {
-		delete(f.refusedAt, arrived[i].Name)
+		delete(f.refusals, arrived[i].Name)
 	}
 	return arrived
 }

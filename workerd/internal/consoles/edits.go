@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
+	"sync"
 
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/executor"
@@ -21,14 +23,31 @@ func (j *Job) serveEdits(files *jobfiles.Attempt) {
 		cancel()
 		j.edits.deliverEnd(nil, j.ended) // it does not wait: no edit has been applied since the command has ended
 	}
+	toClient := &sharedWriter{to: j.edits.endpoint.Data()}
+	j.requests = &deliveryRequests{to: toClient, answered: make(chan struct{})}
 	stream := struct {
 		io.Reader
 		io.Writer
-	}{&inputReader{from: j.edits.endpoint}, j.edits.endpoint.Data()}
+	}{&inputReader{from: j.edits.endpoint}, toClient}
 	j.serving.Go(func() {
-		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.ServeEdits(ctx, stream))
+		j.hub.log.Debug("stream of edits ended", "lease", j.lease, "why", files.ServeEdits(ctx, stream, j.requests.noteAnswer))
+		if ctx.Err() == nil {
+			j.requests.noteAnswer(&pb.EditsDelivered{Request: math.MaxUint64, Warnings: []string{"warning: your edits no longer reach the job"}})
+		}
 		j.edits.endpoint.SendEnd(nil)
 	})
+}
+
+// sharedWriter keeps each Write in one piece.
+type sharedWriter struct {
+	mu sync.Mutex
+	to io.Writer
+}
+
+func (w *sharedWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.to.Write(p)
 }
 
 // findEdits returns the console for edits to the client of the job's command. The job's lock is held.

@@ -1,6 +1,7 @@
 package consoles
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -29,6 +30,7 @@ type Job struct {
 	serving sync.WaitGroup
 
 	edits      *process // nil: the job follows none
+	requests   *deliveryRequests
 	closeEdits func()
 
 	mu        sync.Mutex
@@ -153,8 +155,18 @@ func (j *Job) runGuest(p *process, spec *pb.GuestProcess) *pb.Outcome {
 		}
 		result <- o
 	}}
+	offers := j.offers
+	if j.edits != nil && len(spec.ForwardedPorts) == 0 {
+		ctx, cancel := context.WithCancel(context.Background())
+		defer cancel()
+		waiter := &editWaiter{guest: p, requests: j.requests}
+		guest.Console.Stdin = waiter.holdLines(ctx, guest.Console.Stdin)
+		if !waiter.awaitEditsBeforeStart(j.ended) {
+			offers = nil
+		}
+	}
 	select {
-	case j.offers <- guest:
+	case offers <- guest:
 		return <-result
 	case <-p.hungUp:
 		return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_CANCELLED, Message: "its client has left"}

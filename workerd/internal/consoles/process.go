@@ -35,6 +35,7 @@ type process struct {
 	endStream func() // of the latest one
 	away      *time.Timer
 	grace     *time.Timer
+	hasExited bool // no frame may follow the last
 	isOver    bool
 	signal    syscall.Signal // that the client has sent with its hangup; 0: none
 
@@ -65,6 +66,11 @@ func (p *process) newConsole(terminal *pb.Terminal) *executor.Console {
 }
 
 func (p *process) showNotice(line string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.hasExited {
+		return
+	}
 	p.endpoint.SendFrame(&pb.ConsoleFrame{Content: &pb.ConsoleFrame_Notice{Notice: strings.ToValidUTF8(line, "?")}})
 }
 
@@ -187,6 +193,9 @@ func (p *process) deliverEnd(outcome *pb.Outcome, kill <-chan struct{}) bool {
 	if outcome != nil {
 		outcome.Message = strings.ToValidUTF8(outcome.Message, "?")
 	}
+	p.mu.Lock()
+	p.hasExited = true
+	p.mu.Unlock()
 	p.endpoint.SendEnd(outcome)
 	p.awaitDelivery(p.awayLimit, p.stopping, kill)
 	p.awaitDelivery(stopGrace, nil, kill)

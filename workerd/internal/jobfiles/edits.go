@@ -44,13 +44,17 @@ func (a *Attempt) endEdits() {
 }
 
 // ServeEdits applies the edits on a stream to the job's workspace, and answers each. It returns when the stream
-// ends, or has something else.
-func (a *Attempt) ServeEdits(ctx context.Context, stream io.ReadWriter) error {
+// ends, or has something else. The client's answers to requests go to noteAnswer.
+func (a *Attempt) ServeEdits(ctx context.Context, stream io.ReadWriter, noteAnswer func(*pb.EditsDelivered)) error {
 	from := bufio.NewReader(stream)
 	for {
 		header, pieces, err := layers.ReceiveEdit(from)
 		if err != nil {
 			return err
+		}
+		if header.Delivered != nil {
+			noteAnswer(header.Delivered)
+			continue
 		}
 		receipt := &pb.EditReceipt{}
 		receipt.Refused, err = a.takeEdit(ctx, header, pieces)
