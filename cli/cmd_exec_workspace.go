@@ -104,7 +104,7 @@ func (o *fileOptions) writeBack(ctx context.Context, e *env, cl *client.Client, 
 			entries, err = reader.Entries(ctx)
 		}
 		if err == nil && slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangeList }) {
-			applied, err = o.sent.WriteBack(ctx, job, reader, o.sent.ChooseNewestTime())
+			applied, err = o.sent.WriteBack(ctx, job, reader, o.sent.ChooseNewestTime(ctx))
 			e.printApplied(applied)
 		}
 		return err
@@ -122,8 +122,8 @@ func (e *env) printApplied(a *upload.Applied) {
 	if a.BackupDir != "" {
 		parts = append(parts, describeBackups(a.BackupDir))
 	}
-	if a.IsBackdated && len(a.Changed) > 0 {
-		parts = append(parts, "the changes are dated before your edits, so touch those files if you have run make here meanwhile")
+	if names := a.ListBackdated(); len(names) > 0 {
+		parts = append(parts, "if you have run make here meanwhile, touch what is dated before your later edits: "+listNames(names))
 	}
 	if len(parts) > 0 {
 		e.printStatus("%s", strings.Join(parts, "; "))

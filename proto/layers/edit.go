@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"google.golang.org/protobuf/encoding/protodelim"
 	"google.golang.org/protobuf/proto"
@@ -22,6 +23,7 @@ import (
 // Edit is what a layer changes.
 type Edit struct {
 	IsGit   bool
+	SavedAt int64       // see pb.TreeEdit
 	Written []tree.File // in order, with the directories above them; regular files have no digest yet
 	Touched []tree.File // only their names and new times
 	Removed []string    // in order
@@ -29,8 +31,8 @@ type Edit struct {
 }
 
 // SendEdit writes a layer to a stream.
-func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool) error {
-	if _, err := protodelim.MarshalTo(to, &pb.TreeEdit{Layer: layer.Manifest, IsGit: isGit}); err != nil {
+func SendEdit(to io.Writer, layer *bundle.Packed, isGit bool, savedAt time.Time) error {
+	if _, err := protodelim.MarshalTo(to, &pb.TreeEdit{Layer: layer.Manifest, IsGit: isGit, SavedNs: savedAt.UnixNano()}); err != nil {
 		return err
 	}
 	for i := range layer.Manifest.Pieces {
@@ -105,7 +107,7 @@ func OpenEdit(ctx context.Context, header *pb.TreeEdit, pieces io.Reader, scratc
 	if err != nil {
 		return nil, err
 	}
-	edit := &Edit{IsGit: header.IsGit, Reader: reader}
+	edit := &Edit{IsGit: header.IsGit, SavedAt: header.SavedNs, Reader: reader}
 	for i := range entries {
 		e := &entries[i]
 		if e.Type == bundle.HardLink {

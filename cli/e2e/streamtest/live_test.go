@@ -29,6 +29,7 @@ func TestLiveEdits(t *testing.T) {
 		"deleted directories":   outputsOfDeletedDirsStayAway,
 		"git gc":                gitFollowsAfterGC,
 		"watchers":              watchersSeeEdits,
+		"local make":            datesSuitLocalMake,
 		"chmod":                 commandsModeStays,
 		"inodes":                editsKeepInodes,
 		"second shell":          secondShellWaitsForEdits,
@@ -141,6 +142,50 @@ func commandsChangesStay(w *world) {
 	w.expect("weir exec -- cat a b", result{out: "mine\nmine\n"})
 }
 
+// datesSuitLocalMake plays each history through a shell, and in one local directory. In both, make must then do the same.
+func datesSuitLocalMake(w *world) {
+	const makefile = `out: gen hand list; cat $^ >$@\ngen: src; cp src gen\nlist: dir; ls dir >list\n`
+	const setup = `mkdir dir; touch dir/a dir/b; echo 1 | tee src hand other >/dev/null; echo out >.gitignore; printf '` + makefile + `' >Makefile; make -s`
+	const build = "make; cat out"
+	for _, history := range []struct {
+		steps     []string // those with "> " are lines of the shell
+		backdated string
+	}{
+		{steps: []string{"rm out", "make -s", "> echo 2 >hand"}},
+		{steps: []string{"echo 2 >src", "touch out", "> make -s gen"}},
+		{steps: []string{"echo 2 >src", "> make -s gen", "echo 3 >src", "> echo 2 >hand"}, backdated: "gen"},
+		{steps: []string{"rm out", "make -s", "> echo 2 >hand", "mv other renamed"}, backdated: "hand"},
+		{steps: []string{"rm dir/a", "> make -s list", "rm dir/b"}, backdated: "list"},
+	} {
+		remote, local := w.inNewTree(setup), w.inNewTree(setup)
+		s := remote.startPipedShell("shell")
+		for _, step := range history.steps {
+			remote.awaitNextTick()
+			line, isRemote := strings.CutPrefix(step, "> ")
+			local.editTree(line)
+			if isRemote {
+				s.expectLine(line, "")
+			} else {
+				remote.editTree(line)
+				s.expectLine("true", "")
+			}
+		}
+		remote.awaitNextTick()
+		s.expectEnd("changed")
+		if _, backdated, _ := strings.Cut(s.errs.String(), "your later edits: "); strings.TrimSpace(backdated) != history.backdated {
+			w.Errorf("after %q, weir has said %q", history.steps, &s.errs)
+		}
+		if got, want := remote.runScript(build), local.runScript(build); got != want {
+			w.Errorf("after %q\n got %+v\nwant %+v", history.steps, got, want)
+		}
+	}
+}
+
+// awaitNextTick returns when new files are later than all so far.
+func (w *world) awaitNextTick() {
+	w.editTree("cd $SHARED; touch tick; until touch tock; [ tock -nt tick ]; do :; done")
+}
+
 func commandsModeStays(w *world) {
 	w = w.inNewTree("echo echo 1 >a")
 	s := w.startPipedShell("shell")
@@ -202,7 +247,7 @@ func outputsOfDeletedDirsStayAway(w *world) {
 	w.editTree("rm -r web")
 	s.expectLine("true", "")
 	w.editTree("mv api proto; echo /proto/out >.gitignore")
-	s.expectEnd("left web alone", "left api alone", "made api/work\n")
+	s.expectEnd("left web alone", "left api alone", "made api/work;")
 	w.expect("weir exec -- sh -c 'echo * api/*'", result{out: "api proto api/work\n"})
 }
 
@@ -356,7 +401,7 @@ func unseenEditsAreNamed(w *world) {
 	s := w.startPipedShell("exec", "sh")
 	w.editTree("echo 2 >a; touch b my.log; echo 1 >new")
 	s.expectLine("cat a; echo 2 >c", "1\n")
-	s.expectEnd("did not see your later edits of a new; --live sends them", "changed c;")
+	s.expectEnd("did not see your later edits of a new; --live sends them", "dated before your later edits: c\n")
 	w.expect("weir exec -- cat a >result; cat result", result{out: "2\n"})
 }
 

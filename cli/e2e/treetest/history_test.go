@@ -260,7 +260,7 @@ func (h *history) endCommand(c *command) {
 	if packed != nil {
 		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 		h.must(err)
-		applied, err = c.result.WriteBack(ctx, h.job, reader, time.Unix(0, c.at))
+		applied, err = c.result.WriteBack(ctx, h.job, reader, upload.NewestTime{Time: time.Unix(0, c.at)})
 		h.must(err)
 		h.must(c.state.EndCommand(ctx, c.request, "worker", applied))
 		h.must(os.RemoveAll(applied.BackupDir))

@@ -250,7 +250,7 @@ func (c *liveCommand) checkEnd() {
 	if packed != nil {
 		reader, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 		c.must(err)
-		applied, err = c.result.WriteBack(ctx, c.job, reader, c.result.ChooseNewestTime())
+		applied, err = c.result.WriteBack(ctx, c.job, reader, c.result.ChooseNewestTime(ctx))
 		c.must(err)
 		c.must(c.state.EndCommand(ctx, c.request, "worker", applied))
 		c.must(os.RemoveAll(applied.BackupDir))

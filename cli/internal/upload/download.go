@@ -16,7 +16,7 @@ func (r *Result) GuardDownload(dir string, keepsSources bool) bundle.UnpackOptio
 		Result: r, destination: resolveDestination(dir), keepsSources: keepsSources,
 		wasAsked: map[string]bool{}, replaceable: map[string]fs.FileInfo{},
 	}
-	return bundle.UnpackOptions{KeepLocal: true, NewestTime: r.ChooseNewestTime(), Skip: g.findReasonToKeep}
+	return bundle.UnpackOptions{KeepLocal: true, NewestTime: r.chooseNewestTime(), Skip: g.findReasonToKeep}
 }
 
 // resolveDestination returns the absolute path of a download's directory, to compare it with the working tree's.

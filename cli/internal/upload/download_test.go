@@ -53,7 +53,7 @@ func TestDownloadKeepsAnEditWithTheSameSizeAndTime(t *testing.T) {
 
 func TestDownloadDatesArtifactsBeforeEdits(t *testing.T) {
 	r := enterUploadedTree(t)
-	if newest := r.ChooseNewestTime(); !newest.After(r.startedAt) {
+	if newest := r.chooseNewestTime(); !newest.After(r.startedAt) {
 		t.Errorf("without an edit, artifacts are dated back to %v", newest)
 	}
 	for _, edited := range []time.Time{time.Now(), time.Now().Add(-time.Minute)} { // the second was moved into place

@@ -25,11 +25,12 @@ type editStore struct {
 	Store    // is never asked to renew
 	follower *Follower
 	isGit    bool
+	savedAt  time.Time
 	refused  []*pb.RefusedEdit
 }
 
 func (s *editStore) Put(_ context.Context, packed *bundle.Packed, _ func(sent, total int64)) error {
-	if err := layers.SendEdit(s.follower.stream, packed, s.isGit); err != nil {
+	if err := layers.SendEdit(s.follower.stream, packed, s.isGit, s.savedAt); err != nil {
 		return fmt.Errorf("send them to the worker: %w", err)
 	}
 	receipt, ok := <-s.follower.receipts
@@ -57,7 +58,7 @@ func (f *Follower) sendListing(ctx context.Context, now *listing, sent *[]tree.F
 			seen = append(seen, tree.File{Name: old.Name})
 		}
 	}
-	store := &editStore{follower: f, isGit: now.isGit}
+	store := &editStore{follower: f, isGit: now.isGit, savedAt: now.dateChanges(f.result.startedAt)}
 	layer := &stack{
 		store: store, dir: now.dir, root: root, file: filepath.Join(os.TempDir(), "weir"), isGit: now.isGit,
 		files: now.selectChanges(root, *sent), checkLimits: func() error { return nil }, // the listing has

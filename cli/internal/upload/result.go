@@ -64,9 +64,9 @@ func (r *Result) readLocal(root *os.Root, name string) (tree.File, tree.Stat, er
 	return f, stat, err
 }
 
-// ChooseNewestTime returns the latest time that a file from the job may have. It is before every edit that the
+// chooseNewestTime returns the latest time that an artifact may have. It is before every edit that the
 // job has not seen, so that a local make does not take such a file for up to date.
-func (r *Result) ChooseNewestTime() time.Time {
+func (r *Result) chooseNewestTime() time.Time {
 	newest := time.Now()
 	if r.hasEdits { // the job may have made a file before it got the edit of its source
 		newest = r.startedAt

@@ -47,12 +47,7 @@ func (r *Result) newView() *view {
 
 // ListEdits returns the files and links that differ from what the job has got.
 func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
-	v := r.newView()
-	suspects, err := v.findSuspects()
-	if err != nil || len(suspects) == 0 {
-		return nil, err
-	}
-	now, err := v.listNames(ctx, suspects)
+	now, err := r.listSuspects(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +57,50 @@ func (r *Result) ListEdits(ctx context.Context) (edited []string, err error) {
 		}
 	}
 	return edited, nil
+}
+
+// listSuspects lists at least the names that differ from what the job has got.
+func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
+	v := r.newView()
+	suspects, err := v.findSuspects()
+	if err != nil || len(suspects) == 0 {
+		return &listing{stack: &stack{}}, err
+	}
+	return v.listNames(ctx, suspects)
+}
+
+// dateChanges returns when the first change in a listing was made, as make would see it: by the time of the file, and
+// for a new or deleted name also by that of its directory. The time of a renamed file does not count, nor does one from before since.
+func (l *listing) dateChanges(since time.Time) time.Time {
+	const coarsestTick = 2 * time.Second
+	earliest := time.Now()
+	noteTime := func(t time.Time) {
+		if t.After(since.Add(-coarsestTick)) && t.Before(earliest) {
+			earliest = t
+		}
+	}
+	isTimeOfDeleted := map[int64]bool{}
+	for old, f := range tree.Pair(l.before, l.files) {
+		if f == nil && old.Type == tree.Regular {
+			isTimeOfDeleted[old.Time] = true
+		}
+	}
+	dirs := map[string]bool{}
+	for old, f := range tree.Pair(l.before, l.files) {
+		isWritten := f != nil && f.Type == tree.Regular && !isUnchanged(old, f)
+		if isWritten && (old != nil || !isTimeOfDeleted[f.Time]) {
+			noteTime(time.Unix(0, f.Time))
+		}
+		if old == nil || f == nil || f.Type != tree.Regular && !isUnchanged(old, f) {
+			dirs[path.Dir(cmp.Or(old, f).Name)] = true
+		}
+	}
+	for dir := range dirs {
+		if info, err := os.Lstat(filepath.Join(l.dir, filepath.FromSlash(dir))); err == nil {
+			noteTime(info.ModTime())
+		}
+	}
+	return earliest
 }
 
 func isFileOrLink(f *tree.File) bool { return f != nil && f.Type != tree.Directory }

@@ -30,20 +30,20 @@ type Applied struct {
 	MadeDirs               []string // those that are empty
 	Skipped                []bundle.Skipped
 	BackupDir              string // has what was replaced or deleted; "": nothing was
-	IsBackdated            bool   // the files count as older than the edits that the job was sent, and thus than what was built since
 
-	receipt   layers.Receipt
-	newest    time.Time
-	times     map[string]time.Time // for the files that the job has written or touched
-	isTouched map[string]bool
-	isPartial bool // a change was left out, and not in favour of the user's own
+	receipt     layers.Receipt
+	newest      time.Time
+	times       map[string]time.Time // for the files that the job has written or touched
+	isBackdated map[string]bool
+	isTouched   map[string]bool
+	isPartial   bool // a change was left out, and not in favour of the user's own
 }
 
 // WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
 // a later time than newest. After an error, the result says what was done so far.
-func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest time.Time) (*Applied, error) {
+func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
 	w := &writeBack{
-		Result: r, Applied: &Applied{IsBackdated: r.hasEdits, newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
+		Result: r, Applied: &Applied{newest: newest.Time, receipt: layers.Receipt{Job: job}}, job: job,
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
@@ -64,7 +64,7 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	if err := w.findBareSubmodules(ctx); err != nil {
 		return w.Applied, err
 	}
-	w.chooseTimes(changes.written, list)
+	w.chooseTimes(changes.written, list, newest.IsBeforeEdit)
 	for _, move := range list.IgnoredMoves {
 		w.movedTo[string(move.OldName)] = string(move.NewName)
 	}

@@ -58,7 +58,7 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	if edit.IsGit && e.hasMovedHead() {
 		return nil, errMovedHead
 	}
-	times, err := e.chooseTimes(ctx)
+	times, now, err := e.chooseTimes(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -75,6 +75,10 @@ func (u *Update) ApplyEdit(ctx context.Context, root *os.Root, edit *layers.Edit
 	e.updateRecord()
 	if edit.IsGit {
 		e.refreshRepositories()
+		return e.refused, nil
+	}
+	for name := range e.changed {
+		e.editedAt[name] = editTime{saved: edit.SavedAt, arrived: now}
 	}
 	return e.refused, nil
 }

@@ -136,11 +136,11 @@ func (s *staging) moveInto(dir tree.Dir, base string, f *tree.File, t int64) err
 func formatOpenPath(file *os.File) string { return fmt.Sprint("/proc/self/fd/", file.Fd()) }
 
 // chooseTimes maps the user's times in an edit to those that its files get here. They keep their order, and are
-// later than all that the job has built so far.
-func (e *editor) chooseTimes(ctx context.Context) (map[int64]int64, error) {
-	now, err := filetimes.Now(e.dir)
+// later than all that the job has built so far, as is now.
+func (e *editor) chooseTimes(ctx context.Context) (times map[int64]int64, now int64, err error) {
+	now, err = filetimes.Now(e.dir)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	earliest := now + 1
 	var usersTimes []int64
@@ -150,11 +150,11 @@ func (e *editor) chooseTimes(ctx context.Context) (map[int64]int64, error) {
 	}
 	now, err = filetimes.AwaitTime(ctx, e.dir, earliest)
 	slices.Sort(usersTimes)
-	times := map[int64]int64{}
+	times = map[int64]int64{}
 	for i, t := range slices.Compact(usersTimes) {
 		times[t] = now + int64(i)
 	}
-	return times, err
+	return times, now, err
 }
 
 // findEarliestTime returns the next second if a file would keep both its size and its second, although the user's

@@ -9,9 +9,9 @@ import (
 )
 
 // describeTimes lets the user's tree get the order of times that a job has left, by rule 3. It lists the files that
-// the job has touched, and dates those that it has left with an old time, as mv, chmod and tar do.
+// the job has touched, and dates those that it has left with an old time, as mv, chmod and tar do, or before an edit.
 func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
-	var oldFiles []*tree.File
+	var oldFiles, newFiles []*tree.File
 	for before, f := range tree.Pair(u.files, files) {
 		if f == nil || f.Type != tree.Regular {
 			continue
@@ -25,8 +25,11 @@ func (u *Update) describeTimes(files []tree.File, list *pb.WorkspaceChanges) {
 		if (isWritten || isTouched) && f.OnDisk.Modified < u.startedAt {
 			f.Flags |= hasOldTime
 			oldFiles = append(oldFiles, f)
+		} else if isWritten || isTouched {
+			newFiles = append(newFiles, f)
 		}
 	}
+	list.BeforeEdits = u.dateFilesBeforeEdits(newFiles)
 	if len(oldFiles) > 0 {
 		list.OldFiles = u.dateOldFiles(oldFiles)
 	}

@@ -39,11 +39,12 @@ type Update struct {
 
 	// From then on:
 	startedAt   int64
-	gitSettings map[string][]byte // as they were sent, since the job's own never reach the user
-	hasEdits    bool              // see ApplyEdit
-	conflicts   map[string]bool   // the job's version of these names has kept the user's out
-	deletedDirs map[string]bool   // the user's edits have removed them, but the job has files there
-	formerRules map[string][]byte // each file with ignore rules, as it was before an edit first changed it
+	gitSettings map[string][]byte   // as they were sent, since the job's own never reach the user
+	hasEdits    bool                // see ApplyEdit
+	editedAt    map[string]editTime // by the names that edits have changed; the last of each
+	conflicts   map[string]bool     // the job's version of these names has kept the user's out
+	deletedDirs map[string]bool     // the user's edits have removed them, but the job has files there
+	formerRules map[string][]byte   // each file with ignore rules, as it was before an edit first changed it
 }
 
 // Apply makes the directory at root, which last describes, equal to an upload. Its outputs stay. owner and
@@ -227,6 +228,7 @@ func (u *Update) BeginJob(ctx context.Context, root *os.Root, clockDir string, o
 	u.arrivals = nil // they may be large
 	u.redated = nil
 	u.gitSettings = map[string][]byte{}
+	u.editedAt = map[string]editTime{}
 	u.conflicts = map[string]bool{}
 	u.deletedDirs = map[string]bool{}
 	u.formerRules = map[string][]byte{}
