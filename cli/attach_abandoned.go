@@ -143,6 +143,9 @@ func (e *env) offerStoredChanges(ctx context.Context, cl *client.Client, job *pb
 		e.printStatus("the changes of job %d to %s did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[3]s",
 			job.Id, listNames(names), layers.ChangedFiles)
 	}
+	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.DeletedList }) {
+		e.printStatus("the deletions and renames of job %d did not come back;\n  weir job download %[1]d DIR lists them in DIR/%[2]s", job.Id, layers.DeletedList)
+	}
 	if slices.ContainsFunc(entries, func(entry bundle.Entry) bool { return entry.Name == layers.ChangedGit }) {
 		e.printStatus("the commits and stashes of job %d did not come back;\n  weir job download %[1]d DIR puts them into DIR/%[2]s", job.Id, layers.ChangedGit)
 	}

@@ -24,6 +24,8 @@ const (
 	ChangedFiles = ChangesDir + "/files"
 	// ChangedGit is the directory with the objects and refs of the commits that were made in a shell, as .git had them.
 	ChangedGit = ChangesDir + "/git"
+	// DeletedList is a text for the user, with a line for each file or link that the job has deleted or renamed.
+	DeletedList = ChangesDir + "/deleted"
 	// ChangeList is the file with the pb.WorkspaceChanges. Without it, nothing is written back.
 	ChangeList = ChangesDir + "/list"
 )

@@ -16,7 +16,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	testenv.Slow(t, "runs a cluster as processes")
 	testenv.Need(t, "vim", "vim")
 	w := startWorld(t, 1, 2)
-	w.runSubtests(map[string]func(*world){"commits": commitsAreStored, "second workspace": secondWorkspaceIsNamed})
+	w.runSubtests(map[string]func(*world){"commits": commitsAreStored, "deletions": deletionsAreListed, "second workspace": secondWorkspaceIsNamed})
 	for _, end := range []struct {
 		name           string
 		do             func(*world, *terminal)
@@ -85,6 +85,19 @@ func commitsAreStored(w *world) {
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
 		stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
 		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
+}
+
+func deletionsAreListed(w *world) {
+	w = w.inNewTree(`mkdir dir; touch a b dir/c $'two\nlines'`)
+	for line, want := range map[string]string{"rm -r dir two*": "dir/c\n\"two\\nlines\"\n", "mv a new; rm b; mkdir b": "a\nb\n"} {
+		shell := w.startBash()
+		job := w.findLastJob()
+		shell.typeAndAwait(line+"; echo done-$?\r", "done-0")
+		w.cancelJob(job)
+		awaitExitCode(shell.cmd)
+		w.expect("weir exec -- true", result{err: "lists them in DIR/.weir-changes/deleted"})
+		w.expect(fmt.Sprintf("weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/deleted", job.Id), result{out: want})
+	}
 }
 
 func secondWorkspaceIsNamed(w *world) {

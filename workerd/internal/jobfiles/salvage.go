@@ -18,12 +18,16 @@ import (
 
 // salvageChanges packs as many of the changes as fit, for weir job download only. refusal is why not all was packed.
 func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request, refusal error) (*Artifacts, error) {
-	kept, leftOut := chooseFitting(request.Changes.Written, request.Limits)
-	if len(kept) == 0 {
+	deleted := request.Changes.Deleted
+	if request.Limits.Check(0, 2*int64(len(deleted))) != nil { // the files matter more
+		deleted = nil
+	}
+	kept, leftOut := chooseFitting(request.Changes.Written, deleted, request.Limits)
+	if len(kept)+len(deleted) == 0 {
 		return nil, refusal
 	}
 	request.Patterns, request.AreRequired = nil, false
-	request.Changes.Changes, request.Changes.IsWithheld = &workspace.Changes{Written: kept}, true
+	request.Changes.Changes, request.Changes.IsWithheld = &workspace.Changes{Written: kept, Deleted: deleted}, true
 	packed, err := artifacts.Pack(ctx, request)
 	if err != nil {
 		return nil, refusal
@@ -37,7 +41,7 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 }
 
 // chooseFitting prefers what looks typed by hand: files in the top directories with the fewest changes, and small ones.
-func chooseFitting(written []bundle.Entry, limits bundle.Limits) (kept []bundle.Entry, leftOut []string) {
+func chooseFitting(written []bundle.Entry, deleted []byte, limits bundle.Limits) (kept []bundle.Entry, leftOut []string) {
 	topOf := func(e bundle.Entry) string {
 		top, _, _ := strings.Cut(e.Name, "/")
 		return top
@@ -46,7 +50,10 @@ func chooseFitting(written []bundle.Entry, limits bundle.Limits) (kept []bundle.
 	for _, e := range written {
 		changesIn[topOf(e)]++
 	}
-	files, bytes := int64(strings.Count(layers.ChangedFiles, "/")+1), int64(0)
+	files, bytes := int64(strings.Count(layers.ChangedFiles, "/")+1), int64(len(deleted))
+	if len(deleted) > 0 {
+		files++
+	}
 	for _, e := range slices.SortedStableFunc(slices.Values(written), func(a, b bundle.Entry) int {
 		return cmp.Or(cmp.Compare(changesIn[topOf(a)], changesIn[topOf(b)]), cmp.Compare(a.Size, b.Size))
 	}) {

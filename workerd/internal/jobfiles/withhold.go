@@ -11,12 +11,16 @@ import (
 
 // Work that does not come back may be typed by hand. So it is stored with the job, but not for write-back.
 
-// withholdChanges stores the files that a job has written. It returns words that say so.
+// withholdChanges stores the files that a job has written, and the names of those that it has deleted. It returns words that say so.
 func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) string {
-	if len(changes.Written) == 0 || !a.workspace.storeForDownload(changes, end) {
+	if len(changes.Written)+len(changes.Deleted) == 0 || !a.workspace.storeForDownload(changes, end) {
 		return ""
 	}
-	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), layers.ChangedFiles)
+	dir := layers.ChangedFiles
+	if len(changes.Deleted) > 0 {
+		dir = layers.ChangesDir
+	}
+	return fmt.Sprintf("; weir job download %d has them in %s", a.grant.Proof.GetJob(), dir)
 }
 
 // withholdCommits stores the commits and stashes that a person has made. Those of a script are dropped.

@@ -8,8 +8,10 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -22,6 +24,7 @@ import (
 type Changes struct {
 	Written []bundle.Entry // files and links, in order
 	Removed []string       // in order, with directories
+	Deleted []byte         // the content of layers.DeletedList
 	// HasCommits means that the job has made commits or stashes. Commits has their files in .git, unless they are too many.
 	HasCommits bool
 	Commits    []bundle.Entry
@@ -83,6 +86,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 			changes.Removed = append(changes.Removed, old.Name)
 		}
 		if f == nil || f.Type == tree.Directory {
+			changes.noteDeletion(old)
 			continue
 		}
 		f.Flags |= byCommand | byLastCommand
@@ -112,6 +116,18 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	u.HasChanges = changes.HasFiles()
 	u.Ended, err = filetimes.Now(clockDir)
 	return changes, err
+}
+
+// noteDeletion takes what had a name that is now missing or a directory. That may be nil.
+func (c *Changes) noteDeletion(old *tree.File) {
+	if old == nil || old.Type == tree.Directory {
+		return
+	}
+	name := old.Name
+	if strings.ContainsFunc(name, unicode.IsControl) || name[0] == '"' {
+		name = strconv.Quote(name)
+	}
+	c.Deleted = fmt.Appendln(c.Deleted, name)
 }
 
 var looseObjectName = regexp.MustCompile(`\.git/objects/[0-9a-f]{2}/[0-9a-f]+$`)

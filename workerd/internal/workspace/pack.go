@@ -6,6 +6,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -34,6 +35,9 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 	if forWriteBack {
 		all.Entries = append(all.Entries, bundle.Entry{Name: layers.ChangeList, Type: bundle.File, Mode: 0o644, Size: int64(len(text))})
 	}
+	if len(c.Deleted) > 0 {
+		all.Entries = append(all.Entries, bundle.Entry{Name: layers.DeletedList, Type: bundle.File, Mode: 0o644, Size: int64(len(c.Deleted)), ModTime: time.Now()})
+	}
 	dirs := map[string]bool{layers.ChangesDir: true}
 	for _, e := range slices.Concat(c.Written, c.Commits) {
 		if inGit, isCommit := strings.CutPrefix(e.Name, ".git/"); isCommit {
@@ -54,6 +58,9 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 	open := func(e *bundle.Entry) (io.ReadCloser, error) {
 		if e.Name == layers.ChangeList {
 			return io.NopCloser(bytes.NewReader(text)), nil
+		}
+		if e.Name == layers.DeletedList {
+			return io.NopCloser(bytes.NewReader(c.Deleted)), nil
 		}
 		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange {
 			return openChanged(name)
