@@ -30,6 +30,7 @@ func TestLiveEdits(t *testing.T) {
 		"git gc":                gitFollowsAfterGC,
 		"watchers":              watchersSeeEdits,
 		"local make":            datesSuitLocalMake,
+		"git stash pop":         poppedStashIsNoCommit,
 		"chmod":                 commandsModeStays,
 		"inodes":                editsKeepInodes,
 		"second shell":          secondShellWaitsForEdits,
@@ -258,6 +259,20 @@ func gitFollowsAfterGC(w *world) {
 	w.editTree("git commit -qm two --allow-empty")
 	s.expectLine("git log -1 --format=%s", "two\n")
 	s.expectEnd()
+}
+
+func poppedStashIsNoCommit(w *world) {
+	const stashAndPop = "git -c user.name=a -c user.email=a@example.org stash -q; git stash pop -q"
+	w = w.inNewTree("echo 1 >a" + commitAll)
+	s := w.startPipedShell("shell")
+	s.expectLine("echo 2 >a; "+stashAndPop, "")
+	s.expectEnd("changed a;")
+	s = w.startPipedShell("shell")
+	s.expectLine(stashAndPop, "")
+	s.expectEnd()
+	s = w.startPipedShell("shell")
+	s.expectLine("echo 3 >a; "+stashAndPop+"; git add a", "")
+	s.expectEnd("changed a;", "your index lacks what the command has staged")
 }
 
 func editsFollowNoLink(w *world) {

@@ -68,16 +68,15 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		changes.details.MadeDirs = u.markMadeDirs(disk, files)
 	}
 	files = dropOutputDirs(files)
-	hasLostContent, hasAddedObject := false, false
-	var commits commitFiles
+	hasLostContent := false
+	commits := commitFiles{newIDs: map[string][]string{}}
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
 			changes.HasLackedObject = changes.HasLackedObject || old == nil && isMarkOfLackedObject(name)
-			hasAddedObject = hasAddedObject || old == nil && looseObjectName.MatchString(name)
-			commits.addChange(f)
+			commits.addChange(old, f)
 			continue
 		}
 		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size < old.Size)
@@ -99,9 +98,11 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	changes.HasCommits, changes.Commits = commits.hasCommits(), commits.describeFiles(disk)
+	if commits.hasCommits(readFromDisk(root)) {
+		changes.HasCommits, changes.Commits = true, commits.describeFiles(disk)
+	}
 	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
-	if hasAddedObject && changes.HasFiles() { // in a pre-commit hook, the commit would silently lack the changes
+	if changes.HasFiles() && commits.hasStaged(readFromDisk(root)) { // in a pre-commit hook, the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
 	}
 	changes.notePermissions(u.files, files)

@@ -1,7 +1,11 @@
 package workspace
 
 import (
+	"encoding/binary"
+	"path"
 	"regexp"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/weirbuild/weir/internal/tree"
@@ -18,13 +22,19 @@ const (
 
 var refName = regexp.MustCompile(`^\.git/(logs/)?(HEAD|refs/.+)$`)
 
-// commitFiles gathers what a job has written to the .git at the top.
+// commitFiles gathers what a job has written to .git.
 type commitFiles struct {
-	objects, refs []*tree.File
+	objects, refs []*tree.File        // of the repository at the top
+	newIDs        map[string][]string // of the new objects, by the path of any .git
 }
 
-// addChange takes a file in any .git, which may be nil.
-func (c *commitFiles) addChange(f *tree.File) {
+// addChange takes two versions of a file in any .git. Either may be nil.
+func (c *commitFiles) addChange(old, f *tree.File) {
+	if old == nil && looseObjectName.MatchString(f.Name) {
+		dir, base := path.Split(f.Name)
+		gitDir := path.Join(dir, "../..")
+		c.newIDs[gitDir] = append(c.newIDs[gitDir], path.Base(dir)+base)
+	}
 	switch {
 	case f == nil || f.Type != tree.Regular || !strings.HasPrefix(f.Name, ".git/"):
 	case looseObjectName.MatchString(f.Name):
@@ -34,14 +44,44 @@ func (c *commitFiles) addChange(f *tree.File) {
 	}
 }
 
-// hasCommits reports whether a ref may lead to new objects.
-func (c *commitFiles) hasCommits() bool { return len(c.objects) > 0 && len(c.refs) > 0 }
-
-// describeFiles returns none if there are no commits, or too many.
-func (c *commitFiles) describeFiles(disk *tree.Cursor) (entries []bundle.Entry) {
-	if !c.hasCommits() {
-		return nil
+// hasCommits reports whether a ref or its log names a new object. None does after git stash pop.
+func (c *commitFiles) hasCommits(read readFunc) bool {
+	ids := slices.Sorted(slices.Values(c.newIDs[".git"]))
+	isNew := func(word string) bool {
+		_, found := slices.BinarySearch(ids, word)
+		return found
 	}
+	return len(ids) > 0 && slices.ContainsFunc(c.refs, func(ref *tree.File) bool {
+		text, err := read(ref.Name)
+		return err != nil || slices.ContainsFunc(strings.Fields(string(text)), isNew)
+	})
+}
+
+// hasStaged reports whether an index has a new object. Every version of that format has the ids as plain bytes.
+func (c *commitFiles) hasStaged(read readFunc) bool {
+	const prefixBytes = 8
+	for gitDir, ids := range c.newIDs {
+		index, err := read(gitDir + "/index")
+		if err != nil {
+			return true
+		}
+		isNew := map[uint64]bool{}
+		for _, id := range ids {
+			if prefix, err := strconv.ParseUint(id[:min(len(id), 2*prefixBytes)], 16, 64); err == nil {
+				isNew[prefix] = true
+			}
+		}
+		for ; len(index) >= prefixBytes; index = index[1:] {
+			if isNew[binary.BigEndian.Uint64(index)] {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// describeFiles returns none if there are too many.
+func (c *commitFiles) describeFiles(disk *tree.Cursor) (entries []bundle.Entry) {
 	var bytes int64
 	for _, f := range append(c.objects, c.refs...) {
 		entry, err := describeChange(disk, f)
