@@ -47,6 +47,7 @@ type liveCommand struct {
 	isWarned  map[string]bool // in the last delivery
 	isTouched map[string]bool // by the command
 	isDeleted map[string]bool // by the user, and so in the workspace
+	isSkipped map[string]bool // by any write-back so far
 }
 
 func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
@@ -54,12 +55,16 @@ func (h *history) playLiveCommand(last *liveCommand, polls bool) *liveCommand {
 	h.includes = h.random.IntN(3) == 0
 	h.noteStep("weir shell, with --include: %v", h.includes)
 	c := &liveCommand{history: h, command: &command{}, isTouched: map[string]bool{}, isDeleted: map[string]bool{}}
+	c.isSkipped = map[string]bool{}
+	if last != nil {
+		c.isSkipped = last.isSkipped
+	}
 	c.sent = c.selectSent()
 	said := h.beginCommand(c.command)
 	c.arrived = h.readFiles(h.workspace.Checkout())
 	c.checkBeginning(last, said)
 	c.kept = maps.Clone(c.arrived)
-	maps.DeleteFunc(c.kept, func(name string, _ node) bool { return !c.sent[name].isFile() })
+	maps.DeleteFunc(c.kept, func(name string, _ node) bool { return !c.sent[name].isFile() && !c.isSkipped[name] })
 	maps.DeleteFunc(c.arrived, func(name string, n node) bool { return !c.sent[name].hasSameContent(n) })
 
 	stop := c.startFollowing(polls)
@@ -165,7 +170,8 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 	isCommandsWork := !had.hasSameContent(c.arrived[name])
 	isNewlyIgnored := users.kind == tree.Absent && c.user[name].kind != tree.Absent
 	wasNeverThere := users.kind == tree.Absent && c.arrived[name].kind == tree.Absent
-	isEdited := !users.hasSameContent(c.sent[name]) && !isNewlyIgnored && !wasNeverThere
+	isNoLongerIgnored := c.sent[name].kind == tree.Absent && users.hasSameContent(c.arrived[name])
+	isEdited := !users.hasSameContent(c.sent[name]) && !isNewlyIgnored && !isNoLongerIgnored && !wasNeverThere
 	hasOnlyNewMode := isCommandsWork && had.kind == tree.Regular && c.arrived[name].kind == tree.Regular && had.content == c.arrived[name].content
 	merged := node{kind: users.kind, content: users.content, isExecutable: had.isExecutable}
 	switch {
@@ -179,6 +185,7 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 			c.failf("nothing calls for a warning about %s", name)
 		}
 	case users.isDir() && c.arrived[name].isDir() && has == had: // it is as it was sent, whatever the command has made of it
+	case isNewlyIgnored && has == had: // nothing is sent, so the worker still remembers what has arrived
 	case isEdited && !has.hasSameContent(users):
 		c.failf("the command finds %s as %s, and locally as %s", name, describeNode(has), describeNode(users))
 	case !has.hasSameContent(users) && !has.hasSameContent(had):
@@ -259,6 +266,7 @@ func (c *liveCommand) checkEnd() {
 	for _, s := range applied.Skipped {
 		c.noteStep("weir: skipped %s: %s", s.Name, s.Reason)
 		mentioned = append(mentioned, s.Name)
+		c.isSkipped[s.Name] = true
 	}
 	c.noteStep("weir: changed, made, deleted or skipped %s", strings.Join(mentioned, " "))
 	for _, name := range mentioned {
