@@ -31,7 +31,7 @@ func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote 
 		}
 		return err
 	}
-	deadline := time.Now().Add(copyProofTime)
+	var deadline time.Time // from the first disagreement, since a node may become ready during one slow survey
 	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
 		if isUnready, err := remote.IsNodeUnready(); err != nil || !isUnready {
 			return true, err
@@ -39,6 +39,9 @@ func (e *env) checkRunsMember(ctx context.Context, admin *client.Client, remote 
 		n, err := e.findAnsweringNode(ctx, admin, member)
 		if err != nil || !n.GetStatus().GetReady() {
 			return true, err
+		}
+		if deadline.IsZero() {
+			deadline = time.Now().Add(copyProofTime)
 		}
 		if time.Now().Before(deadline) {
 			return false, nil

@@ -107,14 +107,21 @@ func (p Process) HasKnownProgram() bool {
 	return p.Program == PackagedProgram || p.Program == PlainProgram
 }
 
-// IsNodeUnready reports whether the machine's node says that it is not ready. One without a health page says nothing.
+// IsNodeUnready reports whether the machine's node is not ready in the sense of its status. One without a
+// health page says nothing.
 func (r *Remote) IsNodeUnready() (bool, error) {
 	text, err := r.readFile(configDir + "/" + NodeConfig)
 	if err != nil || r.installed == "" {
 		return false, err
 	}
 	_, port, _ := net.SplitHostPort(parseSettings([]byte(text))["http-listen"].Value)
-	return r.runCondition(fmt.Sprintf("%s health %s 2>&1 | grep -q 'answers 503'", r.installed, sshshell.Quote(":"+cmp.Or(port, healthPort))))
+	said, err := r.shell.Run(fmt.Sprintf("%s health %s || :", r.installed, sshshell.Quote(":"+cmp.Or(port, healthPort))))
+	return hasUnreadyStatus(said), err
+}
+
+// hasUnreadyStatus reads what weir health prints. That also counts a wrong clock against a node, which its status does not.
+func hasUnreadyStatus(health string) bool {
+	return strings.Count(health, "not ready: ") > strings.Count(health, "not ready: this machine's clock is ")
 }
 
 // healthPort is that of a node without http-listen.
