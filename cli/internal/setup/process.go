@@ -11,6 +11,7 @@ import (
 	"golang.org/x/mod/semver"
 
 	"github.com/weirbuild/weir/cli/internal/sshshell"
+	"github.com/weirbuild/weir/internal/lazyregexp"
 )
 
 // Build identifies a program. Two builds may have one version, so only the sum tells them apart.
@@ -25,10 +26,24 @@ func (b Build) Release() string {
 	return release
 }
 
-// IsOlderRelease reports whether release a came before b. A build without a number, such as dev, has no place in that order.
+// IsOlderRelease reports whether release a came before b. A build without a number, such as dev or a commit's hash,
+// has no place in that order.
 func IsOlderRelease(a, b string) bool {
-	a, b = "v"+strings.TrimPrefix(a, "v"), "v"+strings.TrimPrefix(b, "v")
-	return semver.IsValid(a) && semver.Compare(a, b) < 0
+	tagA, commitsA := splitRelease(a)
+	tagB, commitsB := splitRelease(b)
+	return semver.IsValid(tagA) && semver.IsValid(tagB) && cmp.Or(semver.Compare(tagA, tagB), cmp.Compare(commitsA, commitsB)) < 0
+}
+
+// describedRelease matches what make takes from git describe. v0.4.0-12-gabc1234 is 12 commits after 0.4.0, and no pre-release of it.
+var describedRelease = lazyregexp.New(`^v?(\d+\.\d+\.\d+.*?)(?:-(\d+)-g[0-9a-f]+)?(?:-dirty)?$`)
+
+func splitRelease(release string) (tag string, commitsAfter int) {
+	found := describedRelease.FindStringSubmatch(release)
+	if found == nil {
+		return "", 0
+	}
+	commitsAfter, _ = strconv.Atoi(found[2]) // a tag itself has none
+	return "v" + found[1], commitsAfter
 }
 
 // Process is the state of a service on another machine at one moment.
