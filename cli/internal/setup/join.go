@@ -40,28 +40,35 @@ func (r *Remote) RemoveFromJoin(ours []mtls.Pin, node, address string, peers []s
 	return err
 }
 
-// removeFromJoin rewrites only the lines of join, as the operator may have edited the rest. A node that would be left
-// without addresses gets those of its peers, and one without peers gets the settings of a cluster's only node.
+// removeFromJoin rewrites only the lines of join, as the operator may have edited the rest. A list with an address
+// on each line loses just one line. A node that would be left without addresses gets those of its peers, and one
+// without peers gets the settings of a cluster's only node.
 func removeFromJoin(text, address string, peers []string) (string, error) {
 	join := parseSettings([]byte(text))["join"]
-	addresses, lastLine := strings.Split(join.Value, ","), join.Line
+	items := []*yaml.Node{&join}
 	if join.Kind == yaml.SequenceNode {
-		addresses = nil
-		for _, item := range join.Content {
-			addresses, lastLine = append(addresses, item.Value), item.Line
-		}
+		items = join.Content
+	}
+	var addresses []string
+	for _, item := range items {
+		addresses = append(addresses, strings.Fields(strings.ReplaceAll(item.Value, ",", " "))...)
 	}
 	if !slices.Contains(addresses, address) {
 		return text, nil
 	}
 	addresses = slices.DeleteFunc(addresses, func(a string) bool { return a == address })
+	lines := strings.SplitAfter(text, "\n")
+	own := slices.IndexFunc(items, func(item *yaml.Node) bool { return item.Value == address })
+	if own >= 0 && join.Style != yaml.FlowStyle && len(items) > 1 && len(addresses) == len(items)-1 && items[own].Line <= len(lines) {
+		return checkJoinEdit(text, slices.Delete(lines, items[own].Line-1, items[own].Line))
+	}
 	if len(addresses) == 0 {
 		addresses = peers
 	}
-	lines := strings.SplitAfter(text, "\n")
 	first := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "join:") })
+	lastLine := items[len(items)-1].Line
 	if first >= 0 && first < lastLine && lastLine <= len(lines) {
-		lines = slices.Replace(lines, first, lastLine, formatJoin(addresses))
+		lines = slices.Replace(lines, first, lastLine, formatJoin(addresses), extractComments(lines[first:lastLine]))
 	}
 	if len(addresses) == 0 && first >= 0 {
 		lines[first] = "bootstrap-expect: 1\n"
@@ -69,6 +76,21 @@ func removeFromJoin(text, address string, peers []string) (string, error) {
 			return strings.HasPrefix(line, "bootstrap-expect:") && line != "bootstrap-expect: 1\n"
 		})
 	}
+	return checkJoinEdit(text, lines)
+}
+
+// extractComments returns the comments of lines with addresses, each on a line of its own.
+func extractComments(lines []string) (comments string) {
+	for _, line := range lines {
+		if _, comment, ok := strings.Cut(line, "#"); ok {
+			comments += "#" + comment
+		}
+	}
+	return comments
+}
+
+// checkJoinEdit returns the edited lines as a text, unless the edit has failed or has changed another setting.
+func checkJoinEdit(text string, lines []string) (string, error) {
 	changed := strings.Join(lines, "")
 	if changed == text || !differsOnlyInJoin(text, changed) {
 		return "", fmt.Errorf("weir cannot edit join as it is written in %s/%s", configDir, NodeConfig)

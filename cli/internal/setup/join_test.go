@@ -8,14 +8,18 @@ func TestRemoveFromJoinKeepsTheRestOfTheFile(t *testing.T) {
 	const head, tail = "# mine\nbootstrap-expect: 3\n", "# also mine\nlog-budget: 5GiB\n"
 	const onlyA, onlyC = head + "join:\n  - \"a:1\"\n" + tail, head + "join:\n  - \"c:1\"\n" + tail
 	for join, want := range map[string]string{
-		"join:\n  - \"a:1\"\n  - \"b:1\"\n": onlyA,
-		"join:\n- b:1\n- a:1\n":             onlyA,
-		"join: [a:1, \"b:1\"]\n":            onlyA,
-		"join: a:1,b:1\n":                   onlyA,
-		"join: [b:1]\n":                     onlyC,
-		"join: [b:11] # stays\n":            head + "join: [b:11] # stays\n" + tail,
-		"join: [\n  a:1, b:1\n]\n":          "",
-		"\"join\": [a:1, b:1]\n":            "",
+		"join:\n  - \"a:1\"\n  - \"b:1\"\n":      onlyA,
+		"join: # x\n- b:1 # y\n# z\n- a:1 # a\n": head + "join: # x\n# z\n- a:1 # a\n" + tail,
+		"join: [a:1, b:1] # x\n":                 head + "join:\n  - \"a:1\"\n# x\n" + tail,
+		"join: a:1, b:1\n":                       onlyA,
+		"join:\n- a:1,b:1\n":                     onlyA,
+		"":                                       head + tail,
+		"join: [a:1, \"b:1\"]\n":                 onlyA,
+		"join: a:1,b:1\n":                        onlyA,
+		"join: [b:1]\n":                          onlyC,
+		"join: [b:11] # stays\n":                 head + "join: [b:11] # stays\n" + tail,
+		"join: [\n  a:1, b:1\n]\n":               "",
+		"\"join\": [a:1, b:1]\n":                 "",
 	} {
 		got, err := removeFromJoin(head+join+tail, "b:1", []string{"c:1"})
 		if got != want || (err != nil) != (want == "") {
