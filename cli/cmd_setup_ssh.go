@@ -97,6 +97,7 @@ type sshSetup struct {
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
+	agreedLevel   uint32
 	listedPools   []*pb.Pool
 	listedWorkers []*pb.Worker
 	inherited     inheritance

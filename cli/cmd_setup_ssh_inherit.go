@@ -128,6 +128,9 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	}
 	m.version = version
 	m.hasOtherVersion = len(s.nodeVersions) > 0 && !slices.Contains(s.nodeVersions, version)
+	if err := s.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
+		return "", err
+	}
 	switch running := strings.Join(s.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)
@@ -140,6 +143,19 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 		said += fmt.Sprintf("warning: weir %s is too old to take the others' settings or a proxy, or to check all ports and the disk: do that by hand, or use a later release\n", version)
 	}
 	return said, nil
+}
+
+// checkNewNodeLevel refuses a node that could not read the cluster's state. A worker may be of any release.
+func (s *sshSetup) checkNewNodeLevel(m *sshMachine, readLevel func() (uint32, error)) error {
+	if !m.becomesNode() || !m.hasOtherVersion {
+		return nil
+	}
+	level, err := readLevel()
+	if err != nil || level >= s.agreedLevel {
+		return err
+	}
+	return fmt.Errorf("weir %s cannot be a node here: it knows only feature level %d, and the cluster uses %d\nGive --package with the nodes' release, %s",
+		m.version, level, s.agreedLevel, strings.Join(s.nodeVersions, " or "))
 }
 
 // describeOlderPackage returns a question about a --package that is older than every node, or "".
@@ -209,8 +225,9 @@ func (s *sshSetup) rememberPackages() error {
 	return nil
 }
 
-// noteVersion keeps the version that a node runs.
+// noteVersion keeps the version that a node runs, and the cluster's feature level.
 func (s *sshSetup) noteVersion(status *pb.NodeStatus) {
+	s.agreedLevel = max(s.agreedLevel, status.GetAgreedLevel())
 	if v := status.GetVersion(); v != "" && !slices.Contains(s.nodeVersions, v) {
 		s.nodeVersions = append(s.nodeVersions, ui.Clean(v))
 	}

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -188,23 +189,29 @@ func (u *Upgrade) CheckNodeConfig(node Process) error {
 
 var supportedLevel = lazyregexp.New(`this program supports (\d+)`)
 
-// ReadFeatureLevel returns the newest feature level of the new weir. No command prints that, but every release
-// that has snapshots names it when it refuses one of a higher level.
-func (u *Upgrade) ReadFeatureLevel() (uint32, error) {
+// ReadFeatureLevel returns the newest feature level of the new weir.
+func (u *Upgrade) ReadFeatureLevel() (uint32, error) { return u.remote.readFeatureLevel("./weir") }
+
+// ReadPreparedLevel returns the newest feature level of the weir that Prepare has chosen.
+func (r *Remote) ReadPreparedLevel() (uint32, error) { return r.readFeatureLevel(r.program) }
+
+// readFeatureLevel asks a program on the machine. No command prints the level, but every release that has snapshots
+// names it when it refuses one of a higher level.
+func (r *Remote) readFeatureLevel(program string) (uint32, error) {
 	var probe bytes.Buffer
 	if err := backup.Write(&probe, &pb.SnapshotFile{FeatureLevel: math.MaxUint32}, strings.NewReader("")); err != nil {
 		return 0, err
 	}
-	if err := u.remote.shell.Upload("probe.snap", &probe, int64(probe.Len())); err != nil {
+	if err := r.shell.Upload("probe.snap", &probe, int64(probe.Len())); err != nil {
 		return 0, err
 	}
-	said, err := u.remote.shell.Run("./weir snapshot inspect probe.snap || :")
+	said, err := r.shell.Run(program + " snapshot inspect probe.snap || :")
 	if err != nil {
 		return 0, err
 	}
 	found := supportedLevel.FindStringSubmatch(said)
 	if found == nil {
-		return 0, fmt.Errorf("the new weir, %s, does not tell its feature level: install it by hand, as docs/operate/upgrade.md says", u.New.Release())
+		return 0, errors.New("the new weir does not tell its feature level: install it by hand, as docs/operate/upgrade.md says")
 	}
 	level, err := strconv.ParseUint(found[1], 10, 32)
 	return uint32(level), err
