@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,9 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 	u.leftOut = append(u.leftOut, missingWorkers...)
 	if len(missingNodes) > 0 {
 		return usageError("%s\nNothing has been changed.\n%s", listErrors("an upgrade needs all nodes:", slices.Concat(missingNodes, missingWorkers)), u.adviseOnRepeat())
+	}
+	if err := u.lockNodes(ctx); err != nil {
+		return usageError("%w\nNothing has been changed", err)
 	}
 	u.printStatus("checking %s", ui.Count(len(u.machines), "machine", "machines"))
 	for _, check := range []func() error{u.stageOnMachines, u.checkOneRelease, u.checkFeatureLevel, u.checkCertificates} {
@@ -70,6 +74,42 @@ func (u *upgrader) surveyCluster(ctx context.Context) (hosts []setup.Host, err e
 		}
 	}
 	return u.listClusterHosts(membersOf(u.before.Nodes), u.before.Workers), nil
+}
+
+// lockNodes keeps out an upgrade from a copy of the directory: both could get a yes from may-stop, each for another
+// node. All runs lock in the same order, so that no two wait for each other.
+func (u *upgrader) lockNodes(ctx context.Context) error {
+	if u.isDryRun {
+		return nil
+	}
+	nodes := slices.DeleteFunc(slices.Clone(u.machines), func(m *memberMachine) bool { return m.node == nil })
+	slices.SortFunc(nodes, func(a, b *memberMachine) int { return cmp.Compare(a.node.Name, b.node.Name) })
+	for _, m := range nodes {
+		if err := u.awaitUpgradeLock(ctx, m); err != nil {
+			return m.describeError(err)
+		}
+	}
+	now, err := u.statusOfNodes(ctx, u.admin) // the other upgrade may have raised the feature level
+	u.before.Nodes = now.GetNodes()
+	return err
+}
+
+// awaitUpgradeLock waits, because the shell of an interrupted run first finishes its step.
+func (u *upgrader) awaitUpgradeLock(ctx context.Context, m *memberMachine) error {
+	deadline, hasTold := time.Now().Add(u.wait), false
+	return pollUntil(ctx, machinePollInterval, func() (bool, error) {
+		holder, err := m.remote.TryUpgradeLock()
+		switch {
+		case err != nil || holder == "":
+			return true, err
+		case time.Now().After(deadline):
+			return true, fmt.Errorf("another `weir setup upgrade` is at work there: let it finish\nIf it has lost its connection, end its shell there with `sudo kill %s`", holder)
+		case !hasTold:
+			u.printStatus("waiting for another upgrade to leave %s", m.Text)
+			hasTold = true
+		}
+		return false, nil
+	})
 }
 
 // stageOnMachines fills nodes and workers.

@@ -65,6 +65,11 @@ case $selection in *hold) echo "$selection" | dpkg --set-selections ;; esac`,
 	},
 }
 
+// TryUpgradeLock keeps other upgrades off the machine until Close. If one is there already, it returns the pid of its shell.
+func (r *Remote) TryUpgradeLock() (holder string, err error) {
+	return r.shell.TryLock("/run/weir-upgrade.lock")
+}
+
 // StageUpgrade copies the package that fits the machine, or else this program, to the shell's directory. programs
 // are those that its services start. A machine keeps its kind of installation: one without the package gets
 // only the package's program.

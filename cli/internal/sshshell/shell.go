@@ -8,6 +8,7 @@ package sshshell
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -152,6 +153,24 @@ func (s *Shell) Run(script string) (string, error) {
 		return "", errors.New(said)
 	}
 	return said, nil
+}
+
+// TryLock locks a file on the machine until this shell ends. If another shell has the lock, it returns that one's pid.
+// A shell can hold one lock.
+func (s *Shell) TryLock(file string) (holder string, err error) {
+	// Unlike a script of Run, this opens the file in the shell itself. With "command", sh survives a failure of that.
+	reply, said, err := s.sendLine(fmt.Sprintf(`{ (umask 077; : >>%[1]s) && command exec 9>>%[1]s && flock -n -E 75 9 && echo $$ >%[1]s; echo "%[2]s $? $(cat %[1]s)"; }`,
+		Quote(file), s.marker))
+	code, holder, _ := strings.Cut(reply, " ")
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("lost the connection: %w", err)
+	case code == "0":
+		return "", nil
+	case code == "75":
+		return cmp.Or(holder, "unknown"), nil
+	}
+	return "", fmt.Errorf("lock %s: %s", file, said)
 }
 
 // Upload writes size bytes to an executable file in Dir.
