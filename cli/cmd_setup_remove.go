@@ -146,7 +146,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			return &codedError{exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; ")))}
 		}
 	}
-	r.noteState("node %s still runs, and may have left the cluster: see `weir raft list`", m.Name)
+	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
 	err = r.repeatWhileRefused(ctx, func() error {
 		_, err := r.cluster.admin.Members().RemoveMember(ctx, &pb.RemoveMemberRequest{Member: m.NodeId, Force: losesSpare})
 		return err

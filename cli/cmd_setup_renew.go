@@ -86,7 +86,7 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 			leftOut = append(leftOut, r.describeError(r.explainRevocation()))
 			continue
 		}
-		s.noteState("node %s, number %d of %d, was being renewed; those after it have their old certificates", r.node.Name, i+1, len(renewals))
+		s.noteState("node %s, number %d of %d, was being renewed\nThose after it have their old certificates.", r.node.Name, i+1, len(renewals))
 		err := s.renewNode(ctx, ca, r)
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))

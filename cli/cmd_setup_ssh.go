@@ -62,7 +62,7 @@ func newSetupSSH(e *env) *cobra.Command {
 			if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 				return err
 			}
-			s.noteState("the machines are partly set up, and the services that have started keep running")
+			s.noteState("the machines are partly set up\nThe services that have started keep running.")
 			return s.setUpMachines(c.Context())
 		},
 	}
