@@ -156,6 +156,7 @@ func datesSuitLocalMake(w *world) {
 		{steps: []string{"echo 2 >src", "touch out", "> make -s gen"}},
 		{steps: []string{"echo 2 >src", "> make -s gen", "echo 3 >src", "> echo 2 >hand"}, backdated: "gen"},
 		{steps: []string{"rm out", "make -s", "> echo 2 >hand", "mv other renamed"}, backdated: "hand"},
+		{steps: []string{"> echo 2 >gen", "echo 3 >src", "mv src away", "mv away src"}, backdated: "gen"},
 		{steps: []string{"rm dir/a", "> make -s list", "rm dir/b"}, backdated: "list"},
 	} {
 		remote, local := w.inNewTree(setup), w.inNewTree(setup)

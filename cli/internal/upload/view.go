@@ -70,7 +70,8 @@ func (r *Result) listSuspects(ctx context.Context) (*listing, error) {
 }
 
 // dateChanges returns when the first change in a listing was made, as make would see it: by the time of the file, and
-// for a new or deleted name also by that of its directory. The time of a renamed file does not count, nor does one from before since.
+// for a new or deleted name also by that of its directory. A time from before since does not count.
+// That of a file which was edited and then renamed does, since the job may have generated something before that edit.
 func (l *listing) dateChanges(since time.Time) time.Time {
 	const coarsestTick = 2 * time.Second
 	earliest := time.Now()
@@ -79,9 +80,9 @@ func (l *listing) dateChanges(since time.Time) time.Time {
 			earliest = t
 		}
 	}
-	isTimeOfDeleted := map[int64]bool{}
+	isTimeOfDeleted := map[int64]bool{} // only of unedited files, which may lie within that tick
 	for old, f := range tree.Pair(l.before, l.files) {
-		if f == nil && old.Type == tree.Regular {
+		if f == nil && old.Type == tree.Regular && old.Time < since.UnixNano() {
 			isTimeOfDeleted[old.Time] = true
 		}
 	}
