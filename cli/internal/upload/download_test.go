@@ -5,6 +5,7 @@ package upload
 import (
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"testing"
 	"time"
@@ -61,6 +62,27 @@ func TestDownloadDatesArtifactsBeforeEdits(t *testing.T) {
 		if newest := r.GuardDownload(".", false).NewestTime; !newest.Before(edited) {
 			t.Errorf("after an edit at %v, artifacts may have the time %v", edited, newest)
 		}
+	}
+}
+
+func TestWriteBackIsDatedBeforeAnEditDuringItsListing(t *testing.T) {
+	r := enterUploadedTree(t)
+	git, err := exec.LookPath("git")
+	testenv.Must(t, err)
+	bin := t.TempDir()
+	editingGit := `#!/bin/sh
+		if [ ! -e "$0.done" ] && echo "$*" | grep -q 'config --null'; then
+			for tick in 1 2 3; do touch "$0.done"; until touch main.c; [ main.c -nt "$0.done" ]; do :; done; done
+		fi
+		exec ` + git + ` "$@"`
+	testenv.Must(t, os.WriteFile(filepath.Join(bin, "git"), []byte(editingGit), 0o755))
+	t.Setenv("PATH", bin+":"+os.Getenv("PATH"))
+	testenv.Must(t, exec.Command(git, "init", "-q").Run()) // so that git is asked
+	newest := r.ChooseNewestTime(t.Context())
+	info, err := os.Stat("main.c")
+	testenv.Must(t, err)
+	if !newest.Before(info.ModTime()) {
+		t.Errorf("after an edit at %v, files may have the time %v", info.ModTime(), newest)
 	}
 }
 

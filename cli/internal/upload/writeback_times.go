@@ -21,16 +21,18 @@ type NewestTime struct {
 // ChooseNewestTime returns now, unless there is an edit that the job has not seen. A local make must not take the
 // job's files for generated from that.
 func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
+	beforeListing := time.Now() // which may miss an edit that is made meanwhile
 	now, err := r.listSuspects(ctx)
 	if err != nil {
 		return NewestTime{r.startedAt, true}
 	}
 	for old, f := range tree.Pair(now.before, now.files) {
 		if !isUnchanged(old, f) {
-			return NewestTime{now.dateChanges(r.startedAt).Add(-time.Millisecond), true}
+			beforeEdit := now.dateChanges(r.startedAt).Add(-time.Millisecond)
+			return NewestTime{slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), true}
 		}
 	}
-	return NewestTime{Time: time.Now()}
+	return NewestTime{Time: beforeListing}
 }
 
 // chooseTimes keeps the order in which the job has left the files, which make compares. A file that was
