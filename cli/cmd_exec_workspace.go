@@ -123,7 +123,7 @@ func (e *env) printApplied(a *upload.Applied) {
 		parts = append(parts, describeBackups(a.BackupDir))
 	}
 	if names := a.ListBackdated(); len(names) > 0 {
-		parts = append(parts, "if you have run make here meanwhile, touch what is dated before your later edits: "+listNames(names))
+		parts = append(parts, "if you have run make here meanwhile, touch the sources, but no generated file, among those dated before your later edits: "+listNames(names))
 	}
 	if len(parts) > 0 {
 		e.printStatus("%s", strings.Join(parts, "; "))
