@@ -85,6 +85,10 @@ func commitsAreStored(w *world) {
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
 		stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
 		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
+
+	w.expect("echo 'echo packed >a; "+git+"stash -q; git gc -q' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
+	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cp -Rn $saved/.weir-changes/git/objects .git &&
+		git show $(cut -d' ' -f2 $saved/.weir-changes/git/logs/refs/stash):a && git fsck --no-dangling`, w.findLastJob().Id), result{out: "packed\n"})
 }
 
 func deletionsAreListed(w *world) {

@@ -98,9 +98,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	if commits.hasCommits(readFromDisk(root)) {
-		changes.HasCommits, changes.Commits = true, commits.describeFiles(disk)
-	}
+	changes.Commits, changes.HasCommits = commits.findCommits(disk, readFromDisk(root))
 	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
 	if changes.HasFiles() && commits.hasStaged(readFromDisk(root)) { // in a pre-commit hook, the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")

@@ -20,12 +20,15 @@ const (
 	maxCommitBytes = 16 << 20
 )
 
-var refName = regexp.MustCompile(`^\.git/(logs/)?(HEAD|refs/.+)$`)
+var (
+	refName  = regexp.MustCompile(`^\.git/(logs/)?(HEAD|refs/.+)$`)
+	packName = regexp.MustCompile(`^\.git/objects/pack/pack-[0-9a-f]+\.(pack|idx)$`)
+)
 
 // commitFiles gathers what a job has written to .git.
 type commitFiles struct {
-	objects, refs []*tree.File        // of the repository at the top
-	newIDs        map[string][]string // of the new objects, by the path of any .git
+	objects, packs, refs []*tree.File        // of the repository at the top
+	newIDs               map[string][]string // of the new objects, by the path of any .git
 }
 
 // addChange takes two versions of a file in any .git. Either may be nil.
@@ -39,13 +42,28 @@ func (c *commitFiles) addChange(old, f *tree.File) {
 	case f == nil || f.Type != tree.Regular || !strings.HasPrefix(f.Name, ".git/"):
 	case looseObjectName.MatchString(f.Name):
 		c.objects = append(c.objects, f)
+	case old == nil && packName.MatchString(f.Name):
+		c.packs = append(c.packs, f)
 	case refName.MatchString(f.Name):
 		c.refs = append(c.refs, f)
 	}
 }
 
-// hasCommits reports whether a ref or its log names a new object. None does after git stash pop.
-func (c *commitFiles) hasCommits(read readFunc) bool {
+// findCommits reports whether the job may have made commits, and returns their files unless those are too many.
+// git gc moves commits into a pack, which may be too large because of all else that it holds.
+func (c *commitFiles) findCommits(disk *tree.Cursor, read readFunc) (entries []bundle.Entry, hasCommits bool) {
+	mayBePacked := len(c.packs) > 0 && len(c.refs) > 0
+	if mayBePacked {
+		entries = describeCommitFiles(disk, slices.Concat(c.objects, c.packs, c.refs))
+	}
+	if entries == nil && c.hasLooseCommits(read) {
+		return describeCommitFiles(disk, slices.Concat(c.objects, c.refs)), true
+	}
+	return entries, mayBePacked
+}
+
+// hasLooseCommits reports whether a ref or its log names a new loose object. None does after git stash pop.
+func (c *commitFiles) hasLooseCommits(read readFunc) bool {
 	ids := slices.Sorted(slices.Values(c.newIDs[".git"]))
 	isNew := func(word string) bool {
 		_, found := slices.BinarySearch(ids, word)
@@ -80,10 +98,10 @@ func (c *commitFiles) hasStaged(read readFunc) bool {
 	return false
 }
 
-// describeFiles returns none if there are too many.
-func (c *commitFiles) describeFiles(disk *tree.Cursor) (entries []bundle.Entry) {
+// describeCommitFiles returns none if there are too many.
+func describeCommitFiles(disk *tree.Cursor, files []*tree.File) (entries []bundle.Entry) {
 	var bytes int64
-	for _, f := range append(c.objects, c.refs...) {
+	for _, f := range files {
 		entry, err := describeChange(disk, f)
 		bytes += f.Size
 		if err != nil || len(entries) == maxCommitFiles || bytes > maxCommitBytes {
