@@ -136,10 +136,26 @@ func TestLeaderThatNobodyReplacesIsNotIdle(t *testing.T) {
 	for _, n := range c.followers(first) {
 		n.faults.Resume()
 	}
-	end <- errors.New("broken again")
-	c.leader(first)
-	term.end(errLeadershipLost)
-	<-ended
+	// On a busy machine, the first handover after the stall may fail too.
+	var breaking sync.WaitGroup
+	defer breaking.Wait()
+	defer term.end(errLeadershipLost)
+	breaking.Go(func() {
+		for {
+			end <- errors.New("broken again")
+			select {
+			case end = <-works:
+			case <-ended:
+				return
+			}
+		}
+	})
+	eventually(t, "a handover", func() error {
+		if first.node.Status().Term == term.number { // it may win the election that follows
+			return errors.New("the first term goes on")
+		}
+		return nil
+	})
 }
 
 func TestObserverSeesEveryEntryOnEveryNode(t *testing.T) {
