@@ -2,7 +2,6 @@ package upload
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"path"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
@@ -47,6 +45,9 @@ func (w *writeBack) applyWrites(ctx context.Context, artifacts *bundle.Reader, c
 	}
 	staged, err := w.stageFiles(ctx, artifacts, c.written)
 	if err != nil {
+		return err
+	}
+	if err := w.dateStagedFiles(ctx, staged); err != nil {
 		return err
 	}
 	w.staged = append(w.staged, staged...)
@@ -173,7 +174,7 @@ func (w *writeBack) createFile(f *stagedFile, e *bundle.Entry, content io.Reader
 	if err == nil && earlier.flags&isConverted != 0 {
 		err = w.restoreLineEnds(f.temp)
 	}
-	return cmp.Or(err, w.root.Chtimes(f.temp, time.Time{}, w.times[f.Name]))
+	return err
 }
 
 func (w *writeBack) restoreLineEnds(name string) error {

@@ -32,18 +32,18 @@ type Applied struct {
 	BackupDir              string // has what was replaced or deleted; "": nothing was
 
 	receipt     layers.Receipt
-	newest      time.Time
+	newest      NewestTime
 	times       map[string]time.Time // for the files that the job has written or touched
 	isBackdated map[string]bool
 	isTouched   map[string]bool
 	isPartial   bool // a change was left out, and not in favour of the user's own
 }
 
-// WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. No file gets
-// a later time than newest. After an error, the result says what was done so far.
+// WriteBack makes a job's changes to the directory that was uploaded. It trusts nothing in artifacts. The files get
+// their times from newest. After an error, the result says what was done so far.
 func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Reader, newest NewestTime) (*Applied, error) {
 	w := &writeBack{
-		Result: r, Applied: &Applied{newest: newest.Time, receipt: layers.Receipt{Job: job}}, job: job,
+		Result: r, Applied: &Applied{newest: newest, receipt: layers.Receipt{Job: job}}, job: job,
 		skippedAs: map[tree.Digest]string{}, movedTo: map[string]string{},
 		removed: map[tree.Digest]removedFile{}, isExecutable: map[string]bool{},
 	}
@@ -64,7 +64,8 @@ func (r *Result) WriteBack(ctx context.Context, job uint64, artifacts *bundle.Re
 	if err := w.findBareSubmodules(ctx); err != nil {
 		return w.Applied, err
 	}
-	w.chooseTimes(changes.written, list, newest.IsBeforeEdit)
+	w.written = changes.written
+	w.list = list
 	for _, move := range list.IgnoredMoves {
 		w.movedTo[string(move.OldName)] = string(move.NewName)
 	}
@@ -154,6 +155,8 @@ type writeBack struct {
 	*Result
 	*Applied
 	job             uint64
+	written         map[string]bundle.Entry // by their names in the tree
+	list            *pb.WorkspaceChanges
 	root            *os.Root
 	writer          *tree.Writer
 	staged          []*stagedFile

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -25,6 +26,64 @@ func writeFiles(t *testing.T, dir, content string, names ...string) {
 	}
 }
 
+func packArtifacts(t *testing.T, dir string) *bundle.Packed {
+	t.Helper()
+	root, err := os.OpenRoot(dir)
+	testenv.Must(t, err)
+	defer root.Close()
+	all, err := bundle.All(root, bundle.Limits{})
+	testenv.Must(t, err)
+	scratch, err := os.Create(filepath.Join(t.TempDir(), "scratch"))
+	testenv.Must(t, err)
+	t.Cleanup(func() { scratch.Close() })
+	packed, err := bundle.Pack(t.Context(), root, all, scratch, bundle.PackOptions{})
+	testenv.Must(t, err)
+	return packed
+}
+
+// writeBackSlowly writes back a new main.c. Its download seems to have begun a minute ago, and the user acts during it.
+func writeBackSlowly(t *testing.T, r *Result, act func()) *Applied {
+	t.Helper()
+	sent := t.TempDir()
+	writeFiles(t, filepath.Join(sent, layers.ChangedFiles), "theirs", "main.c")
+	writeFiles(t, sent, "", layers.ChangeList)
+	packed := packArtifacts(t, sent)
+	artifacts, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
+	testenv.Must(t, err)
+	newest := r.ChooseNewestTime(t.Context())
+	newest.Time = newest.Add(-time.Minute)
+	act()
+	applied, err := r.WriteBack(t.Context(), 1, artifacts, newest)
+	testenv.Must(t, err)
+	return applied
+}
+
+func readModTime(t *testing.T, name string) time.Time {
+	t.Helper()
+	info, err := os.Stat(name)
+	testenv.Must(t, err)
+	return info.ModTime()
+}
+
+func TestWriteBackIsNewerThanABuildDuringItsDownload(t *testing.T) {
+	r := enterUploadedTree(t)
+	outputs := t.TempDir()
+	applied := writeBackSlowly(t, r, func() { writeFiles(t, outputs, "built", "main.o") })
+	written := readModTime(t, "main.c")
+	if written.Before(readModTime(t, filepath.Join(outputs, "main.o"))) || len(applied.ListBackdated()) > 0 {
+		t.Errorf("main.c has the time %v, and the backdated files are %q", written, applied.ListBackdated())
+	}
+}
+
+func TestWriteBackIsOlderThanAnEditDuringItsDownload(t *testing.T) {
+	r := enterUploadedTree(t)
+	applied := writeBackSlowly(t, r, func() { writeFiles(t, ".", "edited", "main.y") })
+	written := readModTime(t, "main.c")
+	if !written.Before(readModTime(t, "main.y")) || !slices.Equal(applied.ListBackdated(), []string{"main.c"}) {
+		t.Errorf("main.c has the time %v, and the backdated files are %q", written, applied.ListBackdated())
+	}
+}
+
 func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	store, around, sent := newStore(t), t.TempDir(), t.TempDir()
 	tree, files := filepath.Join(around, "tree"), filepath.Join(sent, layers.ChangedFiles)
@@ -40,16 +99,7 @@ func TestWriteBackStaysInTheTreeWhateverTheWorkerSends(t *testing.T) {
 	writeFiles(t, sent, string(list), layers.ChangeList)
 	testenv.Must(t, errors.Join(err, os.Symlink("../outside", files+"/escape"), os.Symlink(".git/hooks", files+"/hooks"), os.Symlink("/etc", files+"/absolute"),
 		os.Symlink("out/../outside", files+"/climbs")))
-	root, err := os.OpenRoot(sent)
-	testenv.Must(t, err)
-	defer root.Close()
-	all, err := bundle.All(root, bundle.Limits{})
-	testenv.Must(t, err)
-	scratch, err := os.Create(filepath.Join(t.TempDir(), "scratch"))
-	testenv.Must(t, err)
-	defer scratch.Close()
-	packed, err := bundle.Pack(t.Context(), root, all, scratch, bundle.PackOptions{})
-	testenv.Must(t, err)
+	packed := packArtifacts(t, sent)
 	artifacts, err := bundle.NewReader(packed.Manifest, packed.ReadPiece)
 	testenv.Must(t, err)
 

@@ -3,6 +3,7 @@ package upload
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -15,7 +16,8 @@ import (
 // NewestTime is the latest time that a file gets from a write-back.
 type NewestTime struct {
 	time.Time
-	IsBeforeEdit bool // and so not now
+	isBeforeEdit bool // and so not now
+	isNow        bool // and so out of date after a long download
 }
 
 // ChooseNewestTime returns now, unless there is an edit that the job has not seen. A local make must not take the
@@ -24,46 +26,77 @@ func (r *Result) ChooseNewestTime(ctx context.Context) NewestTime {
 	beforeListing := time.Now() // which may miss an edit that is made meanwhile
 	now, err := r.listSuspects(ctx)
 	if err != nil {
-		return NewestTime{r.startedAt, true}
+		return NewestTime{Time: r.startedAt, isBeforeEdit: true}
 	}
 	for old, f := range tree.Pair(now.before, now.files) {
 		if !isUnchanged(old, f) {
 			beforeEdit := now.dateChanges(r.startedAt).Add(-time.Millisecond)
-			return NewestTime{slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), true}
+			return NewestTime{Time: slices.MinFunc([]time.Time{beforeEdit, beforeListing}, time.Time.Compare), isBeforeEdit: true}
 		}
 	}
-	return NewestTime{Time: beforeListing}
+	return NewestTime{Time: beforeListing, isNow: true}
+}
+
+// dateStagedFiles gives the downloaded files their times.
+func (w *writeBack) dateStagedFiles(ctx context.Context, staged []*stagedFile) error {
+	if w.times == nil { // later, the write-back's own changes would look like edits
+		w.renewNewestTime(ctx)
+		w.chooseTimes()
+	}
+	for _, f := range staged {
+		if f.Type != tree.Regular {
+			continue
+		}
+		if err := w.root.Chtimes(f.temp, time.Time{}, w.times[f.Name]); err != nil {
+			return fmt.Errorf("write %q: %w", f.Name, err)
+		}
+	}
+	return nil
+}
+
+// renewNewestTime makes the files newer than what the user has built from their old content during a long download.
+// A short one does not pay for a second listing: a compiler that runs during a checkout has a race as long.
+func (w *writeBack) renewNewestTime(ctx context.Context) {
+	const longDownload = 500 * time.Millisecond
+	if !w.newest.isNow || time.Since(w.newest.Time) < longDownload {
+		return
+	}
+	renewed := w.ChooseNewestTime(ctx)
+	if renewed.isBeforeEdit { // the staged files have changed the times of directories, by which some edits are dated
+		renewed.Time = w.newest.Time
+	}
+	w.newest = renewed
 }
 
 // chooseTimes keeps the order in which the job has left the files, which make compares. A file that was
 // only moved or got a new mode stays as old as it was, so that its generator still runs.
-func (w *writeBack) chooseTimes(written map[string]bundle.Entry, list *pb.WorkspaceChanges, isBeforeEdit bool) {
+func (w *writeBack) chooseTimes() {
 	onWorker := map[string]int64{}
-	for _, f := range list.Touched {
+	for _, f := range w.list.Touched {
 		onWorker[string(f.Name)] = f.TimeNs
 	}
-	for name, e := range written {
+	for name, e := range w.written {
 		onWorker[name] = e.ModTime.UnixNano()
 	}
 	names := slices.SortedFunc(maps.Keys(onWorker), func(a, b string) int { return cmp.Compare(onWorker[b], onWorker[a]) })
 	w.times = map[string]time.Time{}
 	w.isBackdated = map[string]bool{}
-	t := w.newest
+	t := w.newest.Time
 	for i, name := range names {
 		if i > 0 && onWorker[name] != onWorker[names[i-1]] {
 			t = t.Add(-time.Microsecond)
 		}
 		w.times[name] = t
-		w.isBackdated[name] = isBeforeEdit
+		w.isBackdated[name] = w.newest.isBeforeEdit
 	}
-	for _, f := range list.BeforeEdits {
+	for _, f := range w.list.BeforeEdits {
 		name := string(f.Name)
 		w.times[name] = slices.MinFunc([]time.Time{w.times[name], time.Unix(0, f.TimeNs)}, time.Time.Compare)
 		w.isBackdated[name] = true
 	}
-	for _, f := range list.OldFiles {
+	for _, f := range w.list.OldFiles {
 		old := time.Unix(0, f.TimeNs)
-		if old.Before(w.newest) {
+		if old.Before(w.newest.Time) {
 			w.times[string(f.Name)] = old
 			delete(w.isBackdated, string(f.Name))
 		}
