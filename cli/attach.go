@@ -230,5 +230,8 @@ func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, a
 	}
 	local := a.newConsole(guest.Terminal != nil, o.findLocalTop(), o.localPaths)
 	local.Interrupt = interrupt
+	if guest.Terminal != nil && tty.File(e.stdin) != nil {
+		a.readKeysBeforeStart(&local)
+	}
 	return a.endAttachment(cl.AttachGuest(ctx, job, guest, local))
 }

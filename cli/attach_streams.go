@@ -168,7 +168,7 @@ type keyWatcher struct {
 func (w keyWatcher) Read(p []byte) (int, error) {
 	n, err := w.Reader.Read(p)
 	if n > 0 {
-		w.isCtrlC.Store(p[n-1] == 'C'-'@')
+		w.isCtrlC.Store(p[n-1] == ctrlC)
 	}
 	return n, err
 }

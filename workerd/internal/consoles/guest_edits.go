@@ -105,7 +105,7 @@ func (w *editWaiter) awaitEditsBeforeStart(jobEnded <-chan struct{}) bool {
 		case <-ctx.Done():
 		}
 	})
-	late := time.AfterFunc(console.HeldLineNoticeDelay, func() { w.announceWait("the command", "") })
+	late := time.AfterFunc(console.HeldLineNoticeDelay, func() { w.announceWait("the command", "; Ctrl-C leaves") })
 	defer late.Stop()
 	w.awaitEdits(ctx)
 	return ctx.Err() == nil
