@@ -141,7 +141,7 @@ func (g guest) signalGuest(signal syscall.Signal) {
 	switch pid := g.readPID(); {
 	case pid <= 1: // it has not started yet
 	case g.gvisor:
-		_ = g.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(pid), g.id, strconv.Itoa(int(signal))) // it may just have ended
+		g.signalGroupInGVisor(pid, signal)
 	default:
 		_ = syscall.Kill(-pid, signal)
 	}

@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -99,6 +100,17 @@ func (k *instance) terminateInGVisor(grace time.Duration, ended <-chan struct{})
 	case <-ended:
 	case <-k.Kill:
 	case <-time.After(grace):
+	}
+}
+
+// signalGroupInGVisor signals a process group. runsc signals only one process or all, so the image's shell does it.
+// If that cannot reach the group's leader, as in an image without a shell, only the leader gets the signal.
+func (k *instance) signalGroupInGVisor(leader int, signal syscall.Signal) {
+	user := fmt.Sprintf("%d:%d", k.User.UID, k.User.GID)
+	script := fmt.Sprintf("kill -0 %d && kill -%d -%[1]d", leader, int(signal))
+	err := k.callRunc(context.Background(), "exec", "--user", user, "--cwd", "/", k.id, "/bin/sh", "-c", script)
+	if err != nil || signal == syscall.SIGKILL { // which must not depend on the job's files
+		_ = k.callRunc(context.Background(), "kill", "--pid", strconv.Itoa(leader), k.id, strconv.Itoa(int(signal))) // it may just have ended
 	}
 }
 

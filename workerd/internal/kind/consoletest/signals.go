@@ -26,6 +26,16 @@ func (k Kind) checkUserSignals(t *testing.T) {
 	})
 }
 
+// CheckGuestChildSignal: the programs that a guest has started get its signal too. Otherwise they would only see their input end.
+func (k Kind) CheckGuestChildSignal(t *testing.T) {
+	const script = `trap : INT; sh -c 'trap "echo interrupted; exit" INT; echo ready; while :; do sleep 0.05; done'; :`
+	u := NewUser(t, false).Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script)
+	u.Await("ready")
+	u.stopWith(syscall.SIGINT)
+	u.Await("interrupted")
+	u.wantCancelled()
+}
+
 // checkSecondInterrupt: a process that ignores Ctrl-C goes on until its user insists.
 func (k Kind) checkSecondInterrupt(t *testing.T) {
 	const script = `trap '' INT; trap 'echo ended; exit' TERM HUP; echo ready; read line; echo got $line; while :; do sleep 0.05; done`

@@ -53,6 +53,7 @@ func TestConsoleInGVisor(t *testing.T) {
 	if job.WantExit(0); job.Stdout.String() != "ready\ntyped" || job.Stderr.String() != "e\n" {
 		t.Errorf("output %q, errors %q", &job.Stdout, &job.Stderr)
 	}
+	t.Run("signal for the children of a guest", kind.CheckGuestChildSignal)
 	var log strings.Builder
 	for limit := time.Second; !strings.Contains(log.String(), "    sleep\n"); limit *= 3 { // a busy machine needs longer
 		task := kind.NewTask("sh", "-c", "/bin/sleep 1000; :")
