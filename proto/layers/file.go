@@ -23,6 +23,7 @@ const (
 	// ChangedFiles is the directory with the files that the job has written, under their names in the checkout.
 	ChangedFiles = ChangesDir + "/files"
 	// ChangedGit is the directory with the objects and refs of the commits that were made in a shell, as .git had them.
+	// Those of submodules are below its directory "modules".
 	ChangedGit = ChangesDir + "/git"
 	// DeletedList is a text for the user, with a line for each file or link that the job has deleted or renamed.
 	DeletedList = ChangesDir + "/deleted"

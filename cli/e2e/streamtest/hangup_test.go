@@ -16,7 +16,10 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	testenv.Slow(t, "runs a cluster as processes")
 	testenv.Need(t, "vim", "vim")
 	w := startWorld(t, 1, 2)
-	w.runSubtests(map[string]func(*world){"commits": commitsAreStored, "deletions": deletionsAreListed, "second workspace": secondWorkspaceIsNamed})
+	w.runSubtests(map[string]func(*world){
+		"commits": commitsAreStored, "commits in submodules": submoduleCommitsAreStored,
+		"deletions": deletionsAreListed, "second workspace": secondWorkspaceIsNamed,
+	})
 	for _, end := range []struct {
 		name           string
 		do             func(*world, *terminal)
@@ -46,8 +49,9 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 
 func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 	w := startWorld(t, 1, 2)
-	w.runAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "30")
-	const work = "echo typed >sub/notes; seq 50000 >core; mkdir deps; (cd deps; touch $(seq 50)); echo saved-$?\r"
+	w.runAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "45")
+	const work = "echo draft >sub/notes; git add sub/notes; git -c user.name=a -c user.email=a@example.org commit -qm notes; " +
+		"echo typed >sub/notes; seq 50000 >core; mkdir deps; (cd deps; touch $(seq 50)); echo saved-$?\r"
 	for end, answer := range map[string]string{"exit\r": `except "core" and`, "\r~.": "disconnected"} {
 		shell := w.startBash()
 		job := w.findLastJob().Id
@@ -55,7 +59,8 @@ func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 		shell.typeAndAwait(end, answer)
 		shell.expectExit(255)
 		w.runScript(`weir exec -- true`)
-		w.expect(fmt.Sprintf(`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/sub/notes`, job), result{out: "typed\n"})
+		w.expect(fmt.Sprintf(`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d/.weir-changes && cat files/sub/notes && ls -d git/objects`, job),
+			result{out: "typed\ngit/objects\n"})
 	}
 }
 
@@ -89,6 +94,21 @@ func commitsAreStored(w *world) {
 	w.expect("echo 'echo packed >a; "+git+"stash -q; git gc -q' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cp -Rn $saved/.weir-changes/git/objects .git &&
 		git show $(cut -d' ' -f2 $saved/.weir-changes/git/logs/refs/stash):a && git fsck --no-dangling`, w.findLastJob().Id), result{out: "packed\n"})
+}
+
+func submoduleCommitsAreStored(w *world) {
+	const git = "git -c user.name=a -c user.email=a@example.org -c protocol.file.allow=always "
+	w = w.inNewTree("git init -q ../lib; (cd ../lib; echo old >a; git add a; " + git + "commit -qm start); " +
+		git + "submodule -q add ../lib vendor/lib; " + git + "commit -qm start")
+	for _, c := range []struct{ script, dir, ref string }{
+		{"cd vendor/lib; echo stashed >a; " + git + "stash -q", "vendor/lib.git", "refs/stash"},
+		{git + "submodule -q add $PWD/vendor/lib added; cd added; git checkout -qb fix; echo cloned >a; " + git + "commit -qam fix", "added", "refs/heads/fix"},
+	} {
+		dir := ".weir-changes/git/modules/" + c.dir
+		w.expect("echo '"+c.script+"' | weir shell", result{err: dir})
+		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/%s && cd vendor/lib &&
+			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`, w.findLastJob().Id, dir, c.ref), result{out: "a\n"})
+	}
 }
 
 func deletionsAreListed(w *world) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -22,26 +23,54 @@ func (a *Attempt) salvageChanges(ctx context.Context, request artifacts.Request,
 	if request.Limits.Check(0, 2*int64(len(deleted))) != nil { // the files matter more
 		deleted = nil
 	}
-	kept, leftOut := chooseFitting(request.Changes.Written, deleted, request.Limits)
-	if len(kept)+len(deleted) == 0 {
+	var exceptions []string
+	commits := request.Changes.Commits
+	files, bytes := measureCommits(commits)
+	if request.Limits.Check(2*files, 2*bytes) != nil {
+		commits, files, bytes = nil, 0, 0
+		exceptions = append(exceptions, "the commits and stashes")
+	}
+	if len(deleted) > 0 {
+		files++
+		bytes += int64(len(deleted))
+	}
+	kept, leftOut := chooseFitting(request.Changes.Written, files, bytes, request.Limits)
+	if len(kept)+len(deleted)+len(commits) == 0 {
 		return nil, refusal
 	}
 	request.Patterns, request.AreRequired = nil, false
-	request.Changes.Changes, request.Changes.IsWithheld = &workspace.Changes{Written: kept, Deleted: deleted}, true
+	request.Changes.Changes, request.Changes.IsWithheld = &workspace.Changes{Written: kept, Deleted: deleted, Commits: commits}, true
 	packed, err := artifacts.Pack(ctx, request)
 	if err != nil {
 		return nil, refusal
 	}
-	exceptions := ""
 	if len(leftOut) > 0 {
-		exceptions = ", except " + describeNames(leftOut)
+		exceptions = append(exceptions, describeNames(leftOut))
 	}
-	refusal = fmt.Errorf("%w; weir job download %d has the changes in %s%s", refusal, a.grant.Proof.GetJob(), layers.ChangedFiles, exceptions)
+	refusal = fmt.Errorf("%w; weir job download %d has the changes in %s", refusal, a.grant.Proof.GetJob(), layers.ChangedFiles)
+	if len(exceptions) > 0 {
+		refusal = fmt.Errorf("%w, except %s", refusal, strings.Join(exceptions, ", and "))
+	}
 	return &Artifacts{Packed: packed, Refusal: refusal, attempt: a}, nil
 }
 
+// measureCommits returns how many files and directories the commits add to the artifacts, and their size.
+func measureCommits(commits []workspace.Commits) (files, bytes int64) {
+	names := map[string]bool{}
+	for _, c := range commits {
+		for _, e := range c.Files {
+			bytes += e.Size
+			for name := c.StoredName(e); name != layers.ChangesDir; name = path.Dir(name) {
+				names[name] = true
+			}
+		}
+	}
+	return int64(len(names)), bytes
+}
+
 // chooseFitting prefers what looks typed by hand: files in the top directories with the fewest changes, and small ones.
-func chooseFitting(written []bundle.Entry, deleted []byte, limits bundle.Limits) (kept []bundle.Entry, leftOut []string) {
+// files and bytes are taken already.
+func chooseFitting(written []bundle.Entry, files, bytes int64, limits bundle.Limits) (kept []bundle.Entry, leftOut []string) {
 	topOf := func(e bundle.Entry) string {
 		top, _, _ := strings.Cut(e.Name, "/")
 		return top
@@ -50,10 +79,7 @@ func chooseFitting(written []bundle.Entry, deleted []byte, limits bundle.Limits)
 	for _, e := range written {
 		changesIn[topOf(e)]++
 	}
-	files, bytes := int64(strings.Count(layers.ChangedFiles, "/")+1), int64(len(deleted))
-	if len(deleted) > 0 {
-		files++
-	}
+	files += int64(strings.Count(layers.ChangedFiles, "/") + 1)
 	for _, e := range slices.SortedStableFunc(slices.Values(written), func(a, b bundle.Entry) int {
 		return cmp.Or(cmp.Compare(changesIn[topOf(a)], changesIn[topOf(b)]), cmp.Compare(a.Size, b.Size))
 	}) {

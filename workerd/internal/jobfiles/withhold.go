@@ -3,6 +3,7 @@ package jobfiles
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/weirbuild/weir/proto/layers"
 	"github.com/weirbuild/weir/proto/pb"
@@ -27,16 +28,20 @@ func (a *Attempt) withholdChanges(changes *workspace.Changes, end WorkspaceEnd) 
 func (a *Attempt) withholdCommits(changes *workspace.Changes, end WorkspaceEnd, log io.Writer) {
 	w, spec := a.workspace, a.grant.Spec
 	isByHand := spec.GetTerminal() != nil || w.request.GetFollowsEdits()
-	if !changes.HasCommits || !isByHand || !w.request.WriteBack {
+	if len(changes.Commits) == 0 || !isByHand || !w.request.WriteBack {
 		changes.Commits = nil
 		return
 	}
+	hasFiles := slices.ContainsFunc(changes.Commits, func(c workspace.Commits) bool { return len(c.Files) > 0 })
 	// If nothing else is stored, the other changes are none or must not be.
-	if len(changes.Commits) > 0 && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end)) {
-		w.tellUser(log, "commits and stashes do not come back; weir job download %d has them in %s (see docs/reference/exec.md)", a.grant.Proof.GetJob(), layers.ChangedGit)
-		return
+	canStore := hasFiles && (w.changes != nil || w.storeForDownload(&workspace.Changes{Commits: changes.Commits}, end))
+	for _, commits := range changes.Commits {
+		if canStore && len(commits.Files) > 0 {
+			w.tellUser(log, "commits and stashes do not come back; weir job download %d has them in %q (see docs/reference/exec.md)", a.grant.Proof.GetJob(), commits.StoredDir())
+		} else {
+			w.tellUser(log, "warning: the command's commits and stashes in %q do not come back, and could not be stored", commits.GitDir)
+		}
 	}
-	w.tellUser(log, "warning: the command's commits and stashes do not come back, and could not be stored")
 }
 
 // storeForDownload reports whether a job that has ended in this way can still store anything.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -25,9 +24,7 @@ type Changes struct {
 	Written []bundle.Entry // files and links, in order
 	Removed []string       // in order, with directories
 	Deleted []byte         // the content of layers.DeletedList
-	// HasCommits means that the job has made commits or stashes. Commits has their files in .git, unless they are too many.
-	HasCommits bool
-	Commits    []bundle.Entry
+	Commits []Commits
 	// Notes tell the user of changes that cannot come back.
 	Notes []string
 	// HasMovedHead means that the job has committed, stashed or checked out something, so that its files
@@ -69,7 +66,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	}
 	files = dropOutputDirs(files)
 	hasLostContent := false
-	commits := commitFiles{newIDs: map[string][]string{}}
+	commits := gitChanges{}
 	u.IsIndexStale = u.hasEdits || hasTouchedIndex(disk, u.files, u.startedAt)
 	for old, f := range tree.Diff(u.files, files) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
@@ -98,7 +95,7 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	changes.Commits, changes.HasCommits = commits.findCommits(disk, readFromDisk(root))
+	changes.Commits = commits.findCommits(disk, readFromDisk(root))
 	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
 	if changes.HasFiles() && commits.hasStaged(readFromDisk(root)) { // in a pre-commit hook, the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")
@@ -128,8 +125,6 @@ func (c *Changes) noteDeletion(old *tree.File) {
 	}
 	c.Deleted = fmt.Appendln(c.Deleted, name)
 }
-
-var looseObjectName = regexp.MustCompile(`\.git/objects/[0-9a-f]{2}/[0-9a-f]+$`)
 
 // isMarkOfLackedObject reports whether a new file in a .git is weir's mark, or the log of an error of Git LFS.
 func isMarkOfLackedObject(name string) bool {

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"encoding/binary"
+	"maps"
 	"path"
 	"regexp"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/weirbuild/weir/internal/tree"
 	"github.com/weirbuild/weir/proto/bundle"
+	"github.com/weirbuild/weir/proto/layers"
 )
 
 // Commits and stashes do not come back, and the next command removes them. Their objects and refs can be stored instead.
@@ -21,50 +23,109 @@ const (
 )
 
 var (
-	refName  = regexp.MustCompile(`^\.git/(logs/)?(HEAD|refs/.+)$`)
-	packName = regexp.MustCompile(`^\.git/objects/pack/pack-[0-9a-f]+\.(pack|idx)$`)
+	// gitFileName splits a name into a repository's directory and the rest. A submodule that was sent has a .git of its
+	// own; one that the job has cloned is in .git/modules.
+	gitFileName = regexp.MustCompile(`^((?:.*/)?\.git(?:/modules/.+?)??)/(objects/(?:[0-9a-f]{2}|pack)/[^/]+|(?:logs/)?(?:HEAD|refs/.+))$`)
+
+	looseObjectName = regexp.MustCompile(`^objects/[0-9a-f]{2}/[0-9a-f]+$`)
+	packName        = regexp.MustCompile(`^objects/pack/pack-[0-9a-f]+\.(pack|idx)$`)
+	// commitInLog matches the entries of HEAD's log that may have made a commit.
+	commitInLog = regexp.MustCompile(`\t(commit|merge|pull|rebase|cherry-pick|revert|am)\b`)
 )
 
-// commitFiles gathers what a job has written to .git.
+// Commits are the commits and stashes that a job has made in one repository.
+type Commits struct {
+	GitDir string         // in the checkout
+	Files  []bundle.Entry // by their names in the checkout; none if they are too many
+}
+
+// StoredDir returns the directory that has the files in the job's artifacts.
+func (c Commits) StoredDir() string {
+	if inTop, isInTop := strings.CutPrefix(c.GitDir+"/", ".git/"); isInTop {
+		return path.Join(layers.ChangedGit, inTop)
+	}
+	// The suffix keeps a submodule called logs or refs apart from those of the one that contains it.
+	return path.Join(layers.ChangedGit, "modules", strings.Replace(c.GitDir+"/", "/.git/", ".git/", 1))
+}
+
+// StoredName returns the name that one of the files has in the job's artifacts.
+func (c Commits) StoredName(file bundle.Entry) string {
+	return c.StoredDir() + strings.TrimPrefix(file.Name, c.GitDir)
+}
+
+// gitChanges gathers what a job has written to repositories, by their directories.
+type gitChanges map[string]*commitFiles
+
+// commitFiles are the changes in one repository.
 type commitFiles struct {
-	objects, packs, refs []*tree.File        // of the repository at the top
-	newIDs               map[string][]string // of the new objects, by the path of any .git
+	gitDir               string
+	isNew                bool // the job has cloned or moved it, so that all of its files count as written
+	objects, packs, refs []*tree.File
+	newIDs               []string // of loose objects
 }
 
 // addChange takes two versions of a file in any .git. Either may be nil.
-func (c *commitFiles) addChange(old, f *tree.File) {
-	if old == nil && looseObjectName.MatchString(f.Name) {
-		dir, base := path.Split(f.Name)
-		gitDir := path.Join(dir, "../..")
-		c.newIDs[gitDir] = append(c.newIDs[gitDir], path.Base(dir)+base)
+func (g gitChanges) addChange(old, f *tree.File) {
+	if f == nil || f.Type != tree.Regular {
+		return
 	}
-	switch {
-	case f == nil || f.Type != tree.Regular || !strings.HasPrefix(f.Name, ".git/"):
-	case looseObjectName.MatchString(f.Name):
+	parts := gitFileName.FindStringSubmatch(f.Name)
+	if parts == nil {
+		return
+	}
+	gitDir, name := parts[1], parts[2]
+	if g[gitDir] == nil {
+		g[gitDir] = &commitFiles{gitDir: gitDir}
+	}
+	switch c := g[gitDir]; {
+	case looseObjectName.MatchString(name):
 		c.objects = append(c.objects, f)
-	case old == nil && packName.MatchString(f.Name):
+		if old == nil {
+			c.newIDs = append(c.newIDs, path.Base(path.Dir(name))+path.Base(name))
+		}
+	case old == nil && packName.MatchString(name):
 		c.packs = append(c.packs, f)
-	case refName.MatchString(f.Name):
+	case !strings.HasPrefix(name, "objects/"):
 		c.refs = append(c.refs, f)
+		c.isNew = c.isNew || old == nil && name == "HEAD"
 	}
 }
 
-// findCommits reports whether the job may have made commits, and returns their files unless those are too many.
+// findCommits returns the repositories in which the job may have made commits. They share the limits.
 // git gc moves commits into a pack, which may be too large because of all else that it holds.
-func (c *commitFiles) findCommits(disk *tree.Cursor, read readFunc) (entries []bundle.Entry, hasCommits bool) {
-	mayBePacked := len(c.packs) > 0 && len(c.refs) > 0
-	if mayBePacked {
-		entries = describeCommitFiles(disk, slices.Concat(c.objects, c.packs, c.refs))
+func (g gitChanges) findCommits(disk *tree.Cursor, read readFunc) (found []Commits) {
+	room := &commitRoom{files: maxCommitFiles, bytes: maxCommitBytes}
+	for _, gitDir := range slices.Sorted(maps.Keys(g)) {
+		c := g[gitDir]
+		if c.isNew && !c.hasLoggedCommits(read) {
+			continue
+		}
+		var entries []bundle.Entry
+		mayBePacked := len(c.packs) > 0 && len(c.refs) > 0
+		if mayBePacked {
+			entries = room.admitFiles(disk, slices.Concat(c.objects, c.packs, c.refs))
+		}
+		hasLoose := entries == nil && c.hasLooseCommits(read)
+		if hasLoose {
+			entries = room.admitFiles(disk, slices.Concat(c.objects, c.refs))
+		}
+		if mayBePacked || hasLoose {
+			found = append(found, Commits{GitDir: gitDir, Files: entries})
+		}
 	}
-	if entries == nil && c.hasLooseCommits(read) {
-		return describeCommitFiles(disk, slices.Concat(c.objects, c.refs)), true
-	}
-	return entries, mayBePacked
+	return found
+}
+
+// hasLoggedCommits reports whether a repository has seen more than a clone and checkouts.
+func (c *commitFiles) hasLoggedCommits(read readFunc) bool {
+	stashes, _ := read(c.gitDir + "/logs/refs/stash") // either log may be missing
+	moves, _ := read(c.gitDir + "/logs/HEAD")
+	return len(stashes) > 0 || commitInLog.Match(moves)
 }
 
 // hasLooseCommits reports whether a ref or its log names a new loose object. None does after git stash pop.
 func (c *commitFiles) hasLooseCommits(read readFunc) bool {
-	ids := slices.Sorted(slices.Values(c.newIDs[".git"]))
+	ids := slices.Sorted(slices.Values(c.newIDs))
 	isNew := func(word string) bool {
 		_, found := slices.BinarySearch(ids, word)
 		return found
@@ -76,15 +137,18 @@ func (c *commitFiles) hasLooseCommits(read readFunc) bool {
 }
 
 // hasStaged reports whether an index has a new object. Every version of that format has the ids as plain bytes.
-func (c *commitFiles) hasStaged(read readFunc) bool {
+func (g gitChanges) hasStaged(read readFunc) bool {
 	const prefixBytes = 8
-	for gitDir, ids := range c.newIDs {
+	for gitDir, c := range g {
+		if c.isNew || len(c.newIDs) == 0 {
+			continue
+		}
 		index, err := read(gitDir + "/index")
 		if err != nil {
 			return true
 		}
 		isNew := map[uint64]bool{}
-		for _, id := range ids {
+		for _, id := range c.newIDs {
 			if prefix, err := strconv.ParseUint(id[:min(len(id), 2*prefixBytes)], 16, 64); err == nil {
 				isNew[prefix] = true
 			}
@@ -98,16 +162,24 @@ func (c *commitFiles) hasStaged(read readFunc) bool {
 	return false
 }
 
-// describeCommitFiles returns none if there are too many.
-func describeCommitFiles(disk *tree.Cursor, files []*tree.File) (entries []bundle.Entry) {
+// commitRoom is what is left of the limits.
+type commitRoom struct {
+	files int
+	bytes int64
+}
+
+// admitFiles takes room for all files, or returns none.
+func (r *commitRoom) admitFiles(disk *tree.Cursor, files []*tree.File) (entries []bundle.Entry) {
 	var bytes int64
 	for _, f := range files {
 		entry, err := describeChange(disk, f)
 		bytes += f.Size
-		if err != nil || len(entries) == maxCommitFiles || bytes > maxCommitBytes {
+		if err != nil || len(entries) == r.files || bytes > r.bytes {
 			return nil
 		}
 		entries = append(entries, entry)
 	}
+	r.files -= len(entries)
+	r.bytes -= bytes
 	return entries
 }

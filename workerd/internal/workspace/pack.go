@@ -5,7 +5,6 @@ import (
 	"io"
 	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -39,16 +38,22 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 		all.Entries = append(all.Entries, bundle.Entry{Name: layers.DeletedList, Type: bundle.File, Mode: 0o644, Size: int64(len(c.Deleted)), ModTime: time.Now()})
 	}
 	dirs := map[string]bool{layers.ChangesDir: true}
-	for _, e := range slices.Concat(c.Written, c.Commits) {
-		if inGit, isCommit := strings.CutPrefix(e.Name, ".git/"); isCommit {
-			e.Name = layers.ChangedGit + "/" + inGit
-		} else {
-			e.Name = layers.ChangedFiles + "/" + e.Name
-		}
+	namesInCheckout := map[string]string{}
+	addFile := func(e bundle.Entry, storedName string) {
+		namesInCheckout[storedName] = e.Name
+		e.Name = storedName
 		all.Entries = append(all.Entries, e)
 		all.Bytes += e.Size
 		for dir := path.Dir(e.Name); !dirs[dir]; dir = path.Dir(dir) {
 			dirs[dir] = true
+		}
+	}
+	for _, e := range c.Written {
+		addFile(e, layers.ChangedFiles+"/"+e.Name)
+	}
+	for _, commits := range c.Commits {
+		for _, e := range commits.Files {
+			addFile(e, commits.StoredName(e))
 		}
 	}
 	for dir := range dirs {
@@ -62,11 +67,8 @@ func (c *Changes) AddToArtifacts(artifacts *bundle.Selection, forWriteBack bool,
 		if e.Name == layers.DeletedList {
 			return io.NopCloser(bytes.NewReader(c.Deleted)), nil
 		}
-		if name, isChange := strings.CutPrefix(e.Name, layers.ChangedFiles+"/"); isChange {
+		if name, isChange := namesInCheckout[e.Name]; isChange {
 			return openChanged(name)
-		}
-		if name, isCommit := strings.CutPrefix(e.Name, layers.ChangedGit+"/"); isCommit {
-			return openChanged(".git/" + name)
 		}
 		return nil, nil
 	}
