@@ -18,6 +18,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 	w := startWorld(t, 1, 2)
 	w.runSubtests(map[string]func(*world){
 		"commits": commitsAreStored, "commits in submodules": submoduleCommitsAreStored,
+		"commits in new repositories": newRepositoriesAreStored, "commits in a worktree": worktreeCommitsAreStored,
 		"deletions": deletionsAreListed, "second workspace": secondWorkspaceIsNamed,
 	})
 	for _, end := range []struct {
@@ -109,6 +110,30 @@ func submoduleCommitsAreStored(w *world) {
 		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/%s && cd vendor/lib &&
 			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`, w.findLastJob().Id, dir, c.ref), result{out: "a\n"})
 	}
+}
+
+func newRepositoriesAreStored(w *world) {
+	const git = "git -c user.name=a -c user.email=a@example.org "
+	w = w.inNewTree("touch a")
+	for _, c := range []struct{ script, dir, log string }{
+		{"git init -q made; cd made; git checkout -qb fix; echo 1 >a; git add a; " + git + "commit -qm one", "made", "one\n"},
+		{"cd made; echo 2 >a; " + git + "commit -qam two", "made", "two\none\n"},
+		{"git clone -q file://$PWD/made cloned; cd cloned; echo 3 >a; " + git + "commit -qam three", "cloned", "three\ntwo\none\n"},
+	} {
+		dir := ".weir-changes/git/modules/" + c.dir + ".git"
+		w.expect("echo '"+c.script+"' | weir shell", result{err: dir})
+		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d && git init -q &&
+			cp -Rn %s/objects .git && git log --format=%%s $(cat %[2]s/refs/heads/fix)`, w.findLastJob().Id, dir), result{out: c.log})
+	}
+	w.expect(`echo 'git clone -q made unchanged' | weir shell 2>&1 | grep -c commits || true`, result{out: "0\n"})
+}
+
+func worktreeCommitsAreStored(w *world) {
+	const git = "git -c user.name=a -c user.email=a@example.org "
+	w = w.inNewTree("touch a; git add a; " + git + "commit -qm start")
+	w.expect("echo 'git worktree add -q --detach $TMPDIR/try; cd $TMPDIR/try; echo new >a; "+git+"commit -qam try' | weir shell", result{err: ".weir-changes/git"})
+	w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/.weir-changes/git &&
+		cp -Rn $saved/objects .git && git show $(cat $saved/worktrees/try/HEAD):a`, w.findLastJob().Id), result{out: "new\n"})
 }
 
 func deletionsAreListed(w *world) {

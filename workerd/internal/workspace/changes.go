@@ -52,9 +52,14 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 	defer disk.Close()
 	read := preferTexts(u.gitSettings, readFromDisk(root))
 	current, former := newGitView(u.files, read), newGitView(u.files, preferTexts(u.formerRules, read))
+	var unsentGitDirs []string
 	files, err := scanFiles(root, u.files, func(name string, t tree.Type) bool {
 		// The rules for the outputs in a directory may have gone with it. That does not make them sources.
-		return current.belongs(name, t) && (!u.isInDeletedDir(name) || former.belongs(name, t))
+		belongs := current.belongs(name, t) && (!u.isInDeletedDir(name) || former.belongs(name, t))
+		if !belongs && t == tree.Directory && path.Base(name) == ".git" {
+			unsentGitDirs = append(unsentGitDirs, name)
+		}
+		return belongs
 	})
 	if err != nil {
 		return nil, err
@@ -95,7 +100,12 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		}
 		changes.Written = append(changes.Written, entry)
 	}
-	changes.Commits = commits.findCommits(disk, readFromDisk(root))
+	for _, gitDir := range unsentGitDirs {
+		if err := commits.addUnsentRepository(root, gitDir, u.startedAt); err != nil {
+			changes.Commits = append(changes.Commits, Commits{GitDir: gitDir}) // the user hears that they are not stored
+		}
+	}
+	changes.Commits = append(changes.Commits, commits.findCommits(disk, readFromDisk(root))...)
 	changes.HasMissedHistory = changes.HasLackedObject && (hasLostContent || changes.HasMovedHead)
 	if changes.HasFiles() && commits.hasStaged(readFromDisk(root)) { // in a pre-commit hook, the commit would silently lack the changes
 		changes.Notes = append(changes.Notes, "only files come back, so your index lacks what the command has staged: run git add yourself")

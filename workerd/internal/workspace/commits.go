@@ -3,6 +3,7 @@ package workspace
 import (
 	"encoding/binary"
 	"maps"
+	"os"
 	"path"
 	"regexp"
 	"slices"
@@ -25,7 +26,7 @@ const (
 var (
 	// gitFileName splits a name into a repository's directory and the rest. A submodule that was sent has a .git of its
 	// own; one that the job has cloned is in .git/modules.
-	gitFileName = regexp.MustCompile(`^((?:.*/)?\.git(?:/modules/.+?)??)/(objects/(?:[0-9a-f]{2}|pack)/[^/]+|(?:logs/)?(?:HEAD|refs/.+))$`)
+	gitFileName = regexp.MustCompile(`^((?:.*/)?\.git(?:/modules/.+?)??)/(objects/(?:[0-9a-f]{2}|pack)/[^/]+|(?:worktrees/[^/]+/)?(?:logs/)?(?:HEAD|refs/.+))$`)
 
 	looseObjectName = regexp.MustCompile(`^objects/[0-9a-f]{2}/[0-9a-f]+$`)
 	packName        = regexp.MustCompile(`^objects/pack/pack-[0-9a-f]+\.(pack|idx)$`)
@@ -59,7 +60,7 @@ type gitChanges map[string]*commitFiles
 // commitFiles are the changes in one repository.
 type commitFiles struct {
 	gitDir               string
-	isNew                bool // the job has cloned or moved it, so that all of its files count as written
+	isNew                bool // a job has made, cloned or moved it, so that all of its files count as written
 	objects, packs, refs []*tree.File
 	newIDs               []string // of loose objects
 }
@@ -89,6 +90,29 @@ func (g gitChanges) addChange(old, f *tree.File) {
 		c.refs = append(c.refs, f)
 		c.isNew = c.isNew || old == nil && name == "HEAD"
 	}
+}
+
+// addUnsentRepository takes all files of a repository that this job or an earlier one has made, if its HEAD or
+// stash has moved since a time. Such a .git is an output, so no scan lists it.
+func (g gitChanges) addUnsentRepository(root *os.Root, gitDir string, since int64) error {
+	disk := tree.NewCursor(root)
+	defer disk.Close()
+	hasMoved := slices.ContainsFunc([]string{"/logs/HEAD", "/logs/refs/stash"}, func(log string) bool {
+		stat, err := disk.Stat(gitDir + log)
+		return err == nil && stat.Changed >= since
+	})
+	if !hasMoved {
+		return nil
+	}
+	repository, err := root.OpenRoot(gitDir)
+	if err != nil {
+		return err
+	}
+	defer repository.Close()
+	return tree.Walk(repository, func(_ tree.Dir, name string, stat tree.Stat) error {
+		g.addChange(nil, &tree.File{Name: path.Join(gitDir, name), Type: tree.TypeOf(stat.Mode), Size: stat.Size, Time: stat.Modified})
+		return nil
+	})
 }
 
 // findCommits returns the repositories in which the job may have made commits. They share the limits.
