@@ -126,13 +126,13 @@ func (t *Terminal) Suspend() {
 	}
 }
 
-// KeyReader reads the terminal's keys, but only while this process is in the foreground.
+// KeyReader reads the terminal's keys, but only while this process is in the foreground, and until Release.
 func (t *Terminal) KeyReader() io.Reader {
 	return &gatedReader{file: t.in, isOpen: func() bool {
 		t.mu.Lock()
 		defer t.mu.Unlock()
 		_ = t.applyRawMode() // MakeRaw has reported why it cannot
-		return t.restore != nil || !IsBackground(t.in)
+		return !t.isReleased && (t.restore != nil || !IsBackground(t.in))
 	}}
 }
 

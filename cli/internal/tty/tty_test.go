@@ -2,6 +2,7 @@ package tty
 
 import (
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -27,5 +28,23 @@ func TestScreenResetsOnlyWhatIsLeftChanged(t *testing.T) {
 	s.ResetModes()
 	if want := "\x1b[?1049l\x1b[?25h\x1b[?2004l\x1b>\x1b[>4;m\x1b[m"; shown.String() != want || !s.IsEditing() {
 		t.Errorf("reset with %q, want %q", &shown, want)
+	}
+}
+
+func TestKeysAfterReleaseAreLeftToTheNextProgram(t *testing.T) {
+	keys, typed, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer keys.Close()
+	defer typed.Close()
+	terminal := &Terminal{in: keys}
+	reader := terminal.KeyReader().(*gatedReader)
+	if !reader.isOpen() {
+		t.Error("no keys are read before the release")
+	}
+	terminal.Release()
+	if reader.isOpen() {
+		t.Error("keys are still read after the release")
 	}
 }
