@@ -186,7 +186,7 @@ func (u *Upgrade) CheckNodeConfig(node Process) error {
 	const file = configDir + "/" + NodeConfig
 	const check = " server --check --config " + file
 	isProven := fmt.Sprintf("[ $(($(date +%%s) - $(stat -L -c %%Y %s))) -ge %d ]", file, node.Age/time.Second)
-	if _, err := u.remote.shell.Run(fmt.Sprintf("{ %s && ! %s%s; } >/dev/null 2>&1 || ./weir%[3]s", isProven, node.Program, check)); err != nil {
+	if _, err := u.remote.shell.Run(fmt.Sprintf("(%s && ! %s%s) >/dev/null 2>&1 || ./weir%[3]s", isProven, node.Program, check)); err != nil {
 		return fmt.Errorf("the new weir refuses %s: %w", file, err)
 	}
 	return nil
