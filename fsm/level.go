@@ -1,7 +1,7 @@
 package fsm
 
 // FeatureLevel is the newest feature level that this binary understands.
-const FeatureLevel = 14
+const FeatureLevel = 15
 
 // The feature levels, by the features that they introduced. A command names the level that it needs
 // in MinLevel, and a node that only understands older levels stops instead of applying it. The
@@ -67,6 +67,8 @@ const (
 	ShareRuleLevel   = 14 // a pool can share its slots by load
 	InteractiveLevel = 14 // interactive jobs go first, and workers have extra slots for them
 	SharedJobsLevel  = 14 // clients can see each other's jobs
+
+	LeaderZonesLevel = 15 // several zones can be preferred for the leader
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.
