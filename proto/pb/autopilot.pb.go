@@ -83,9 +83,12 @@ type AutopilotSettings struct {
 	StableAfterMs     *int64                 `protobuf:"varint,1,opt,name=stable_after_ms,json=stableAfterMs,proto3,oneof" json:"stable_after_ms,omitempty"`               // how long a node works before it votes, or fails before it is replaced
 	RemoveDeadAfterMs *int64                 `protobuf:"varint,2,opt,name=remove_dead_after_ms,json=removeDeadAfterMs,proto3,oneof" json:"remove_dead_after_ms,omitempty"` // 0: never
 	MinVoters         *uint32                `protobuf:"varint,3,opt,name=min_voters,json=minVoters,proto3,oneof" json:"min_voters,omitempty"`                             // autopilot never leaves fewer
-	LeaderZone        *string                `protobuf:"bytes,4,opt,name=leader_zone,json=leaderZone,proto3,oneof" json:"leader_zone,omitempty"`                           // empty: any
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	LeaderZone        *string                `protobuf:"bytes,4,opt,name=leader_zone,json=leaderZone,proto3,oneof" json:"leader_zone,omitempty"`                           // empty: any; else the first of leader_zones
+	// The zones that are preferred for the leader, the best first. Several need feature level 15. A request
+	// with leader_zone alone replaces the whole list. The state has the list only if it has several names.
+	LeaderZones   []string `protobuf:"bytes,5,rep,name=leader_zones,json=leaderZones,proto3" json:"leader_zones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AutopilotSettings) Reset() {
@@ -144,6 +147,13 @@ func (x *AutopilotSettings) GetLeaderZone() string {
 		return *x.LeaderZone
 	}
 	return ""
+}
+
+func (x *AutopilotSettings) GetLeaderZones() []string {
+	if x != nil {
+		return x.LeaderZones
+	}
+	return nil
 }
 
 type MemberRole struct {
@@ -256,6 +266,7 @@ type AutopilotStatus struct {
 	Healthy          bool                   `protobuf:"varint,2,opt,name=healthy,proto3" json:"healthy,omitempty"`                                           // every member works
 	FailureTolerance uint32                 `protobuf:"varint,3,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"` // how many more voters may fail
 	Members          []*MemberHealth        `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
+	ZoneTolerance    *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing if no member has a zone
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -318,6 +329,74 @@ func (x *AutopilotStatus) GetMembers() []*MemberHealth {
 	return nil
 }
 
+func (x *AutopilotStatus) GetZoneTolerance() *ZoneTolerance {
+	if x != nil {
+		return x.ZoneTolerance
+	}
+	return nil
+}
+
+// ZoneTolerance says which zones the cluster could lose now, one at a time, and still have a leader.
+type ZoneTolerance struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Survived      []string               `protobuf:"bytes,1,rep,name=survived,proto3" json:"survived,omitempty"`
+	NotSurvived   []string               `protobuf:"bytes,2,rep,name=not_survived,json=notSurvived,proto3" json:"not_survived,omitempty"`
+	Advice        string                 `protobuf:"bytes,3,opt,name=advice,proto3" json:"advice,omitempty"` // why these are not survived, and what to do
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ZoneTolerance) Reset() {
+	*x = ZoneTolerance{}
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ZoneTolerance) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ZoneTolerance) ProtoMessage() {}
+
+func (x *ZoneTolerance) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ZoneTolerance.ProtoReflect.Descriptor instead.
+func (*ZoneTolerance) Descriptor() ([]byte, []int) {
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ZoneTolerance) GetSurvived() []string {
+	if x != nil {
+		return x.Survived
+	}
+	return nil
+}
+
+func (x *ZoneTolerance) GetNotSurvived() []string {
+	if x != nil {
+		return x.NotSurvived
+	}
+	return nil
+}
+
+func (x *ZoneTolerance) GetAdvice() string {
+	if x != nil {
+		return x.Advice
+	}
+	return ""
+}
+
 type MemberHealth struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -333,7 +412,7 @@ type MemberHealth struct {
 
 func (x *MemberHealth) Reset() {
 	*x = MemberHealth{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -345,7 +424,7 @@ func (x *MemberHealth) String() string {
 func (*MemberHealth) ProtoMessage() {}
 
 func (x *MemberHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[5]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -358,7 +437,7 @@ func (x *MemberHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberHealth.ProtoReflect.Descriptor instead.
 func (*MemberHealth) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MemberHealth) GetName() string {
@@ -421,7 +500,7 @@ type SetVoteRequest struct {
 
 func (x *SetVoteRequest) Reset() {
 	*x = SetVoteRequest{}
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -433,7 +512,7 @@ func (x *SetVoteRequest) String() string {
 func (*SetVoteRequest) ProtoMessage() {}
 
 func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_autopilot_proto_msgTypes[6]
+	mi := &file_weir_v1_autopilot_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -446,7 +525,7 @@ func (x *SetVoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetVoteRequest.ProtoReflect.Descriptor instead.
 func (*SetVoteRequest) Descriptor() ([]byte, []int) {
-	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_autopilot_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SetVoteRequest) GetMember() string {
@@ -477,14 +556,15 @@ const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\x17weir/v1/autopilot.proto\x12\aweir.v1\"n\n" +
 	"\tAutopilot\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12)\n" +
-	"\x05roles\x18\x02 \x03(\v2\x13.weir.v1.MemberRoleR\x05roles\"\x8c\x02\n" +
+	"\x05roles\x18\x02 \x03(\v2\x13.weir.v1.MemberRoleR\x05roles\"\xaf\x02\n" +
 	"\x11AutopilotSettings\x12+\n" +
 	"\x0fstable_after_ms\x18\x01 \x01(\x03H\x00R\rstableAfterMs\x88\x01\x01\x124\n" +
 	"\x14remove_dead_after_ms\x18\x02 \x01(\x03H\x01R\x11removeDeadAfterMs\x88\x01\x01\x12\"\n" +
 	"\n" +
 	"min_voters\x18\x03 \x01(\rH\x02R\tminVoters\x88\x01\x01\x12$\n" +
 	"\vleader_zone\x18\x04 \x01(\tH\x03R\n" +
-	"leaderZone\x88\x01\x01B\x12\n" +
+	"leaderZone\x88\x01\x01\x12!\n" +
+	"\fleader_zones\x18\x05 \x03(\tR\vleaderZonesB\x12\n" +
 	"\x10_stable_after_msB\x17\n" +
 	"\x15_remove_dead_after_msB\r\n" +
 	"\v_min_votersB\x0e\n" +
@@ -495,12 +575,17 @@ const file_weir_v1_autopilot_proto_rawDesc = "" +
 	"\x04zone\x18\x02 \x01(\tR\x04zone\x12\x18\n" +
 	"\astandby\x18\x03 \x01(\bR\astandby\x12\x18\n" +
 	"\ademoted\x18\x04 \x01(\bR\ademoted\"\x15\n" +
-	"\x13GetAutopilotRequest\"\xc1\x01\n" +
+	"\x13GetAutopilotRequest\"\x80\x02\n" +
 	"\x0fAutopilotStatus\x126\n" +
 	"\bsettings\x18\x01 \x01(\v2\x1a.weir.v1.AutopilotSettingsR\bsettings\x12\x18\n" +
 	"\ahealthy\x18\x02 \x01(\bR\ahealthy\x12+\n" +
 	"\x11failure_tolerance\x18\x03 \x01(\rR\x10failureTolerance\x12/\n" +
-	"\amembers\x18\x04 \x03(\v2\x15.weir.v1.MemberHealthR\amembers\"\xc0\x01\n" +
+	"\amembers\x18\x04 \x03(\v2\x15.weir.v1.MemberHealthR\amembers\x12=\n" +
+	"\x0ezone_tolerance\x18\x05 \x01(\v2\x16.weir.v1.ZoneToleranceR\rzoneTolerance\"f\n" +
+	"\rZoneTolerance\x12\x1a\n" +
+	"\bsurvived\x18\x01 \x03(\tR\bsurvived\x12!\n" +
+	"\fnot_survived\x18\x02 \x03(\tR\vnotSurvived\x12\x16\n" +
+	"\x06advice\x18\x03 \x01(\tR\x06advice\"\xc0\x01\n" +
 	"\fMemberHealth\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12'\n" +
 	"\x04role\x18\x02 \x01(\v2\x13.weir.v1.MemberRoleR\x04role\x12\x14\n" +
@@ -526,27 +611,29 @@ func file_weir_v1_autopilot_proto_rawDescGZIP() []byte {
 	return file_weir_v1_autopilot_proto_rawDescData
 }
 
-var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_weir_v1_autopilot_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_weir_v1_autopilot_proto_goTypes = []any{
 	(*Autopilot)(nil),           // 0: weir.v1.Autopilot
 	(*AutopilotSettings)(nil),   // 1: weir.v1.AutopilotSettings
 	(*MemberRole)(nil),          // 2: weir.v1.MemberRole
 	(*GetAutopilotRequest)(nil), // 3: weir.v1.GetAutopilotRequest
 	(*AutopilotStatus)(nil),     // 4: weir.v1.AutopilotStatus
-	(*MemberHealth)(nil),        // 5: weir.v1.MemberHealth
-	(*SetVoteRequest)(nil),      // 6: weir.v1.SetVoteRequest
+	(*ZoneTolerance)(nil),       // 5: weir.v1.ZoneTolerance
+	(*MemberHealth)(nil),        // 6: weir.v1.MemberHealth
+	(*SetVoteRequest)(nil),      // 7: weir.v1.SetVoteRequest
 }
 var file_weir_v1_autopilot_proto_depIdxs = []int32{
 	1, // 0: weir.v1.Autopilot.settings:type_name -> weir.v1.AutopilotSettings
 	2, // 1: weir.v1.Autopilot.roles:type_name -> weir.v1.MemberRole
 	1, // 2: weir.v1.AutopilotStatus.settings:type_name -> weir.v1.AutopilotSettings
-	5, // 3: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
-	2, // 4: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
-	5, // [5:5] is the sub-list for method output_type
-	5, // [5:5] is the sub-list for method input_type
-	5, // [5:5] is the sub-list for extension type_name
-	5, // [5:5] is the sub-list for extension extendee
-	0, // [0:5] is the sub-list for field type_name
+	6, // 3: weir.v1.AutopilotStatus.members:type_name -> weir.v1.MemberHealth
+	5, // 4: weir.v1.AutopilotStatus.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	2, // 5: weir.v1.MemberHealth.role:type_name -> weir.v1.MemberRole
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_autopilot_proto_init() }
@@ -561,7 +648,7 @@ func file_weir_v1_autopilot_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_autopilot_proto_rawDesc), len(file_weir_v1_autopilot_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

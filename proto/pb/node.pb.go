@@ -2848,7 +2848,8 @@ type StatusOfNodes struct {
 	Nodes         []*StatusOfNode        `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	Workers       []*Worker              `protobuf:"bytes,2,rep,name=workers,proto3" json:"workers,omitempty"` // those that the capability may see
 	StopChecks    []*StopCheck           `protobuf:"bytes,3,rep,name=stop_checks,json=stopChecks,proto3" json:"stop_checks,omitempty"`
-	Quorum        bool                   `protobuf:"varint,4,opt,name=quorum,proto3" json:"quorum,omitempty"` // a leader has just reached a majority of the voters
+	Quorum        bool                   `protobuf:"varint,4,opt,name=quorum,proto3" json:"quorum,omitempty"`                                   // a leader has just reached a majority of the voters
+	ZoneTolerance *ZoneTolerance         `protobuf:"bytes,5,opt,name=zone_tolerance,json=zoneTolerance,proto3" json:"zone_tolerance,omitempty"` // missing without a leader, or if no node has a zone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2909,6 +2910,13 @@ func (x *StatusOfNodes) GetQuorum() bool {
 		return x.Quorum
 	}
 	return false
+}
+
+func (x *StatusOfNodes) GetZoneTolerance() *ZoneTolerance {
+	if x != nil {
+		return x.ZoneTolerance
+	}
+	return nil
 }
 
 type StatusOfNode struct {
@@ -3214,13 +3222,14 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\"<\n" +
 	"\x0eLogStatusReply\x12*\n" +
-	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"\xb4\x01\n" +
+	"\x04logs\x18\x01 \x03(\v2\x16.weir.v1.LogReplicaAckR\x04logs\"\xf3\x01\n" +
 	"\rStatusOfNodes\x12+\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x15.weir.v1.StatusOfNodeR\x05nodes\x12)\n" +
 	"\aworkers\x18\x02 \x03(\v2\x0f.weir.v1.WorkerR\aworkers\x123\n" +
 	"\vstop_checks\x18\x03 \x03(\v2\x12.weir.v1.StopCheckR\n" +
 	"stopChecks\x12\x16\n" +
-	"\x06quorum\x18\x04 \x01(\bR\x06quorum\"\x7f\n" +
+	"\x06quorum\x18\x04 \x01(\bR\x06quorum\x12=\n" +
+	"\x0ezone_tolerance\x18\x05 \x01(\v2\x16.weir.v1.ZoneToleranceR\rzoneTolerance\"\x7f\n" +
 	"\fStatusOfNode\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\x12+\n" +
 	"\x06status\x18\x02 \x01(\v2\x13.weir.v1.NodeStatusR\x06status\x12\x14\n" +
@@ -3308,11 +3317,12 @@ var file_weir_v1_node_proto_goTypes = []any{
 	(*StatusOfNode)(nil),              // 42: weir.v1.StatusOfNode
 	(*Revision)(nil),                  // 43: weir.v1.Revision
 	(*Worker)(nil),                    // 44: weir.v1.Worker
-	(*SetVoteRequest)(nil),            // 45: weir.v1.SetVoteRequest
-	(*GetAutopilotRequest)(nil),       // 46: weir.v1.GetAutopilotRequest
-	(*AutopilotSettings)(nil),         // 47: weir.v1.AutopilotSettings
-	(*MemberHealth)(nil),              // 48: weir.v1.MemberHealth
-	(*AutopilotStatus)(nil),           // 49: weir.v1.AutopilotStatus
+	(*ZoneTolerance)(nil),             // 45: weir.v1.ZoneTolerance
+	(*SetVoteRequest)(nil),            // 46: weir.v1.SetVoteRequest
+	(*GetAutopilotRequest)(nil),       // 47: weir.v1.GetAutopilotRequest
+	(*AutopilotSettings)(nil),         // 48: weir.v1.AutopilotSettings
+	(*MemberHealth)(nil),              // 49: weir.v1.MemberHealth
+	(*AutopilotStatus)(nil),           // 50: weir.v1.AutopilotStatus
 }
 var file_weir_v1_node_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.MissingPiecesReply.bundles:type_name -> weir.v1.MissingPieces
@@ -3335,48 +3345,49 @@ var file_weir_v1_node_proto_depIdxs = []int32{
 	42, // 17: weir.v1.StatusOfNodes.nodes:type_name -> weir.v1.StatusOfNode
 	44, // 18: weir.v1.StatusOfNodes.workers:type_name -> weir.v1.Worker
 	22, // 19: weir.v1.StatusOfNodes.stop_checks:type_name -> weir.v1.StopCheck
-	11, // 20: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
-	5,  // 21: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
-	8,  // 22: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
-	10, // 23: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
-	20, // 24: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
-	28, // 25: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
-	30, // 26: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
-	32, // 27: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
-	45, // 28: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
-	46, // 29: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
-	47, // 30: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
-	24, // 31: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
-	25, // 32: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
-	15, // 33: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
-	18, // 34: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
-	34, // 35: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
-	38, // 36: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
-	3,  // 37: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
-	0,  // 38: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
-	6,  // 39: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
-	9,  // 40: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
-	11, // 41: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
-	21, // 42: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
-	29, // 43: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
-	31, // 44: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
-	33, // 45: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
-	48, // 46: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
-	49, // 47: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
-	47, // 48: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
-	26, // 49: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
-	26, // 50: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
-	16, // 51: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
-	19, // 52: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
-	35, // 53: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
-	40, // 54: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
-	4,  // 55: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
-	1,  // 56: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
-	39, // [39:57] is the sub-list for method output_type
-	21, // [21:39] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	45, // 20: weir.v1.StatusOfNodes.zone_tolerance:type_name -> weir.v1.ZoneTolerance
+	11, // 21: weir.v1.StatusOfNode.status:type_name -> weir.v1.NodeStatus
+	5,  // 22: weir.v1.Membership.Hello:input_type -> weir.v1.HelloRequest
+	8,  // 23: weir.v1.Membership.Join:input_type -> weir.v1.JoinRequest
+	10, // 24: weir.v1.Membership.Status:input_type -> weir.v1.StatusRequest
+	20, // 25: weir.v1.Membership.ListMembers:input_type -> weir.v1.ListMembersRequest
+	28, // 26: weir.v1.Membership.AddMember:input_type -> weir.v1.AddMemberRequest
+	30, // 27: weir.v1.Membership.RemoveMember:input_type -> weir.v1.RemoveMemberRequest
+	32, // 28: weir.v1.Membership.TransferLeadership:input_type -> weir.v1.TransferLeadershipRequest
+	46, // 29: weir.v1.Membership.SetVote:input_type -> weir.v1.SetVoteRequest
+	47, // 30: weir.v1.Membership.GetAutopilot:input_type -> weir.v1.GetAutopilotRequest
+	48, // 31: weir.v1.Membership.SetAutopilot:input_type -> weir.v1.AutopilotSettings
+	24, // 32: weir.v1.Membership.ListGossipKeys:input_type -> weir.v1.ListGossipKeysRequest
+	25, // 33: weir.v1.Membership.ChangeGossipKeys:input_type -> weir.v1.ChangeGossipKeysRequest
+	15, // 34: weir.v1.Membership.ReadNodeLog:input_type -> weir.v1.ReadNodeLogRequest
+	18, // 35: weir.v1.Membership.Diagnose:input_type -> weir.v1.DiagnoseRequest
+	34, // 36: weir.v1.NodeService.ReplicateLogs:input_type -> weir.v1.LogReplicas
+	38, // 37: weir.v1.NodeService.LogStatus:input_type -> weir.v1.LogStatusRequest
+	3,  // 38: weir.v1.NodeService.WorkerPage:input_type -> weir.v1.WorkerPageRequest
+	0,  // 39: weir.v1.NodeService.MissingPieces:input_type -> weir.v1.MissingPiecesRequest
+	6,  // 40: weir.v1.Membership.Hello:output_type -> weir.v1.HelloReply
+	9,  // 41: weir.v1.Membership.Join:output_type -> weir.v1.JoinReply
+	11, // 42: weir.v1.Membership.Status:output_type -> weir.v1.NodeStatus
+	21, // 43: weir.v1.Membership.ListMembers:output_type -> weir.v1.ListMembersReply
+	29, // 44: weir.v1.Membership.AddMember:output_type -> weir.v1.AddMemberReply
+	31, // 45: weir.v1.Membership.RemoveMember:output_type -> weir.v1.RemoveMemberReply
+	33, // 46: weir.v1.Membership.TransferLeadership:output_type -> weir.v1.TransferLeadershipReply
+	49, // 47: weir.v1.Membership.SetVote:output_type -> weir.v1.MemberHealth
+	50, // 48: weir.v1.Membership.GetAutopilot:output_type -> weir.v1.AutopilotStatus
+	48, // 49: weir.v1.Membership.SetAutopilot:output_type -> weir.v1.AutopilotSettings
+	26, // 50: weir.v1.Membership.ListGossipKeys:output_type -> weir.v1.GossipKeys
+	26, // 51: weir.v1.Membership.ChangeGossipKeys:output_type -> weir.v1.GossipKeys
+	16, // 52: weir.v1.Membership.ReadNodeLog:output_type -> weir.v1.NodeLog
+	19, // 53: weir.v1.Membership.Diagnose:output_type -> weir.v1.DiagnosticData
+	35, // 54: weir.v1.NodeService.ReplicateLogs:output_type -> weir.v1.LogReplicaAcks
+	40, // 55: weir.v1.NodeService.LogStatus:output_type -> weir.v1.LogStatusReply
+	4,  // 56: weir.v1.NodeService.WorkerPage:output_type -> weir.v1.WorkerPageReply
+	1,  // 57: weir.v1.NodeService.MissingPieces:output_type -> weir.v1.MissingPiecesReply
+	40, // [40:58] is the sub-list for method output_type
+	22, // [22:40] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_node_proto_init() }
