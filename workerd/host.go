@@ -108,6 +108,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		Lease: g.Lease, Job: jobName(g.Job), Attempt: int(g.Attempt), Pool: g.Pool, Client: g.Client,
 		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
+	task.MemoryReserved = g.MemoryReserved
 	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")

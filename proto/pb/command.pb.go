@@ -1291,6 +1291,7 @@ type GrantLease struct {
 	Worker        string                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
 	LeashMs       int64                  `protobuf:"varint,3,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout of a job with a concurrency key: its worker kills it if no renewal is acknowledged for this long
 	InPlaceOf     uint64                 `protobuf:"varint,4,opt,name=in_place_of,json=inPlaceOf,proto3" json:"in_place_of,omitempty"` // a job of the same client with a lower priority; the two trade places in the queue
+	Reservation   *Reservation           `protobuf:"bytes,5,opt,name=reservation,proto3" json:"reservation,omitempty"`                 // from level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1351,6 +1352,13 @@ func (x *GrantLease) GetInPlaceOf() uint64 {
 		return x.InPlaceOf
 	}
 	return 0
+}
+
+func (x *GrantLease) GetReservation() *Reservation {
+	if x != nil {
+		return x.Reservation
+	}
+	return nil
 }
 
 // Holder identifies the worker that holds a lease.
@@ -1875,6 +1883,7 @@ type RegisterWorker struct {
 	Replace       bool                   `protobuf:"varint,7,opt,name=replace,proto3" json:"replace,omitempty"`                         // take over the name: its old worker has been silent for a TTL and has no leases
 	Capability    string                 `protobuf:"bytes,8,opt,name=capability,proto3" json:"capability,omitempty"`                    // id of the capability that the worker used
 	ExtraSlots    uint32                 `protobuf:"varint,9,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // from level 14
+	Resources     *WorkerResources       `protobuf:"bytes,10,opt,name=resources,proto3" json:"resources,omitempty"`                     // from level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1970,6 +1979,13 @@ func (x *RegisterWorker) GetExtraSlots() uint32 {
 		return x.ExtraSlots
 	}
 	return 0
+}
+
+func (x *RegisterWorker) GetResources() *WorkerResources {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
 }
 
 type ForgetWorker struct {
@@ -3942,13 +3958,14 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\tinputs_of\x18\x01 \x03(\tR\binputsOf\x12\x1b\n" +
 	"\tsource_of\x18\x02 \x01(\tR\bsourceOf\x12\x1f\n" +
 	"\vcopies_kept\x18\x03 \x01(\bR\n" +
-	"copiesKept\"q\n" +
+	"copiesKept\"\xa9\x01\n" +
 	"\n" +
 	"GrantLease\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\x04R\x03job\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x19\n" +
 	"\bleash_ms\x18\x03 \x01(\x03R\aleashMs\x12\x1e\n" +
-	"\vin_place_of\x18\x04 \x01(\x04R\tinPlaceOf\"S\n" +
+	"\vin_place_of\x18\x04 \x01(\x04R\tinPlaceOf\x126\n" +
+	"\vreservation\x18\x05 \x01(\v2\x14.weir.v1.ReservationR\vreservation\"S\n" +
 	"\x06Holder\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\tR\x06worker\x12\x1d\n" +
@@ -3981,7 +3998,7 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x1a\n" +
 	"\x04Trim\x12\x12\n" +
 	"\x04jobs\x18\x01 \x03(\x04R\x04jobs\"\x06\n" +
-	"\x04Tick\"\x8a\x02\n" +
+	"\x04Tick\"\xc2\x02\n" +
 	"\x0eRegisterWorker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -3995,7 +4012,9 @@ const file_weir_v1_command_proto_rawDesc = "" +
 	"capability\x18\b \x01(\tR\n" +
 	"capability\x12\x1f\n" +
 	"\vextra_slots\x18\t \x01(\rR\n" +
-	"extraSlots\"6\n" +
+	"extraSlots\x126\n" +
+	"\tresources\x18\n" +
+	" \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\"6\n" +
 	"\fForgetWorker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\"\x80\x01\n" +
@@ -4200,13 +4219,15 @@ var file_weir_v1_command_proto_goTypes = []any{
 	(*Label)(nil),            // 52: weir.v1.Label
 	(*Concurrency)(nil),      // 53: weir.v1.Concurrency
 	(*JobAbout)(nil),         // 54: weir.v1.JobAbout
-	(*Outcome)(nil),          // 55: weir.v1.Outcome
-	(OutcomeKind)(0),         // 56: weir.v1.OutcomeKind
-	(*PoolConfig)(nil),       // 57: weir.v1.PoolConfig
-	(*PrunedHint)(nil),       // 58: weir.v1.PrunedHint
-	(*Capability)(nil),       // 59: weir.v1.Capability
-	(*Bundle)(nil),           // 60: weir.v1.Bundle
-	(JobAccess)(0),           // 61: weir.v1.JobAccess
+	(*Reservation)(nil),      // 55: weir.v1.Reservation
+	(*Outcome)(nil),          // 56: weir.v1.Outcome
+	(OutcomeKind)(0),         // 57: weir.v1.OutcomeKind
+	(*WorkerResources)(nil),  // 58: weir.v1.WorkerResources
+	(*PoolConfig)(nil),       // 59: weir.v1.PoolConfig
+	(*PrunedHint)(nil),       // 60: weir.v1.PrunedHint
+	(*Capability)(nil),       // 61: weir.v1.Capability
+	(*Bundle)(nil),           // 62: weir.v1.Bundle
+	(JobAccess)(0),           // 63: weir.v1.JobAccess
 }
 var file_weir_v1_command_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.Command.actor:type_name -> weir.v1.Actor
@@ -4260,27 +4281,29 @@ var file_weir_v1_command_proto_depIdxs = []int32{
 	53, // 48: weir.v1.SubmitJob.concurrency:type_name -> weir.v1.Concurrency
 	54, // 49: weir.v1.SubmitJob.about:type_name -> weir.v1.JobAbout
 	5,  // 50: weir.v1.SubmitJob.shared_use:type_name -> weir.v1.SharedUse
-	7,  // 51: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
-	55, // 52: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
-	7,  // 53: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
-	56, // 54: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
-	52, // 55: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
-	22, // 56: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
-	0,  // 57: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
-	57, // 58: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
-	57, // 59: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
-	57, // 60: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
-	58, // 61: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
-	59, // 62: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
-	60, // 63: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
-	7,  // 64: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
-	7,  // 65: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
-	61, // 66: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	55, // 51: weir.v1.GrantLease.reservation:type_name -> weir.v1.Reservation
+	7,  // 52: weir.v1.FinishAttempt.holder:type_name -> weir.v1.Holder
+	56, // 53: weir.v1.FinishAttempt.outcome:type_name -> weir.v1.Outcome
+	7,  // 54: weir.v1.SealLog.holder:type_name -> weir.v1.Holder
+	57, // 55: weir.v1.ExpireLease.why:type_name -> weir.v1.OutcomeKind
+	52, // 56: weir.v1.RegisterWorker.labels:type_name -> weir.v1.Label
+	58, // 57: weir.v1.RegisterWorker.resources:type_name -> weir.v1.WorkerResources
+	22, // 58: weir.v1.Tell.happenings:type_name -> weir.v1.Happening
+	0,  // 59: weir.v1.Happening.kind:type_name -> weir.v1.HappeningKind
+	59, // 60: weir.v1.CreatePool.config:type_name -> weir.v1.PoolConfig
+	59, // 61: weir.v1.UpdatePool.config:type_name -> weir.v1.PoolConfig
+	59, // 62: weir.v1.UpdatePool.base:type_name -> weir.v1.PoolConfig
+	60, // 63: weir.v1.ForgetHints.hints:type_name -> weir.v1.PrunedHint
+	61, // 64: weir.v1.CreateCapability.capability:type_name -> weir.v1.Capability
+	62, // 65: weir.v1.BeginBundle.bundle:type_name -> weir.v1.Bundle
+	7,  // 66: weir.v1.BeginBundle.holder:type_name -> weir.v1.Holder
+	7,  // 67: weir.v1.CommitBundle.holder:type_name -> weir.v1.Holder
+	63, // 68: weir.v1.ShareJobs.access:type_name -> weir.v1.JobAccess
+	69, // [69:69] is the sub-list for method output_type
+	69, // [69:69] is the sub-list for method input_type
+	69, // [69:69] is the sub-list for extension type_name
+	69, // [69:69] is the sub-list for extension extendee
+	0,  // [0:69] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_command_proto_init() }

@@ -2250,6 +2250,7 @@ type Attempt struct {
 	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`                  // the worker had run jobs with the cache hint before
 	LeashMs       int64                  `protobuf:"varint,9,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"` // renewal timeout of a job with a concurrency key: the worker kills it if no renewal is acknowledged for this long
 	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`                     // the lease has ended but the build may still run, so the attempt still counts for its concurrency key
+	Reservation   *Reservation           `protobuf:"bytes,11,opt,name=reservation,proto3" json:"reservation,omitempty"`        // absent: it takes the job's slots, and no memory is set aside; from level 15
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2354,6 +2355,66 @@ func (x *Attempt) GetHeld() bool {
 	return false
 }
 
+func (x *Attempt) GetReservation() *Reservation {
+	if x != nil {
+		return x.Reservation
+	}
+	return nil
+}
+
+// Reservation is the part of its worker that an attempt holds because the job asks for memory.
+type Reservation struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slots         uint32                 `protobuf:"varint,1,opt,name=slots,proto3" json:"slots,omitempty"`                                // in place of the job's own; never extra slots
+	MemoryBytes   int64                  `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // for the job and its services; less than they ask for if no worker was large enough
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Reservation) Reset() {
+	*x = Reservation{}
+	mi := &file_weir_v1_job_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Reservation) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Reservation) ProtoMessage() {}
+
+func (x *Reservation) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
+func (*Reservation) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *Reservation) GetSlots() uint32 {
+	if x != nil {
+		return x.Slots
+	}
+	return 0
+}
+
+func (x *Reservation) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
 // LogInfo describes a sealed log: a complete log that a majority of nodes had on disk.
 type LogInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2368,7 +2429,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2380,7 +2441,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2393,7 +2454,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -2466,7 +2527,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2478,7 +2539,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2491,7 +2552,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Job) GetId() uint64 {
@@ -2688,7 +2749,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2700,7 +2761,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2713,7 +2774,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -2762,7 +2823,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2774,7 +2835,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2787,7 +2848,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Pool) GetName() string {
@@ -2928,13 +2989,14 @@ type PoolConfig struct {
 	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
 	Shares                  ShareRule              `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`                                                 // default for new pools from level 14: load; in the stored configuration, 0 is ocluster
 	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
+	ReserveMemory           Switch                 `protobuf:"varint,29,opt,name=reserve_memory,json=reserveMemory,proto3,enum=weir.v1.Switch" json:"reserve_memory,omitempty"`                 // a job's memory takes its part of a worker's slots; default for new pools from level 15: on
 	unknownFields           protoimpl.UnknownFields
 	sizeCache               protoimpl.SizeCache
 }
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3008,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3021,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3158,6 +3220,13 @@ func (x *PoolConfig) GetRecipient() string {
 	return ""
 }
 
+func (x *PoolConfig) GetReserveMemory() Switch {
+	if x != nil {
+		return x.ReserveMemory
+	}
+	return Switch_SWITCH_UNSPECIFIED
+}
+
 // Pause says that an operator has stopped jobs from starting.
 type Pause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3169,7 +3238,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3181,7 +3250,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3194,7 +3263,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -3236,13 +3305,14 @@ type Worker struct {
 	Disk            *Disk             `protobuf:"bytes,21,opt,name=disk,proto3" json:"disk,omitempty"`                                  // of its disks, the one with the least free space; absent: it has not reported any
 	Missing         []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"` // absent: the worker is not connected, or it or the leader is of an older release
+	Resources       *WorkerResources  `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"`                                    // absent: it has not reported any; from level 15
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3254,7 +3324,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3267,7 +3337,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Worker) GetPool() string {
@@ -3424,6 +3494,66 @@ func (x *Worker) GetClientIsolation() *ClientIsolation {
 	return nil
 }
 
+func (x *Worker) GetResources() *WorkerResources {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
+}
+
+// WorkerResources is what a worker can give to jobs.
+type WorkerResources struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	MemoryBytes   int64                  `protobuf:"varint,1,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // for all its jobs together
+	StepLimits    *Limits                `protobuf:"bytes,2,opt,name=step_limits,json=stepLimits,proto3" json:"step_limits,omitempty"`     // the most that one command, step or service gets
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerResources) Reset() {
+	*x = WorkerResources{}
+	mi := &file_weir_v1_job_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerResources) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerResources) ProtoMessage() {}
+
+func (x *WorkerResources) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
+func (*WorkerResources) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *WorkerResources) GetMemoryBytes() int64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *WorkerResources) GetStepLimits() *Limits {
+	if x != nil {
+		return x.StepLimits
+	}
+	return nil
+}
+
 // ClientIsolation says whether a worker keeps the jobs of different clients apart.
 type ClientIsolation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3434,7 +3564,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3446,7 +3576,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3459,7 +3589,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3480,7 +3610,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3492,7 +3622,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3505,7 +3635,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3533,7 +3663,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3545,7 +3675,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3558,7 +3688,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3586,7 +3716,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3598,7 +3728,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3611,7 +3741,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3647,7 +3777,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3659,7 +3789,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3672,7 +3802,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Client) GetName() string {
@@ -3763,7 +3893,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3775,7 +3905,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3788,7 +3918,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -3819,7 +3949,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3831,7 +3961,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3844,7 +3974,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -3894,7 +4024,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3906,7 +4036,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3919,7 +4049,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -3952,7 +4082,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3964,7 +4094,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3977,7 +4107,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Capability) GetId() string {
@@ -4200,7 +4330,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x05Phase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
-	"durationMs\"\xa0\x02\n" +
+	"durationMs\"\xd8\x02\n" +
 	"\aAttempt\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\rR\x06number\x12\x14\n" +
 	"\x05lease\x18\x02 \x01(\x04R\x05lease\x12\x16\n" +
@@ -4213,7 +4343,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x06cached\x18\b \x01(\bR\x06cached\x12\x19\n" +
 	"\bleash_ms\x18\t \x01(\x03R\aleashMs\x12\x12\n" +
 	"\x04held\x18\n" +
-	" \x01(\bR\x04held\"\x81\x01\n" +
+	" \x01(\bR\x04held\x126\n" +
+	"\vreservation\x18\v \x01(\v2\x14.weir.v1.ReservationR\vreservation\"F\n" +
+	"\vReservation\x12\x14\n" +
+	"\x05slots\x18\x01 \x01(\rR\x05slots\x12!\n" +
+	"\fmemory_bytes\x18\x02 \x01(\x03R\vmemoryBytes\"\x81\x01\n" +
 	"\aLogInfo\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x03R\x05bytes\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x18\n" +
@@ -4279,7 +4413,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"unrunnable\x12!\n" +
 	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\x12\x1f\n" +
 	"\vtakes_edits\x18\x14 \x01(\bR\n" +
-	"takesEdits\"\xff\b\n" +
+	"takesEdits\"\xb7\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -4314,10 +4448,11 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12-\n" +
 	"\tterminals\x18\x1b \x01(\x0e2\x0f.weir.v1.SwitchR\tterminals\x12*\n" +
 	"\x06shares\x18\x1c \x01(\x0e2\x12.weir.v1.ShareRuleR\x06shares\x12\x1c\n" +
-	"\trecipient\x18\x0f \x01(\tR\trecipient\":\n" +
+	"\trecipient\x18\x0f \x01(\tR\trecipient\x126\n" +
+	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xd3\x05\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x8b\x06\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -4343,7 +4478,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\brevision\x18\x14 \x01(\v2\x11.weir.v1.RevisionR\brevision\x12!\n" +
 	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\x121\n" +
 	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
-	"\x10client_isolation\x18\x17 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\"%\n" +
+	"\x10client_isolation\x18\x17 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x126\n" +
+	"\tresources\x18\x18 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\"f\n" +
+	"\x0fWorkerResources\x12!\n" +
+	"\fmemory_bytes\x18\x01 \x01(\x03R\vmemoryBytes\x120\n" +
+	"\vstep_limits\x18\x02 \x01(\v2\x0f.weir.v1.LimitsR\n" +
+	"stepLimits\"%\n" +
 	"\x0fClientIsolation\x12\x12\n" +
 	"\x04gaps\x18\x01 \x03(\tR\x04gaps\"6\n" +
 	"\x0eMissingFeature\x12\x12\n" +
@@ -4455,7 +4595,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -4486,24 +4626,26 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*Outcome)(nil),         // 26: weir.v1.Outcome
 	(*Phase)(nil),           // 27: weir.v1.Phase
 	(*Attempt)(nil),         // 28: weir.v1.Attempt
-	(*LogInfo)(nil),         // 29: weir.v1.LogInfo
-	(*Job)(nil),             // 30: weir.v1.Job
-	(*FirstError)(nil),      // 31: weir.v1.FirstError
-	(*Pool)(nil),            // 32: weir.v1.Pool
-	(*PoolConfig)(nil),      // 33: weir.v1.PoolConfig
-	(*Pause)(nil),           // 34: weir.v1.Pause
-	(*Worker)(nil),          // 35: weir.v1.Worker
-	(*ClientIsolation)(nil), // 36: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 37: weir.v1.MissingFeature
-	(*Disk)(nil),            // 38: weir.v1.Disk
-	(*Revision)(nil),        // 39: weir.v1.Revision
-	(*Client)(nil),          // 40: weir.v1.Client
-	(*SharedJobs)(nil),      // 41: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 42: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 43: weir.v1.PrunedHint
-	(*Capability)(nil),      // 44: weir.v1.Capability
-	(*Artifacts)(nil),       // 45: weir.v1.Artifacts
-	(CacheSharing)(0),       // 46: weir.v1.CacheSharing
+	(*Reservation)(nil),     // 29: weir.v1.Reservation
+	(*LogInfo)(nil),         // 30: weir.v1.LogInfo
+	(*Job)(nil),             // 31: weir.v1.Job
+	(*FirstError)(nil),      // 32: weir.v1.FirstError
+	(*Pool)(nil),            // 33: weir.v1.Pool
+	(*PoolConfig)(nil),      // 34: weir.v1.PoolConfig
+	(*Pause)(nil),           // 35: weir.v1.Pause
+	(*Worker)(nil),          // 36: weir.v1.Worker
+	(*WorkerResources)(nil), // 37: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 38: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 39: weir.v1.MissingFeature
+	(*Disk)(nil),            // 40: weir.v1.Disk
+	(*Revision)(nil),        // 41: weir.v1.Revision
+	(*Client)(nil),          // 42: weir.v1.Client
+	(*SharedJobs)(nil),      // 43: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 44: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 45: weir.v1.PrunedHint
+	(*Capability)(nil),      // 46: weir.v1.Capability
+	(*Artifacts)(nil),       // 47: weir.v1.Artifacts
+	(CacheSharing)(0),       // 48: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	18, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -4529,40 +4671,44 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
 	27, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
 	26, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	29, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	6,  // 24: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 25: weir.v1.Job.state:type_name -> weir.v1.JobState
-	26, // 26: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	28, // 27: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	16, // 28: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	45, // 29: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	13, // 30: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	14, // 31: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	4,  // 32: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	31, // 33: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	33, // 34: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	34, // 35: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	33, // 36: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	3,  // 37: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	3,  // 38: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	46, // 39: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	3,  // 40: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	2,  // 41: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	24, // 42: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	34, // 43: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	39, // 44: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	38, // 45: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	37, // 46: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	36, // 47: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	42, // 48: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	41, // 49: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	4,  // 50: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	5,  // 51: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	30, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	29, // 24: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	6,  // 25: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 26: weir.v1.Job.state:type_name -> weir.v1.JobState
+	26, // 27: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	28, // 28: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	16, // 29: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	47, // 30: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	13, // 31: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	14, // 32: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	4,  // 33: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	32, // 34: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	34, // 35: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	35, // 36: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	34, // 37: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	3,  // 38: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	3,  // 39: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	48, // 40: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	3,  // 41: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	2,  // 42: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	3,  // 43: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	24, // 44: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	35, // 45: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	41, // 46: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	40, // 47: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	39, // 48: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	38, // 49: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	37, // 50: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	15, // 51: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	44, // 52: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	43, // 53: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	4,  // 54: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	5,  // 55: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	56, // [56:56] is the sub-list for method output_type
+	56, // [56:56] is the sub-list for method input_type
+	56, // [56:56] is the sub-list for extension type_name
+	56, // [56:56] is the sub-list for extension extendee
+	0,  // [0:56] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4589,7 +4735,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   39,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -207,6 +207,7 @@ type WorkerHello struct {
 	Missing         []*MissingFeature `protobuf:"bytes,19,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,20,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"`
 	ExtraSlots      uint32            `protobuf:"varint,21,opt,name=extra_slots,json=extraSlots,proto3" json:"extra_slots,omitempty"` // further slots, only for jobs with streams
+	Resources       *WorkerResources  `protobuf:"bytes,22,opt,name=resources,proto3" json:"resources,omitempty"`                      // absent: unknown
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -386,6 +387,13 @@ func (x *WorkerHello) GetExtraSlots() uint32 {
 		return x.ExtraSlots
 	}
 	return 0
+}
+
+func (x *WorkerHello) GetResources() *WorkerResources {
+	if x != nil {
+		return x.Resources
+	}
+	return nil
 }
 
 type RunningAttempt struct {
@@ -1124,23 +1132,25 @@ func (x *Redirect) GetWhy() string {
 }
 
 type Grant struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lease         uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
-	Job           uint64                 `protobuf:"varint,2,opt,name=job,proto3" json:"job,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Spec          []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec
-	Pool          string                 `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
-	TimeLimitMs   int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own or the pool's
-	LogLimitBytes int64                  `protobuf:"varint,7,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
-	Cached        bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
-	Sealed        []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                            // the box of the job's secrets
-	CacheScope    string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"` // builds with the same scope may share writable caches; empty: unknown
-	LeashMs       int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`         // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
-	Files         *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                             // absent below feature level 11
-	WaitedMs      int64                  `protobuf:"varint,13,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`      // how long the job waited for this attempt
-	Client        string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                           // the job's owner; empty: the node is of an older release
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Lease          uint64                 `protobuf:"varint,1,opt,name=lease,proto3" json:"lease,omitempty"`
+	Job            uint64                 `protobuf:"varint,2,opt,name=job,proto3" json:"job,omitempty"`
+	Attempt        uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Spec           []byte                 `protobuf:"bytes,4,opt,name=spec,proto3" json:"spec,omitempty"` // a JobSpec
+	Pool           string                 `protobuf:"bytes,5,opt,name=pool,proto3" json:"pool,omitempty"`
+	TimeLimitMs    int64                  `protobuf:"varint,6,opt,name=time_limit_ms,json=timeLimitMs,proto3" json:"time_limit_ms,omitempty"` // the job's own or the pool's
+	LogLimitBytes  int64                  `protobuf:"varint,7,opt,name=log_limit_bytes,json=logLimitBytes,proto3" json:"log_limit_bytes,omitempty"`
+	Cached         bool                   `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
+	Sealed         []byte                 `protobuf:"bytes,9,opt,name=sealed,proto3" json:"sealed,omitempty"`                                         // the box of the job's secrets
+	CacheScope     string                 `protobuf:"bytes,11,opt,name=cache_scope,json=cacheScope,proto3" json:"cache_scope,omitempty"`              // builds with the same scope may share writable caches; empty: unknown
+	LeashMs        int64                  `protobuf:"varint,10,opt,name=leash_ms,json=leashMs,proto3" json:"leash_ms,omitempty"`                      // renewal timeout: kill the job if no heartbeat is acknowledged for this long; 0: never
+	Files          *GrantFiles            `protobuf:"bytes,12,opt,name=files,proto3" json:"files,omitempty"`                                          // absent below feature level 11
+	WaitedMs       int64                  `protobuf:"varint,13,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`                   // how long the job waited for this attempt
+	Client         string                 `protobuf:"bytes,14,opt,name=client,proto3" json:"client,omitempty"`                                        // the job's owner; empty: the node is of an older release
+	Reservation    *Reservation           `protobuf:"bytes,15,opt,name=reservation,proto3" json:"reservation,omitempty"`                              // as in Attempt
+	MemoryReserved bool                   `protobuf:"varint,16,opt,name=memory_reserved,json=memoryReserved,proto3" json:"memory_reserved,omitempty"` // the reservation covers all the memory that the job and its services ask for
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Grant) Reset() {
@@ -1269,6 +1279,20 @@ func (x *Grant) GetClient() string {
 		return x.Client
 	}
 	return ""
+}
+
+func (x *Grant) GetReservation() *Reservation {
+	if x != nil {
+		return x.Reservation
+	}
+	return nil
+}
+
+func (x *Grant) GetMemoryReserved() bool {
+	if x != nil {
+		return x.MemoryReserved
+	}
+	return false
 }
 
 // GrantFiles tells a worker about the files of an attempt.
@@ -2245,7 +2269,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"probeReply\x12#\n" +
 	"\x05pages\x18\a \x03(\v2\r.weir.v1.PageR\x05pages\x12+\n" +
 	"\x06pruned\x18\b \x03(\v2\x13.weir.v1.PrunedHintR\x06pruned\x12\x14\n" +
-	"\x05leave\x18\t \x01(\bR\x05leave\"\xd6\x05\n" +
+	"\x05leave\x18\t \x01(\bR\x05leave\"\x8e\x06\n" +
 	"\vWorkerHello\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -2269,7 +2293,8 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\amissing\x18\x13 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
 	"\x10client_isolation\x18\x14 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x12\x1f\n" +
 	"\vextra_slots\x18\x15 \x01(\rR\n" +
-	"extraSlots\"C\n" +
+	"extraSlots\x126\n" +
+	"\tresources\x18\x16 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\"C\n" +
 	"\x0eRunningAttempt\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x1b\n" +
 	"\tlog_bytes\x18\x02 \x01(\x03R\blogBytes\"\x7f\n" +
@@ -2329,7 +2354,7 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	"\bRedirect\x12\x16\n" +
 	"\x06leader\x18\x01 \x01(\tR\x06leader\x12\x1c\n" +
 	"\taddresses\x18\x02 \x03(\tR\taddresses\x12\x10\n" +
-	"\x03why\x18\x03 \x01(\tR\x03why\"\x89\x03\n" +
+	"\x03why\x18\x03 \x01(\tR\x03why\"\xea\x03\n" +
 	"\x05Grant\x12\x14\n" +
 	"\x05lease\x18\x01 \x01(\x04R\x05lease\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\x04R\x03job\x12\x18\n" +
@@ -2346,7 +2371,9 @@ const file_weir_v1_worker_proto_rawDesc = "" +
 	" \x01(\x03R\aleashMs\x12)\n" +
 	"\x05files\x18\f \x01(\v2\x13.weir.v1.GrantFilesR\x05files\x12\x1b\n" +
 	"\twaited_ms\x18\r \x01(\x03R\bwaitedMs\x12\x16\n" +
-	"\x06client\x18\x0e \x01(\tR\x06client\"\xf2\x03\n" +
+	"\x06client\x18\x0e \x01(\tR\x06client\x126\n" +
+	"\vreservation\x18\x0f \x01(\v2\x14.weir.v1.ReservationR\vreservation\x12'\n" +
+	"\x0fmemory_reserved\x18\x10 \x01(\bR\x0ememoryReserved\"\xf2\x03\n" +
 	"\n" +
 	"GrantFiles\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x16\n" +
@@ -2481,9 +2508,11 @@ var file_weir_v1_worker_proto_goTypes = []any{
 	(*Revision)(nil),        // 31: weir.v1.Revision
 	(*MissingFeature)(nil),  // 32: weir.v1.MissingFeature
 	(*ClientIsolation)(nil), // 33: weir.v1.ClientIsolation
-	(*Disk)(nil),            // 34: weir.v1.Disk
-	(*Outcome)(nil),         // 35: weir.v1.Outcome
-	(CacheSharing)(0),       // 36: weir.v1.CacheSharing
+	(*WorkerResources)(nil), // 34: weir.v1.WorkerResources
+	(*Disk)(nil),            // 35: weir.v1.Disk
+	(*Outcome)(nil),         // 36: weir.v1.Outcome
+	(*Reservation)(nil),     // 37: weir.v1.Reservation
+	(CacheSharing)(0),       // 38: weir.v1.CacheSharing
 }
 var file_weir_v1_worker_proto_depIdxs = []int32{
 	2,  // 0: weir.v1.WorkerMessage.hello:type_name -> weir.v1.WorkerHello
@@ -2499,40 +2528,42 @@ var file_weir_v1_worker_proto_depIdxs = []int32{
 	31, // 10: weir.v1.WorkerHello.revision:type_name -> weir.v1.Revision
 	32, // 11: weir.v1.WorkerHello.missing:type_name -> weir.v1.MissingFeature
 	33, // 12: weir.v1.WorkerHello.client_isolation:type_name -> weir.v1.ClientIsolation
-	34, // 13: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
-	35, // 14: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
-	12, // 15: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
-	13, // 16: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
-	14, // 17: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
-	18, // 18: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
-	19, // 19: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
-	20, // 20: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
-	21, // 21: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
-	11, // 22: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
-	10, // 23: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
-	29, // 24: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
-	15, // 25: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
-	36, // 26: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
-	17, // 27: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
-	16, // 28: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
-	17, // 29: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
-	0,  // 30: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
-	35, // 31: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
-	23, // 32: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
-	24, // 33: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
-	25, // 34: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
-	26, // 35: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
-	13, // 36: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
-	28, // 37: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
-	1,  // 38: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
-	22, // 39: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
-	9,  // 40: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
-	27, // 41: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
-	40, // [40:42] is the sub-list for method output_type
-	38, // [38:40] is the sub-list for method input_type
-	38, // [38:38] is the sub-list for extension type_name
-	38, // [38:38] is the sub-list for extension extendee
-	0,  // [0:38] is the sub-list for field type_name
+	34, // 13: weir.v1.WorkerHello.resources:type_name -> weir.v1.WorkerResources
+	35, // 14: weir.v1.Heartbeat.disk:type_name -> weir.v1.Disk
+	36, // 15: weir.v1.FinishedAttempt.outcome:type_name -> weir.v1.Outcome
+	12, // 16: weir.v1.NodeMessage.welcome:type_name -> weir.v1.Welcome
+	13, // 17: weir.v1.NodeMessage.redirect:type_name -> weir.v1.Redirect
+	14, // 18: weir.v1.NodeMessage.grants:type_name -> weir.v1.Grant
+	18, // 19: weir.v1.NodeMessage.stops:type_name -> weir.v1.Stop
+	19, // 20: weir.v1.NodeMessage.heartbeat_ack:type_name -> weir.v1.HeartbeatAck
+	20, // 21: weir.v1.NodeMessage.finish_acks:type_name -> weir.v1.FinishAck
+	21, // 22: weir.v1.NodeMessage.probe:type_name -> weir.v1.Probe
+	11, // 23: weir.v1.NodeMessage.pages:type_name -> weir.v1.PageRequest
+	10, // 24: weir.v1.NodeMessage.update:type_name -> weir.v1.UpdateOrder
+	29, // 25: weir.v1.NodeMessage.pruned_acks:type_name -> weir.v1.PrunedHint
+	15, // 26: weir.v1.Grant.files:type_name -> weir.v1.GrantFiles
+	37, // 27: weir.v1.Grant.reservation:type_name -> weir.v1.Reservation
+	38, // 28: weir.v1.GrantFiles.share_caches:type_name -> weir.v1.CacheSharing
+	17, // 29: weir.v1.GrantFiles.cleared:type_name -> weir.v1.ClearedCache
+	16, // 30: weir.v1.GrantFiles.kept_owner:type_name -> weir.v1.KeptOwner
+	17, // 31: weir.v1.KeptOwner.cleared:type_name -> weir.v1.ClearedCache
+	0,  // 32: weir.v1.Stop.reason:type_name -> weir.v1.StopReason
+	36, // 33: weir.v1.FinishAck.outcome:type_name -> weir.v1.Outcome
+	23, // 34: weir.v1.LogUp.hello:type_name -> weir.v1.LogHello
+	24, // 35: weir.v1.LogUp.offers:type_name -> weir.v1.LogOffer
+	25, // 36: weir.v1.LogUp.chunks:type_name -> weir.v1.LogChunk
+	26, // 37: weir.v1.LogChunk.end:type_name -> weir.v1.LogEnd
+	13, // 38: weir.v1.LogDown.redirect:type_name -> weir.v1.Redirect
+	28, // 39: weir.v1.LogDown.acks:type_name -> weir.v1.LogAck
+	1,  // 40: weir.v1.WorkerService.Session:input_type -> weir.v1.WorkerMessage
+	22, // 41: weir.v1.WorkerService.ShipLogs:input_type -> weir.v1.LogUp
+	9,  // 42: weir.v1.WorkerService.Session:output_type -> weir.v1.NodeMessage
+	27, // 43: weir.v1.WorkerService.ShipLogs:output_type -> weir.v1.LogDown
+	42, // [42:44] is the sub-list for method output_type
+	40, // [40:42] is the sub-list for method input_type
+	40, // [40:40] is the sub-list for extension type_name
+	40, // [40:40] is the sub-list for extension extendee
+	0,  // [0:40] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_worker_proto_init() }

@@ -21,6 +21,9 @@ type Task struct {
 	TimeLimit time.Duration // of this attempt, the pool's default filled in; 0: none
 	LogLimit  int64         // bytes of output kept; 0: DefaultLogLimit
 
+	// MemoryReserved is true if the cluster has set aside all the memory that the job and its services ask for.
+	MemoryReserved bool
+
 	// CacheScope says whose caches the build may use: builds with equal scopes share what
 	// a build can write to. Empty: the cluster did not say, or there is none.
 	CacheScope string
