@@ -307,11 +307,14 @@ func (x *PieceRef) GetProof() *LeaseProof {
 }
 
 type PutPieceRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`       // in the first message only
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`     // at most 1 MiB
-	Local         bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`  // between nodes, in the first message: store it on this node only
-	Record        *Bundle                `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"` // between nodes, in the first message: the piece's bundle, which this node may not know yet
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Ref    *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`       // in the first message only
+	Data   []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`     // at most 1 MiB
+	Local  bool                   `protobuf:"varint,3,opt,name=local,proto3" json:"local,omitempty"`  // between nodes, in the first message: store it on this node only
+	Record *Bundle                `protobuf:"bytes,4,opt,name=record,proto3" json:"record,omitempty"` // between nodes, in the first message: the piece's bundle, which this node may not know yet
+	// Between nodes, in the only message: no data follows, and the node fetches the piece from one of these nodes, by id.
+	// Before feature level 15, a node refuses that as an invalid piece.
+	FetchFrom     []string `protobuf:"bytes,5,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -370,6 +373,13 @@ func (x *PutPieceRequest) GetLocal() bool {
 func (x *PutPieceRequest) GetRecord() *Bundle {
 	if x != nil {
 		return x.Record
+	}
+	return nil
+}
+
+func (x *PutPieceRequest) GetFetchFrom() []string {
+	if x != nil {
+		return x.FetchFrom
 	}
 	return nil
 }
@@ -639,7 +649,9 @@ func (*FindBundleRequest_CacheName) isFindBundleRequest_By() {}
 type GetPieceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ref           *PieceRef              `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`
-	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"` // between nodes: only if this node stores it
+	Local         bool                   `protobuf:"varint,2,opt,name=local,proto3" json:"local,omitempty"`                                   // between nodes: only if this node stores it
+	AwaitArrival  bool                   `protobuf:"varint,3,opt,name=await_arrival,json=awaitArrival,proto3" json:"await_arrival,omitempty"` // within a zone: wait for the piece if another node is sending it to this one
+	FetchFrom     []string               `protobuf:"bytes,4,rep,name=fetch_from,json=fetchFrom,proto3" json:"fetch_from,omitempty"`           // within a zone: if this node lacks the piece, it fetches it from one of these nodes, by id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -688,9 +700,23 @@ func (x *GetPieceRequest) GetLocal() bool {
 	return false
 }
 
+func (x *GetPieceRequest) GetAwaitArrival() bool {
+	if x != nil {
+		return x.AwaitArrival
+	}
+	return false
+}
+
+func (x *GetPieceRequest) GetFetchFrom() []string {
+	if x != nil {
+		return x.FetchFrom
+	}
+	return nil
+}
+
 type PieceData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // at most 1 MiB
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // at most 1 MiB; empty: the node is still fetching the piece
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1337,12 +1363,14 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"\bPieceRef\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12\x14\n" +
 	"\x05piece\x18\x02 \x01(\rR\x05piece\x12)\n" +
-	"\x05proof\x18\x03 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"\x89\x01\n" +
+	"\x05proof\x18\x03 \x01(\v2\x13.weir.v1.LeaseProofR\x05proof\"\xa8\x01\n" +
 	"\x0fPutPieceRequest\x12#\n" +
 	"\x03ref\x18\x01 \x01(\v2\x11.weir.v1.PieceRefR\x03ref\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05local\x18\x03 \x01(\bR\x05local\x12'\n" +
-	"\x06record\x18\x04 \x01(\v2\x0f.weir.v1.BundleR\x06record\"\x0f\n" +
+	"\x06record\x18\x04 \x01(\v2\x0f.weir.v1.BundleR\x06record\x12\x1d\n" +
+	"\n" +
+	"fetch_from\x18\x05 \x03(\tR\tfetchFrom\"\x0f\n" +
 	"\rPutPieceReply\"X\n" +
 	"\x13CommitUploadRequest\x12\x16\n" +
 	"\x06bundle\x18\x01 \x01(\tR\x06bundle\x12)\n" +
@@ -1360,10 +1388,13 @@ const file_weir_v1_files_proto_rawDesc = "" +
 	"cacheScope\x12\x1f\n" +
 	"\vwith_pieces\x18\x06 \x01(\bR\n" +
 	"withPiecesB\x04\n" +
-	"\x02by\"L\n" +
+	"\x02by\"\x90\x01\n" +
 	"\x0fGetPieceRequest\x12#\n" +
 	"\x03ref\x18\x01 \x01(\v2\x11.weir.v1.PieceRefR\x03ref\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\x1f\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\x12#\n" +
+	"\rawait_arrival\x18\x03 \x01(\bR\fawaitArrival\x12\x1d\n" +
+	"\n" +
+	"fetch_from\x18\x04 \x03(\tR\tfetchFrom\"\x1f\n" +
 	"\tPieceData\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"I\n" +
 	"\x10SignPieceRequest\x12#\n" +
