@@ -2988,6 +2988,7 @@ type PoolConfig struct {
 	ShareCaches             CacheSharing           `protobuf:"varint,26,opt,name=share_caches,json=shareCaches,proto3,enum=weir.v1.CacheSharing" json:"share_caches,omitempty"`                 // default on
 	Terminals               Switch                 `protobuf:"varint,27,opt,name=terminals,proto3,enum=weir.v1.Switch" json:"terminals,omitempty"`                                              // jobs may have terminals and second processes; default on
 	Shares                  ShareRule              `protobuf:"varint,28,opt,name=shares,proto3,enum=weir.v1.ShareRule" json:"shares,omitempty"`                                                 // default for new pools from level 14: load; in the stored configuration, 0 is ocluster
+	HoldBack                Switch                 `protobuf:"varint,30,opt,name=hold_back,json=holdBack,proto3,enum=weir.v1.Switch" json:"hold_back,omitempty"`                                // workers that keep failing get no jobs for a while; default for new pools from level 15: on
 	Recipient               string                 `protobuf:"bytes,15,opt,name=recipient,proto3" json:"recipient,omitempty"`                                                                   // age recipient that secrets are encrypted to; empty: jobs cannot have secrets
 	ReserveMemory           Switch                 `protobuf:"varint,29,opt,name=reserve_memory,json=reserveMemory,proto3,enum=weir.v1.Switch" json:"reserve_memory,omitempty"`                 // a job's memory takes its part of a worker's slots; default for new pools from level 15: on
 	unknownFields           protoimpl.UnknownFields
@@ -3213,6 +3214,13 @@ func (x *PoolConfig) GetShares() ShareRule {
 	return ShareRule_SHARE_RULE_UNSPECIFIED
 }
 
+func (x *PoolConfig) GetHoldBack() Switch {
+	if x != nil {
+		return x.HoldBack
+	}
+	return Switch_SWITCH_UNSPECIFIED
+}
+
 func (x *PoolConfig) GetRecipient() string {
 	if x != nil {
 		return x.Recipient
@@ -3306,6 +3314,7 @@ type Worker struct {
 	Missing         []*MissingFeature `protobuf:"bytes,22,rep,name=missing,proto3" json:"missing,omitempty"`
 	ClientIsolation *ClientIsolation  `protobuf:"bytes,23,opt,name=client_isolation,json=clientIsolation,proto3" json:"client_isolation,omitempty"` // absent: the worker is not connected, or it or the leader is of an older release
 	Resources       *WorkerResources  `protobuf:"bytes,24,opt,name=resources,proto3" json:"resources,omitempty"`                                    // absent: it has not reported any; from level 15
+	Failing         *FailureStreak    `protobuf:"bytes,25,opt,name=failing,proto3" json:"failing,omitempty"`                                        // present while the worker keeps failing; state does not show this
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3501,6 +3510,74 @@ func (x *Worker) GetResources() *WorkerResources {
 	return nil
 }
 
+func (x *Worker) GetFailing() *FailureStreak {
+	if x != nil {
+		return x.Failing
+	}
+	return nil
+}
+
+// FailureStreak describes a worker whose latest attempts have all failed, five or more of them.
+type FailureStreak struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Failures         uint32                 `protobuf:"varint,1,opt,name=failures,proto3" json:"failures,omitempty"`                                               // since its last success, or since the leader was elected
+	HeldBack         bool                   `protobuf:"varint,2,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`                               // other workers get the jobs: see PoolConfig.hold_back
+	NextTryMsFromNow int64                  `protobuf:"varint,3,opt,name=next_try_ms_from_now,json=nextTryMsFromNow,proto3" json:"next_try_ms_from_now,omitempty"` // while it is held back: how long until it gets a job again; 0: it gets one at a time
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *FailureStreak) Reset() {
+	*x = FailureStreak{}
+	mi := &file_weir_v1_job_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureStreak) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureStreak) ProtoMessage() {}
+
+func (x *FailureStreak) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
+func (*FailureStreak) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *FailureStreak) GetFailures() uint32 {
+	if x != nil {
+		return x.Failures
+	}
+	return 0
+}
+
+func (x *FailureStreak) GetHeldBack() bool {
+	if x != nil {
+		return x.HeldBack
+	}
+	return false
+}
+
+func (x *FailureStreak) GetNextTryMsFromNow() int64 {
+	if x != nil {
+		return x.NextTryMsFromNow
+	}
+	return 0
+}
+
 // WorkerResources is what a worker can give to jobs.
 type WorkerResources struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3512,7 +3589,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3601,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3614,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -3564,7 +3641,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3576,7 +3653,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3589,7 +3666,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3610,7 +3687,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3622,7 +3699,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3635,7 +3712,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3663,7 +3740,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3675,7 +3752,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3688,7 +3765,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3716,7 +3793,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3728,7 +3805,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3741,7 +3818,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3777,7 +3854,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3789,7 +3866,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3802,7 +3879,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Client) GetName() string {
@@ -3893,7 +3970,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3905,7 +3982,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3918,7 +3995,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -3949,7 +4026,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3961,7 +4038,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3974,7 +4051,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4024,7 +4101,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4036,7 +4113,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4049,7 +4126,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4082,7 +4159,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4094,7 +4171,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4107,7 +4184,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *Capability) GetId() string {
@@ -4413,7 +4490,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"unrunnable\x12!\n" +
 	"\ftakes_layers\x18\x13 \x01(\bR\vtakesLayers\x12\x1f\n" +
 	"\vtakes_edits\x18\x14 \x01(\bR\n" +
-	"takesEdits\"\xb7\t\n" +
+	"takesEdits\"\xe5\t\n" +
 	"\n" +
 	"PoolConfig\x12 \n" +
 	"\flease_ttl_ms\x18\x01 \x01(\x03R\n" +
@@ -4447,12 +4524,13 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x11keep_files_for_ms\x18\x19 \x01(\x03R\x0ekeepFilesForMs\x128\n" +
 	"\fshare_caches\x18\x1a \x01(\x0e2\x15.weir.v1.CacheSharingR\vshareCaches\x12-\n" +
 	"\tterminals\x18\x1b \x01(\x0e2\x0f.weir.v1.SwitchR\tterminals\x12*\n" +
-	"\x06shares\x18\x1c \x01(\x0e2\x12.weir.v1.ShareRuleR\x06shares\x12\x1c\n" +
+	"\x06shares\x18\x1c \x01(\x0e2\x12.weir.v1.ShareRuleR\x06shares\x12,\n" +
+	"\thold_back\x18\x1e \x01(\x0e2\x0f.weir.v1.SwitchR\bholdBack\x12\x1c\n" +
 	"\trecipient\x18\x0f \x01(\tR\trecipient\x126\n" +
 	"\x0ereserve_memory\x18\x1d \x01(\x0e2\x0f.weir.v1.SwitchR\rreserveMemory\":\n" +
 	"\x05Pause\x12\x19\n" +
 	"\bsince_ms\x18\x01 \x01(\x03R\asinceMs\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x8b\x06\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbd\x06\n" +
 	"\x06Worker\x12\x12\n" +
 	"\x04pool\x18\x01 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
@@ -4479,7 +4557,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x04disk\x18\x15 \x01(\v2\r.weir.v1.DiskR\x04disk\x121\n" +
 	"\amissing\x18\x16 \x03(\v2\x17.weir.v1.MissingFeatureR\amissing\x12C\n" +
 	"\x10client_isolation\x18\x17 \x01(\v2\x18.weir.v1.ClientIsolationR\x0fclientIsolation\x126\n" +
-	"\tresources\x18\x18 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\"f\n" +
+	"\tresources\x18\x18 \x01(\v2\x18.weir.v1.WorkerResourcesR\tresources\x120\n" +
+	"\afailing\x18\x19 \x01(\v2\x16.weir.v1.FailureStreakR\afailing\"x\n" +
+	"\rFailureStreak\x12\x1a\n" +
+	"\bfailures\x18\x01 \x01(\rR\bfailures\x12\x1b\n" +
+	"\theld_back\x18\x02 \x01(\bR\bheldBack\x12.\n" +
+	"\x14next_try_ms_from_now\x18\x03 \x01(\x03R\x10nextTryMsFromNow\"f\n" +
 	"\x0fWorkerResources\x12!\n" +
 	"\fmemory_bytes\x18\x01 \x01(\x03R\vmemoryBytes\x120\n" +
 	"\vstep_limits\x18\x02 \x01(\v2\x0f.weir.v1.LimitsR\n" +
@@ -4595,7 +4678,7 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
@@ -4634,18 +4717,19 @@ var file_weir_v1_job_proto_goTypes = []any{
 	(*PoolConfig)(nil),      // 34: weir.v1.PoolConfig
 	(*Pause)(nil),           // 35: weir.v1.Pause
 	(*Worker)(nil),          // 36: weir.v1.Worker
-	(*WorkerResources)(nil), // 37: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 38: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 39: weir.v1.MissingFeature
-	(*Disk)(nil),            // 40: weir.v1.Disk
-	(*Revision)(nil),        // 41: weir.v1.Revision
-	(*Client)(nil),          // 42: weir.v1.Client
-	(*SharedJobs)(nil),      // 43: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 44: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 45: weir.v1.PrunedHint
-	(*Capability)(nil),      // 46: weir.v1.Capability
-	(*Artifacts)(nil),       // 47: weir.v1.Artifacts
-	(CacheSharing)(0),       // 48: weir.v1.CacheSharing
+	(*FailureStreak)(nil),   // 37: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 38: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 39: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 40: weir.v1.MissingFeature
+	(*Disk)(nil),            // 41: weir.v1.Disk
+	(*Revision)(nil),        // 42: weir.v1.Revision
+	(*Client)(nil),          // 43: weir.v1.Client
+	(*SharedJobs)(nil),      // 44: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 45: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 46: weir.v1.PrunedHint
+	(*Capability)(nil),      // 47: weir.v1.Capability
+	(*Artifacts)(nil),       // 48: weir.v1.Artifacts
+	(CacheSharing)(0),       // 49: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
 	18, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
@@ -4678,7 +4762,7 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	26, // 27: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
 	28, // 28: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
 	16, // 29: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	47, // 30: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	48, // 30: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
 	13, // 31: weir.v1.Job.about:type_name -> weir.v1.JobAbout
 	14, // 32: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
 	4,  // 33: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
@@ -4688,27 +4772,29 @@ var file_weir_v1_job_proto_depIdxs = []int32{
 	34, // 37: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
 	3,  // 38: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
 	3,  // 39: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	48, // 40: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	49, // 40: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
 	3,  // 41: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
 	2,  // 42: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	3,  // 43: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	24, // 44: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	35, // 45: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	41, // 46: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	40, // 47: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	39, // 48: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	38, // 49: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	37, // 50: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	15, // 51: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	44, // 52: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	43, // 53: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	4,  // 54: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	5,  // 55: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	56, // [56:56] is the sub-list for method output_type
-	56, // [56:56] is the sub-list for method input_type
-	56, // [56:56] is the sub-list for extension type_name
-	56, // [56:56] is the sub-list for extension extendee
-	0,  // [0:56] is the sub-list for field type_name
+	3,  // 43: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	3,  // 44: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	24, // 45: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	35, // 46: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	42, // 47: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	41, // 48: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	40, // 49: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	39, // 50: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	38, // 51: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	37, // 52: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	15, // 53: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	45, // 54: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	44, // 55: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	4,  // 56: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	5,  // 57: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4735,7 +4821,7 @@ func file_weir_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   41,
+			NumMessages:   42,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
