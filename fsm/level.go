@@ -69,6 +69,7 @@ const (
 	SharedJobsLevel  = 14 // clients can see each other's jobs
 
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
+	HoldBackLevel    = 15 // a pool can hold back workers that keep failing
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

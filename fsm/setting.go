@@ -138,6 +138,10 @@ var Settings = []Setting{
 		Help: "let idle workers take jobs that would wait too long for the worker with their cache",
 	},
 	{
+		Field: "hold_back", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: HoldBackLevel,
+		Help: "give a worker no jobs for a while after five attempts in a row have failed there",
+	},
+	{
 		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: WideJobLevel,
 		Help: "`time` a job that needs several slots waits at the head of the queue before a worker keeps slots free for it",
 	},
@@ -205,6 +209,9 @@ func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 	known := configOf(c)
 	if s.level < ShareRuleLevel {
 		known.Shares = pb.ShareRule_SHARE_RULE_UNSPECIFIED
+	}
+	if s.level < HoldBackLevel {
+		known.HoldBack = pb.Switch_SWITCH_UNSPECIFIED
 	}
 	return known
 }
