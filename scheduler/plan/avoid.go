@@ -40,30 +40,35 @@ func earlierWorkers(j *fsm.Job, lost bool) (names []string) {
 // wasLost reports whether a worker was lost while it ran the job.
 func (p *Pool) wasLost(w *worker, j *job) bool { return slices.Contains(p.lost[j.id], w.name) }
 
-// longestIdle returns the idle worker that has waited longest. It returns a worker that was
-// lost with the job only if there is no other.
-func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) (longest *worker) {
-	if len(p.lost[j.id]) == 0 {
+// longestIdle returns the idle worker that has waited longest. It returns one of the job's last resorts
+// only if there is no other.
+func (p *Pool) longestIdle(idle *btree.BTreeG[*worker], j *job) *worker {
+	return longestIdleBesides(idle, p.lastResorts(j.hint, p.lost[j.id]))
+}
+
+func longestIdleBesides(idle *btree.BTreeG[*worker], lastResorts []string) (longest *worker) {
+	if len(lastResorts) == 0 {
 		return minItem(idle)
 	}
 	idle.Scan(func(w *worker) bool {
-		if longest == nil || !p.wasLost(w, j) {
+		isLastResort := slices.Contains(lastResorts, w.name)
+		if longest == nil || !isLastResort {
 			longest = w
 		}
-		return p.wasLost(longest, j)
+		return isLastResort
 	})
 	return longest
 }
 
 // avoidsWorker reports whether the class's jobs should not run on the worker.
 func (c *class) avoidsWorker(w *worker) bool {
-	return c.alternativeCount > 0 && slices.Contains(c.avoid, w.name)
+	return w.isHeldBackFrom(c) || (c.alternativeCount > 0 && slices.Contains(c.avoid, w.name))
 }
 
-// isAlternative reports whether a worker can stand in for the avoided ones: it takes jobs and could
-// run the class's jobs.
+// isAlternative reports whether a worker can stand in for the avoided ones: it takes jobs, is not held
+// back, and could run the class's jobs.
 func (c *class) isAlternative(w *worker) bool {
-	return w.isActive() && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
+	return w.isActive() && !w.isHeldBack && !slices.Contains(c.avoid, w.name) && c.couldRun(w)
 }
 
 // updateAlternatives runs when a worker starts or stops taking jobs. A class avoids workers only while

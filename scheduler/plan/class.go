@@ -32,6 +32,7 @@ type class struct {
 
 	alternatives     map[string]bool // workers that can replace those in avoid
 	alternativeCount int
+	hasSoundWorker   bool // a worker that is not held back takes its jobs; only known while any is held back
 
 	waiting     backlog
 	reserved    *btree.BTreeG[*job] // jobs in workers' own queues
@@ -67,6 +68,7 @@ func (p *Pool) classOf(n Need) *class {
 	}
 	p.classes[key] = c
 	p.addAvoidingClass(c)
+	p.updateSoundWorker(c)
 	for _, w := range p.workers {
 		if !c.fitsWorker(w) {
 			continue

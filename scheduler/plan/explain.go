@@ -316,12 +316,14 @@ func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 	return what
 }
 
-// explainInactiveWorkers lists the connected workers that take no jobs, by name.
+// explainInactiveWorkers lists the connected workers that take no jobs or keep failing, by name.
 func (p *Pool) explainInactiveWorkers() []string {
 	var lines []string
 	for _, w := range p.workers {
 		if w.connected && w.inactive != "" {
 			lines = append(lines, fmt.Sprintf("worker %q %s", w.name, w.inactive))
+		} else if w.connected {
+			lines = append(lines, p.ExplainStreak(w.name)...)
 		}
 	}
 	slices.Sort(lines)

@@ -14,6 +14,8 @@ type Subject struct {
 	Job     *fsm.Job
 	Attempt *fsm.Attempt
 	Client  *fsm.Client
+
+	failedOn string // see Job.FailedOn
 }
 
 // SubjectOf returns the subject of an event.
@@ -21,6 +23,9 @@ func SubjectOf(s *fsm.State, e *fsm.Event) (f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued, fsm.JobBackoff, fsm.JobMoved:
 		f.Job, _ = s.Job(e.Job)
+		if f.Job != nil {
+			f.failedOn = failedWorkerOf(s, f.Job)
+		}
 	case fsm.LeaseGranted, fsm.AttemptEnded, fsm.CancelRequested, fsm.ConcurrencyFreed:
 		f.Job, f.Attempt, _ = s.Attempt(e.Lease)
 	case fsm.ClientChanged:
@@ -37,7 +42,9 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 	switch e.Kind {
 	case fsm.JobQueued:
 		if f.Job != nil && f.Job.State == pb.JobState_JOB_STATE_QUEUED {
-			p.Queue(JobOf(f.Job))
+			j := JobOf(f.Job)
+			j.FailedOn = f.failedOn
+			p.Queue(j)
 		}
 	case fsm.LeaseGranted:
 		if f.IsRunning() {
@@ -55,6 +62,9 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		if p.policy.limitsCacheWaits() && f.Attempt != nil && f.Job.Hint != "" && !f.Attempt.Cached && !f.Attempt.MadeCache() {
 			p.CachesLost(e.Worker)
 		}
+		if f.Attempt != nil {
+			p.recordOutcome(f.Job, f.Attempt)
+		}
 		p.RemoveLease(e.Lease)
 	case fsm.ConcurrencyFreed:
 		p.FreeKey(e.Lease)
@@ -66,6 +76,8 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		p.setAllowance(e.Client, f.Client, e.Pool)
 	case fsm.HintsForgotten:
 		p.CachesLost(e.Worker)
+	case fsm.WorkerForgotten:
+		p.ClearFailures(e.Worker)
 	case fsm.JobSettled:
 		p.Remove(e.Job)
 	}
@@ -77,8 +89,10 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 	p.Reset()
 	p.LoadClientLimits(s, pool.Name)
 	p.Load(pool.Queued, func(yield func(Job) bool) {
-		for j := range s.Queue(pool.Name) {
-			if !yield(JobOf(j)) {
+		for record := range s.Queue(pool.Name) {
+			j := JobOf(record)
+			j.FailedOn = failedWorkerOf(s, record)
+			if !yield(j) {
 				return
 			}
 		}
@@ -172,6 +186,7 @@ func PolicyOf(l *pb.PoolConfig) Policy {
 	return Policy{
 		ByLoad: l.Shares == pb.ShareRule_SHARE_RULE_LOAD, Steal: l.Steal == pb.Switch_SWITCH_ON, Learn: l.Learn == pb.Switch_SWITCH_ON,
 		MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
+		HoldBack: l.HoldBack == pb.Switch_SWITCH_ON,
 	}
 }
 

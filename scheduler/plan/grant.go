@@ -45,6 +45,9 @@ func (p *Pool) occupySlots(w *worker, hint string, c *class) {
 		w.lastInteractive = p.starts
 	}
 	w.idleTurn = 0
+	if w.awaitsTrial {
+		p.beginTrial(w)
+	}
 	if hint != "" {
 		p.warming[hint] = append(p.warming[hint], w.name)
 	}
@@ -144,13 +147,14 @@ func (p *Pool) suggestWorker(j Job, c *class) *worker {
 	if !p.limitsAllow(j, c) || c.free-p.unplaced < c.slots {
 		return nil
 	}
-	if w, _ := p.preferredWorker(j.Client, j.Hint, c, nil); w != nil {
+	lost := p.lostOrFailed(j)
+	if w, _ := p.preferredWorker(j.Client, j.Hint, c, lost); w != nil {
 		if w.idle && w.idleFree >= c.slots {
 			return w
 		}
 		return nil
 	}
-	return minItem(c.idleReady)
+	return longestIdleBesides(c.idleReady, p.lastResorts(j.Hint, lost))
 }
 
 // limitsAllow reports whether all limits would let a new job start. The client's other jobs of the

@@ -31,6 +31,7 @@ type Job struct {
 	GoesFirst bool   // before its client's other jobs with that priority
 	Need      Need
 	Lost      []string // workers that were lost while running it; they are never preferred
+	FailedOn  string   // the worker on which the job failed that this one repeats; treated like those in Lost
 
 	Concurrency string // concurrency key; empty: none
 	AtMost      uint32 // how many jobs with that key may run at once

@@ -49,6 +49,8 @@ type Policy struct {
 	// WideAfter is how long, in ms, smaller jobs go before a job at the head of the backlog
 	// that needs several slots. Then a worker gathers slots for it. 0: never.
 	WideAfter int64
+	// HoldBack keeps jobs away from workers that keep failing: see holdback.go.
+	HoldBack bool
 }
 
 // Grant is a decision: this worker runs this job.
@@ -91,6 +93,10 @@ type Pool struct {
 
 	interactive      map[fsm.JobID]*job // the interactive ones among jobs
 	mayFillExtraSlot bool               // something has changed since fillExtraSlot last found nothing
+
+	streaks       map[string]*streak        // by worker; they outlast its connections
+	heldBack      []*worker                 // workers that get hardly any jobs, because they keep failing
+	cacheFailures map[string]*cacheFailures // by hint
 
 	absent   map[string]*absence  // workers that are expected to reconnect
 	retrying map[fsm.JobID]string // the concurrency keys of jobs in back-off
@@ -143,6 +149,8 @@ func New(policy Policy, history History) *Pool {
 		usages:          map[string]*usage{},
 		rates:           map[string]float64{},
 		interactive:     map[fsm.JobID]*job{},
+		streaks:         map[string]*streak{},
+		cacheFailures:   map[string]*cacheFailures{},
 		absent:          map[string]*absence{},
 		retrying:        map[fsm.JobID]string{},
 	}
@@ -162,6 +170,10 @@ func (p *Pool) SetPolicy(policy Policy) {
 	if limits || rule {
 		p.readmitJobs()
 	}
+	if !policy.avoidsFailures() {
+		clear(p.cacheFailures)
+	}
+	p.reviewHolds()
 	p.matchWorkers()
 }
 
@@ -175,6 +187,7 @@ func (p *Pool) Advance(now int64) {
 	p.ageUsages()
 	p.endAbsences()
 	p.endCacheWaits()
+	p.advanceHolds()
 	p.mayFillExtraSlot = true
 	p.matchWorkers()
 	p.gatherForWide()
@@ -211,11 +224,14 @@ func (p *Pool) setTimeBack(by int64) {
 	for _, a := range p.absent {
 		shift(&a.until)
 	}
+	for _, s := range p.streaks {
+		shift(&s.pauseEnd)
+	}
 }
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
-	return p.needsSearch() || len(p.interactive) > 0 || p.idleFree > 0 && p.cacheWaits.Len() > 0 || len(p.absent) > 0 && len(p.keys) > 0
+	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || p.idleFree > 0 && p.cacheWaits.Len() > 0 || len(p.absent) > 0 && len(p.keys) > 0
 }
 
 func (p *Pool) needsSearch() bool {
@@ -335,8 +351,16 @@ func (p *Pool) resetLimits() {
 // Queued returns how many jobs wait.
 func (p *Pool) Queued() int { return p.queued }
 
-// FreeSlots returns how many slots of idle workers are free.
-func (p *Pool) FreeSlots() int { return p.idleFree }
+// FreeSlots returns how many slots of idle workers are free, without those that are held back.
+func (p *Pool) FreeSlots() int {
+	free := p.idleFree
+	for _, w := range p.heldBack {
+		if w.idle {
+			free -= w.idleFree
+		}
+	}
+	return free
+}
 
 // Workload returns the number of jobs that wait for a worker, and their cost in ms.
 func (p *Pool) Workload(name string) (cost int64, jobs int) {

@@ -28,11 +28,12 @@ func (p *Pool) reserveIfCached(j *job) bool {
 
 // preferredWorker returns the worker with the cache where the job would wait least, and what the job
 // costs there. It returns nil if the wait would be longer than a build without the cache. It
-// leaves out workers that were lost with the job.
+// leaves out workers that were lost with the job, and those on which the hint keeps failing.
 func (p *Pool) preferredWorker(client, hint string, c *class, lost []string) (best *worker, cost int64) {
 	if hint == "" {
 		return nil, 0
 	}
+	lost = p.lastResorts(hint, lost)
 	costs := p.history.Costs(client, hint)
 	if costs.IsWorkspace && p.policy.limitsCacheWaits() {
 		return p.findWorkspace(hint, c, lost), costs.Cached

@@ -29,8 +29,9 @@ func (p *Pool) addJob(j Job) *job {
 		p.interactive[j.ID] = r
 	}
 	p.countPriority(r)
-	if len(j.Lost) > 0 {
-		p.lost[j.ID] = j.Lost
+	lost := p.lostOrFailed(j)
+	if len(lost) > 0 {
+		p.lost[j.ID] = lost
 	}
 	r.class.jobs++
 	p.jobs[j.ID] = r

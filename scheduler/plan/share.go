@@ -42,7 +42,7 @@ func (p *Pool) mostSlotsFor(u *usage) float64 {
 func (p *Pool) divideSlots() (slotsPerRate float64) {
 	slots := 0
 	for _, w := range p.workers {
-		if w.isActive() {
+		if w.isActive() && !w.isHeldBack {
 			slots += w.slots
 		}
 	}

@@ -96,7 +96,7 @@ func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 // findStealer returns an idle worker on which a job reserved for w would end sooner: one that has the
 // cache too, or the one that has waited longest.
 func (p *Pool) findStealer(w *worker, j *job) *worker {
-	longest, lost := p.longestIdle(j.class.idleReady, j), p.lost[j.id]
+	longest, lost := p.longestIdle(j.class.idleReady, j), p.lastResorts(j.hint, p.lost[j.id])
 	if longest == nil {
 		return nil
 	}

@@ -55,6 +55,9 @@ type worker struct {
 	filling     int                 // slots of backfilling grants in flight
 	fits        []*class
 
+	isHeldBack  bool // it is in Pool.heldBack
+	awaitsTrial bool // it is held back, but may take one job
+
 	enqueued bool
 	idle     bool   // waits for jobs
 	idleFree int    // its free slots when it became idle
@@ -95,6 +98,7 @@ func (p *Pool) Join(offer Worker) {
 	delete(p.absent, w.name)
 	p.updateRunnable()
 	p.requeueWorker(w)
+	p.reviewHolds()
 	p.matchWorkers()
 }
 
@@ -117,6 +121,7 @@ func (p *Pool) SetInactive(name, why string) {
 		p.mayFillExtraSlot = true
 		p.requeueWorker(w)
 	}
+	p.reviewHolds()
 	p.matchWorkers()
 }
 
@@ -145,6 +150,7 @@ func (p *Pool) Leave(name string) {
 		p.awaitWorker(&fsm.Worker{Name: name, Slots: uint32(w.slots), Labels: w.labels})
 	}
 	p.disconnectWorker(w)
+	p.reviewHolds()
 	p.forgetIfGone(w)
 	p.matchWorkers()
 }
@@ -289,12 +295,19 @@ func (p *Pool) disconnectWorker(w *worker) {
 func (p *Pool) releaseReservedJobs(w *worker) {
 	p.unmarkIdle(w)
 	w.idleTurn = 0
+	p.replanJobsOf(w, func(*job) bool { return true })
+}
+
+// replanJobsOf places the jobs again that wait for a worker and should leave it.
+func (p *Pool) replanJobsOf(w *worker, shouldLeave func(*job) bool) {
 	back := w.reserved.Items()
 	if w.claim != nil && w.claim.place == claiming {
 		back = append(back, w.claim)
 	}
+	back = slices.DeleteFunc(back, func(j *job) bool { return !shouldLeave(j) })
 	p.sortByTurn(back)
 	p.replanJobs(back)
+	p.requeueWorker(w) // it may have gathered slots for one of them
 }
 
 // replanJobs places jobs again that were waiting for one worker, in order.

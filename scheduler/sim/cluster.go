@@ -125,7 +125,8 @@ type Submission struct {
 
 	Concurrency *pb.Concurrency // nil: the job has no concurrency key
 	Priority    uint32
-	Interactive bool // as from weir exec
+	Interactive bool      // as from weir exec
+	RerunOf     fsm.JobID // the job that it repeats; 0: none
 }
 
 // All jobs have the same spec.
@@ -144,7 +145,8 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 	}
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
-		Need: plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency}), Interactive: s.Interactive},
+		FailedOn: plan.FailedWorker(c.state, Pool, s.Client, s.RerunOf),
+		Need:     plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency}), Interactive: s.Interactive},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {
@@ -154,6 +156,7 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 		Client: s.Client, Pool: Pool, Spec: spec, SpecSha256: specSHA256[:],
 		CacheHint: s.Hint, Urgent: s.Urgent, Slots: s.Slots, Labels: s.Labels, GrantTo: suggestion.Worker(),
 		Concurrency: s.Concurrency, Priority: s.Priority, Interactive: s.Interactive, GoesFirst: s.Interactive && s.Priority == 0,
+		About: fsm.KnownAbout(&pb.JobAbout{RerunOf: uint64(s.RerunOf)}),
 	}}})
 	c.plan.Withdraw(suggestion)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 type Policy struct {
 	Learn  bool
 	Steal  bool
-	ByLoad bool // shares=load, instead of shares=ocluster
+	ByLoad bool // shares=load, instead of shares=ocluster; as in a new pool, failing workers are then held back
 }
 
 // Fixed decides like OCluster. Default is the policy of a new pool.
@@ -72,6 +72,7 @@ func (p Policy) String() string {
 
 func (p Policy) applyTo(config *pb.PoolConfig) {
 	config.Learn, config.Steal = switchOf(p.Learn), switchOf(p.Steal)
+	config.HoldBack = switchOf(p.ByLoad)
 	config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
 	if p.ByLoad {
 		config.Shares = pb.ShareRule_SHARE_RULE_LOAD

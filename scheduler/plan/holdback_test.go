@@ -1,0 +1,124 @@
+package plan
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// sharedCaches is a history in which every worker with an even number has every cache.
+type sharedCaches struct{}
+
+func (sharedCaches) Has(_, worker string) bool    { return worker[len(worker)-1]%2 == 0 }
+func (sharedCaches) Workers(string, int) []string { return []string{"w0", "w2", "w4"} }
+func (sharedCaches) Costs(_, _ string) Costs {
+	return Costs{Cached: 10_000, Uncached: 600_000, Measured: true}
+}
+
+// failingHistory drives a pool in which most attempts fail.
+type failingHistory struct {
+	*Pool
+	random  *rand.Rand
+	lastJob fsm.JobID
+	running []Lease
+}
+
+func TestHoldsKeepTheIndexesRight(t *testing.T) {
+	stepsWithHolds := 0
+	for seed := range uint64(20) {
+		policy := Policy{HoldBack: true, ByLoad: seed%2 == 0, Steal: seed%3 > 0, Learn: true, WideAfter: 60_000, MaxRunningPerClient: int(seed % 5 * 2)}
+		h := &failingHistory{Pool: New(policy, sharedCaches{}), random: rand.New(rand.NewPCG(seed, 3))}
+		h.Advance(1)
+		h.Resume()
+		for step := range 600 {
+			h.takeStep()
+			h.startGrants()
+			checkIndexes(t, h.Pool)
+			h.checkHolds(t)
+			if t.Failed() {
+				t.Fatalf("seed %d, step %d", seed, step)
+			}
+			stepsWithHolds += min(len(h.heldBack), 1)
+		}
+	}
+	if stepsWithHolds < 2000 {
+		t.Errorf("workers were held back in only %d steps", stepsWithHolds)
+	}
+}
+
+func (h *failingHistory) takeStep() {
+	no := h.random.IntN(5)
+	name, gpu := fmt.Sprint("w", no), []fsm.Label{{Name: "gpu", Value: "yes"}}
+	switch n := h.random.IntN(100); {
+	case n < 6:
+		h.Join(Worker{Name: name, Slots: uint32(1 + no%3), ExtraSlots: uint32(no % 2), Labels: gpu[:no/3]})
+	case n < 7:
+		h.Leave(name)
+	case n < 10:
+		h.SetInactive(name, []string{"", "", "is draining"}[n%3])
+	case n < 11:
+		h.ClearFailures(name)
+	case n < 12:
+		policy := h.policy
+		policy.HoldBack = h.random.IntN(4) > 0
+		h.SetPolicy(policy)
+	case n < 22:
+		h.Advance(h.now + h.random.Int64N(40_000))
+	case n < 58:
+		h.lastJob++
+		need := Need{Slots: uint32(1 + h.random.IntN(5)/4), Labels: gpu[:h.random.IntN(5)/4], Interactive: h.random.IntN(12) == 0}
+		if h.random.IntN(5) == 0 {
+			need.Avoid = []string{name}
+		}
+		h.Queue(Job{ID: h.lastJob, QueuedAt: h.now, Client: fmt.Sprint("c", h.random.IntN(6)), Hint: []string{"", "a", "b"}[n%3], Need: need})
+	case len(h.running) > 0:
+		h.endAttempt(h.random.IntN(len(h.running)))
+	}
+}
+
+func (h *failingHistory) endAttempt(i int) {
+	l := h.running[i]
+	h.running = append(h.running[:i], h.running[i+1:]...)
+	outcome := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED}
+	if h.random.IntN(12) == 0 {
+		outcome.Kind = pb.OutcomeKind_OUTCOME_SUCCEEDED
+	}
+	j := &fsm.Job{Submission: &fsm.Submission{Client: l.Client, Hint: l.Hint, Terms: fsm.Terms{Interactive: l.Interactive}}}
+	h.recordOutcome(j, &fsm.Attempt{Worker: l.Worker, Started: l.Started, Ended: h.now, Outcome: outcome})
+	h.RemoveLease(l.ID)
+}
+
+func (h *failingHistory) startGrants() {
+	for len(h.grants) > 0 {
+		for _, g := range h.TakeGrants() {
+			j := h.jobs[g.Job]
+			l := Lease{
+				ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(j.slots()),
+				Client: j.client, Hint: j.hint, Started: h.now, Interactive: j.class.interactive,
+			}
+			h.running = append(h.running, l)
+			h.AddLease(l)
+			h.ResolveGrant(g.Job, false)
+		}
+	}
+}
+
+// checkHolds checks the cap, and that holds take the last worker from no class.
+func (h *failingHistory) checkHolds(t *testing.T) {
+	if len(h.heldBack) > 1 {
+		t.Errorf("%d of five workers are held back", len(h.heldBack))
+	}
+	for _, c := range h.classes {
+		couldRun, fits := false, false
+		for _, w := range h.workers {
+			couldRun = couldRun || (w.isActive() && c.couldRun(w))
+			fits = fits || (w.isActive() && c.fitsWorker(w))
+		}
+		if couldRun && !fits {
+			t.Errorf("class %q is left without a worker", c.key)
+		}
+	}
+}
