@@ -80,6 +80,20 @@ tests:
               summary: workers lost contact with the cluster, and their builds were started again elsewhere
               action: "find these workers with 'weir worker list'"
       - {eval_time: 25m, alertname: WeirLeasesExpire, exp_alerts: []}
+  - name: a worker keeps failing until it is repaired
+    interval: 1m
+    input_series:
+      - {series: 'weir_failures_in_a_row{instance="n1",pool="linux",worker="w5"}', values: '5x3 7x12 stale'}
+    alert_rule_test:
+      - {eval_time: 5m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
+      - eval_time: 12m
+        alertname: WeirWorkerKeepsFailing
+        exp_alerts:
+          - exp_labels: {severity: ticket, pool: linux, worker: w5}
+            exp_annotations:
+              summary: worker w5 of pool linux has failed 7 attempts in a row
+              action: "'weir worker show linux w5' lists its jobs. If they succeed elsewhere, repair the machine and run 'weir worker unpause'"
+      - {eval_time: 20m, alertname: WeirWorkerKeepsFailing, exp_alerts: []}
   - name: a git server that is away is not the workers' fault
     interval: 1m
     input_series:

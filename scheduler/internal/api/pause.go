@@ -42,6 +42,9 @@ func (s *Server) PauseWorkers(ctx context.Context, req *pb.PauseWorkersRequest) 
 	if _, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: level, Op: pause}); err != nil {
 		return nil, err
 	}
+	if req.Resume {
+		s.Leader.ClearFailures(req.Pool, names)
+	}
 	return &pb.PauseWorkersReply{Workers: names}, nil
 }
 

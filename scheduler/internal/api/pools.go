@@ -278,7 +278,7 @@ func (s *Server) addLive(p *pb.Pool) {
 		if w.Connected {
 			p.WorkersConnected++
 			p.Slots += int64(w.Slots)
-			ready[w.Name] = w.State == "ready"
+			ready[w.Name] = w.State == "ready" && !w.Failing.GetHeldBack()
 		}
 	}
 	s.Store.View(func(st *fsm.State) {

@@ -22,7 +22,8 @@ import (
 // Leader does the work that only the leader does.
 type Leader interface {
 	Serve(stream leader.SessionStream, hello *pb.WorkerHello, by leader.Caller) error
-	Suggest(pool, client string, spec *pb.JobSpec) (worker string, release func(granted bool))
+	Suggest(pool, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(granted bool))
+	ClearFailures(pool string, workers []string)
 	Workers(pool string) []*pb.Worker
 	AllSupport(pool string, features jobkind.Features) bool
 	ShowPool(name string, limit int) (*pb.PoolView, error)

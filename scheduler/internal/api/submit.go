@@ -101,7 +101,7 @@ func (s *Server) prepareSubmission(id auth.Identity, req *pb.SubmitRequest) (sub
 	if layers := req.Spec.Layers; layers != nil {
 		uploads = slices.Concat(layers.Files, layers.Git)
 	}
-	worker, release := s.Leader.Suggest(req.Pool, client, req.Spec)
+	worker, release := s.Leader.Suggest(req.Pool, client, req.Spec, fsm.JobID(about.GetRerunOf()))
 	var await func(fsm.JobID)
 	if req.Spec.CancelOnDisconnect {
 		await = s.absences.markAway

@@ -11,7 +11,7 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	old := c.connect(workerHello("old", 4))
 	pulling := &pb.JobSpec{Pull: true}
-	worker, release := c.leader.Suggest("p", "ci", pulling)
+	worker, release := c.leader.Suggest("p", "ci", pulling, 0)
 	if release(false); worker != "" {
 		t.Errorf("the job would start on %q with its submit", worker)
 	}

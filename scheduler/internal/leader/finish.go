@@ -20,10 +20,12 @@ func (s *session) proposeFinish(f *pb.FinishedAttempt) {
 		s.returnJob(f.Lease, "the cluster has lost the artifacts of this attempt, so the job runs again")
 		return
 	}
+	outcome := sanitizeOutcome(f.Outcome)
+	s.mentionStreak(fsm.LeaseID(f.Lease), outcome)
 	c := &pb.Command{Op: &pb.Command_FinishAttempt{FinishAttempt: &pb.FinishAttempt{
 		Lease:   f.Lease,
 		Holder:  &pb.Holder{Pool: s.pool.name, Worker: s.name, KeySha256: s.key[:]},
-		Outcome: sanitizeOutcome(f.Outcome),
+		Outcome: outcome,
 	}}}
 	lease := f.Lease
 	s.term.store.ProposeAsync(c, func(r fsm.Result, err error) { s.ackFinish(lease, r, err) })

@@ -24,7 +24,7 @@ type gauges struct {
 	submitted           *prometheus.Desc
 	perPool             []poolGauge
 	clients             *prometheus.Desc
-	workers             *prometheus.Desc
+	workers, streaks    *prometheus.Desc
 	share, held, recent *prometheus.Desc
 }
 
@@ -67,6 +67,7 @@ func (m *metrics) registerGauges(l *Leader) {
 		held:      desc("client_slots_held", "Slots of a client's running jobs. Only the 20 clients that use the most are listed by name.", "pool", "client"),
 		recent:    desc("client_slots_recent", "Slots that a client has held on average, with a half-life of five minutes.", "pool", "client"),
 		workers:   desc("workers", "Registered workers, by state as in weir worker list.", "pool", "state"),
+		streaks:   desc("failures_in_a_row", "Attempts that have failed in a row on a worker. Only ready workers with five or more are listed.", "pool", "worker"),
 		perPool: []poolGauge{
 			gauge("jobs_queued", "Queued jobs.", func(f *poolStats) int { return f.Queued }),
 			gauge("jobs_queued_urgent", "Queued jobs that are urgent.", func(f *poolStats) int { return f.urgent }),
@@ -75,15 +76,16 @@ func (m *metrics) registerGauges(l *Leader) {
 			gauge("jobs_finished", "Finished jobs that the pool still keeps.", func(f *poolStats) int { return f.Settled }),
 			gauge("workers_connected", "Workers with a session on this node.", func(f *poolStats) int { return f.connected }),
 			gauge("workers_lost", "Registered workers that are neither connected nor paused.", func(f *poolStats) int { return f.lost }),
+			gauge("workers_held_back", "Ready workers that are held back because they keep failing.", func(f *poolStats) int { return f.heldBack }),
 			gauge("slots", "Slots of connected workers.", func(f *poolStats) int { return f.slots }),
-			gauge("slots_free", "Free slots of connected workers.", func(f *poolStats) int { return f.free }),
-			gauge("slots_wanted", "Slots of running jobs, and of waiting jobs that more workers would start.", func(f *poolStats) int { return f.wanted }),
+			gauge("slots_free", "Free slots of connected workers that are not held back.", func(f *poolStats) int { return f.free }),
+			gauge("slots_wanted", "Slots of running jobs, of waiting jobs that more workers would start, and of workers that are held back.", func(f *poolStats) int { return f.wanted }),
 		},
 	})
 }
 
 func (g *gauges) Describe(out chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers, g.share, g.held, g.recent} {
+	for _, d := range []*prometheus.Desc{g.submitted, g.clients, g.workers, g.streaks, g.share, g.held, g.recent} {
 		out <- d
 	}
 	for _, p := range g.perPool {
@@ -116,6 +118,9 @@ func (g *gauges) Collect(out chan<- prometheus.Metric) {
 		}
 		for state, n := range f.states {
 			send(g.workers, n, f.Name, state)
+		}
+		for worker, n := range f.streaks {
+			send(g.streaks, n, f.Name, worker)
 		}
 		for _, c := range topWaitingClients(f.waiting) {
 			send(g.clients, c.jobs, f.Name, c.client)
@@ -165,7 +170,7 @@ func (t *term) countWantedSlots(pool string) int {
 	case p.pause != nil:
 		return p.plan.LeasedSlots()
 	default:
-		return p.plan.LeasedSlots() + p.plan.WaitingSlots()
+		return p.plan.WantedSlots()
 	}
 }
 

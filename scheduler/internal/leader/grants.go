@@ -86,7 +86,7 @@ func (t *term) clearExclusions() {
 }
 
 // suggestWorker decides on the grant that is proposed together with a submit.
-func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker string, release func(bool)) {
+func (t *term) suggestWorker(name, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(bool)) {
 	select {
 	case <-t.ready:
 	default: // the state is still loading
@@ -97,6 +97,10 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker stri
 	}
 	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
 		Worker: spec.KeptOn, Interactive: spec.Streams}
+	failedOn := ""
+	if rerunOf != 0 {
+		t.store.View(func(s *fsm.State) { failedOn = plan.FailedWorker(s, name, client, rerunOf) })
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p, ok := t.pools[name]
@@ -105,6 +109,7 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec) (worker stri
 	}
 	s := p.plan.Suggest(plan.Job{
 		Client: client, Hint: jobkind.CacheHint(spec), Need: need, Concurrency: spec.Concurrency.GetKey(), AtMost: spec.Concurrency.GetMost(),
+		FailedOn: failedOn,
 	})
 	return s.Worker(), func(bool) { t.results.add(proposalResult{pool: p, suggestion: s}) }
 }

@@ -60,7 +60,7 @@ func TestSuggestion(t *testing.T) {
 	c := newCluster(t, noExpiry)
 	w := c.connect(workerHello("w", 2))
 	suggest := func() (string, func(bool)) {
-		worker, release := c.leader.Suggest("p", "ci", new(pb.JobSpec))
+		worker, release := c.leader.Suggest("p", "ci", new(pb.JobSpec), 0)
 		return worker, release
 	}
 	first, release := suggest()
@@ -85,7 +85,7 @@ func TestSuggestion(t *testing.T) {
 	} else {
 		release(false)
 	}
-	if worker, _ := c.leader.Suggest("no such pool", "ci", new(pb.JobSpec)); worker != "" {
+	if worker, _ := c.leader.Suggest("no such pool", "ci", new(pb.JobSpec), 0); worker != "" {
 		t.Errorf("suggested %q for a pool that is not there", worker)
 	}
 }

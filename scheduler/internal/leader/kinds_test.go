@@ -21,7 +21,7 @@ func TestWorkerGetsOnlyAcceptedKinds(t *testing.T) {
 		return c.connect(h)
 	}
 	boxes := takes("boxes", "obuilder")
-	if worker, release := c.leader.Suggest("p", "ci", command); worker != "" {
+	if worker, release := c.leader.Suggest("p", "ci", command, 0); worker != "" {
 		t.Errorf("a command job would ride to %q", worker)
 	} else {
 		release(false)

@@ -146,13 +146,13 @@ func (l *Leader) Serve(stream SessionStream, hello *pb.WorkerHello, by Caller) e
 // Suggest names the worker that can start a client's new job at once, if there is one and no
 // earlier job could take the slot. The grant can then be part of the submit's own command. The
 // worker's slots stay taken until release is called. The caller must call it once the outcome of
-// the submit is known, even if no worker was named.
-func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec) (worker string, release func(granted bool)) {
+// the submit is known, even if no worker was named. rerunOf is the job that the new one repeats, or 0.
+func (l *Leader) Suggest(pool, client string, spec *pb.JobSpec, rerunOf fsm.JobID) (worker string, release func(granted bool)) {
 	t, err := l.currentTerm()
 	if err != nil {
 		return "", func(bool) {}
 	}
-	return t.suggestWorker(pool, client, spec)
+	return t.suggestWorker(pool, client, spec, rerunOf)
 }
 
 // Workers lists the workers of a pool, or of all pools if pool is empty. Only the leader fills in

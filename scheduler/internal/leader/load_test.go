@@ -133,7 +133,7 @@ func (c *cluster) submitMany(jobs, inFlight int) {
 	go func() {
 		for range jobs {
 			room <- struct{}{}
-			worker, release := c.leader.Suggest("p", "ci", new(pb.JobSpec))
+			worker, release := c.leader.Suggest("p", "ci", new(pb.JobSpec), 0)
 			c.store.ProposeAsync(submit(&pb.JobSpec{}, worker), func(r fsm.Result, err error) {
 				release(r.Lease != 0)
 				if err != nil {

@@ -35,7 +35,7 @@ func TestPausedWorkerStaysPaused(t *testing.T) {
 	idle := func(w *worker, when string) {
 		t.Helper()
 		c.awaitLoopRound()
-		if worker, release := c.leader.Suggest("p", "ci", &pb.JobSpec{}); worker != "" {
+		if worker, release := c.leader.Suggest("p", "ci", &pb.JobSpec{}, 0); worker != "" {
 			t.Errorf("%s: a job would ride to %q", when, worker)
 		} else {
 			release(false)

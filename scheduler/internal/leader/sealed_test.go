@@ -20,7 +20,7 @@ func TestSealedJobNeedsWorkerWithKey(t *testing.T) {
 		return c.connect(h)
 	}
 	other := holds("other", "k1")
-	if worker, release := c.leader.Suggest("p", "ci", sealed); worker != "" {
+	if worker, release := c.leader.Suggest("p", "ci", sealed, 0); worker != "" {
 		t.Errorf("a sealed job would ride to %q", worker)
 	} else {
 		release(false)

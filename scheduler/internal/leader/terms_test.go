@@ -21,7 +21,7 @@ func TestFailoverKeepsLeases(t *testing.T) {
 	if err := w.awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {
 		t.Errorf("the session ended: %v", err)
 	}
-	if worker, _ := c.leader.Suggest("p", "ci", new(pb.JobSpec)); worker != "" {
+	if worker, _ := c.leader.Suggest("p", "ci", new(pb.JobSpec), 0); worker != "" {
 		t.Errorf("without a leader, %q was suggested", worker)
 	}
 	if err := c.dial(workerHello("w", 2), Caller{}).awaitEnd(); !errors.Is(err, raftnode.ErrNotLeader) {

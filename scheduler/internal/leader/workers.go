@@ -24,6 +24,7 @@ func (t *term) addLiveStatus(list []*pb.Worker) {
 		if !ok {
 			continue
 		}
+		w.Failing = p.plan.ShowStreak(w.Name)
 		if m.isAwaited(now) {
 			w.State = Awaited
 		}
@@ -63,6 +64,8 @@ func (s *session) stateName() string {
 type workerCounts struct {
 	states                       map[string]int
 	connected, lost, slots, free int
+	heldBack                     int
+	streaks                      map[string]int // failures in a row, of the ready workers that keep failing
 }
 
 // countWorkers returns the counts for a pool with the given number of registered workers.
@@ -70,6 +73,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := workerCounts{states: map[string]int{"ready": 0, "paused": 0, "draining": 0, "not ready": 0, Silent: 0, "disconnected": 0}}
+	c.streaks = map[string]int{}
 	if p, ok := t.pools[pool]; ok {
 		now := t.elapsed()
 		for _, m := range p.roster.workers {
@@ -78,6 +82,7 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 				c.connected++
 				c.slots += int(m.session.slots)
 				c.states[m.session.stateName()]++
+				c.addStreak(m, p.plan.ShowStreak(m.name))
 			case m.pause == nil && !m.isAwaited(now):
 				c.lost++
 			}
@@ -86,4 +91,16 @@ func (t *term) countWorkers(pool string, registered int) workerCounts {
 	}
 	c.states["disconnected"] = max(registered-c.connected, 0)
 	return c
+}
+
+// addStreak counts a connected worker if it keeps failing. An operator has already dealt with one that is
+// paused, and one that is not ready has an alert of its own.
+func (c *workerCounts) addStreak(m *workerState, s *pb.FailureStreak) {
+	if s == nil || m.session.stateName() != "ready" {
+		return
+	}
+	c.streaks[m.name] = int(s.Failures)
+	if s.HeldBack {
+		c.heldBack++
+	}
 }

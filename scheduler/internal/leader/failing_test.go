@@ -1,0 +1,55 @@
+package leader
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/scheduler/plan"
+)
+
+func TestFailingWorkerIsNamedAndHeldBack(t *testing.T) {
+	c, reg := newClusterWithMetrics(t, noExpiry)
+	c.mustPropose(&pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.FeatureLevel}}})
+	sound := c.connect(workerHello("sound", 1))
+	c.submit(&pb.JobSpec{})
+	sound.awaitGrant()
+	broken := c.connect(workerHello("broken", 2))
+	var failed fsm.JobID
+	for n := 1; n <= plan.FailingAfter; n++ {
+		failed = c.submit(&pb.JobSpec{})
+		message := broken.finish(broken.awaitGrant().Lease, pb.OutcomeKind_OUTCOME_FAILED).Outcome.Message
+		if isMentioned := message == "worker broken has failed 5 attempts in a row"; isMentioned != (n == plan.FailingAfter) {
+			t.Errorf("failure %d has the message %q", n, message)
+		}
+		c.awaitLoopRound()
+	}
+	if shown := c.leader.Worker("p", "broken"); shown.State != "ready" || shown.Failing.GetFailures() != 5 || shown.Failing.HeldBack {
+		t.Errorf("without the setting, the worker is shown as %v", shown)
+	}
+
+	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{HoldBack: pb.Switch_SWITCH_ON}}}})
+	waits := c.submit(&pb.JobSpec{})
+	broken.expectNothingSent()
+	for _, id := range []fsm.JobID{failed, waits} {
+		_, _, details, err := c.explain(id)
+		if !slices.ContainsFunc(details, func(line string) bool {
+			return strings.Contains(line, `"broken" has failed 5 attempts in a row, and is held back`)
+		}) {
+			t.Errorf("job %d is explained with %q, %v", id, details, err)
+		}
+	}
+	got := gatherMetrics(t, reg)
+	for name, want := range map[string]float64{"weir_failures_in_a_row p broken": 5, "weir_workers_held_back p": 1, "weir_slots_free p": 0, "weir_slots_wanted p": 4} {
+		if got[name] != want {
+			t.Errorf("%s is %v, want %v", name, got[name], want)
+		}
+	}
+
+	c.leader.ClearFailures("p", []string{"broken"})
+	if g := broken.awaitGrant(); g.Job != uint64(waits) || c.leader.Worker("p", "broken").Failing != nil {
+		t.Errorf("after its failures were cleared, the worker got job %d and is shown as %v", g.Job, c.leader.Worker("p", "broken"))
+	}
+}
