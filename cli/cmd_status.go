@@ -15,7 +15,7 @@ import (
 func newStatus(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show the state of every node, even without a quorum",
-		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
+		Long: "Show the state of every node, which of them may be stopped now, jobs that no worker can run, workers that keep failing, and the versions in use. This works without a quorum: weir asks the nodes in the capability and the other " +
 			"members that those nodes know. The exit code is 3 if no node is ready.",
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -38,6 +38,7 @@ func newStatus(e *env) *cobra.Command {
 				err = out.Print(all, func(t *ui.Table) {
 					listNodes(t, all, width)
 					if ready && all.Quorum {
+						printRemarks(t, describeFailingWorkers(all.Workers), width)
 						printRemarks(t, describeUnrunnable(c.Context(), cl), width)
 						printRemarks(t, describeSharedPools(c.Context(), cl, all.Workers), width)
 					}

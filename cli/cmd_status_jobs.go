@@ -33,3 +33,12 @@ func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 	}
 	return remarks
 }
+
+// describeFailingWorkers returns a remark for each pool with workers that keep failing.
+func describeFailingWorkers(workers []*pb.Worker) (remarks []string) {
+	for _, found := range ui.FindFailingWorkers(workers) {
+		w := found.Workers[0]
+		remarks = append(remarks, fmt.Sprintf("Problem: %s. 'weir worker show %s %s' lists its jobs.", found.Text, w.Pool, w.Name))
+	}
+	return remarks
+}

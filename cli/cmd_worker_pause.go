@@ -55,6 +55,7 @@ func newWorkerUnpause(e *env) *cobra.Command {
 	var o pauseOptions
 	c := &cobra.Command{
 		Use: "unpause POOL [NAME...]", Short: "Give new jobs to paused workers again",
+		Long: "Give new jobs to paused workers again. This also forgets their failures, so that a repaired worker is no longer held back.",
 		Args: cobra.MinimumNArgs(1), ValidArgsFunction: e.completeWorkers,
 		RunE: func(c *cobra.Command, args []string) error { return o.run(c, e, args, true) },
 	}

@@ -49,6 +49,9 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	t.Row("state", workerState(w))
 	showPause(t, w.Pause)
 	showWrapped(t, "why", w.Why)
+	if w.Failing != nil {
+		showWrapped(t, "failing", "it "+ui.DescribeStreak(w.Failing))
+	}
 	showWrapped(t, "takes", strings.Join(kindname.FormatAll(w.Kinds), " "))
 	for _, m := range w.Missing {
 		showWrapped(t, "lacks", cmp.Or(jobkind.Named(m.Name).String(), m.Name)+": "+m.Why)

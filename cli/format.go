@@ -46,7 +46,7 @@ func formatWorkerCount(p *pb.Pool) string {
 
 // workerState is a worker's state in a few words.
 func workerState(w *pb.Worker) string {
-	state := w.State
+	state := ui.WorkerState(w)
 	if w.Pause != nil && state != "paused" {
 		state += ", paused"
 	}

@@ -164,7 +164,7 @@ func usedSlots(s Sample, p *pb.Pool) int {
 			used += int64(j.Slots) - 1
 		}
 	}
-	if !s.OwnJobsOnly && p.Pause == nil && !slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool { return w.Pool == p.Name && w.Connected && w.State != "ready" }) {
+	if !s.OwnJobsOnly && p.Pause == nil && !slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool { return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != "ready" }) {
 		used = p.Slots - p.FreeSlots
 	}
 	return int(max(min(used, p.Slots), 0))
@@ -211,7 +211,7 @@ func workerState(w *pb.Worker) string {
 	if w.Pause != nil && w.State != "paused" {
 		return w.State + ", paused"
 	}
-	return w.State
+	return ui.WorkerState(w)
 }
 
 func clipLine(text string, n int) string {

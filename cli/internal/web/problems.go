@@ -99,8 +99,8 @@ func (d *overviewData) addStuckJobs(p *pb.Pool, rows []jobRow) {
 	d.addProblem(path, "pool %s has %s that no worker can run", p.Name, jobs)
 }
 
-// addWorkerProblems reports workers that accept no jobs. Paused and disconnected workers get one line per
-// group.
+// addWorkerProblems reports workers that accept no jobs, or keep failing. Paused and disconnected workers get
+// one line per group.
 func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 	var paused, gone []*pb.Worker
 	for _, w := range workers {
@@ -112,6 +112,13 @@ func (d *overviewData) addWorkerProblems(workers []*pb.Worker) {
 		case w.Why != "":
 			d.addProblem(pathTo("worker", w.Pool, w.Name), "worker %s of pool %s takes no jobs: %s", w.Name, w.Pool, w.Why)
 		}
+	}
+	for _, found := range ui.FindFailingWorkers(workers) {
+		path := "/workers"
+		if len(found.Workers) == 1 {
+			path = pathTo("worker", found.Workers[0].Pool, found.Workers[0].Name)
+		}
+		d.addProblem(path, "%s", found.Text)
 	}
 	if len(paused) > 0 {
 		d.Pauses = append(d.Pauses, describeWorkers(paused, "paused"))

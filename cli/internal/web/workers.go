@@ -31,6 +31,8 @@ func workerLabel(w *pb.Worker) stateLabel {
 		return stateLabel{"off", "unknown"}
 	case w.Pause != nil:
 		return stateLabel{"off", strings.TrimPrefix(word, ", ")}
+	case w.State == "ready" && w.Failing != nil:
+		return stateLabel{"bad", ui.WorkerState(w)}
 	case w.State == "ready" && w.Running > 0 && w.Running >= w.Slots:
 		return stateLabel{"run", "full"}
 	case w.State == "ready" && w.Running > 0:
