@@ -122,6 +122,8 @@ type Config struct {
 	// MayVote is called before a joining member is promoted. After ErrNoVote, the member stops asking and
 	// serves as a non-voter. After any other error, it asks again. Nil promotes every member.
 	MayVote func(NodeID) error
+	// RankSuccessor orders the voters to which a leader may hand over, the lowest rank first. Nil ranks all alike.
+	RankSuccessor func(NodeID) int
 	// Unreadable is called with the reason why this program can never apply a log entry. If it is nil,
 	// or returns, the node panics.
 	Unreadable func(error)
@@ -197,6 +199,9 @@ func (c *Config) setDefaults() {
 	}
 	if c.MayVote == nil {
 		c.MayVote = func(NodeID) error { return nil }
+	}
+	if c.RankSuccessor == nil {
+		c.RankSuccessor = func(NodeID) int { return 0 }
 	}
 	if c.Audit == nil {
 		c.Audit = func(string, string) {}

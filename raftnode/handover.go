@@ -15,7 +15,7 @@ import (
 )
 
 // Transfer makes the member with that id or name the leader. If to is empty, it tries the
-// voters that answer, the most up-to-date one first.
+// voters that answer, by Config.RankSuccessor and then the most up-to-date one first.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	r := n.raft.Load()
 	if r == nil || r.State() != raft.Leader {
@@ -66,10 +66,12 @@ func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) 
 	return first
 }
 
-// transferCandidates returns the other voters that answer, the most up-to-date one first.
+// transferCandidates returns the other voters that answer, the best successor first.
 func (n *Node) transferCandidates() []Member {
 	candidates := slices.DeleteFunc(n.Members(), func(m Member) bool { return !m.Voter || m.ID == n.self.ID || !n.isAlive(m.ID) })
-	slices.SortStableFunc(candidates, func(a, b Member) int { return cmp.Compare(b.Match, a.Match) })
+	slices.SortStableFunc(candidates, func(a, b Member) int {
+		return cmp.Or(cmp.Compare(n.config.RankSuccessor(a.ID), n.config.RankSuccessor(b.ID)), cmp.Compare(b.Match, a.Match))
+	})
 	return candidates
 }
 

@@ -198,6 +198,40 @@ func movedFrom(old, now Peer) string { return fmt.Sprintf("address=%s, before %s
 
 // Promote makes a member a voter. It refuses a member that has not caught up.
 func (n *Node) Promote(ctx context.Context, id NodeID) error {
+	return n.promoteMember(ctx, id, func(r *raft.Raft, p Peer) error {
+		if !n.isAlive(id) {
+			return fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, p)
+		}
+		if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > maxPromotionLag {
+			return fmt.Errorf("%w: %s is %d entries behind", ErrRefused, p, behind)
+		}
+		return nil
+	})
+}
+
+// PromoteAbsent gives a vote to a member that this leader cannot reach, but that other voters may need
+// after its death. It refuses unless the other voters that answer remain a majority.
+func (n *Node) PromoteAbsent(ctx context.Context, id NodeID) error {
+	if err := n.pollVoters(ctx); err != nil {
+		return err
+	}
+	return n.promoteMember(ctx, id, func(_ *raft.Raft, p Peer) error {
+		voters, live := 2, 1 // this leader and the member
+		for _, other := range n.otherVoters() {
+			voters++
+			if n.isAlive(other.ID) {
+				live++
+			}
+		}
+		if 2*live <= voters {
+			return fmt.Errorf("%w: with %s, only %d of %d voters would answer", ErrRefused, p, live, voters)
+		}
+		return nil
+	})
+}
+
+// promoteMember makes a member a voter, unless check refuses that.
+func (n *Node) promoteMember(ctx context.Context, id NodeID, check func(*raft.Raft, Peer) error) error {
 	var promoted Peer
 	err := n.changeMembership(ctx, func(r *raft.Raft, now []raft.Server) (raft.IndexFuture, error) {
 		for _, s := range now {
@@ -207,11 +241,8 @@ func (n *Node) Promote(ctx context.Context, id NodeID) error {
 			if s.Suffrage == raft.Voter {
 				return nil, nil
 			}
-			if !n.isAlive(id) {
-				return nil, fmt.Errorf("%w: %s has not answered this leader yet; if this lasts, it is down or belongs to another cluster: see the leader's log", ErrRefused, identity.PeerOf(s))
-			}
-			if behind := int64(r.CommitIndex()) - int64(n.contacts.contactOf(id).match); behind > maxPromotionLag {
-				return nil, fmt.Errorf("%w: %s is %d entries behind", ErrRefused, identity.PeerOf(s), behind)
+			if err := check(r, identity.PeerOf(s)); err != nil {
+				return nil, err
 			}
 			promoted = identity.PeerOf(s)
 			return r.AddVoter(s.ID, s.Address, 0, changeTimeout), nil

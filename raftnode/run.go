@@ -69,6 +69,7 @@ func (n *Node) runRaft(ctx, work context.Context, parts *sync.WaitGroup, terms *
 
 	foreign := make(chan error, 1)
 	for _, part := range []func(){
+		func() { n.deliverCalls(work, r) },
 		func() { terms.watchLeadership(work, notify) },
 		func() { terms.serveTerms(work) },
 		func() { n.proposer.commitProposals(work, r) },

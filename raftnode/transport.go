@@ -50,6 +50,7 @@ func (n *Node) newWire() *transport.Wire {
 			MaxRPCsInFlight:         1,
 			MsgpackUseNewTimeFormat: true,
 		}),
+		Calls:    make(chan raft.RPC),
 		OnAnswer: n.contacts.recordAnswer, OnHeartbeat: n.catchUp.recordHeartbeat, ShouldSkipElection: n.shouldSkipElection,
 	}
 }

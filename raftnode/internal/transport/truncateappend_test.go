@@ -49,7 +49,7 @@ func startTwoOfThree(t *testing.T, followerLog raft.LogStore) (leader, follower 
 		})
 		must(t, err)
 		t.Cleanup(func() { _ = tcp.Close() })
-		wires = append(wires, &Wire{tcp, func(identity.NodeID, uint64, time.Time, uint64) {}, func(uint64) {}, func() bool { return false }})
+		wires = append(wires, &Wire{tcp, nil, func(identity.NodeID, uint64, time.Time, uint64) {}, func(uint64) {}, func() bool { return false }})
 		members.Servers = append(members.Servers, raft.Server{ID: id, Address: tcp.LocalAddr()})
 	}
 	start := func(id raft.ServerID, logs raft.LogStore, wire raft.Transport) *raft.Raft {

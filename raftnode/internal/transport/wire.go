@@ -12,6 +12,8 @@ import (
 // Wire is Raft's own transport, with hooks that tell the node about its traffic.
 type Wire struct {
 	*raft.NetworkTransport
+	// Calls is where Raft reads the calls of other nodes. The node takes them from the NetworkTransport's Consumer.
+	Calls chan raft.RPC
 	// OnAnswer is called when a member has answered an append or heartbeat that was sent at the time
 	// asked. The member has the log up to match; 0: unknown.
 	OnAnswer func(id identity.NodeID, term uint64, asked time.Time, match uint64)
@@ -20,6 +22,9 @@ type Wire struct {
 	// ShouldSkipElection reports whether pre-votes must be dropped.
 	ShouldSkipElection func() bool
 }
+
+// Consumer implements raft.Transport.
+func (t *Wire) Consumer() <-chan raft.RPC { return t.Calls }
 
 // AppendEntries implements raft.Transport.
 func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {

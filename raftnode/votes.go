@@ -1,0 +1,48 @@
+package raftnode
+
+import (
+	"context"
+	"slices"
+
+	"github.com/hashicorp/raft"
+)
+
+// deliverCalls passes the calls of other nodes to Raft until ctx ends.
+func (n *Node) deliverCalls(ctx context.Context, r *raft.Raft) {
+	for {
+		var call raft.RPC
+		select {
+		case call = <-n.wire.NetworkTransport.Consumer():
+		case <-ctx.Done():
+			return
+		}
+		switch request := call.Command.(type) {
+		case *raft.RequestPreVoteRequest:
+			request.ID = idOfKnownVoter(r, request.ID)
+		case *raft.RequestVoteRequest:
+			request.ID = idOfKnownVoter(r, request.ID)
+		}
+		select {
+		case n.wire.Calls <- call:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// idOfKnownVoter returns the candidate's id if this node knows it as a voter, and otherwise that of any voter.
+//
+// The library refuses a candidate whose promotion this node has missed. If only that candidate has the
+// whole log, nobody can win an election. The Raft algorithm needs no such check: a candidate that
+// was really demoted or removed lacks that entry, and loses because of its log. The library uses
+// the id for this check alone, and records the vote under the candidate's address.
+func idOfKnownVoter(r *raft.Raft, candidate []byte) []byte {
+	servers := configuredServers(r)
+	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
+	isCandidate := func(s raft.Server) bool { return isVoter(s) && s.ID == raft.ServerID(candidate) }
+	first := slices.IndexFunc(servers, isVoter)
+	if first < 0 || slices.ContainsFunc(servers, isCandidate) {
+		return candidate
+	}
+	return []byte(servers[first].ID)
+}

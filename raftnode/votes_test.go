@@ -1,0 +1,63 @@
+package raftnode
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// A node misses that n4 has replaced another voter. Then the leader dies, and only n4 has the whole log.
+func TestNodeVotesForACandidateWhosePromotionItMissed(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 3, unjoined)
+	c.startAll()
+	c.voters("n1", "n2", "n3")
+	leader := c.leader()
+	away, replaced := c.followers(leader)[0], c.followers(leader)[1]
+	standby := c.byHand("n4", false)
+	c.converge()
+	must(t, away.shutdown())
+	eventually(t, "the promotion", func() error { return leader.node.Promote(t.Context(), standby.node.ID()) })
+	eventually(t, "the removal", func() error { return leader.node.Remove(t.Context(), replaced.name, true) })
+	must(t, replaced.shutdown())
+	c.propose("before")
+	leader.kill()
+
+	away.start()
+	c.propose("after")
+	c.converge("before", "after")
+}
+
+// A member gets a vote while the leader cannot reach it, and uses it although it has never heard of that.
+func TestAbsentMemberVotesOnceTheLeaderIsDead(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 3, unjoined)
+	c.startAll()
+	c.voters("n1", "n2", "n3")
+	leader := c.leader()
+	absent := c.byHand("n4", false)
+	c.converge()
+	must(t, absent.shutdown())
+	eventually(t, "the promotion", func() error { return leader.node.PromoteAbsent(t.Context(), absent.node.ID()) })
+	c.propose("before")
+	leader.kill()
+
+	absent.start()
+	c.propose("after")
+	c.converge("before", "after")
+}
+
+func TestPromoteAbsentKeepsTheQuorum(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	c := newTestCluster(t, 1, unjoined)
+	c.startAll()
+	leader := c.leader()
+	must(t, leader.node.AddNonvoter(t.Context(), Peer{ID: "0123456789abcdef0123456789abcdef", Name: "n4", Address: c.add("n4").addr}))
+	if err := leader.node.PromoteAbsent(t.Context(), "0123456789abcdef0123456789abcdef"); !errors.Is(err, ErrRefused) {
+		t.Errorf("one of two voters would answer, and the promotion returned %v", err)
+	}
+}
