@@ -3,9 +3,12 @@ package cli
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
@@ -20,10 +23,11 @@ func newAutopilot(e *env) *cobra.Command {
 		RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	get := autopilotCommand(e, "get", "Show the settings", listAutopilot,
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotSettings, error) {
-			status, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-			return status.GetSettings(), err
+			report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+			return report.GetSettings(), err
 		})
-	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail", listHealth,
+	health := autopilotCommand(e, "health", "Show the nodes' health, and how many more may fail",
+		func(t *ui.Table, s *pb.AutopilotStatus) { listHealth(t, s, remarkWidth(e.stdout)) },
 		func(ctx context.Context, m pb.MembershipClient) (*pb.AutopilotStatus, error) {
 			return m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
 		})
@@ -59,17 +63,21 @@ func newAutopilotSet(e *env) *cobra.Command {
 				return nil, usageError("nothing to change: `weir raft autopilot set --help` lists the settings")
 			}
 			settings, err := m.SetAutopilot(ctx, &req)
-			if err == nil && req.GetLeaderZone() != "" {
-				e.warnOfEmptyZone(ctx, m, req.GetLeaderZone())
+			switch {
+			case err != nil:
+			case len(settings.LeaderZones) < len(req.LeaderZones):
+				err = status.Error(codes.FailedPrecondition, "leader-zone was not changed, because the leader's release takes only one zone: upgrade all nodes, or name one")
+			case req.GetLeaderZone() != "" || len(req.LeaderZones) > 0:
+				e.warnOfEmptyZones(ctx, m, leaderZonesOf(&req))
 			}
 			return settings, err
 		})
-	c.Example = "  weir raft autopilot set --leader-zone fra --remove-dead-after 6h"
+	c.Example = "  weir raft autopilot set --leader-zone fra,ams --remove-dead-after 6h"
 	f := c.Flags()
 	stable := f.Duration("stable-after", 0, "`time` that a node must work before it votes, and fail before another takes over")
 	dead := f.Duration("remove-dead-after", 0, "remove a node that is silent for this `time`; 0: never")
 	voters := f.Uint32("min-voters", 0, "never leave fewer than this `number` of voters")
-	zone := f.String("leader-zone", "", "prefer a leader in this `zone`; empty: any")
+	zone := f.String("leader-zone", "", "prefer a leader in these `zones`, the best first, as in fra,ams; empty: any")
 	c.PreRun = func(*cobra.Command, []string) {
 		if f.Changed("stable-after") {
 			req.StableAfterMs = new(stable.Milliseconds())
@@ -80,18 +88,34 @@ func newAutopilotSet(e *env) *cobra.Command {
 		if f.Changed("min-voters") {
 			req.MinVoters = voters
 		}
-		if f.Changed("leader-zone") {
+		switch {
+		case strings.Contains(*zone, ","):
+			req.LeaderZones = strings.Split(*zone, ",")
+		case f.Changed("leader-zone"):
 			req.LeaderZone = zone
 		}
 	}
 	return c
 }
 
-// warnOfEmptyZone only warns, because the zone's nodes may be added later.
-func (e *env) warnOfEmptyZone(ctx context.Context, m pb.MembershipClient, zone string) {
-	status, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
-	if err == nil && !slices.ContainsFunc(status.Members, func(n *pb.MemberHealth) bool { return n.Role.GetZone() == zone }) {
-		e.printStatus("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
+// leaderZonesOf also reads settings with a single zone, which need not have the list.
+func leaderZonesOf(s *pb.AutopilotSettings) []string {
+	if len(s.GetLeaderZones()) > 0 {
+		return s.LeaderZones
+	}
+	return []string{s.GetLeaderZone()}
+}
+
+// warnOfEmptyZones only warns, because a zone's nodes may be added later.
+func (e *env) warnOfEmptyZones(ctx context.Context, m pb.MembershipClient, zones []string) {
+	report, err := m.GetAutopilot(ctx, &pb.GetAutopilotRequest{})
+	if err != nil {
+		return
+	}
+	for _, zone := range zones {
+		if !slices.ContainsFunc(report.Members, func(n *pb.MemberHealth) bool { return n.Role.GetZone() == zone }) {
+			e.printStatus("warning: no node is in zone %q, so this has no effect yet; `weir raft autopilot health` shows the zones", zone)
+		}
 	}
 }
 
@@ -103,10 +127,10 @@ func listAutopilot(t *ui.Table, s *pb.AutopilotSettings) {
 	t.Row("stable-after", time.Duration(s.GetStableAfterMs())*time.Millisecond)
 	t.Row("remove-dead-after", dead)
 	t.Row("min-voters", s.GetMinVoters())
-	t.Row("leader-zone", orDash(s.GetLeaderZone()))
+	t.Row("leader-zone", orDash(strings.Join(leaderZonesOf(s), ",")))
 }
 
-func listHealth(t *ui.Table, s *pb.AutopilotStatus) {
+func listHealth(t *ui.Table, s *pb.AutopilotStatus, width int) {
 	t.Row("NAME", "ZONE", "ROLE", "HEALTH", "FOR")
 	for _, m := range s.Members {
 		t.Row(m.Name, orDash(m.Role.GetZone()), roleOf(m), m.Health, ui.Short(time.Duration(m.ForMs)*time.Millisecond))
@@ -116,6 +140,34 @@ func listHealth(t *ui.Table, s *pb.AutopilotStatus) {
 	} else {
 		t.Line("\nThe cluster stops if a working voter fails: start or add nodes.")
 	}
+	printRemarks(t, describeZoneTolerance(s.ZoneTolerance), width)
+}
+
+// describeZoneTolerance says which zone the cluster could not lose, and what to do.
+func describeZoneTolerance(z *pb.ZoneTolerance) []string {
+	switch {
+	case z == nil:
+		return nil
+	case len(z.NotSurvived) == 0:
+		return []string{"The cluster survives the loss of any zone."}
+	}
+	text := "The cluster would not survive the loss of zone " + strings.Join(z.NotSurvived, " or ")
+	if len(z.Survived) > 0 {
+		text += ", only that of " + strings.Join(z.Survived, " or ")
+	}
+	return []string{ui.Clean(text + ". " + z.Advice)}
+}
+
+// fetchZoneTolerance returns nil if no node has a zone, or the leader does not tell.
+func fetchZoneTolerance(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes) *pb.ZoneTolerance {
+	hasZone := func(n *pb.StatusOfNode) bool { return n.Status.GetZone() != "" }
+	if !all.Quorum || !slices.ContainsFunc(all.Nodes, hasZone) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	report, _ := cl.Members().GetAutopilot(ctx, &pb.GetAutopilotRequest{}) // the remarks say why there is no leader
+	return report.GetZoneTolerance()
 }
 
 func roleOf(m *pb.MemberHealth) string {

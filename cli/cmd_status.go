@@ -2,7 +2,6 @@ package cli
 
 import (
 	"errors"
-	"math"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -28,15 +27,14 @@ func newStatus(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				width := terminalWidth(e.stdout)
-				if width == 0 {
-					width = math.MaxInt // each node and each remark on one line, however long
-				}
+				width := remarkWidth(e.stdout)
 				ready := slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetReady() })
 				_ = addStopChecks(c.Context(), cl, all, false) // the remarks say why there is no leader
+				all.ZoneTolerance = fetchZoneTolerance(c.Context(), cl, all)
 				all.Workers = visibleWorkers(c.Context(), cl, ready && all.Quorum)
 				err = out.Print(all, func(t *ui.Table) {
 					listNodes(t, all, width)
+					printRemarks(t, describeZoneTolerance(all.ZoneTolerance), width)
 					if ready && all.Quorum {
 						printRemarks(t, describeFailingWorkers(all.Workers), width)
 						printRemarks(t, describeUnrunnable(c.Context(), cl), width)

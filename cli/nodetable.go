@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"io"
 	"math"
 	"slices"
 	"strings"
@@ -139,6 +140,9 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 		"The last resort, only if their data is permanently lost, is 'weir server recover' on the nodes that are left. Read docs/operate/recover.md in the manual first.",
 	}
 }
+
+// remarkWidth returns the width of a terminal. Elsewhere each node and each remark is on one line, however long.
+func remarkWidth(w io.Writer) int { return cmp.Or(terminalWidth(w), math.MaxInt) }
 
 // printRemarks prints a paragraph of remarks, each on lines of its own.
 func printRemarks(t *ui.Table, remarks []string, width int) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -12,6 +13,7 @@ import (
 const (
 	MinVoters          = 3 // fewer cannot survive a failure
 	maxMinVoters       = 9
+	maxLeaderZones     = 16
 	maxRoles           = 256
 	minAutopilotDelay  = 1000 // milliseconds
 	maxStableAfter     = 3600 * 1000
@@ -63,6 +65,25 @@ func validateAutopilot(a *pb.Autopilot) error {
 		return errors.New("remove-dead-after is out of range: use 1s to a year, or 0 for never")
 	case s.MinVoters != nil && (voters < MinVoters || voters > maxMinVoters):
 		return fmt.Errorf("min-voters is out of range: use %d to %d", MinVoters, maxMinVoters)
+	}
+	return validateLeaderZones(s)
+}
+
+func validateLeaderZones(s *pb.AutopilotSettings) error {
+	zones := s.LeaderZones
+	switch {
+	case len(zones) > maxLeaderZones:
+		return fmt.Errorf("leader-zone names %d zones: at most %d are allowed", len(zones), maxLeaderZones)
+	case len(zones) > 0 && zones[0] != s.GetLeaderZone():
+		return errors.New("leader_zone must be the first of leader_zones: set only one of the two")
+	}
+	for i, zone := range zones {
+		if err := ValidateName("zone", zone); err != nil {
+			return err
+		}
+		if slices.Contains(zones[:i], zone) {
+			return fmt.Errorf("leader-zone names %s twice", zone)
+		}
 	}
 	return ValidateZone(s.GetLeaderZone())
 }

@@ -158,6 +158,7 @@ func (s *Server) openState() (err error) {
 		Raft: s.mux.Raft(), DialTLS: s.tls.ClientConfig, Dial: s.hooks.Dial, Faults: s.hooks.Faults,
 		Audit:          s.auditRefusedConnection,
 		MayVote:        func(id raftnode.NodeID) error { return s.pilot.MayVote(id) },
+		RankSuccessor:  func(id raftnode.NodeID) int { return s.pilot.RankSuccessor(id) },
 		Unreadable:     s.unreadableDataHandler(),
 		MembersChanged: func(ctx context.Context, c raftnode.MemberChange) error { return s.api.MembersChanged(ctx, c) },
 		Version:        s.cfg.Version, Revision: s.cfg.Revision, Logger: s.log.Named("raft"), Registerer: s.registry,
@@ -215,6 +216,7 @@ func (s *Server) wireServices() error {
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
 	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, FilesNeed: s.files.ObjectToRemoval, Logger: s.log.Named("autopilot")})
+	s.registry.MustRegister(s.pilot)
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,
 		Membership: api.Membership(node, self{s}, s.pilot), LeaseTTL: timings.TTL, Pins: s.caPins, Registerer: s.registry, Now: s.hooks.Now,

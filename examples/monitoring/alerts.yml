@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           action: start it, or replace it with an empty node of the same name; the cluster may stop if another node fails
+      - alert: WeirZoneLossNotSurvived
+        expr: min by (zone) (weir_zone_loss_survived) == 0 and on () count(count by (zone) (weir_zone_loss_survived)) > 1
+        for: 15m
+        labels: {severity: ticket}
+        annotations:
+          summary: "the cluster would not survive the loss of zone {{ $labels.zone }}"
+          action: "run 'weir raft autopilot health': it says why, and what to do"
       - alert: WeirNodeNotReady
         expr: weir_raft_ready == 0
         for: 1m

@@ -17,6 +17,29 @@ tests:
               summary: the cluster has no leader and starts no builds
               action: "run 'weir status': it shows the state of each node and what to do; running builds continue"
       - {eval_time: 5m, alertname: WeirNoLeader, exp_alerts: []}
+  - name: a zone is cut off for half an hour, and the leader changes meanwhile
+    interval: 1m
+    input_series:
+      - {series: 'weir_zone_loss_survived{instance="n1",zone="a"}', values: '1x4 0x5 stale'}
+      - {series: 'weir_zone_loss_survived{instance="n1",zone="c"}', values: '1x10 stale'}
+      - {series: 'weir_zone_loss_survived{instance="n2",zone="a"}', values: '_x11 0x24 1x9'}
+      - {series: 'weir_zone_loss_survived{instance="n2",zone="c"}', values: '_x11 1x34'}
+    alert_rule_test:
+      - {eval_time: 15m, alertname: WeirZoneLossNotSurvived, exp_alerts: []}
+      - eval_time: 21m
+        alertname: WeirZoneLossNotSurvived
+        exp_alerts:
+          - exp_labels: {severity: ticket, zone: a}
+            exp_annotations:
+              summary: the cluster would not survive the loss of zone a
+              action: "run 'weir raft autopilot health': it says why, and what to do"
+      - {eval_time: 40m, alertname: WeirZoneLossNotSurvived, exp_alerts: []}
+  - name: all nodes are in one zone
+    interval: 1m
+    input_series:
+      - {series: 'weir_zone_loss_survived{instance="n1",zone="a"}', values: '0x30'}
+    alert_rule_test:
+      - {eval_time: 25m, alertname: WeirZoneLossNotSurvived, exp_alerts: []}
   - name: a node's state differs, until it is reset
     interval: 1m
     input_series:

@@ -3,6 +3,7 @@ package api
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -22,7 +23,7 @@ func (m *membership) SetAutopilot(ctx context.Context, req *pb.AutopilotSettings
 		return nil, err
 	}
 	detail := fmt.Sprintf("stable-after=%v remove-dead-after=%v min-voters=%d leader-zone=%s", time.Duration(s.GetStableAfterMs())*time.Millisecond,
-		time.Duration(s.GetRemoveDeadAfterMs())*time.Millisecond, s.GetMinVoters(), s.GetLeaderZone())
+		time.Duration(s.GetRemoveDeadAfterMs())*time.Millisecond, s.GetMinVoters(), strings.Join(s.LeaderZones, ","))
 	return s, m.record(ctx, &pb.RecordChange{Action: "autopilot.set", Detail: detail})
 }
 

@@ -29,41 +29,57 @@ func parseMembers(text string) cluster {
 		if is("just") {
 			m.lasted = time.Second
 		}
-		if is("preferred") {
-			c.leaderZone = m.zone
+		if is("behind") {
+			m.Health = raftnode.CatchingUp
+		}
+		if is("preferred") && m.zone != "" && !slices.Contains(c.leaderZones, m.zone) {
+			c.leaderZones = append(c.leaderZones, m.zone)
+		}
+		if is("five") {
+			c.minVoters = 5
+		}
+		if is("elected") {
+			c.led = 2 * c.stableAfter
 		}
 		c.members = append(c.members, m)
 	}
 	return c
 }
 
+// apply changes the members as a step says.
+func (c *cluster) apply(s step) {
+	i := slices.IndexFunc(c.members, func(m member) bool { return m.Peer == s.member })
+	switch s.action {
+	case promote, demote:
+		c.members[i].Voter = s.action == promote
+	case remove:
+		c.members = slices.Delete(c.members, i, i+1)
+	case transfer:
+		for j := range c.members {
+			c.members[j].Leader = i == j
+		}
+	}
+}
+
 // stepUntilStable takes steps until there are none, and checks that none costs too many working voters.
 func stepUntilStable(t *testing.T, c *cluster) string {
 	t.Helper()
-	working := func() int {
-		return c.countMembers(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
-	}
 	var steps []string
-	for s := c.nextStep(); s.action != ""; s = c.nextStep() {
-		steps = append(steps, fmt.Sprint(s.action, " ", s.member.Name))
-		i := slices.IndexFunc(c.members, func(m member) bool { return m.Peer == s.member })
-		if s.action == promote && (c.members[i].demoted || !c.isStable(c.members[i])) || len(steps) > 30 {
-			t.Fatalf("%q in %+v", steps, c)
-		}
-		switch s.action {
-		case promote, demote:
-			c.members[i].Voter, c.members[i].Leader = s.action == promote, false
-		case remove:
-			c.members = slices.Delete(c.members, i, i+1)
-		case transfer:
-			for j := range c.members {
-				c.members[j].Leader = i == j
+	for plan := c.planSteps(); len(plan) > 0; plan = c.planSteps() {
+		before := c.currentVoters()
+		for _, s := range plan {
+			steps = append(steps, fmt.Sprint(s.action, " ", s.member.Name))
+			m, _ := c.findMember(s.member.Name)
+			isWrongPromotion := s.action == promote && (m.demoted || s.isAbsent == c.isStable(m))
+			if isWrongPromotion || (s.action == demote && m.Leader) || len(steps) > 30 {
+				t.Fatalf("%q in %+v", steps, c)
+			}
+			c.apply(s)
+			if before.hasMajority(member.isHealthy) && !c.currentVoters().hasMajority(member.isHealthy) {
+				t.Fatalf("%q leave no majority: %+v", steps, c)
 			}
 		}
-		if s.swap && (c.nextPromotion().action == "" || 2*working() <= c.countMembers(func(m member) bool { return m.Voter })) {
-			t.Fatalf("%q leave no majority, or nobody to promote: %+v", steps, c)
-		}
-		if (s.action == demote && !s.swap || s.action == remove) && working() < c.minVoters {
+		if c.keepsZoneRule(before) && c.currentVoters().count(c.isWorking) < min(c.minVoters, before.count(c.isWorking)) {
 			t.Fatalf("%q leave too few voters: %+v", steps, c)
 		}
 	}
@@ -81,17 +97,37 @@ func TestSteps(t *testing.T) {
 		{"it takes over", "a1:voter:silent a2:standby b1:leader b2:standby c1:voter", "demote a1, promote a2"},
 		{"unless it was demoted", "a1:voter:silent a2:demoted b1:leader c1:voter", ""},
 		{"the node is back", "a1:just a2:standby:voter b1:leader c1:voter", ""},
-		{"and stable", "a1 a2:standby:voter b1:leader c1:voter", "demote a2, promote a1"},
+		{"and stable", "a1 a2:standby:voter b1:leader c1:voter", "promote a1, demote a2"},
+		{"and its standby leads", "a1 a2:standby:leader b1:voter c1:voter", "transfer leadership b1, promote a1, demote a2"},
 		{"but is not ready", "a1:unready a2:standby:voter b1:leader c1:voter", ""},
 		{"and its standby fails", "a1:unready a2:standby:voter:silent b1:leader c1:voter", "demote a2, promote a1"},
-		{"two zones fail over", "a1:voter:silent a2 b1:voter:silent b2 c1:leader d1:voter e1:voter", "demote b1, demote a1, promote a2, promote b2"},
-		{"a restart elsewhere keeps all votes", "a1:voter:silent a2:standby b1:leader c1:voter:just", "promote a2"},
+		{"two zones fail over", "a1:voter:silent a2 b1:voter:silent b2 c1:leader d1:voter e1:voter", "demote b1, demote a1, promote b2, promote a2"},
+		{"during a restart elsewhere too", "a1:voter:silent a2:standby b1:leader c1:voter:just", "demote a1, promote a2"},
 		{"among equals the vote stays", "a1 a2:voter b1:leader c1:voter", ""},
-		{"a zone is lost", "a1:voter:silent b1:leader b2:standby c1:voter", "demote a1, promote b2"},
-		{"and is back", "a1 b1:leader b2:standby:voter c1:voter", "demote b2, promote a1"},
+		{"a silent zone keeps its vote", "a1:voter:silent b1:leader b2:standby c1:voter", ""},
+		{"two zones add a vote, the leader's last", "a1:leader a2 b1:voter b2:standby c1:voter:silent", "promote b2, promote a2"},
+		{"and give them back, the leader's first", "a1:leader a2:voter b1:voter b2:standby:voter c1:voter", "demote a2, demote b2"},
+		{"once the third is stable", "a1:leader a2:voter b1:voter b2:standby:voter c1:voter:just", ""},
+		{"one of four zones is lost", "a1:leader a2 b1:voter c1:voter d1:voter:silent", "demote d1"},
+		{"five voters are wanted", "a1:leader:five a2 b1:voter b2 c1:voter c2", "promote b2, promote a2"},
+		{"and their zone is lost", "a1:voter:silent:five a2:voter:silent b1:leader b2:voter c1:voter", ""},
+		{"a fourth vote would be half", "a1:leader:five a2 b1:voter c1:voter", ""},
+		{"a zone has the majority", "a1:leader a2:voter b1:voter c1", "promote c1, demote a2"},
+		{"while the third is cut off", "a1:leader a2:voter b1:voter b2 c1:silent", "promote c1, promote b2"},
+		{"without a spare node", "a1:leader a2:voter b1:voter c1:silent", "promote c1, demote a2"},
+		{"while both others are cut off", "a1:leader a2:voter b1:voter:silent c1:silent", ""},
+		{"a node with an empty disk catches up", "a1:leader a2 b1:voter c1:behind", ""},
+		{"or has not told its zone", "a1:leader a2 b1:voter n1:just", ""},
+		{"the last node of the third zone stays", "a1:leader a2:voter b1:voter b2:voter c1:voter:dead", ""},
+		{"unless the operator gives it up", "a1:leader a2 b1:voter c1:dead:demoted", "promote a2, remove c1"},
+		{"two zones", "a1:leader a2 b1:voter", "promote a2"},
 		{"all in one zone", "a1:voter a2:voter a3:voter a4:leader", "demote a3"},
 		{"a preferred zone", "a1:leader b1:voter:preferred c1:voter", "transfer leadership b1"},
 		{"whose node does not serve", "a1:leader b1:voter:preferred:unready c1:voter", ""},
+		{"a new leader stays for a while", "b1:voter:preferred a1:leader:elected c1:voter", ""},
+		{"but not if the first zone has failed", "a1:voter:silent:preferred b1:voter:preferred c1:leader:elected", "transfer leadership b1"},
+		{"the second zone keeps it", "a1:voter:silent:preferred b1:leader:preferred c1:voter:preferred", ""},
+		{"until the first is back", "a1:voter:preferred b1:leader:preferred c1:voter", "transfer leadership a1"},
 	} {
 		if got := stepUntilStable(t, new(parseMembers(c.members))); got != c.want {
 			t.Errorf("%s: %q, want %q", c.what, got, c.want)
@@ -99,7 +135,8 @@ func TestSteps(t *testing.T) {
 	}
 }
 
-// Any cluster comes to rest, and then each zone with a stable candidate has a voter that works.
+// Any cluster comes to rest. Unless it waits for a member, it then keeps the zone rule, and each
+// zone with a stable candidate has a voter that works.
 func TestComesToRest(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for range 5000 {
@@ -113,11 +150,41 @@ func TestComesToRest(t *testing.T) {
 			}
 		}
 		c := parseMembers(text)
+		for i, m := range c.members {
+			c.members[i].Voter = m.Voter && !m.demoted
+		}
 		steps := stepUntilStable(t, &c)
+		if !c.mayMoveTo(c.chooseVoters()) {
+			continue
+		}
+		if !c.keepsZoneRule(c.currentVoters()) {
+			t.Fatalf("%s: after %q a zone has half of the votes", text, steps)
+		}
 		for _, m := range c.rankCandidates() {
-			if c.isStable(m) && c.countMembers(func(o member) bool { return o.zone == m.zone && o.Voter && c.isWorking(o) }) == 0 {
+			if c.isStable(m) && c.currentVoters().count(func(o member) bool { return o.zone == m.zone && c.isWorking(o) }) == 0 {
 				t.Fatalf("%s: after %q zone %s has no voter", text, steps, m.zone)
 			}
 		}
+	}
+}
+
+func TestZoneTolerance(t *testing.T) {
+	for _, c := range []struct{ members, notSurvived, advice string }{
+		{"a1:leader a2 b1:voter b2 c1:voter", "", ""},
+		{"a1:leader a2:voter b1:voter", "a", "add a node in another zone"},
+		{"a1:leader b1:voter", "a b", "add a node in another zone"},
+		{"a1:leader a2:voter a3:voter", "a", "add a node in another zone"},
+		{"a1:leader b1:voter c1:voter:silent", "a b", "c1 (zone c, silent)"},
+		{"a1:leader a2:voter b1:voter c1:demoted", "a", "'weir raft promote' for c1"},
+		{"a1:leader b1:voter n1:voter", "a b", "Give --zone to n1"},
+		{"a1:leader a2:voter b1:voter c1", "a", "about to move votes"},
+	} {
+		got := parseMembers(c.members).zoneTolerance()
+		if strings.Join(got.NotSurvived, " ") != c.notSurvived || !strings.Contains(got.Advice, c.advice) || (got.Advice == "") != (c.advice == "") {
+			t.Errorf("%s: %v", c.members, got)
+		}
+	}
+	if got := parseMembers("n1:leader n2:voter n3:voter").zoneTolerance(); got != nil {
+		t.Errorf("without zones: %v", got)
 	}
 }

@@ -1,8 +1,8 @@
 // Package autopilot manages the members of the cluster while this node leads: it decides who
 // votes and who leads, and removes dead members.
 //
-// decide.go chooses the next step from a description of the members, without a clock or I/O. The
-// Pilot watches the members and takes one step at a time. Package raftnode checks each step again,
+// planSteps chooses the next steps from a description of the members, without a clock or I/O. The
+// Pilot watches the members and takes those steps. Package raftnode checks each step again,
 // and never leaves the voters without a majority that answers.
 //
 // The design is described in docs/design/autopilot.md.

@@ -18,11 +18,11 @@ func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 		return nil, err
 	}
 	c := p.describeCluster()
-	majority := c.countMembers(func(m member) bool { return m.Voter })/2 + 1
-	working := c.countMembers(func(m member) bool { return m.Voter && m.Health == raftnode.Healthy })
+	voters := c.currentVoters()
+	majority := len(voters)/2 + 1
 	status := &pb.AutopilotStatus{
-		Settings: p.withDefaults(p.storedRecord().Settings), FailureTolerance: uint32(max(0, working-majority)),
-		Healthy: c.countMembers(func(m member) bool { return m.Health != raftnode.Healthy }) == 0,
+		Settings: p.withDefaults(p.storedRecord().Settings), FailureTolerance: uint32(max(0, voters.count(member.isHealthy)-majority)),
+		Healthy: len(filter(c.members, member.isHealthy)) == len(c.members), ZoneTolerance: c.zoneTolerance(),
 	}
 	slices.SortFunc(c.members, func(a, b member) int { return strings.Compare(a.Name, b.Name) })
 	for _, m := range c.members {
@@ -40,7 +40,7 @@ func (c cluster) memberHealth(m member) *pb.MemberHealth {
 
 // Set changes the settings that change has, and returns all of them.
 func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.AutopilotSettings, error) {
-	if err := p.Store.AwaitLevel(ctx, fsm.AutopilotLevel); err != nil {
+	if err := p.Store.AwaitLevel(ctx, levelOf(change)); err != nil {
 		return nil, err
 	}
 	p.changing.Lock()
@@ -48,7 +48,22 @@ func (p *Pilot) Set(ctx context.Context, change *pb.AutopilotSettings) (*pb.Auto
 	a := proto.CloneOf(p.storedRecord())
 	proto.Merge(a, &pb.Autopilot{Settings: change})
 	a.Settings.ProtoReflect().SetUnknown(nil) // nobody has checked them
+	setLeaderZones(a.Settings, change)
 	return p.withDefaults(a.Settings), p.storeRecord(ctx, a)
+}
+
+// setLeaderZones replaces the preferred zones if a change names any. A single one is stored as every release stores it.
+func setLeaderZones(stored, change *pb.AutopilotSettings) {
+	if change.LeaderZone == nil && len(change.LeaderZones) == 0 {
+		return
+	}
+	stored.LeaderZones = change.LeaderZones
+	if change.LeaderZone == nil {
+		stored.LeaderZone = new(change.LeaderZones[0])
+	}
+	if slices.Equal(stored.LeaderZones, []string{stored.GetLeaderZone()}) {
+		stored.LeaderZones = nil
+	}
 }
 
 // SetVote promotes or demotes a member for an operator. A member with a zone is not promoted here,

@@ -86,7 +86,7 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 	for _, m := range p.node.Members() {
 		s := before[m.ID]
 		switch {
-		case m.Health != raftnode.Healthy:
+		case m.Health == raftnode.Silent:
 			s.status = nil
 		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
@@ -111,10 +111,12 @@ func (p *Pilot) describeCluster() cluster {
 	s := p.withDefaults(stored.Settings)
 	c := cluster{
 		stableAfter: time.Duration(s.GetStableAfterMs()) * time.Millisecond, removeDeadAfter: time.Duration(s.GetRemoveDeadAfterMs()) * time.Millisecond,
-		minVoters: int(s.GetMinVoters()), leaderZone: s.GetLeaderZone(),
+		minVoters: int(s.GetMinVoters()), leaderZones: s.LeaderZones,
 	}
 	p.mu.Lock()
-	c.led = time.Since(p.begun)
+	if !p.begun.IsZero() {
+		c.led = time.Since(p.begun)
+	}
 	seen := p.seen
 	p.mu.Unlock()
 	for _, of := range p.node.Members() {
@@ -134,46 +136,48 @@ type failure struct {
 	at time.Time
 }
 
-// reconcileMembers takes the next step. Until all members understand roles, it leaves them alone.
+// reconcileMembers takes the next steps. Until all members understand roles, it leaves them alone.
 func (p *Pilot) reconcileMembers(ctx context.Context, seen map[raftnode.NodeID]observation, failed *failure) {
 	p.changing.Lock()
 	defer p.changing.Unlock()
 	if !p.supportsRoles() || p.noteZones(ctx, seen) != nil { // the next look tries again
 		return
 	}
-	for p.applyNextStep(ctx, failed).swap { // the promotion must follow at once
+	for _, s := range p.describeCluster().planSteps() {
+		if !p.tryStep(ctx, s, failed) {
+			return
+		}
 	}
 }
 
-// applyNextStep returns the step that it has taken, if any.
-func (p *Pilot) applyNextStep(ctx context.Context, failed *failure) step {
-	s := p.describeCluster().nextStep()
+// tryStep reports whether it has taken a step. It does not repeat one that has just failed.
+func (p *Pilot) tryStep(ctx context.Context, s step, failed *failure) bool {
 	again := s.action == failed.action && s.member == failed.member
-	if s.action == "" || again && time.Since(failed.at) < retryDelay {
-		return step{}
+	if again && time.Since(failed.at) < retryDelay {
+		return false
 	}
 	log := p.Logger.With("action", s.action, "member", s.member.Name, "why", s.why)
 	switch err := p.applyStep(ctx, s); {
 	case err == nil:
 		*failed = failure{}
 		log.Info("changed the members")
-		return s
+		return true
 	case ctx.Err() == nil && !errors.Is(err, raftnode.ErrNotLeader):
 		*failed = failure{s, time.Now()}
 		if !again {
 			log.Warn("cannot change the members; trying again", "error", err)
 		}
 	}
-	return step{}
+	return false
 }
 
 func (p *Pilot) applyStep(ctx context.Context, s step) error {
 	id := string(s.member.ID)
 	switch s.action {
 	case promote:
-		return p.node.Promote(ctx, s.member.ID)
+		return p.promoteMember(ctx, s)
 	case demote:
-		return p.node.Demote(ctx, s.member.ID, s.swap)
+		return p.node.Demote(ctx, s.member.ID, true) // the plan knows better whether a spare voter can be had
 	case transfer:
 		return p.node.Transfer(ctx, id)
 	}
@@ -186,6 +190,27 @@ func (p *Pilot) applyStep(ctx context.Context, s step) error {
 		return errors.New(why)
 	}
 	return p.node.Remove(ctx, id, false)
+}
+
+// promoteMember first asks a member that is expected to work. One that has just died still counts as
+// healthy, and its vote could cost the quorum.
+func (p *Pilot) promoteMember(ctx context.Context, s step) error {
+	if s.isAbsent {
+		return p.node.PromoteAbsent(ctx, s.member.ID)
+	}
+	asking, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	if _, err := p.Status(asking, s.member); err != nil {
+		return fmt.Errorf("ask %s for its status: %w", s.member.Name, err)
+	}
+	return p.node.Promote(ctx, s.member.ID)
+}
+
+// RankSuccessor ranks a member by how much its zone is preferred for the leader; see raftnode.Config.
+func (p *Pilot) RankSuccessor(id raftnode.NodeID) int {
+	stored := p.storedRecord()
+	c := cluster{leaderZones: p.withDefaults(stored.Settings).LeaderZones}
+	return c.rankZone(roleOf(stored, id).Zone)
 }
 
 // MayVote answers a member that asks for a vote; see raftnode.Config.
@@ -201,7 +226,7 @@ func (p *Pilot) MayVote(id raftnode.NodeID) error {
 		return fmt.Errorf("it must work for %v before it votes; its health is: %s", c.stableAfter, m.Health)
 	case m.zone == "":
 		return nil
-	case c.nextPromotion().action != "":
+	case slices.ContainsFunc(c.planMoves(), func(s step) bool { return s.action == promote }):
 		return errors.New("autopilot is giving out votes")
 	}
 	return raftnode.ErrNoVote

@@ -27,8 +27,16 @@ func (p *Pilot) storeRecord(ctx context.Context, a *pb.Autopilot) error {
 	if proto.Equal(a, p.storedRecord()) {
 		return nil
 	}
-	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: fsm.AutopilotLevel, Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
+	_, err := p.Store.Propose(ctx, &pb.Command{MinLevel: levelOf(a.Settings), Op: &pb.Command_SetAutopilot{SetAutopilot: a}})
 	return err
+}
+
+// levelOf returns the feature level that settings need.
+func levelOf(s *pb.AutopilotSettings) uint32 {
+	if len(s.GetLeaderZones()) > 1 {
+		return fsm.LeaderZonesLevel
+	}
+	return fsm.AutopilotLevel
 }
 
 func (p *Pilot) withDefaults(set *pb.AutopilotSettings) *pb.AutopilotSettings {
@@ -37,6 +45,9 @@ func (p *Pilot) withDefaults(set *pb.AutopilotSettings) *pb.AutopilotSettings {
 		MinVoters: new(uint32(fsm.MinVoters)), LeaderZone: new(""),
 	}
 	proto.Merge(s, set)
+	if len(s.LeaderZones) == 0 && s.GetLeaderZone() != "" {
+		s.LeaderZones = []string{s.GetLeaderZone()}
+	}
 	return s
 }
 
@@ -57,7 +68,8 @@ func (p *Pilot) changeRoles(ctx context.Context, change func(raftnode.NodeID, *p
 	a := &pb.Autopilot{Settings: old.Settings}
 	for _, m := range p.node.Members() {
 		role := roleOf(old, m.ID)
-		if change(m.ID, role); role.Zone != "" || role.Demoted {
+		change(m.ID, role)
+		if role.Zone != "" || role.Demoted {
 			a.Roles = append(a.Roles, role)
 		}
 	}

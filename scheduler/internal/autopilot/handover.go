@@ -1,0 +1,48 @@
+package autopilot
+
+import "slices"
+
+// tenure is the minimum time, in multiples of stableAfter, that a leader stays in office although
+// it could hand over to the first of the preferred zones. The previous leader may have had a reason to hand over.
+const tenure = 6
+
+// rankZone returns a zone's place among those that are preferred for the leader. The others share the last place.
+func (c cluster) rankZone(zone string) int {
+	i := slices.Index(c.leaderZones, zone)
+	if i < 0 {
+		return len(c.leaderZones)
+	}
+	return i
+}
+
+// findSuccessor returns the voter in the most preferred zone that could lead now.
+func (c cluster) findSuccessor(chosen voters) (_ member, ok bool) {
+	fit := filter(chosen, func(m member) bool { return m.Voter && m.ready && c.isStable(m) && !m.Leader })
+	if len(fit) == 0 {
+		return member{}, false
+	}
+	return slices.MinFunc(fit, func(a, b member) int { return c.rankZone(a.zone) - c.rankZone(b.zone) }), true
+}
+
+// planHandoverTo makes way for a leader that keeps its vote.
+func (c cluster) planHandoverTo(chosen voters) []step {
+	next, ok := c.findSuccessor(chosen)
+	if !ok {
+		return nil
+	}
+	return []step{{action: transfer, member: next.Peer, why: "this leader is to give up its vote"}}
+}
+
+// planHandover moves the leader to a zone that is preferred to its own. If the first zone has
+// failed, that explains the election, and the next zone need not wait for the tenure.
+func (c cluster) planHandover() []step {
+	next, ok := c.findSuccessor(c.chooseVoters())
+	if !ok || c.rankZone(next.zone) >= c.rankZone(c.leader().zone) {
+		return nil
+	}
+	isFirstZoneUp := slices.ContainsFunc(c.members, func(m member) bool { return c.rankZone(m.zone) == 0 && m.isHealthy() })
+	if isFirstZoneUp && c.led < tenure*c.stableAfter {
+		return nil
+	}
+	return []step{{action: transfer, member: next.Peer, why: "it is in a preferred zone, " + next.zone}}
+}
