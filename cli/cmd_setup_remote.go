@@ -37,6 +37,7 @@ func newSetupRemote(e *env) *cobra.Command {
 	}
 	c.Flags().BoolVar(&showProtocol, "protocol", false, "print the version of the requests that it takes")
 	c.Flags().Bool(setup.RemoteSettingsFlag, false, "do nothing; releases that take no settings refuse this flag")
+	c.Flags().Bool(setup.RemoteZonesFlag, false, "do nothing; releases that take no zones refuse this flag")
 	return c
 }
 
@@ -56,6 +57,8 @@ func (e *env) takeSetupStep(ctx context.Context, req setup.Request) (err error) 
 			return err
 		case req.Step == setup.StepApply:
 			return e.applyNode(ctx, f, o)
+		case req.Step == setup.StepMeasure:
+			return json.NewEncoder(e.stdout).Encode(f.MeasureRoundTrips(ctx))
 		case req.Step == setup.StepUpdateJoin:
 			m.Notify = e.printStatus
 			return m.UpdateJoin(f)

@@ -26,6 +26,7 @@ import (
 type sshOptions struct {
 	dir, pool, profile string
 	workers, packages  []string
+	zones              []string
 	teams, behindNAT   bool
 	wait               time.Duration
 }
@@ -39,11 +40,14 @@ func newSetupSSH(e *env) *cobra.Command {
 			"Workers also get git, runc and slirp4netns from apt-get or dnf.\n\n" +
 			"Name 1, 3 or 5 nodes as you would for ssh. All machines, yours too, must reach them at port 7000 of the host " +
 			"that ssh connects to; for another address, write NODE=HOST or NODE=HOST:PORT.\n\n" +
+			"If the nodes are in several datacentres, name these with --zone: in three or more, the cluster survives the loss of any one. " +
+			"The command measures the round trips between the nodes, and warns if the profile does not suit them.\n\n" +
 			"After a failure, run the command again. Later, in or beside the cluster's directory, it adds the machines that you name, " +
 			"with the package and the settings of the others. With --pool, workers join another pool, which is created if necessary. It " +
 			"upgrades no node or worker, and changes nothing on a machine of another cluster.",
 		Example: "  weir setup ssh n1 n2 n3 --worker w1 --worker w2 --teams\n" +
 			"  weir setup ssh admin@n1=10.0.1.5 --worker w1 --package weir_1.2.3_arm64.deb\n" +
+			"  weir setup ssh n1 n2 n3 --zone fra=n1 --zone ams=n2 --zone lon=n3\n" +
 			"  weir setup ssh --worker w3\n" +
 			"  weir setup ssh --worker w4 --pool arm",
 		RunE: func(c *cobra.Command, nodes []string) error {
@@ -62,11 +66,19 @@ func newSetupSSH(e *env) *cobra.Command {
 			if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
 				return err
 			}
+			wrongProfile, err := s.measureRoundTrips()
+			if err != nil {
+				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+			}
+			if err := s.confirmAtTerminal(wrongProfile); err != nil {
+				return err
+			}
 			s.noteState("the machines are partly set up\nThe services that have started keep running.")
 			return s.setUpMachines(c.Context())
 		},
 	}
 	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
+	c.Flags().StringArrayVar(&o.zones, "zone", nil, "put nodes into a zone, such as their datacentre: `zone=node,...`; may be repeated")
 	c.Flags().BoolVar(&o.teams, "teams", false, setupTeamsHelp+"; it also holds for workers that you add later")
 	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: the package of the other machines, or else this program)")
 	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` for the cluster's keys and files")
@@ -97,6 +109,7 @@ type sshSetup struct {
 	pins          []mtls.Pin
 	members       []*pb.Member
 	nodeVersions  []string
+	runningZones  map[string]string // by the names of the nodes that have one
 	agreedLevel   uint32
 	listedPools   []*pb.Pool
 	listedWorkers []*pb.Worker
@@ -108,6 +121,7 @@ type sshMachine struct {
 	sshshell.Destination
 	address    string      // HOST or HOST:PORT after =
 	node       *setup.Node // nil: it is only a worker
+	zone       string      // of --zone
 	workerName string      // empty: it is only a node
 	remote     *setup.Remote
 	identity   setup.Identity // what it is in the cluster already
@@ -135,6 +149,9 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 		}
 		if err == nil {
 			err = s.recognizeMachine(m)
+		}
+		if err == nil {
+			err = s.recordZone(m)
 		}
 		if errs = append(errs, m.describeError(err)); err == nil {
 			open, remotes = append(open, m), append(remotes, m.remote)
@@ -251,6 +268,7 @@ func (s *sshSetup) setUpMachines(ctx context.Context) error {
 			return err
 		}
 	}
+	s.reportZones(ctx, admin)
 	return s.testCluster(ctx, f, admin)
 }
 

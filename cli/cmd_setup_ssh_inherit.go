@@ -131,6 +131,9 @@ func (s *sshSetup) prepareProgram(m *sshMachine) (said string, err error) {
 	if err := s.checkNewNodeLevel(m, m.remote.ReadPreparedLevel); err != nil {
 		return "", err
 	}
+	if err := s.checkTakesZone(m); err != nil {
+		return "", err
+	}
 	switch running := strings.Join(s.nodeVersions, " and "); {
 	case !m.remote.WillInstall() && m.hasOtherVersion:
 		said += fmt.Sprintf("warning: it keeps its weir %s, but the nodes run %s: see `weir setup upgrade`\n", version, running)

@@ -33,8 +33,12 @@ func (s *sshSetup) learnMembers(ctx context.Context) error {
 	}
 	defer cl.Close()
 	var newest *pb.NodeStatus
+	s.runningZones = map[string]string{}
 	for _, r := range cl.Survey(ctx) {
 		s.noteVersion(r.Status)
+		if r.Status.GetZone() != "" {
+			s.runningZones[r.Status.Name] = r.Status.Zone
+		}
 		if len(r.Status.GetMembers()) > 0 && r.Status.CommitIndex >= newest.GetCommitIndex() {
 			newest = r.Status
 		}

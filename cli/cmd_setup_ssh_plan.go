@@ -63,6 +63,9 @@ func (s *sshSetup) makePlan(ctx context.Context, nodes []string, isGiven func(fl
 		return err
 	}
 	s.plan.Teams = s.plan.Teams || s.teams
+	if err := s.planZones(); err != nil {
+		return err
+	}
 	if err := s.planWorkers(ctx); err != nil {
 		return err
 	}
@@ -220,7 +223,7 @@ func (s *sshSetup) saveFiles(ctx context.Context) (setupFiles, error) {
 	if err := errors.Join(s.rememberPackages(), s.savePoolCapability()); err != nil {
 		return setupFiles{}, err
 	}
-	if len(s.added)+len(s.plan.Others) > 0 { // the old files of the first nodes would let them begin a cluster
+	if len(s.added)+len(s.plan.Others)+len(s.zones) > 0 { // the old files of the first nodes would let them begin a cluster, or lack zones
 		if err := s.dir.writePlan(s.plan); err != nil {
 			s.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", s.dir, err)
 		}

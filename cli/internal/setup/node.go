@@ -34,6 +34,9 @@ func formatNodeConfig(f NodeFile, join []string, bootstrapExpect string) config 
 	var b strings.Builder
 	fmt.Fprintf(&b, "# From weir setup. The keys are the flags of `weir server`; see its --help.\n\n")
 	fmt.Fprintf(&b, "name: %q\nadvertise: %q\nlisten: %q\n", self.Name, self.Address(), ":"+self.Port)
+	if zone := f.Zones[self.Name]; zone != "" {
+		fmt.Fprintf(&b, "zone: %q\n", zone)
+	}
 	if bootstrapExpect != "" {
 		fmt.Fprintf(&b, "bootstrap-expect: %s\n", bootstrapExpect)
 	}

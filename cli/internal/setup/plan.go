@@ -38,6 +38,7 @@ type Plan struct {
 	Teams  bool   `json:"teams,omitempty"`  // weir setup ssh gives all workers --teams
 
 	Logins map[string]string `json:"logins,omitempty"` // by a node's name: its destination for ssh
+	Zones  map[string]string `json:"zones,omitempty"`  // by a node's name; releases up to 0.5.0 ignore and drop them
 
 	// Releases up to 0.4.0 wrote neither of these, and drop them when they extend a plan.
 	Workers  []PlannedWorker `json:"workers,omitempty"`  // those that weir setup ssh has added
@@ -126,6 +127,9 @@ func (p Plan) checkSettings() error {
 		if err := fsm.ValidateName("node", n.Name); err != nil {
 			return err
 		}
+		if err := fsm.ValidateZone(p.Zones[n.Name]); err != nil {
+			return err
+		}
 		for _, earlier := range nodes[:i] {
 			if earlier.Host == n.Host {
 				return fmt.Errorf("host %s is named twice: each node needs a machine of its own", n.Host)
@@ -143,6 +147,14 @@ func (p Plan) AllNodes() []Node { return slices.Concat(p.Nodes, p.Added) }
 
 // knownNodes also returns the members that set-up has no keys for.
 func (p Plan) knownNodes() []Node { return slices.Concat(p.AllNodes(), p.Others) }
+
+// SetZone notes the zone of a node.
+func (p *Plan) SetZone(node, zone string) {
+	if p.Zones == nil {
+		p.Zones = map[string]string{}
+	}
+	p.Zones[node] = zone
+}
 
 // SetMembers notes the members of the running cluster that the plan lacks.
 func (p *Plan) SetMembers(members []*pb.Member) {

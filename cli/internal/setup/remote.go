@@ -32,7 +32,8 @@ type Step string
 
 // The steps, in their order.
 const (
-	StepCheck          Step = "check" // changes nothing, and does not miss what Remote.Install brings
+	StepCheck          Step = "check"   // changes nothing, and does not miss what Remote.Install brings
+	StepMeasure        Step = "measure" // prints a node's round trips; only with RemoteZonesFlag
 	StepInstallProgram Step = "install-program"
 	StepCheckInstalled Step = "check-installed" // changes nothing
 	StepApply          Step = "apply"
@@ -47,6 +48,9 @@ const RemoteProtocol = "weir setup protocol 1"
 // RemoteSettingsFlag is a flag of weir setup remote in the releases after 0.4.0. These take further settings and a
 // proxy, and test the work directory.
 const RemoteSettingsFlag = "takes-settings"
+
+// RemoteZonesFlag is a flag of weir setup remote in the releases after 0.5.0. These know Plan.Zones and StepMeasure.
+const RemoteZonesFlag = "takes-zones"
 
 // Remote is a machine that weir setup ssh is logged in to.
 type Remote struct {

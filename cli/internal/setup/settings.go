@@ -38,7 +38,7 @@ var sharedKeys = map[string][]string{
 
 // ownKeys are the settings that set-up chooses for each machine.
 var ownKeys = map[string][]string{
-	NodeConfig:   {"name", "advertise", "listen", "bootstrap-expect", "join", "profile", "tls-dir", "data-dir", "log-json"},
+	NodeConfig:   {"name", "advertise", "listen", "zone", "bootstrap-expect", "join", "profile", "tls-dir", "data-dir", "log-json"},
 	WorkerConfig: {"connect", "name", "pool", "slots", "extra-slots", "allow-sandbox", "allow-obuilder", "teams", "state-dir", "work-dir", "log-json"},
 }
 

@@ -1,0 +1,31 @@
+//go:build linux
+
+package packages
+
+import (
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// The manual's cluster in three zones gets a second node in one of them, and then loses that zone.
+func TestSetupWithZones(t *testing.T) {
+	testenv.ReleaseOnly(t)
+	own, named := bootForChanges(t)
+	said := own.expect(createSites, 0, "The cluster works")
+	t.Log(said)
+	checkSays(t, said, "the longest round trip between nodes takes", "The cluster survives the loss of any zone.")
+	own.expect(createSites, 0, "The cluster survives the loss of any zone.")
+	own.expect(sshCommand+"n1 --zone ams=n1", 2, "it is a node already, and not in zone ams")
+
+	said = own.expect(addToZone, 0, "The cluster survives the loss of any zone.")
+	t.Log(said)
+	own.await("weir raft autopilot health" + asAdmin + " | grep 'n4 *fra *standby'")
+	named["n1"].expect("cat /etc/weir/node.yaml", 0, "n4.example.org:7000")
+
+	for _, name := range []string{"n1", "n4"} {
+		named[name].run("systemctl kill --signal KILL weir-server; systemctl stop weir-server")
+	}
+	own.run("weir submit --connect weir-cluster/ci.cap --pool linux -- true")
+	own.await("weir status" + asAdmin + " | grep 'would not survive the loss of zone ams or lon'")
+}
