@@ -38,7 +38,7 @@ func TestAutopilot(t *testing.T) {
 		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"}, "n5": {"--zone=b", "--standby"},
 	}})
 	raft := func(args string) string { return w.ok(w.adminAt, strings.Fields("raft "+args)...) }
-	n1, n2, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[4]
+	n1, n2, n3, n4, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[2], w.cluster.Nodes[3], w.cluster.Nodes[4]
 	w.createClient("tests")
 	w.worker("p", "w", w.createPool("p", nil), 1)
 	build := w.gatedJob("p", "build")
@@ -55,11 +55,25 @@ func TestAutopilot(t *testing.T) {
 			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
 		}
 	}
-	raft("autopilot set --leader-zone=")
+	raft("autopilot set --leader-zone a,c")
+	w.checkRefused(w.weir(w.adminAt, "raft", "autopilot", "set", "--leader-zone", "a,c,a"), 4, "names a twice")
+	if out := strings.Join(strings.Fields(raft("autopilot get -o json=v2")), ""); !strings.Contains(out, `"leader_zone":"a","leader_zones":["a","c"]`) {
+		t.Errorf("the settings are %s", out)
+	}
 
 	w.awaitOutput("raft autopilot health", "n1 a ", "n2 b ", "n3 c ", "n4 a ", "n5 b ") // a dead node cannot tell its zone
+	w.awaitOutput("status", "The cluster survives the loss of any zone.")
 	w.killNode(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
+	w.waitUntil("a leader in zone a again", func() bool { return w.status(n4).GetState() == "leader" })
+
+	// Zone a is lost. It keeps its vote, and the second zone of the list leads.
+	w.killNode(n4)
+	w.waitUntil("a leader in zone c", func() bool { return w.status(n3).GetState() == "leader" })
+	w.awaitOutput("status", "would not survive the loss of zone b or c", "n4 (zone a, silent)")
+	w.untilMembers("(n1) n2 n3 n4 (n5)")
+	w.restartNode(n4)
+	raft("autopilot set --leader-zone=")
 	w.waitUntil("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
 	w.restartNode(n1)
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
