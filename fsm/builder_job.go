@@ -125,6 +125,9 @@ func (j *Job) validateAttempts(s *State) error {
 		if a.Held && (a.Outcome == nil || j.Concurrency == "") || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
 			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
+		if a.Reservation != nil && !a.Reservation.isValidFor(j) {
+			return fmt.Errorf("attempt %d has a reservation that is out of range", a.No)
+		}
 		if err := validateTimes("it", a.Started, a.Ended, a.RenewalTimeout); err != nil {
 			return fmt.Errorf("attempt %d: %w", a.No, err)
 		}

@@ -29,8 +29,8 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	s.countPins(j, +1)
 	s.rememberKey(j, c.GetKey())
 	if to := c.GetGrantTo(); to != "" {
-		if w, r := s.checkGrant(j, to, c.GetLeashMs()); r == nil {
-			return s.startAttempt(nil, j, w, c.GetLeashMs())
+		if w, r := s.checkGrant(j, to, c.GetLeashMs(), nil); r == nil {
+			return s.startAttempt(nil, j, w, c.GetLeashMs(), nil)
 		}
 	}
 	s.storeJob(nil, j)

@@ -14,16 +14,17 @@ func (s *State) grantLease(c *pb.GrantLease) Result {
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	w, r := s.checkGrant(j, c.GetWorker(), c.GetLeashMs())
+	reservation := reservationOf(c.GetReservation())
+	w, r := s.checkGrant(j, c.GetWorker(), c.GetLeashMs(), reservation)
 	if r != nil {
 		return Result{Refusal: r}
 	}
 	next := cloneJob(j)
 	s.tradePlaces(j, next, JobID(c.GetInPlaceOf()))
-	return s.startAttempt(j, next, w, c.GetLeashMs())
+	return s.startAttempt(j, next, w, c.GetLeashMs(), reservation)
 }
 
-func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64) (*Worker, *Refusal) {
+func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64, reservation *Reservation) (*Worker, *Refusal) {
 	if j.State != pb.JobState_JOB_STATE_QUEUED {
 		return nil, refusal(Refused, "job %d is not queued: its state is %s", j.ID, StateName(j.State))
 	}
@@ -34,8 +35,8 @@ func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64) (*Worker
 	if r := s.checkNotPaused(w); r != nil {
 		return nil, r
 	}
-	if w.freeFor(j) < j.Slots {
-		return nil, refusal(Refused, "job %d needs %s, but worker %s has only %d of %d free", j.ID, countWithNoun(j.Slots, "slot"), w.Name, w.freeFor(j), w.Slots)
+	if r := w.checkSlots(j, reservation); r != nil {
+		return nil, r
 	}
 	for _, l := range j.Labels {
 		if !slices.Contains(w.Labels, l) {
@@ -49,8 +50,8 @@ func (s *State) checkGrant(j *Job, worker string, renewalTimeout int64) (*Worker
 }
 
 // startAttempt grants j to a worker. j replaces the record old, which is nil for a new job.
-func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64) Result {
-	a := Attempt{No: 1, Lease: s.nextLease(), Worker: w.Name, Key: w.key, Started: s.now}
+func (s *State) startAttempt(old, j *Job, w *Worker, renewalTimeout int64, reservation *Reservation) Result {
+	a := Attempt{No: 1, Lease: s.nextLease(), Worker: w.Name, Key: w.key, Started: s.now, Reservation: reservation}
 	if last := j.Last(); last != nil {
 		a.No = last.No + 1
 	}

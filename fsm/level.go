@@ -68,6 +68,7 @@ const (
 	InteractiveLevel = 14 // interactive jobs go first, and workers have extra slots for them
 	SharedJobsLevel  = 14 // clients can see each other's jobs
 
+	MemoryLevel      = 15 // workers report their resources, and a lease can reserve memory
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
 	HoldBackLevel    = 15 // a pool can hold back workers that keep failing
 )

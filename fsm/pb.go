@@ -42,7 +42,7 @@ func attemptPB(a *Attempt) *pb.Attempt {
 	return &pb.Attempt{
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
 		EndedMs: a.Ended, Outcome: a.Phases.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
-		LeashMs: a.RenewalTimeout, Held: a.Held,
+		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation),
 	}
 }
 
@@ -59,6 +59,7 @@ func WorkerPB(w *Worker) *pb.Worker {
 	return &pb.Worker{
 		Pool: w.Pool, Name: w.Name, Slots: w.Slots, Labels: labelsPB(w.Labels), Version: w.Version,
 		FirstSeenMs: w.FirstSeen, Pause: pausePB(w.Pause), Running: uint32(w.Leases), ExtraSlots: w.ExtraSlots,
+		Resources: resourcesPB(w.Resources),
 	}
 }
 

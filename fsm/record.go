@@ -94,11 +94,12 @@ type Attempt struct {
 	Worker         string
 	Key            *Digest // hash of the worker's instance key
 	Started        int64
-	Ended          int64       // 0: it runs
-	Outcome        *pb.Outcome // nil: it runs
-	Phases         Phases      // of the outcome, which itself has none
-	Log            *pb.LogInfo // nil: not complete yet
-	RenewalTimeout int64       // ms without an acknowledged renewal until the worker kills it; 0: never
+	Ended          int64        // 0: it runs
+	Outcome        *pb.Outcome  // nil: it runs
+	Phases         Phases       // of the outcome, which itself has none
+	Log            *pb.LogInfo  // nil: not complete yet
+	RenewalTimeout int64        // ms without an acknowledged renewal until the worker kills it; 0: never
+	Reservation    *Reservation // nil: it takes the job's slots, and no memory is set aside
 }
 
 // Running reports whether a worker holds the job.
@@ -180,7 +181,9 @@ type Worker struct {
 	Pause     *Pause // nil: it may get new jobs
 
 	ExtraSlots      uint32 // further slots, only for interactive jobs
-	UsedInteractive uint32 // the part of Used that interactive jobs hold; they fill the extra slots first
+	UsedInteractive uint32 // the part of Used that interactive jobs hold without a reservation; they fill the extra slots first
+
+	Resources Resources
 
 	Capability string  // id of the one that it last used; empty: unknown
 	Begun      LeaseID // the highest lease that it is known to have started

@@ -226,7 +226,7 @@ func (d *decoder) addWorker(m *pb.WorkerRecord) error {
 	return d.b.addWorker(&Worker{
 		Pool: w.GetPool(), Name: w.GetName(), Key: key, key: &key, Slots: w.GetSlots(), Labels: labelsOf(w.GetLabels()),
 		Version: w.GetVersion(), FirstSeen: w.GetFirstSeenMs(), Capability: m.GetCapability(),
-		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()), ExtraSlots: w.GetExtraSlots(),
+		Pause: pauseOf(w.GetPause()), Begun: LeaseID(m.GetBegun()), ExtraSlots: w.GetExtraSlots(), Resources: ResourcesOf(w.GetResources()),
 	})
 }
 
@@ -295,7 +295,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 		attempts = append(attempts, Attempt{
 			No: AttemptNo(v.GetNumber()), Lease: LeaseID(v.GetLease()), Worker: v.GetWorker(), Key: &key,
 			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: withoutPhases(v.GetOutcome()), Phases: phasesOf(v.GetOutcome()), Log: v.GetLog(),
-			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(),
+			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(), Reservation: reservationOf(v.GetReservation()),
 		})
 	}
 	return attempts, nil

@@ -142,6 +142,10 @@ var Settings = []Setting{
 		Help: "give a worker no jobs for a while after five attempts in a row have failed there",
 	},
 	{
+		Field: "reserve_memory", Section: "Choosing workers", Default: off, Initial: on, Max: off, Level: MemoryLevel,
+		Help: "let a job's --memory take its part of a worker's slots, and send jobs to workers that allow their limits",
+	},
+	{
 		Field: "wide_after_ms", Section: "Choosing workers", Default: 60_000, Max: MaxDuration, Level: WideJobLevel,
 		Help: "`time` a job that needs several slots waits at the head of the queue before a worker keeps slots free for it",
 	},
@@ -212,6 +216,9 @@ func (s *State) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 	}
 	if s.level < HoldBackLevel {
 		known.HoldBack = pb.Switch_SWITCH_UNSPECIFIED
+	}
+	if s.level < MemoryLevel {
+		known.ReserveMemory = pb.Switch_SWITCH_UNSPECIFIED
 	}
 	return known
 }

@@ -56,6 +56,7 @@ func newWorker(c *pb.RegisterWorker) (*Worker, error) {
 	w := &Worker{
 		Pool: c.GetPool(), Name: c.GetName(), Key: key, key: &key, Slots: max(c.GetSlots(), 1),
 		Labels: labelsOf(c.GetLabels()), Version: c.GetVersion(), Capability: c.GetCapability(), ExtraSlots: c.GetExtraSlots(),
+		Resources: ResourcesOf(c.GetResources()),
 	}
 	return w, w.validateRegistration()
 }
@@ -66,6 +67,7 @@ func (w *Worker) validateRegistration() error {
 	}
 	return cmp.Or(
 		validateSize("extra slots", int(w.ExtraSlots), MaxSlots),
+		w.Resources.validate(),
 		ValidateName("worker", w.Name),
 		ValidateLabels(labelsPB(w.Labels)),
 		validateValue("version", w.Version),
@@ -97,7 +99,7 @@ func (s *State) updateWorker(old, w *Worker) Result {
 	}
 	next := *old
 	next.Slots, next.Labels, next.Version, next.Capability = w.Slots, w.Labels, w.Version, w.Capability
-	next.ExtraSlots = w.ExtraSlots
+	next.ExtraSlots, next.Resources = w.ExtraSlots, w.Resources
 	s.workers.set(&next)
 	s.emitEvent(Event{Kind: WorkerRegistered, Pool: w.Pool, Worker: w.Name})
 	return r
@@ -105,7 +107,8 @@ func (s *State) updateWorker(old, w *Worker) Result {
 
 // hasSameOffer reports whether registering w would change nothing.
 func (old *Worker) hasSameOffer(w *Worker) bool {
-	return old.Slots == w.Slots && old.ExtraSlots == w.ExtraSlots && old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
+	return old.Slots == w.Slots && old.ExtraSlots == w.ExtraSlots && old.Resources == w.Resources &&
+		old.Version == w.Version && old.Capability == w.Capability && slices.Equal(old.Labels, w.Labels)
 }
 
 // forgetWorker removes a worker and its cache hints, which frees its name.
@@ -131,16 +134,16 @@ func (s *State) dropWorker(w *Worker) {
 // addLease counts a job's lease and its slots.
 func (w *Worker) addLease(j *Job) {
 	w.Leases++
-	w.Used += j.Slots
-	if j.Interactive {
+	w.Used += j.SlotsOf(j.Last())
+	if j.mayUseExtraSlots() {
 		w.UsedInteractive += j.Slots
 	}
 }
 
 func (w *Worker) removeLease(j *Job) {
 	w.Leases--
-	w.Used -= j.Slots
-	if j.Interactive {
+	w.Used -= j.SlotsOf(j.Last())
+	if j.mayUseExtraSlots() {
 		w.UsedInteractive -= j.Slots
 	}
 }

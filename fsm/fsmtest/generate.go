@@ -237,6 +237,9 @@ func (g *Generator) grantLease(s *fsm.State) *pb.Command {
 	}
 	c := Grant(id, g.workerName())
 	c.GetGrantLease().LeashMs, c.GetGrantLease().InPlaceOf = int64(1+g.r.IntN(9))*900, uint64(first)
+	if g.oneIn(4) {
+		c.GetGrantLease().Reservation = &pb.Reservation{Slots: uint32(1 + g.r.IntN(3)), MemoryBytes: int64(g.r.IntN(7)) << 29}
+	}
 	return c
 }
 

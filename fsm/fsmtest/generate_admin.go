@@ -16,6 +16,9 @@ func (g *Generator) registerWorker(*fsm.State) *pb.Command {
 		op.KeySha256 = Sum(g.randomName("key", 2))
 	}
 	op.Replace, op.ExtraSlots = g.oneIn(3), uint32(g.r.IntN(3))
+	if !g.oneIn(3) {
+		op.Resources = &pb.WorkerResources{MemoryBytes: int64(4+g.r.IntN(3)) << 30, StepLimits: &pb.Limits{Pids: int64(g.r.IntN(2))}}
+	}
 	if g.oneIn(3) {
 		op.Capability = g.randomName("cap-", 3)
 	}
@@ -37,7 +40,8 @@ func (g *Generator) randomPoolConfig() *pb.PoolConfig {
 		MaxQueued: int64(g.r.IntN(40)), MaxQueuedPerClient: int64(g.r.IntN(20)), KeepJobs: int64(g.r.IntN(10)),
 		KeepForMs: int64(g.r.IntN(3600 * 1000)), CachedCostMs: int64(g.r.IntN(20_000)), UncachedCostMs: int64(g.r.IntN(1_000_000)) - 1000,
 		Learn: pb.Switch(g.r.IntN(3)), Steal: pb.Switch(g.r.IntN(3)), Shares: pb.ShareRule(g.r.IntN(3)),
-		WaitLimitMs: int64(g.r.IntN(2) * g.r.IntN(60_000)), MaxUrgentPerHour: int64(g.r.IntN(6)),
+		ReserveMemory: pb.Switch(g.r.IntN(3)),
+		WaitLimitMs:   int64(g.r.IntN(2) * g.r.IntN(60_000)), MaxUrgentPerHour: int64(g.r.IntN(6)),
 		MaxUrgentPerHourTotal: int64(g.r.IntN(2) * g.r.IntN(9)),
 		MaxRunning:            int64(g.r.IntN(3) / 2 * g.r.IntN(8)), MaxRunningPerClient: int64(g.r.IntN(3) / 2 * g.r.IntN(4)), WideAfterMs: int64(g.r.IntN(2)),
 	}

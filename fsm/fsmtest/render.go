@@ -111,6 +111,9 @@ func renderAttempt(a *fsm.Attempt) string {
 	f.addFlag("cached", a.Cached)
 	f.addNumber("renewal", uint64(a.RenewalTimeout))
 	f.addFlag("held", a.Held)
+	if r := a.Reservation; r != nil {
+		f.addWord("slots=%d memory=%d", r.Slots, r.Memory)
+	}
 	if a.Outcome != nil {
 		f.addWord("ended=%d", a.Ended)
 		f.addText("outcome", RenderOutcome(a.Outcome))

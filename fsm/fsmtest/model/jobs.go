@@ -65,7 +65,7 @@ func (m *Model) submitJob(c *pb.SubmitJob) fsm.Result {
 	if id[1] != "" {
 		m.keys[id] = &requestKey{j.ID, j.Pool, string(c.GetSpecSha256()), max(m.now, c.GetKey().GetCreatedMs())}
 	}
-	if w := m.eligibleWorker(j, c.GetGrantTo(), c.GetLeashMs()); w != nil {
+	if w := m.eligibleWorker(j, c.GetGrantTo(), c.GetLeashMs(), nil); w != nil {
 		return m.startAttempt(j, w, c.GetLeashMs())
 	}
 	return fsm.Result{Job: j.ID}
@@ -122,30 +122,42 @@ func (m *Model) grantLease(c *pb.GrantLease) fsm.Result {
 	if kind != "" {
 		return refuse(kind)
 	}
-	w := m.eligibleWorker(j, c.GetWorker(), c.GetLeashMs())
+	w := m.eligibleWorker(j, c.GetWorker(), c.GetLeashMs(), c.GetReservation())
 	if w == nil {
 		return refuse(fsm.Refused)
 	}
 	m.tradePlaces(j, c.GetInPlaceOf())
-	return m.startAttempt(j, w, c.GetLeashMs())
+	result := m.startAttempt(j, w, c.GetLeashMs())
+	if r := c.GetReservation(); r != nil {
+		j.Last().Reservation = &fsm.Reservation{Slots: r.Slots, Memory: r.MemoryBytes}
+	}
+	return result
 }
 
-func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64) *fsm.Worker {
+func (m *Model) eligibleWorker(j *fsm.Job, worker string, renewalTimeout int64, r *pb.Reservation) *fsm.Worker {
 	w := m.workers[[2]string{j.Pool, worker}]
 	if j.State != queued || w == nil || w.Pause != nil || m.pools[j.Pool].pause != nil {
 		return nil
 	}
 	used, extra := uint32(0), w.ExtraSlots
 	for _, o := range m.jobsRunningOn(w) {
-		used += o.Slots
-		if o.Interactive {
+		used += o.SlotsOf(o.Last())
+		if o.Interactive && o.Last().Reservation == nil {
 			inExtra := min(o.Slots, extra)
 			used, extra = used-inExtra, extra-inExtra
 		}
 	}
-	used = min(used, w.Slots) + j.Slots
-	if j.Interactive {
-		used -= min(j.Slots, extra)
+	used = min(used, w.Slots)
+	switch {
+	case r != nil:
+		if r.Slots < j.Slots || r.MemoryBytes <= 0 || r.MemoryBytes > w.Resources.Memory*int64(r.Slots)/int64(w.Slots) {
+			return nil
+		}
+		used += r.Slots
+	case j.Interactive:
+		used += j.Slots - min(j.Slots, extra)
+	default:
+		used += j.Slots
 	}
 	lacks := func(l fsm.Label) bool { return !slices.Contains(w.Labels, l) }
 	if used > w.Slots || slices.ContainsFunc(j.Labels, lacks) || !m.canStart(j, renewalTimeout) {

@@ -42,8 +42,8 @@ func (m *Model) showPools() string {
 }
 
 func showWorker(w *fsm.Worker) string {
-	return fmt.Sprintf("%s/%s since %d: slots %d, free %d, leases %d, labels %v, key %x, capability %q, begun %d%s",
-		w.Pool, w.Name, w.FirstSeen, w.Slots, w.Free(), w.Leases, w.Labels, w.Key[:4], w.Capability, w.Begun, showPause(w.Pause))
+	return fmt.Sprintf("%s/%s since %d: slots %d, resources %v, free %d, leases %d, labels %v, key %x, capability %q, begun %d%s",
+		w.Pool, w.Name, w.FirstSeen, w.Slots, w.Resources, w.Free(), w.Leases, w.Labels, w.Key[:4], w.Capability, w.Begun, showPause(w.Pause))
 }
 
 func (m *Model) showWorkers() string {
@@ -51,8 +51,8 @@ func (m *Model) showWorkers() string {
 		counted := *w
 		for _, j := range m.jobsRunningOn(w) {
 			counted.Leases++
-			counted.Used += j.Slots
-			if j.Interactive {
+			counted.Used += j.SlotsOf(j.Last())
+			if j.Interactive && j.Last().Reservation == nil {
 				counted.UsedInteractive += j.Slots
 			}
 		}
