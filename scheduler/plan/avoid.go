@@ -96,21 +96,32 @@ func (p *Pool) updateAlternatives(w *worker) {
 // or off.
 func (p *Pool) refitAvoidedWorkers(c *class) {
 	for _, name := range c.avoid {
-		w, ok := p.workers[name]
-		if !ok || !w.connected {
-			continue
+		if w, ok := p.workers[name]; ok && w.connected {
+			p.refitToClass(w, c)
 		}
-		p.unmarkIdle(w)
-		w.fits = slices.DeleteFunc(w.fits, func(o *class) bool { return o == c })
-		if c.fitsWorker(w) {
-			w.fits = append(w.fits, c)
-		}
-		p.requeueWorker(w)
 	}
+}
+
+// refitToClass updates whether a worker considers the class's jobs.
+func (p *Pool) refitToClass(w *worker, c *class) {
+	p.unmarkIdle(w)
+	w.fits = slices.DeleteFunc(w.fits, func(o *class) bool { return o == c })
+	if c.fitsWorker(w) {
+		w.fits = append(w.fits, c)
+	}
+	p.requeueWorker(w)
 }
 
 // addAvoidingClass registers a new class in p.avoiding if it has workers to avoid.
 func (p *Pool) addAvoidingClass(c *class) {
+	if len(c.avoid) > 0 {
+		p.findAlternatives(c)
+		p.avoiding = append(p.avoiding, c)
+	}
+}
+
+// findAlternatives records the workers that can stand in for those that the class avoids, if any.
+func (p *Pool) findAlternatives(c *class) {
 	if len(c.avoid) == 0 {
 		return
 	}
@@ -121,5 +132,4 @@ func (p *Pool) addAvoidingClass(c *class) {
 		}
 	}
 	c.alternativeCount = len(c.alternatives)
-	p.avoiding = append(p.avoiding, c)
 }

@@ -17,7 +17,7 @@ const minSweepClasses = 256
 type class struct {
 	key        string
 	kind       string
-	slots      int
+	slots      int // on any worker at least; see slotsOn
 	labels     []fsm.Label
 	features   jobkind.Features
 	avoid      []string // workers that its jobs avoid while others take jobs
@@ -25,6 +25,9 @@ type class struct {
 	secretsKey string   // id of the key that a worker needs for its secrets; empty: none
 	jobs       int      // number of its jobs, in any place
 	capacity   capacity // cached for Why
+
+	request *Request  // nil: its jobs have none, or the pool ignores them
+	best    allotment // the most of request that any worker gives
 
 	interactive    bool // its jobs may use extra slots
 	tracksRunnable bool // it has had jobs with concurrency keys, or commands under a limit
@@ -54,6 +57,9 @@ func newTree[T any](less func(a, b T) bool) *btree.BTreeG[T] {
 
 // classOf returns the class for the given needs, and creates it if necessary.
 func (p *Pool) classOf(n Need) *class {
+	if n.Request != nil {
+		n.Request = p.plannedRequest(n)
+	}
 	key := n.classKey()
 	if c, ok := p.classes[key]; ok {
 		return c
@@ -65,6 +71,10 @@ func (p *Pool) classOf(n Need) *class {
 		key: key, kind: n.Kind, slots: n.slotsNeeded(), labels: n.Labels, secretsKey: n.Key, features: n.Features, avoid: n.Avoid, worker: n.Worker,
 		interactive: n.Interactive, waiting: p.rule.newBacklog(), reserved: newTree(backlogLess), prioritized: newTree(clientPriorityLess), claiming: newTree(backlogLess),
 		idleReady: newTree(waitedLonger), idlePartial: newTree(waitedLonger), deadlines: newTree(deadlineLess),
+	}
+	if n.Request != nil {
+		c.request = n.Request
+		c.best = p.findBestAllotment(c)
 	}
 	p.classes[key] = c
 	p.addAvoidingClass(c)
@@ -103,6 +113,11 @@ func (c *class) fitsWorker(w *worker) bool {
 
 // couldRun is like fitsWorker, but ignores whether the worker is connected or avoided.
 func (c *class) couldRun(w *worker) bool {
+	return c.couldRunIfLargeEnough(w) && c.isLargeEnough(w.resources)
+}
+
+// couldRunIfLargeEnough is like couldRun, but also ignores the jobs' request.
+func (c *class) couldRunIfLargeEnough(w *worker) bool {
 	return c.slots <= w.slots && c.isKindAccepted(w) && c.canDecrypt(w) && c.hasLabels(w) && c.hasFeatures(w) && c.allowsWorker(w.name)
 }
 
@@ -143,7 +158,7 @@ func (c *class) hasLabels(w *worker) bool {
 }
 
 func (c *class) addIdleWorker(w *worker) {
-	if w.idleFree >= c.slots {
+	if w.idleFree >= c.slotsOn(w) {
 		c.idleReady.Set(w)
 		c.free += w.idleFree
 	} else {
@@ -152,7 +167,7 @@ func (c *class) addIdleWorker(w *worker) {
 }
 
 func (c *class) removeIdleWorker(w *worker) {
-	if w.idleFree >= c.slots {
+	if w.idleFree >= c.slotsOn(w) {
 		c.idleReady.Delete(w)
 		c.free -= w.idleFree
 	} else {

@@ -14,11 +14,11 @@ func (p *Pool) WaitingSlots() (slots int) {
 	for _, w := range p.workers {
 		hasWorkers = hasWorkers || w.connected
 	}
-	counted := map[*class]bool{}
+	counted := map[*class]int{} // the slots of one job
 	for _, c := range p.classes {
 		if c.jobs > 0 && (!hasWorkers || p.hasWorkerFor(c)) {
-			counted[c] = true
-			slots += c.slots * (c.waiting.Len() + c.claiming.Len() + c.reserved.Len())
+			counted[c] = p.typicalSlots(c)
+			slots += counted[c] * (c.waiting.Len() + c.claiming.Len() + c.reserved.Len())
 		}
 	}
 	taken := map[*limit]int{}
@@ -37,11 +37,11 @@ func (p *Pool) hasWorkerFor(c *class) bool {
 
 // slotsOverLimits returns the slots of admitted jobs that could not all start. Each lane admits as
 // many jobs as its limits have room for, but several lanes may share a limit.
-func (p *Pool) slotsOverLimits(counted map[*class]bool, taken map[*limit]int) (slots int) {
+func (p *Pool) slotsOverLimits(counted map[*class]int, taken map[*limit]int) (slots int) {
 	for _, l := range p.lanesInOrder() {
 		l.admitted.Scan(func(j *job) bool {
 			isLastLane := l.stage == limitStage || j.lanes[limitStage] == nil
-			if !counted[j.class] || !isLastLane || j.place == limited || j.place == granted {
+			if counted[j.class] == 0 || !isLastLane || j.place == limited || j.place == granted {
 				return true
 			}
 			limits := l.limits
@@ -49,7 +49,7 @@ func (p *Pool) slotsOverLimits(counted map[*class]bool, taken map[*limit]int) (s
 				limits = slices.Concat(first.limits, limits)
 			}
 			if !takeFromLimits(limits, taken) {
-				slots += j.slots()
+				slots += counted[j.class]
 			}
 			return true
 		})
@@ -58,9 +58,9 @@ func (p *Pool) slotsOverLimits(counted map[*class]bool, taken map[*limit]int) (s
 }
 
 // slotsBehindKeys returns the slots of jobs that only wait for earlier ones with their key to start.
-func (p *Pool) slotsBehindKeys(counted map[*class]bool, taken map[*limit]int) (slots int) {
+func (p *Pool) slotsBehindKeys(counted map[*class]int, taken map[*limit]int) (slots int) {
 	for _, l := range p.lanesInOrder() {
-		if l.stage != keyStage || !counted[l.class] {
+		if l.stage != keyStage || counted[l.class] == 0 {
 			continue
 		}
 		limits := []*limit{l.limits[0], p.poolLimit, p.clientLimit(l.client)}
@@ -68,7 +68,7 @@ func (p *Pool) slotsBehindKeys(counted map[*class]bool, taken map[*limit]int) (s
 			if !takeFromLimits(limits, taken) {
 				return false
 			}
-			slots += j.slots()
+			slots += counted[j.class]
 			return true
 		})
 	}

@@ -23,7 +23,7 @@ func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	p.InvalidateCapacity()
 	r := Reason{Why: p.Why(id, ahead)}
 	if j, ok := p.jobs[id]; ok {
-		r.Details = p.explainDetails(j)
+		r.Details = append(p.explainRequest(j), p.explainDetails(j)...)
 	}
 	return r
 }
@@ -36,7 +36,7 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	case !ok:
 		return "about to be scheduled"
 	case j.isClaimed():
-		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slots()), j.worker.name, max(j.worker.freeSlots(), 0))
+		return fmt.Sprintf("waiting for %s on worker %q, which has %d free", slotCount(j.slotsOn(j.worker)), j.worker.name, max(j.worker.freeSlots(), 0))
 	case j.place == granted:
 		return fmt.Sprintf("about to start on worker %q", j.worker.name)
 	case j.place == reserved:
@@ -48,8 +48,10 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	switch {
 	case c.unavailable != "":
 		return c.unavailable
+	case j.passedOverAt != 0 && j.class.asksForMemory():
+		return fmt.Sprintf("waiting for a worker with enough free slots for %v", allotment{memory: j.class.best.memory})
 	case j.passedOverAt != 0:
-		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.slots()))
+		return fmt.Sprintf("waiting for a worker with %s free", slotCount(j.class.slots))
 	}
 	return fmt.Sprintf("%s; %d of %s in use on the %s that can run it", p.describeTurn(j, ahead), c.busy, slotCount(c.slots), workerCount(c.workers))
 }
@@ -220,7 +222,10 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 	if largest.slots < c.slots {
 		return nil, fmt.Sprintf("the job needs %s on one worker, but the largest suitable worker has %d", slotCount(c.slots), largest.slots)
 	}
-	able = slices.DeleteFunc(able, func(w *worker) bool { return w.slots < c.slots })
+	able = slices.DeleteFunc(able, func(w *worker) bool { return w.slots < c.slots || !c.isLargeEnough(w.resources) })
+	if len(able) == 0 {
+		return nil, p.explainReturnWait(c)
+	}
 	for _, w := range able {
 		if w.isActive() && !c.avoidsWorker(w) {
 			fit = append(fit, w)

@@ -27,8 +27,11 @@ func (w *worker) freeExtraSlots() int {
 
 // hasExtraSlotsFor reports whether a job of the class could start in the worker's extra slots.
 func (w *worker) hasExtraSlotsFor(c *class) bool {
-	return c.interactive && c.slots <= w.freeExtraSlots()
+	return c.mayUseExtraSlotsOf(w) && c.slots <= w.freeExtraSlots()
 }
+
+// mayUseExtraSlotsOf excludes jobs that reserve memory, since an extra slot brings none with it.
+func (c *class) mayUseExtraSlotsOf(w *worker) bool { return c.interactive && !c.reservesMemoryOn(w) }
 
 // extraTurnLess orders the jobs that wait for extra slots: urgent ones first, then by the slots that
 // their clients hold for interactive jobs, and then for all.
@@ -77,7 +80,7 @@ func (p *Pool) fillExtraSlot() bool {
 // mayTakeExtraSlot reports whether a job has passed its limits, and is not about to start anyway.
 func (j *job) mayTakeExtraSlot() bool {
 	if j.place == reserved {
-		return !j.worker.enqueued || j.worker.freeSlots() < j.slots()
+		return !j.worker.enqueued || j.worker.freeSlots() < j.slotsOn(j.worker)
 	}
 	return j.place == waiting || j.place == claiming
 }
@@ -129,7 +132,7 @@ func (p *Pool) preferInteractive(w *worker, own *job) *job {
 	}
 	best := own
 	for _, c := range w.fits { // the order does not matter
-		if !c.interactive || c.slots > w.freeSlots() {
+		if !c.interactive || c.slotsOn(w) > w.freeSlots() {
 			continue
 		}
 		if j := higherPriorityJob(c.prioritized, own); j != nil && priorityLess(j, best) {
@@ -146,6 +149,9 @@ func (p *Pool) explainExtraSlots(c *class) []string {
 		return nil
 	}
 	workers, _ := p.suitableWorkers(c)
+	if slices.ContainsFunc(workers, c.reservesMemoryOn) {
+		return []string{"a command with --memory cannot use extra slots, which have no memory of their own"}
+	}
 	all, free := 0, 0
 	for _, w := range workers {
 		all += w.extraSlots

@@ -1,6 +1,8 @@
 package plan
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -78,6 +80,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 		p.CachesLost(e.Worker)
 	case fsm.WorkerForgotten:
 		p.ClearFailures(e.Worker)
+		p.giveUpOnWorker(e.Worker)
 	case fsm.JobSettled:
 		p.Remove(e.Job)
 	}
@@ -104,10 +107,15 @@ func (p *Pool) Rebuild(s *fsm.State, pool *fsm.Pool) {
 		p.awaitRetry(j)
 	}
 	for record := range s.Workers(pool.Name) {
-		if w, ok := p.workers[record.Name]; record.Pause == nil && (!ok || !w.connected) {
+		if w, ok := p.workers[record.Name]; ok && w.connected {
+			continue
+		}
+		p.awaitReturn(record)
+		if record.Pause == nil {
 			p.awaitWorker(record)
 		}
 	}
+	p.updateBestAllotments()
 	for j, a := range s.Holds() {
 		if j.Pool == pool.Name {
 			p.HoldKey(a.Lease, j.Concurrency, j.AtMost)
@@ -141,12 +149,27 @@ func IsQueued(s *fsm.State, id fsm.JobID) bool {
 
 // JobOf returns a job as the planner sees it.
 func JobOf(j *fsm.Job) Job {
+	spec := decodeSpec(j)
 	return Job{
 		ID: j.ID, Urgent: j.Urgent, FairStart: j.FairStart, QueuedAt: queuedAt(j), Client: j.Client, Hint: j.Hint,
 		Priority: j.Priority, GoesFirst: j.GoesFirst, Concurrency: j.Concurrency, AtMost: j.AtMost, Lost: lostWorkers(j),
-		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j), Avoid: avoidedWorkers(j),
-			Worker: jobkind.KeptOn(j.Spec), Interactive: j.Interactive},
+		Need: Need{Kind: jobkind.OfBytes(j.Spec), Slots: j.Slots, Labels: j.Labels, Key: secretsKeyOf(j), Features: featuresOf(j, spec), Avoid: avoidedWorkers(j),
+			Worker: jobkind.KeptOn(j.Spec), Interactive: j.Interactive, Request: RequestOf(spec)},
 	}
+}
+
+// decodeSpec returns a job's spec. One that cannot be read asks for nothing: its worker refuses it.
+func decodeSpec(j *fsm.Job) *pb.JobSpec {
+	spec := new(pb.JobSpec)
+	if proto.Unmarshal(j.Spec, spec) != nil {
+		return nil
+	}
+	return spec
+}
+
+// IsMemoryReserved reports whether an attempt has all the memory that its job asks for.
+func IsMemoryReserved(j *fsm.Job, a *fsm.Attempt) bool {
+	return a.Reservation != nil && a.Reservation.Memory >= jobkind.TotalMemory(decodeSpec(j))
 }
 
 func queuedAt(j *fsm.Job) int64 {
@@ -166,8 +189,10 @@ func secretsKeyOf(j *fsm.Job) string {
 
 // featuresOf returns the features that a job requires. The concurrency key is taken from the job's
 // record, because the state enforces that one and does not read specs.
-func featuresOf(j *fsm.Job) jobkind.Features {
-	required := jobkind.RequiredByBytes(j.Spec)
+func featuresOf(j *fsm.Job, spec *pb.JobSpec) (required jobkind.Features) {
+	if spec != nil {
+		required = jobkind.Required(spec)
+	}
 	if j.Concurrency != "" {
 		required |= jobkind.ConcurrencyKey
 	}
@@ -176,7 +201,7 @@ func featuresOf(j *fsm.Job) jobkind.Features {
 
 func leaseOf(j *fsm.Job, a *fsm.Attempt) Lease {
 	return Lease{
-		ID: a.Lease, Job: j.ID, Worker: a.Worker, Slots: j.Slots, Client: j.Client, Hint: j.Hint,
+		ID: a.Lease, Job: j.ID, Worker: a.Worker, Slots: j.SlotsOf(a), HasMemory: a.Reservation != nil, Client: j.Client, Hint: j.Hint,
 		Started: a.Started, Cached: a.Cached, Key: j.Concurrency, AtMost: j.AtMost, Interactive: j.Interactive,
 	}
 }
@@ -186,7 +211,8 @@ func PolicyOf(l *pb.PoolConfig) Policy {
 	return Policy{
 		ByLoad: l.Shares == pb.ShareRule_SHARE_RULE_LOAD, Steal: l.Steal == pb.Switch_SWITCH_ON, Learn: l.Learn == pb.Switch_SWITCH_ON,
 		MaxRunning: int(l.MaxRunning), MaxRunningPerClient: int(l.MaxRunningPerClient), WideAfter: l.WideAfterMs,
-		HoldBack: l.HoldBack == pb.Switch_SWITCH_ON,
+		HoldBack:      l.HoldBack == pb.Switch_SWITCH_ON,
+		ReserveMemory: l.ReserveMemory == pb.Switch_SWITCH_ON,
 	}
 }
 

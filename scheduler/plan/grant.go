@@ -9,9 +9,10 @@ import (
 // grantJob decides that the worker runs the job.
 func (p *Pool) grantJob(w *worker, j *job) {
 	claimant := j.worker
+	j.occupancy = j.class.occupancyOn(w)
 	if w.claim != nil && w.claim != j && !p.rule.passesClaim(j, w.claim) && !w.hasExtraSlotsFor(j.class) {
 		j.fillsFor = w.claim.id
-		w.filling += j.slots()
+		w.filling += j.occupancy.slots
 	}
 	p.unlinkJob(j)
 	if j.tradedWith != nil && p.isLoneCommand(j) {
@@ -27,20 +28,31 @@ func (p *Pool) grantJob(w *worker, j *job) {
 	}
 	j.place, j.worker = granted, w
 	p.queued--
-	p.occupySlots(w, j.hint, j.class)
-	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.key != ""}
+	p.occupySlots(w, j.hint, j.occupancy)
+	g := Grant{Job: j.id, Worker: w.name, RenewalTimeout: j.key != "", Reservation: j.class.reservationOn(w)}
 	if other := j.inPlaceOf(); other != nil {
 		g.InPlaceOf = other.id
 	}
 	p.grants = append(p.grants, g)
 }
 
+// occupancy is what a decision takes of its worker. It is recorded, since the worker may reconnect with
+// another size before the outcome is known.
+type occupancy struct {
+	slots       int
+	mayUseExtra bool
+}
+
+func (c *class) occupancyOn(w *worker) occupancy {
+	return occupancy{slots: c.slotsOn(w), mayUseExtra: c.mayUseExtraSlotsOf(w)}
+}
+
 // occupySlots takes slots for a decision whose outcome is not known yet. The worker counts as having
 // the hint's cache at once.
-func (p *Pool) occupySlots(w *worker, hint string, c *class) {
-	w.pending += c.slots
-	if c.interactive {
-		w.pendingInteractive += c.slots
+func (p *Pool) occupySlots(w *worker, hint string, taken occupancy) {
+	w.pending += taken.slots
+	if taken.mayUseExtra {
+		w.pendingInteractive += taken.slots
 		p.starts++
 		w.lastInteractive = p.starts
 	}
@@ -53,10 +65,10 @@ func (p *Pool) occupySlots(w *worker, hint string, c *class) {
 	}
 }
 
-func (p *Pool) vacateSlots(w *worker, hint string, c *class) {
-	w.pending -= c.slots
-	if c.interactive {
-		w.pendingInteractive -= c.slots
+func (p *Pool) vacateSlots(w *worker, hint string, taken occupancy) {
+	w.pending -= taken.slots
+	if taken.mayUseExtra {
+		w.pendingInteractive -= taken.slots
 		p.mayFillExtraSlot = true
 	}
 	if warm := p.warming[hint]; len(warm) > 1 {
@@ -85,13 +97,13 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 	}
 	w := j.worker
 	if j.fillsFor != 0 {
-		w.filling -= j.slots()
+		w.filling -= j.occupancy.slots
 	}
 	j.place, j.worker = nowhere, nil
 	p.queued++
 	p.uncountGrant(j)
 	p.adjustUsage(j.client, j.key, j.keyMax, func(g *limit) { g.pending-- })
-	p.vacateSlots(w, j.hint, j.class)
+	p.vacateSlots(w, j.hint, j.occupancy)
 	back := j.requeued
 	if back == nil && waits {
 		back = p.originalJob(j)
@@ -111,10 +123,11 @@ func (p *Pool) ResolveGrant(id fsm.JobID, waits bool) {
 // Suggestion is the decision for a job that is being submitted: a grant for the same command,
 // or none.
 type Suggestion struct {
-	worker *worker
-	hint   string
-	class  *class
-	client string
+	worker    *worker
+	hint      string
+	class     *class
+	client    string
+	occupancy occupancy
 }
 
 // Worker returns the worker to grant the job to, or "".
@@ -136,15 +149,17 @@ func (p *Pool) Suggest(j Job) *Suggestion {
 		return s
 	}
 	p.unmarkIdle(s.worker)
-	p.occupySlots(s.worker, s.hint, s.class)
+	s.occupancy = s.class.occupancyOn(s.worker)
+	p.occupySlots(s.worker, s.hint, s.occupancy)
 	p.adjustUsage(s.client, "", 0, func(g *limit) { g.pending++ })
 	p.requeueWorker(s.worker)
 	p.matchWorkers()
 	return s
 }
 
+// suggestWorker leaves jobs that ask for memory to the queue, since a submit carries no reservation.
 func (p *Pool) suggestWorker(j Job, c *class) *worker {
-	if !p.limitsAllow(j, c) || c.free-p.unplaced < c.slots {
+	if c.asksForMemory() || !p.limitsAllow(j, c) || c.free-p.unplaced < c.slots {
 		return nil
 	}
 	lost := p.lostOrFailed(j)
@@ -177,6 +192,6 @@ func (p *Pool) Withdraw(s *Suggestion) {
 		return
 	}
 	p.adjustUsage(s.client, "", 0, func(g *limit) { g.pending-- })
-	p.vacateSlots(s.worker, s.hint, s.class)
+	p.vacateSlots(s.worker, s.hint, s.occupancy)
 	p.matchWorkers()
 }

@@ -144,7 +144,7 @@ func (p *Pool) advanceHolds() {
 func (p *Pool) lendToOtherClient(w *worker) {
 	canStart := func(j *job) bool {
 		c := j.class
-		return j.place == waiting && !c.interactive && c.couldRun(w) && j.slots() <= w.freeSlots() && !slices.Contains(c.avoid, w.name)
+		return j.place == waiting && !c.interactive && c.couldRun(w) && j.slotsOn(w) <= w.freeSlots() && !slices.Contains(c.avoid, w.name)
 	}
 	var best *job
 	for client, u := range p.usages { // the order does not matter

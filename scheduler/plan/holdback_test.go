@@ -96,7 +96,7 @@ func (h *failingHistory) startGrants() {
 		for _, g := range h.TakeGrants() {
 			j := h.jobs[g.Job]
 			l := Lease{
-				ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(j.slots()),
+				ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(j.occupancy.slots),
 				Client: j.client, Hint: j.hint, Started: h.now, Interactive: j.class.interactive,
 			}
 			h.running = append(h.running, l)

@@ -87,7 +87,7 @@ func checkUsages(t *testing.T, p *Pool) {
 	for _, j := range p.jobs {
 		jobs[j.client]++
 		if j.isCounted {
-			held[j.client] += j.slots()
+			held[j.client] += j.occupancy.slots
 		}
 		if j.usage != p.usages[j.client] {
 			t.Errorf("job %d has a forgotten usage", j.id)

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"fmt"
 	"strconv"
 
 	"github.com/weirbuild/weir/fsm"
@@ -17,6 +18,7 @@ type Need struct {
 	Features    jobkind.Features // a worker must support all of them
 	Worker      string           // the only worker that can run it; empty: any
 	Interactive bool             // it may use a worker's extra slots
+	Request     *Request         // nil: it asks for no limits
 }
 
 // Job holds the properties of a queued job that affect decisions.
@@ -57,12 +59,14 @@ type job struct {
 	usage          *usage // its client's
 	hint           string
 	class          *class
-	worker         *worker // the worker that it is reserved for, claims or is granted to; otherwise nil
-	cost           int64   // its part of the worker's workload while it is reserved
-	queuedAt       int64   // see Job.QueuedAt
-	reservedAt     int64   // when it began to wait for a cache, in ms; 0: not yet
-	deadline       int64   // while it is reserved: from when any idle worker takes it, in ms; 0: never
-	waitEnd        int64   // from when it no longer waits for a cache even in a full pool, in ms; 0: it has not waited yet
+	request        *Request  // as in Need; that of its class may differ
+	occupancy      occupancy // while it is granted
+	worker         *worker   // the worker that it is reserved for, claims or is granted to; otherwise nil
+	cost           int64     // its part of the worker's workload while it is reserved
+	queuedAt       int64     // see Job.QueuedAt
+	reservedAt     int64     // when it began to wait for a cache, in ms; 0: not yet
+	deadline       int64     // while it is reserved: from when any idle worker takes it, in ms; 0: never
+	waitEnd        int64     // from when it no longer waits for a cache even in a full pool, in ms; 0: it has not waited yet
 	place          place
 	isCounted      bool // its grant counts in usage.held
 	urgent         bool
@@ -85,7 +89,8 @@ func (p *Pool) originalJob(j *job) *Job {
 	return &Job{
 		ID: j.id, Urgent: j.urgent, FairStart: j.stateFairStart, QueuedAt: j.queuedAt, Client: j.client, Hint: j.hint, Priority: j.priority, Concurrency: j.key, AtMost: uint32(j.keyMax), Lost: p.lost[j.id],
 		GoesFirst: j.goesFirst,
-		Need:      Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive},
+		Need: Need{Kind: c.kind, Slots: uint32(c.slots), Labels: c.labels, Key: c.secretsKey, Avoid: c.avoid, Features: c.features, Worker: c.worker, Interactive: c.interactive,
+			Request: j.request},
 	}
 }
 
@@ -134,11 +139,11 @@ func backlogLess(a, b *job) bool {
 	}
 }
 
-func (j *job) slots() int { return j.class.slots }
+func (j *job) slotsOn(w *worker) int { return j.class.slotsOn(w) }
 
 // classKey returns the name of the class for these needs.
 func (n Need) classKey() string {
-	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive {
+	if len(n.Labels) == 0 && n.Key == "" && n.Features == 0 && len(n.Avoid) == 0 && n.Worker == "" && !n.Interactive && n.Request == nil {
 		return n.Kind + "\x00" + strconv.Itoa(n.slotsNeeded())
 	}
 	key := append([]byte(n.Kind), 0)
@@ -159,6 +164,9 @@ func (n Need) classKey() string {
 	}
 	if n.Interactive {
 		key = append(key, "\x00+"...)
+	}
+	if n.Request != nil {
+		key = fmt.Appendf(key, "\x00#%v", *n.Request)
 	}
 	if n.Worker != "" {
 		key = append(key, "\x00@"...)

@@ -65,7 +65,7 @@ func (loadRule) takeTurn(w *worker, j *job) *job {
 	}
 	best, least := j, j.usage.loadFor(j.class)
 	for _, c := range w.fits { // the order does not matter
-		if c.slots > w.freeSlots() || len(c.labels) == 0 {
+		if c.slotsOn(w) > w.freeSlots() || len(c.labels) == 0 {
 			continue
 		}
 		for _, q := range c.waiting.(*loadBacklog).firstQueues() {

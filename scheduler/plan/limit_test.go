@@ -190,7 +190,7 @@ func (g *limitFixture) checkNoIdleWorker() {
 			continue
 		}
 		for _, w := range g.pool.workers {
-			if w.idle && w.freeSlots() >= j.slots() && j.class.fitsWorker(w) && j.place != limited {
+			if w.idle && w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w) && j.place != limited {
 				g.t.Errorf("job %d waits (%d) and %s has %d slots free", j.id, j.place, w.name, w.freeSlots())
 			}
 		}

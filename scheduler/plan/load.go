@@ -48,7 +48,7 @@ func (r loadRule) bestReserved(w *worker) (best *job) {
 	for _, jobs := range []*btree.BTreeG[*job]{w.prioritized, w.reserved} {
 		scanned := 0
 		jobs.Scan(func(j *job) bool {
-			if (best == nil || turnLess(j, best)) && !r.isParked(w, j) && (j.slots() <= w.freeSlots() || r.mayGather(j)) {
+			if (best == nil || turnLess(j, best)) && !r.isParked(w, j) && (j.slotsOn(w) <= w.freeSlots() || r.mayGather(j)) {
 				best = j
 			}
 			scanned++

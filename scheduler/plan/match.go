@@ -35,7 +35,7 @@ func (p *Pool) fillWorker(w *worker) {
 			p.markIdle(w)
 			p.searchOverdueJobs(w)
 			return
-		case j.slots() <= w.freeSlots():
+		case j.slotsOn(w) <= w.freeSlots():
 			p.grantJob(w, j)
 		case w.claim == j:
 			p.unmarkIdle(w)
@@ -65,15 +65,15 @@ func (p *Pool) nextCandidate(w *worker) *job {
 	if j := p.rule.nextCandidate(w); j != nil {
 		return j
 	}
-	return firstMatching(w.reserved, func(j *job) bool { return j.slots() <= w.freeSlots() }) // only parked jobs are left
+	return firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() }) // only parked jobs are left
 }
 
 // backlogHead returns the first job of the backlog that fits the worker. If that job needs more slots
 // than are free, and smaller jobs may go first, it returns the first job with enough slots.
 func (p *Pool) backlogHead(w *worker) *job {
 	best := p.firstInBacklog(w, func(*job) bool { return true })
-	if best != nil && best.place == waiting && best.slots() > w.freeSlots() && !p.mayGather(best) {
-		best = p.firstInBacklog(w, func(j *job) bool { return j.slots() <= w.freeSlots() })
+	if best != nil && best.place == waiting && best.slotsOn(w) > w.freeSlots() && !p.mayGather(best) {
+		best = p.firstInBacklog(w, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() })
 	}
 	return p.rule.takeTurn(w, best)
 }
@@ -86,7 +86,7 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 		if j := c.waiting.first(); j != nil && (best == nil || p.rule.goesBefore(j, best)) && wanted(j) {
 			best = j
 		}
-		if c.slots > w.freeSlots() {
+		if c.slotsOn(w) > w.freeSlots() {
 			continue
 		}
 		if j := minItem(c.claiming); j != nil && (claim == nil || backlogLess(j, claim)) && wanted(j) {
@@ -104,14 +104,14 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 // goes first, if it could start as well.
 func (p *Pool) firstReserved(w *worker) *job {
 	own := minItem(w.reserved)
-	if own != nil && (p.isParked(w, own) || own.slots() > w.freeSlots() && !p.mayGather(own)) {
-		own = firstMatching(w.reserved, func(j *job) bool { return j.slots() <= w.freeSlots() && !p.isParked(w, j) })
+	if own != nil && (p.isParked(w, own) || own.slotsOn(w) > w.freeSlots() && !p.mayGather(own)) {
+		own = firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && !p.isParked(w, j) })
 	}
 	if own == nil || w.prioritized.Len() == 0 {
 		return own
 	}
-	most := max(w.freeSlots(), own.slots())
-	if best := higherPriorityMatching(w.prioritized, own, func(j *job) bool { return j.slots() <= most && !p.isParked(w, j) }); best != nil {
+	most := max(w.freeSlots(), own.slotsOn(w))
+	if best := higherPriorityMatching(w.prioritized, own, func(j *job) bool { return j.slotsOn(w) <= most && !p.isParked(w, j) }); best != nil {
 		p.tradePlaces(best, own)
 		return best
 	}

@@ -136,7 +136,7 @@ func (p *Pool) beginCacheWait(j *job) {
 // mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
 // ended, that worker must be able to start it at once.
 func (p *Pool) mayWaitFor(w *worker, j *job) bool {
-	if !p.endsWait(j) || w.idle && w.idleFree >= j.slots() {
+	if !p.endsWait(j) || w.idle && w.idleFree >= j.slotsOn(w) {
 		return true
 	}
 	p.beginCacheWait(j)
@@ -186,7 +186,7 @@ func (p *Pool) firstOverdue(c *class) *job {
 // the next search.
 func (p *Pool) searchOverdueJobs(w *worker) {
 	for _, c := range w.fits {
-		if c.slots > w.idleFree || p.firstOverdue(c) == nil {
+		if c.slotsOn(w) > w.idleFree || p.firstOverdue(c) == nil {
 			continue
 		}
 		p.stealClasses = append(p.stealClasses, c)

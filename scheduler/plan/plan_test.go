@@ -95,7 +95,7 @@ func BenchmarkLifecycle(b *testing.B) {
 		g := running[0]
 		running = running[1:]
 		lease := fsm.LeaseID(g.Job)
-		p.AddLease(Lease{ID: lease, Worker: g.Worker, Job: g.Job, Slots: uint32(p.jobs[g.Job].slots())})
+		p.AddLease(Lease{ID: lease, Worker: g.Worker, Job: g.Job, Slots: uint32(p.jobs[g.Job].occupancy.slots)})
 		p.ResolveGrant(g.Job, false)
 		queue()
 		p.RemoveLease(lease)

@@ -51,14 +51,17 @@ type Policy struct {
 	WideAfter int64
 	// HoldBack keeps jobs away from workers that keep failing: see holdback.go.
 	HoldBack bool
+	// ReserveMemory makes the requests of jobs count: see request.go and largest.go.
+	ReserveMemory bool
 }
 
 // Grant is a decision: this worker runs this job.
 type Grant struct {
 	Job            fsm.JobID
 	Worker         string
-	InPlaceOf      fsm.JobID // the client's job that it trades places with; 0: none
-	RenewalTimeout bool      // the worker must kill it when contact is lost
+	InPlaceOf      fsm.JobID        // the client's job that it trades places with; 0: none
+	RenewalTimeout bool             // the worker must kill it when contact is lost
+	Reservation    *fsm.Reservation // nil: the job takes its own slots
 }
 
 // Pool is the plan of one pool. Callers report changes through its methods, and TakeGrants returns the
@@ -98,8 +101,9 @@ type Pool struct {
 	heldBack      []*worker                 // workers that get hardly any jobs, because they keep failing
 	cacheFailures map[string]*cacheFailures // by hint
 
-	absent   map[string]*absence  // workers that are expected to reconnect
-	retrying map[fsm.JobID]string // the concurrency keys of jobs in back-off
+	absent    map[string]*absence  // workers that are expected to reconnect
+	returning map[string]*absence  // workers that jobs with a request still wait for
+	retrying  map[fsm.JobID]string // the concurrency keys of jobs in back-off
 
 	poolLimit       *limit            // the pool's limit
 	clients         map[string]*limit // clients with jobs that run or wait for a limit
@@ -152,6 +156,7 @@ func New(policy Policy, history History) *Pool {
 		streaks:         map[string]*streak{},
 		cacheFailures:   map[string]*cacheFailures{},
 		absent:          map[string]*absence{},
+		returning:       map[string]*absence{},
 		retrying:        map[fsm.JobID]string{},
 	}
 	p.rule = p.newRule()
@@ -163,12 +168,16 @@ func (p *Pool) SetPolicy(policy Policy) {
 	limits := policy.MaxRunning != p.policy.MaxRunning || policy.MaxRunningPerClient != p.policy.MaxRunningPerClient
 	waits := policy.Learn != p.policy.Learn || policy.Steal != p.policy.Steal
 	rule := policy.ByLoad != p.policy.ByLoad
+	requests := policy.ReserveMemory != p.policy.ReserveMemory
 	p.policy, p.loads = policy, nil
 	if waits {
 		p.resetDeadlines()
 	}
 	if limits || rule {
 		p.readmitJobs()
+	}
+	if requests {
+		p.reclassifyRequests()
 	}
 	if !policy.avoidsFailures() {
 		clear(p.cacheFailures)
@@ -186,6 +195,7 @@ func (p *Pool) Advance(now int64) {
 	p.now = max(p.now, now)
 	p.ageUsages()
 	p.endAbsences()
+	p.endReturnWaits()
 	p.endCacheWaits()
 	p.advanceHolds()
 	p.mayFillExtraSlot = true
@@ -227,10 +237,16 @@ func (p *Pool) setTimeBack(by int64) {
 	for _, s := range p.streaks {
 		shift(&s.pauseEnd)
 	}
+	for _, a := range p.returning {
+		shift(&a.until)
+	}
 }
 
 // NeedsTick reports whether the passing of time alone may lead to a decision.
 func (p *Pool) NeedsTick() bool {
+	if len(p.returning) > 0 && p.queued > 0 {
+		return true
+	}
 	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || p.idleFree > 0 && p.cacheWaits.Len() > 0 || len(p.absent) > 0 && len(p.keys) > 0
 }
 

@@ -55,7 +55,7 @@ func (p *Pool) findWorkspace(hint string, c *class, lost []string) *worker {
 		if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
 			continue
 		}
-		if w.freeSlots() >= c.slots || w.hasExtraSlotsFor(c) || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
+		if w.freeSlots() >= c.slotsOn(w) || w.hasExtraSlotsFor(c) || !slices.ContainsFunc(w.held, func(l *lease) bool { return l.hint == hint }) {
 			return w
 		}
 	}
@@ -75,7 +75,7 @@ func (p *Pool) soonestWithCache(hint string, c *class, lost []string, most int64
 			if !ok || !w.isActive() || !c.fitsWorker(w) || slices.Contains(lost, name) {
 				continue
 			}
-			if wait := p.expectedWait(w, c.slots, w.workload); wait <= most && (best == nil || wait < least) && (unfinished || p.hasFinishedCache(w, hint)) {
+			if wait := p.expectedWait(w, c.slotsOn(w), w.workload); wait <= most && (best == nil || wait < least) && (unfinished || p.hasFinishedCache(w, hint)) {
 				best, least = w, wait
 			}
 		}

@@ -90,7 +90,7 @@ func (p *Pool) applyPriority(w *worker, j *job) *job {
 		o := higherPriorityJob(c.prioritized, j)
 		switch {
 		case o == nil:
-		case c.slots > max(w.freeSlots(), j.slots()):
+		case c.slotsOn(w) > max(w.freeSlots(), j.slotsOn(w)):
 			if c.interactive {
 				p.mayGather(o) // or the command's turn would come only after all its client's jobs
 			}

@@ -172,7 +172,7 @@ func (p *Pool) expectedOrder(most int) (order []fsm.JobID) {
 		slices.SortFunc(heads, compareBy(turnLess))
 		j, u := heads[0], heads[0].usage
 		order = append(order, j.id)
-		u.held += j.slots()
+		u.held += p.typicalSlots(j.class)
 		u.load, u.lastStart = u.loadWith(u.held), p.starts+uint64(len(order))
 		taken[u]++
 		if next, ok := u.jobs.GetAt(taken[u]); ok {

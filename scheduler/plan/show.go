@@ -105,7 +105,11 @@ func (p *Pool) jobView(j *fsm.Job) *pb.JobView {
 	if p.policy.ByLoad { // older clients would announce the fair start time as the job's turn
 		v.FairStartMs = j.Submitted
 	}
+	if known, ok := p.jobs[j.ID]; ok {
+		v.Slots = uint32(p.typicalSlots(known.class))
+	}
 	if j.Running() {
+		v.Slots = j.SlotsOf(j.Last())
 		v.Worker, v.StartedMs = j.Worker(), j.Last().Started
 	}
 	return v

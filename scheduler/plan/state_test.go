@@ -40,6 +40,9 @@ type simLeader struct {
 	events  []fsm.Event
 	results []func() // pending results of proposals
 	closing bool
+
+	hasRequests bool   // some jobs ask for limits; see request_test.go
+	awayForGood string // a worker that drain does not count on
 }
 
 const simPool = "p"
@@ -73,6 +76,9 @@ func (b stateHistory) Costs(client, hint string) Costs { return CostsOf(b.s, sim
 func (o *simLeader) config() *pb.PoolConfig {
 	c := &pb.PoolConfig{Learn: pb.Switch(1 + o.random.IntN(2)), Steal: pb.Switch(1 + o.random.IntN(2)), Attempts: 30, BackoffMs: 1, MaxBackoffMs: 2}
 	c.Shares = pb.ShareRule(o.random.IntN(3))
+	if o.hasRequests && o.random.IntN(5) > 0 {
+		c.ReserveMemory, c.HoldBack = pb.Switch_SWITCH_ON, pb.Switch(1+o.random.IntN(2))
+	}
 	if o.random.IntN(2) == 0 {
 		c.MaxRunning, c.MaxRunningPerClient = int64(o.random.IntN(5)), int64(o.random.IntN(4))
 	}
@@ -130,7 +136,7 @@ func (o *simLeader) processEvents(all bool) {
 func (o *simLeader) grant(g Grant) {
 	o.maybeStep()
 	c := fsmtest.Grant(g.Job, g.Worker)
-	c.GetGrantLease().InPlaceOf = uint64(g.InPlaceOf)
+	c.GetGrantLease().InPlaceOf, c.GetGrantLease().Reservation = uint64(g.InPlaceOf), fsm.ReservationPB(g.Reservation)
 	if g.RenewalTimeout {
 		c.GetGrantLease().LeashMs = 15_000
 	}
@@ -160,7 +166,7 @@ func (o *simLeader) activate(worker string) {
 
 func (o *simLeader) join(worker string) {
 	w, _ := o.state.Worker(simPool, worker)
-	o.pool.Join(Worker{Name: worker, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Features: jobkind.AllFeatures})
+	o.pool.Join(Worker{Name: worker, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Resources: w.Resources, Features: jobkind.AllFeatures})
 	o.activate(worker)
 }
 
@@ -239,9 +245,13 @@ func (o *simLeader) submit() {
 		}
 	})
 	c := submit.GetSubmitJob()
+	spec := &pb.JobSpec{Concurrency: c.Concurrency}
+	if o.hasRequests {
+		o.addRequest(c, spec)
+	}
 	suggestion := o.pool.Suggest(Job{
 		Client: c.Client, Hint: c.CacheHint, Concurrency: c.Concurrency.GetKey(), AtMost: c.Concurrency.GetMost(),
-		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: c.Concurrency}), Interactive: c.Interactive},
+		Need: Need{Kind: jobkind.OfBytes(c.Spec), Slots: c.Slots, Labels: labelsOf(c.Labels), Features: jobkind.Required(spec), Interactive: c.Interactive, Request: RequestOf(spec)},
 	})
 	c.GrantTo, c.LeashMs = suggestion.Worker(), 15_000
 	o.applyCommand(submit)
@@ -283,7 +293,7 @@ func (o *simLeader) checkAgreement() {
 		}
 	}
 	for w := range o.state.Workers(simPool) {
-		if known, ok := o.pool.workers[w.Name]; ok && known.freeSlots() != int(w.Free()) {
+		if known, ok := o.pool.workers[w.Name]; ok && known.connected && known.freeSlots() != int(w.Free()) {
 			o.t.Errorf("worker %s has %d free slots, and the planner counts %d", w.Name, w.Free(), known.freeSlots())
 		}
 	}
@@ -323,7 +333,7 @@ func (o *simLeader) drain() {
 	}
 	for j := range o.state.Queue(simPool) {
 		for w := range o.state.Workers(simPool) {
-			if w.Slots >= j.Slots && (len(j.Labels) == 0 || len(w.Labels) > 0) {
+			if w.Name != o.awayForGood && w.Slots >= j.Slots && (len(j.Labels) == 0 || len(w.Labels) > 0) {
 				o.t.Errorf("job %d is left: %v", j.ID, o.pool.Explain(j.ID, 0))
 			}
 		}

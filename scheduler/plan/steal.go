@@ -103,13 +103,13 @@ func (p *Pool) findStealer(w *worker, j *job) *worker {
 	if p.wasLost(longest, j) { // no other worker is idle
 		lost = nil
 	}
-	wait := p.expectedWait(w, j.slots(), w.workload-j.cost)
+	wait := p.expectedWait(w, j.slotsOn(w), w.workload-j.cost)
 	if wait == 0 && !p.isOverdue(j) {
 		return nil
 	}
 	names := p.history.Workers(j.hint, maxRecentWorkers)
 	for _, name := range names {
-		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slots() && j.class.fitsWorker(v) && !slices.Contains(lost, name) {
+		if v, ok := p.workers[name]; ok && v.idle && v != w && v.idleFree >= j.slotsOn(v) && j.class.fitsWorker(v) && !slices.Contains(lost, name) {
 			return v
 		}
 	}

@@ -135,14 +135,14 @@ func (p *Pool) adjustHeldSlots(u *usage, slots int, isInteractive bool) {
 // countGrant counts a grant in flight as held slots, until uncountGrant.
 func (p *Pool) countGrant(j *job) {
 	j.isCounted = true
-	p.adjustHeldSlots(j.usage, j.slots(), j.class.interactive)
+	p.adjustHeldSlots(j.usage, j.occupancy.slots, j.class.interactive)
 }
 
 // uncountGrant is called when a grant has failed, or its lease counts in its place.
 func (p *Pool) uncountGrant(j *job) {
 	if j.isCounted {
 		j.isCounted = false
-		p.adjustHeldSlots(j.usage, -j.slots(), j.class.interactive)
+		p.adjustHeldSlots(j.usage, -j.occupancy.slots, j.class.interactive)
 	}
 }
 

@@ -76,7 +76,7 @@ func (p *Pool) gatherCandidates(c *class) []*worker {
 	for _, w := range p.workers {
 		if w.isActive() && w.claim == nil && c.fitsWorker(w) {
 			workers = append(workers, w)
-			waits[w], _ = p.timeToGather(w, c.slots, p.remainingTime)
+			waits[w], _ = p.timeToGather(w, c.slotsOn(w), p.remainingTime)
 		}
 	}
 	slices.SortFunc(workers, func(a, b *worker) int {
@@ -94,13 +94,13 @@ func (p *Pool) claimWorker(w *worker, j *job) {
 		j.class.claiming.Set(j)
 	}
 	w.claim = j
-	j.usage.adjustClaimed(j.slots())
+	j.usage.adjustClaimed(j.slotsOn(w))
 	p.gatherers.Set(w)
 }
 
 // releaseClaim stops a worker from gathering slots.
 func (p *Pool) releaseClaim(w *worker) {
-	w.claim.usage.adjustClaimed(-w.claim.slots())
+	w.claim.usage.adjustClaimed(-w.claim.slotsOn(w))
 	w.claim = nil
 	p.gatherers.Delete(w)
 }
@@ -131,14 +131,14 @@ func (p *Pool) timeToGather(w *worker, slots int, left func(*lease) int64) (wait
 // nextWhileGathering returns the next job of a worker that gathers slots: a job ahead of the wide one,
 // the wide job itself if it can start, or a job to backfill.
 func (p *Pool) nextWhileGathering(w *worker) *job {
-	sooner := func(j *job) bool { return j.slots() <= w.freeSlots() && p.rule.passesClaim(j, w.claim) }
+	sooner := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.rule.passesClaim(j, w.claim) }
 	own, j := firstMatching(w.reserved, sooner), p.rule.takeTurn(w, p.firstInBacklog(w, sooner))
 	switch {
 	case own != nil && (j == nil || p.rule.goesBefore(own, j)):
 		return own
 	case j != nil:
 		return j
-	case w.claim.slots() > w.freeSlots():
+	case w.claim.slotsOn(w) > w.freeSlots():
 		if j := p.findBackfill(w); j != nil {
 			return j
 		}
@@ -152,10 +152,10 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 	if spare == 0 {
 		return nil
 	}
-	ends := func(j *job) bool { return j.slots() <= w.freeSlots() && p.mayBackfill(w, j, spare) }
+	ends := func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && p.mayBackfill(w, j, spare) }
 	best = firstMatching(w.reserved, ends)
 	for _, c := range w.fits {
-		if c.slots > w.freeSlots() {
+		if c.slotsOn(w) > w.freeSlots() {
 			continue
 		}
 		if j := c.waiting.firstMatching(ends); j != nil && (best == nil || p.rule.goesBefore(j, best)) {
@@ -175,7 +175,7 @@ func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
 // build is assumed to need a quarter of its time so far, which limits the further delay of the wide
 // job.
 func (p *Pool) backfillWindow(w *worker) int64 {
-	wait, known := p.timeToGather(w, w.claim.slots(), func(l *lease) int64 {
+	wait, known := p.timeToGather(w, w.claim.slotsOn(w), func(l *lease) int64 {
 		left := p.remainingTime(l)
 		if p.now-l.started < l.expectedTime {
 			return left
@@ -204,7 +204,7 @@ func (p *Pool) offerToGatherer(j *job) {
 	var taker *worker
 	scanned := 0
 	p.gatherers.Scan(func(w *worker) bool {
-		if w.freeSlots() >= j.slots() && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
+		if w.freeSlots() >= j.slotsOn(w) && j.class.fitsWorker(w) && (taker == nil || backlogLess(taker.claim, w.claim)) &&
 			(p.rule.passesClaim(j, w.claim) || p.mayBackfill(w, j, p.backfillWindow(w))) {
 			taker = w
 		}

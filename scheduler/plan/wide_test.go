@@ -24,7 +24,7 @@ func TestWideJobStarts(t *testing.T) {
 	}
 	take := func(now int64) (wide bool) {
 		for _, g := range p.TakeGrants() {
-			slots := p.jobs[g.Job].slots()
+			slots := p.jobs[g.Job].occupancy.slots
 			p.AddLease(Lease{ID: fsm.LeaseID(g.Job), Job: g.Job, Worker: g.Worker, Slots: uint32(slots), Started: now})
 			p.ResolveGrant(g.Job, false)
 			ends[now+build] = append(ends[now+build], fsm.LeaseID(g.Job))

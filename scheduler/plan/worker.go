@@ -15,6 +15,7 @@ type Worker struct {
 	Name       string
 	Slots      uint32
 	ExtraSlots uint32 // further slots, only for interactive jobs
+	Resources  fsm.Resources
 	Labels     []fsm.Label
 	Kinds      []string             // kinds of jobs that it takes; empty: all
 	Keys       []string             // ids of the keys with which it can decrypt secrets
@@ -27,6 +28,7 @@ type Worker struct {
 type worker struct {
 	name       string
 	slots      int
+	resources  fsm.Resources
 	labels     []fsm.Label
 	kinds      []string
 	keys       []string
@@ -37,6 +39,8 @@ type worker struct {
 	maxJobs    int // at a time, even with free slots
 	hasMaxJobs bool
 
+	isForgotten bool // by the state, so it will not return after this session
+
 	leased       int // slots of its leases
 	held         []*lease
 	firstEnd     int64 // when the first of its builds should end, in ms from firstEndAsOf
@@ -44,7 +48,7 @@ type worker struct {
 	pending      int   // slots of grants and suggestions in flight
 
 	extraSlots         int
-	leasedInteractive  int    // the part of leased that is for interactive jobs
+	leasedInteractive  int    // the part of leased that is for jobs that may use extra slots
 	pendingInteractive int    // and that of pending
 	lastInteractive    uint64 // Pool.starts when it last got an interactive job
 
@@ -87,6 +91,7 @@ func (p *Pool) Join(offer Worker) {
 	w.slots, w.labels, w.kinds, w.keys = int(offer.Slots), offer.Labels, offer.Kinds, offer.Keys
 	w.features, w.missing, w.connected, w.inactive = offer.Features, offer.Missing, true, offer.Inactive
 	w.extraSlots, p.mayFillExtraSlot = int(offer.ExtraSlots), true
+	w.resources, w.isForgotten = offer.Resources, false
 	w.setMaxJobs(offer.MaxJobs)
 	p.countLeasesByLabels(w)
 	p.updateAlternatives(w)
@@ -96,6 +101,8 @@ func (p *Pool) Join(offer Worker) {
 		}
 	}
 	delete(p.absent, w.name)
+	delete(p.returning, w.name)
+	p.updateBestAllotments()
 	p.updateRunnable()
 	p.requeueWorker(w)
 	p.reviewHolds()
@@ -146,10 +153,15 @@ func (p *Pool) Leave(name string) {
 	if !ok {
 		return
 	}
+	record := &fsm.Worker{Name: name, Slots: uint32(w.slots), Labels: w.labels, Resources: w.resources}
 	if w.isActive() {
-		p.awaitWorker(&fsm.Worker{Name: name, Slots: uint32(w.slots), Labels: w.labels})
+		p.awaitWorker(record)
+	}
+	if w.connected && !w.isForgotten {
+		p.awaitReturn(record)
 	}
 	p.disconnectWorker(w)
+	p.updateBestAllotments()
 	p.reviewHolds()
 	p.forgetIfGone(w)
 	p.matchWorkers()
@@ -168,6 +180,7 @@ type Lease struct {
 	Started     int64  // ms
 	Cached      bool   // the worker had the cache for the hint
 	Interactive bool
+	HasMemory   bool // it has reserved memory, so it takes no extra slots
 }
 
 type lease struct {
@@ -182,6 +195,7 @@ type lease struct {
 	key          string
 	keyMax       int
 	interactive  bool
+	mayUseExtra  bool
 	labelUsage   *labelUsage // nil: its worker's labels were unknown
 }
 
@@ -195,7 +209,7 @@ func (p *Pool) AddLease(info Lease) {
 	l := &lease{
 		worker: w, index: len(w.held), slots: int(max(info.Slots, 1)), started: info.Started,
 		client: info.Client, hint: info.Hint, key: info.Key, keyMax: int(info.AtMost), interactive: info.Interactive,
-		labelUsage: p.usageOf(info.Client).usageOn(w),
+		mayUseExtra: info.Interactive && !info.HasMemory, labelUsage: p.usageOf(info.Client).usageOn(w),
 	}
 	if j, ok := p.jobs[info.Job]; ok {
 		l.fillsFor = j.fillsFor
@@ -260,7 +274,7 @@ func (p *Pool) adjustLeasedSlots(l *lease, slots int) {
 	idle := w.idle
 	p.unmarkIdle(w)
 	w.leased += slots
-	if l.interactive {
+	if l.mayUseExtra {
 		w.leasedInteractive += slots
 		p.mayFillExtraSlot = true
 	}

@@ -74,6 +74,7 @@ func (s *Server) UpdatePool(ctx context.Context, req *pb.UpdatePoolRequest) (*pb
 		if req.Config.GetShares() != 0 || slices.Contains(req.ToDefault, "shares") {
 			config.Shares = s.chooseShareRule(ctx, config.Shares)
 		}
+		s.setGatedDefaults(config, func(field string) bool { return slices.Contains(req.ToDefault, field) })
 		update := &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: req.Name, Config: withExplicitDefaults(config), Base: old.Config}}
 		_, err = s.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.PoolUpdateLevel, createLevel(config)), Op: update})
 		switch {
@@ -130,6 +131,16 @@ func withExplicitDefaults(config *pb.PoolConfig) *pb.PoolConfig {
 		}
 	}
 	return spelled
+}
+
+// setGatedDefaults gives the chosen settings their default for new pools, if they have no value and all
+// nodes know them. Other pools keep their behaviour until the setting is set or reset.
+func (s *Server) setGatedDefaults(config *pb.PoolConfig, isChosen func(field string) bool) {
+	for _, setting := range fsm.Settings {
+		if setting.Level > fsm.ShareRuleLevel && setting.Of(config) == 0 && isChosen(string(setting.Field)) && s.hasLevel(setting.Level) {
+			setting.Set(config, setting.Initial)
+		}
+	}
 }
 
 // firstLevelTimeout is how long the creation of a pool waits for a new cluster's feature level. Clients give

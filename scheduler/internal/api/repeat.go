@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -36,12 +37,11 @@ func (s *Server) createPool(ctx context.Context, req *pb.CreatePoolRequest) erro
 		config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
 	}
 	config.Shares = s.chooseShareRule(ctx, config.Shares)
-	if config.HoldBack == pb.Switch_SWITCH_UNSPECIFIED && s.hasLevel(fsm.HoldBackLevel) {
-		config.HoldBack = pb.Switch_SWITCH_ON
-		if config.Shares == pb.ShareRule_SHARE_RULE_OCLUSTER { // it is meant to decide as OCluster does
-			config.HoldBack = pb.Switch_SWITCH_OFF
-		}
+	if config.Shares == pb.ShareRule_SHARE_RULE_OCLUSTER && s.hasLevel(max(fsm.HoldBackLevel, fsm.MemoryLevel)) { // it is meant to decide as OCluster does
+		config.HoldBack = cmp.Or(config.HoldBack, pb.Switch_SWITCH_OFF)
+		config.ReserveMemory = cmp.Or(config.ReserveMemory, pb.Switch_SWITCH_OFF)
 	}
+	s.setGatedDefaults(config, func(string) bool { return true })
 	create := &pb.Command_CreatePool{CreatePool: &pb.CreatePool{Name: req.Name, Config: config}}
 	_, err := s.proposeAsCaller(ctx, &pb.Command{MinLevel: createLevel(config), Op: create})
 	if s.isFromEarlierTry(err, req.WorkerTokenSha256, func(st *fsm.State) (created int64, asAsked bool) {

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/internal/plural"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/scheduler/plan"
 )
@@ -120,6 +122,13 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	why = fmt.Sprintf("attempt %d runs on worker %s", j.Last().No, j.Worker())
+	if r := j.Last().Reservation; r != nil {
+		holds := fmt.Sprintf("it holds %s there, for %s of memory", plural.Count(int(r.Slots), "slot", "slots"), bytesize.Rounded(r.Memory))
+		if !plan.IsMemoryReserved(j, j.Last()) {
+			holds += "; it asks for more, but no worker was large enough"
+		}
+		details = append(details, holds)
+	}
 	if j.Cancel != nil {
 		asked := "its worker was told to stop it"
 		if j.Cancel.Reason != "" {

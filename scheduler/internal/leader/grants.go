@@ -23,6 +23,9 @@ func (t *term) proposeGrant(p *pool, g plan.Grant) {
 	if g.RenewalTimeout || g.InPlaceOf != 0 {
 		c.MinLevel = fsm.ConcurrencyLevel
 	}
+	if g.Reservation != nil {
+		grant.Reservation, c.MinLevel = fsm.ReservationPB(g.Reservation), fsm.MemoryLevel
+	}
 	t.store.ProposeAsync(c, func(_ fsm.Result, err error) {
 		t.results.add(proposalResult{pool: p, job: g.Job, worker: g.Worker, err: err})
 	})
@@ -96,7 +99,7 @@ func (t *term) suggestWorker(name, client string, spec *pb.JobSpec, rerunOf fsm.
 		return "", func(bool) {}
 	}
 	need := plan.Need{Kind: jobkind.Of(spec), Slots: max(spec.Slots, 1), Labels: labelsOf(spec.Labels), Key: spec.Sealed.GetKey(), Features: jobkind.Required(spec),
-		Worker: spec.KeptOn, Interactive: spec.Streams}
+		Worker: spec.KeptOn, Interactive: spec.Streams, Request: plan.RequestOf(spec)}
 	failedOn := ""
 	if rerunOf != 0 {
 		t.store.View(func(s *fsm.State) { failedOn = plan.FailedWorker(s, name, client, rerunOf) })
@@ -139,6 +142,7 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		Lease: uint64(a.Lease), Job: uint64(j.ID), Attempt: uint32(a.No), Spec: j.Spec, Pool: j.Pool, Client: j.Client,
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
 		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
+		Reservation: fsm.ReservationPB(a.Reservation), MemoryReserved: plan.IsMemoryReserved(j, a),
 	}
 }
 

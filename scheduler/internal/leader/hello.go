@@ -116,10 +116,10 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 		return nil, err
 	}
 	m.pause, s.slots = w.Pause, w.Slots
-	s.lacksExtraSlots = w.ExtraSlots != g.hello.ExtraSlots
+	s.awaitedLevel = levelForOffer(g.hello, w)
 	p.plan.Join(plan.Worker{
 		Name: s.name, Slots: w.Slots, ExtraSlots: w.ExtraSlots, Labels: w.Labels, Kinds: g.hello.Kinds, Keys: g.hello.Keys, Features: s.features, Missing: s.missing,
-		Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
+		Resources: w.Resources, Inactive: s.inactiveReason(), MaxJobs: s.maxJobs(),
 	})
 	t.results.wakeLoop()
 	s.start(stream)

@@ -107,6 +107,9 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 		if g.hello.ExtraSlots > 0 && s.FeatureLevel() >= fsm.InteractiveLevel {
 			c.ExtraSlots, register.MinLevel = g.hello.ExtraSlots, fsm.InteractiveLevel
 		}
+		if g.hello.Resources != nil && s.FeatureLevel() >= fsm.MemoryLevel {
+			c.Resources, register.MinLevel = g.hello.Resources, fsm.MemoryLevel
+		}
 	})
 	switch {
 	case known == nil:
@@ -117,24 +120,33 @@ func (t *term) registerWorker(ctx context.Context, g registration) error {
 		c.Replace = true
 		t.log.Info("binding a worker's name to another instance key", "pool", c.Pool, "worker", c.Name)
 	case known.Slots == max(c.Slots, 1) && known.ExtraSlots == c.ExtraSlots && known.Version == c.Version && known.Capability == c.Capability &&
-		slices.Equal(known.Labels, labelsOf(c.Labels)):
+		known.Resources == fsm.ResourcesOf(c.Resources) && slices.Equal(known.Labels, labelsOf(c.Labels)):
 		return nil
 	}
 	_, err := t.store.Propose(ctx, register)
 	return err
 }
 
-// reconnectForExtraSlots ends the sessions of workers that offered extra slots before the cluster could
-// record them, once it can. The lock is held.
-func (t *term) reconnectForExtraSlots(p *pool) {
-	hasLevel := false
-	t.store.View(func(s *fsm.State) { hasLevel = s.FeatureLevel() >= fsm.InteractiveLevel })
-	if !hasLevel {
-		return
+// levelForOffer returns the next feature level at which the state could record more of a worker's offer
+// than it has; 0: it has all of it.
+func levelForOffer(hello *pb.WorkerHello, recorded *fsm.Worker) uint32 {
+	switch {
+	case recorded.ExtraSlots != hello.ExtraSlots:
+		return fsm.InteractiveLevel
+	case recorded.Resources != fsm.ResourcesOf(hello.Resources):
+		return fsm.MemoryLevel
 	}
+	return 0
+}
+
+// reconnectForNewLevel ends the sessions of workers that offered something before the cluster could
+// record it, once it can. The lock is held.
+func (t *term) reconnectForNewLevel(p *pool) {
+	var level uint32
+	t.store.View(func(s *fsm.State) { level = s.FeatureLevel() })
 	for _, m := range p.roster.workers {
-		if m.session != nil && m.session.lacksExtraSlots {
-			m.session.end(fmt.Errorf("the cluster can now use the worker's extra slots, so it registers again: %w", ErrInterrupted))
+		if m.session != nil && m.session.awaitedLevel != 0 && m.session.awaitedLevel <= level {
+			m.session.end(fmt.Errorf("the cluster can now use the worker's extra slots or memory, so it registers again: %w", ErrInterrupted))
 		}
 	}
 }

@@ -22,25 +22,25 @@ var ErrInterrupted = errors.New("connect again")
 
 // session is one worker's control stream.
 type session struct {
-	term            *term
-	pool            *pool
-	worker          *workerState
-	name            string
-	id              string
-	key             fsm.Digest
-	bootID          string
-	update          updateSupport
-	kinds           []string             // job kinds that the worker accepts
-	features        jobkind.Features     // job features that the worker supports
-	missing         []*pb.MissingFeature // job features that it cannot enforce
-	isolation       *pb.ClientIsolation  // nil: it has not said
-	revision        *pb.Revision         // of the worker's binary
-	slots           uint32
-	lacksExtraSlots bool        // the state has not recorded those that it offers
-	updateOrdered   atomic.Bool // an update order was sent in this session
-	leaving         atomic.Bool // the worker is being forgotten at its own request
-	caller          Caller
-	out             *outbox
+	term          *term
+	pool          *pool
+	worker        *workerState
+	name          string
+	id            string
+	key           fsm.Digest
+	bootID        string
+	update        updateSupport
+	kinds         []string             // job kinds that the worker accepts
+	features      jobkind.Features     // job features that the worker supports
+	missing       []*pb.MissingFeature // job features that it cannot enforce
+	isolation     *pb.ClientIsolation  // nil: it has not said
+	revision      *pb.Revision         // of the worker's binary
+	slots         uint32
+	awaitedLevel  uint32      // see levelForOffer
+	updateOrdered atomic.Bool // an update order was sent in this session
+	leaving       atomic.Bool // the worker is being forgotten at its own request
+	caller        Caller
+	out           *outbox
 
 	ctx     context.Context // ends with the session; its cause says why
 	end     context.CancelCauseFunc

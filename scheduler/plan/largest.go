@@ -1,0 +1,129 @@
+package plan
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/weirbuild/weir/fsm"
+)
+
+// A job with a request runs only on workers that give it as much as any can. If some worker satisfies the
+// request, the job waits for such a one. Otherwise it runs on the largest, so no request is too large to
+// run. Workers count while they are connected, even if they take no jobs, and for returnGrace afterwards.
+
+// returnGrace is how long, in ms, jobs wait for a larger worker that has lost its connection or its leader.
+// It is long enough for a restart or a quick reboot.
+const returnGrace = 120_000
+
+// isLargeEnough reports whether a worker gives the class's jobs as much as they can get.
+func (c *class) isLargeEnough(worker fsm.Resources) bool {
+	if c.request == nil {
+		return true
+	}
+	leastMemory := c.best.memory
+	if leastMemory < c.request.inFull().memory {
+		leastMemory -= leastMemory / 10 // machines of one type differ a little, and all of them are the largest
+	}
+	given := c.request.allotmentFrom(worker)
+	return given.memory >= leastMemory && given.cpuMillis >= c.best.cpuMillis && given.pids >= c.best.pids
+}
+
+// findBestAllotment returns the most that a worker would give the jobs of a class with a request.
+func (p *Pool) findBestAllotment(c *class) (best allotment) {
+	consider := func(worker fsm.Resources) {
+		if given := c.request.allotmentFrom(worker); given.exceeds(best) {
+			best = given
+		}
+	}
+	full := c.request.inFull()
+	for _, w := range p.workers { // the order does not matter
+		if w.connected && c.couldRunIfLargeEnough(w) {
+			consider(w.resources)
+		}
+		if best == full {
+			return best
+		}
+	}
+	for _, a := range p.returning {
+		if c.mightRunOn(a.record) {
+			consider(a.record.Resources)
+		}
+	}
+	return best
+}
+
+// updateBestAllotments is called when workers have come or gone, before any gets a job.
+func (p *Pool) updateBestAllotments() {
+	var changed []*class
+	for _, c := range p.classes {
+		if c.request == nil {
+			continue
+		}
+		if best := p.findBestAllotment(c); best != c.best {
+			c.best = best
+			changed = append(changed, c)
+		}
+	}
+	if len(changed) == 0 {
+		return
+	}
+	slices.SortFunc(changed, func(a, b *class) int { return strings.Compare(a.key, b.key) })
+	for _, c := range changed {
+		p.updateSoundWorker(c)
+		p.findAlternatives(c)
+	}
+	for _, w := range p.workersByTurn() {
+		for _, c := range changed {
+			if slices.Contains(w.fits, c) != c.fitsWorker(w) {
+				p.refitToClass(w, c)
+			}
+		}
+	}
+	p.updateRunnable()
+	p.replanOnLargerWorkers(changed)
+}
+
+// replanOnLargerWorkers plans the jobs again that wait for a worker which is no longer large enough,
+// or is held back and no longer the only choice.
+func (p *Pool) replanOnLargerWorkers(classes []*class) {
+	var misplaced []*job
+	for _, c := range classes {
+		for _, j := range slices.Concat(c.reserved.Items(), c.claiming.Items()) {
+			if !c.isLargeEnough(j.worker.resources) || j.worker.isHeldBackFrom(c) {
+				misplaced = append(misplaced, j)
+				p.requeueWorker(j.worker)
+			}
+		}
+	}
+	p.sortByTurn(misplaced)
+	p.replanJobs(misplaced)
+}
+
+// awaitReturn lets a worker that is not connected count for returnGrace, if its size is known.
+func (p *Pool) awaitReturn(record *fsm.Worker) {
+	if _, ok := p.returning[record.Name]; !ok && record.Resources.Memory > 0 {
+		p.returning[record.Name] = &absence{record, p.now + returnGrace}
+	}
+}
+
+// endReturnWaits gives up on the workers whose returnGrace has ended.
+func (p *Pool) endReturnWaits() {
+	before := len(p.returning)
+	maps.DeleteFunc(p.returning, func(_ string, a *absence) bool { return a.until <= p.now })
+	if len(p.returning) < before {
+		p.updateBestAllotments()
+	}
+}
+
+// giveUpOnWorker is called when the state has forgotten a worker. Its session may end only afterwards.
+func (p *Pool) giveUpOnWorker(name string) {
+	if w, ok := p.workers[name]; ok {
+		w.isForgotten = true
+	}
+	if _, ok := p.returning[name]; ok {
+		delete(p.returning, name)
+		p.updateBestAllotments()
+		p.matchWorkers()
+	}
+}
