@@ -70,7 +70,7 @@ func newWorker(e *env) *cobra.Command {
 	addConfigFlag(c.Flags())
 	allow, ofEngines := x.Sections()
 	setFlagSections(c, slices.Concat([]string{
-		"The worker", "connect http-proxy state-dir work-dir name pool label slots extra-slots",
+		"The worker", "connect http-proxy state-dir work-dir name pool label slots extra-slots memory",
 		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for registry-logins-for",
 		"Keeping jobs apart", "teams " + isolation.FlagNames,
 		"Networks of jobs", engines.NetworkFlagNames,

@@ -114,6 +114,10 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")
 	}
 	a.slots, a.isInteractive = max(1, int(task.Spec.Slots)), task.Spec.Streams
+	if r := g.Reservation; r != nil {
+		a.slots, a.isInteractive = int(r.Slots), false // extra slots have no memory of their own
+	}
+	task.Warnings = warnOfShortfalls(task.Spec, g, h.resources)
 	if err := jobkind.CheckKnown(task.Spec); err != nil {
 		return task, nil, fmt.Errorf("%w: upgrade the worker", err)
 	}

@@ -54,6 +54,8 @@ type Env struct {
 	Feature func(name string)
 	// ReportIsolation tells the cluster why the worker does not keep clients apart; no gaps: it does.
 	ReportIsolation func(gaps []string)
+	// ReportResources tells the cluster what the worker can give to jobs.
+	ReportResources func(*pb.WorkerResources)
 }
 
 // Build makes the executors, by the kinds of job that they run; see package jobkind.
@@ -66,6 +68,7 @@ type Worker struct {
 	reg       *prometheus.Registry
 	metrics   *metrics
 	executors map[string]executor.Executor
+	resources *pb.WorkerResources         // nil: unknown
 	missing   map[string]executor.Missing // by kind of job
 
 	state      *stateDir
@@ -162,6 +165,7 @@ func (w *Worker) openResources(build Build) error {
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
 		AddCache:        func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
 		Feature:         func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
+		ReportResources: func(r *pb.WorkerResources) { w.resources = r },
 		ReportIsolation: func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
 	executors, err := build(env)
 	if err != nil {
@@ -209,7 +213,7 @@ func (w *Worker) openResources(build Build) error {
 		Page: pages.gzippedPage, Disk: w.disk.Load, Console: w.consoles.QueueTicket,
 		Capability: w.cfg.capability, Keys: keyIDs(w.cfg.keys), Pool: w.cfg.Pool, Name: w.cfg.Name, InstanceKey: w.state.key,
 		Slots: uint32(w.cfg.Slots), ExtraSlots: uint32(w.cfg.ExtraSlots), Labels: withFound(given, found), Kinds: slices.Sorted(maps.Keys(executors)), Version: w.cfg.Version, Revision: w.cfg.Revision, Level: w.cfg.FeatureLevel,
-		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(), Isolation: isolation,
+		Features: (featuresOf(executors) &^ missing.Set()).Names(), Missing: missing.List(), Isolation: isolation, Resources: w.resources,
 		Addresses: w.state.cluster.Addresses, ClusterID: w.state.cluster.ID, Proxy: proxy,
 	}, host{w}, w.log.Named("session"), w.reg)
 	w.failInterrupted()

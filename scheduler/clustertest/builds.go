@@ -27,15 +27,18 @@ import (
 //
 // An OBuilder job writes its spec, and waits at each line "hold NAME" until Release(NAME).
 type Builds struct {
+	Resources *pb.WorkerResources // what its workers report; nil: nothing, like older releases
+
 	mu       sync.Mutex
 	started  map[uint64]int
 	payload  map[uint64]string // what a lease's build has written
 	released map[string]chan struct{}
+	reserved map[uint64]bool // Task.MemoryReserved of each lease
 }
 
 // NewBuilds returns builds that no worker runs yet.
 func NewBuilds() *Builds {
-	return &Builds{started: map[uint64]int{}, payload: map[uint64]string{}, released: map[string]chan struct{}{}}
+	return &Builds{started: map[uint64]int{}, payload: map[uint64]string{}, released: map[string]chan struct{}{}, reserved: map[uint64]bool{}}
 }
 
 // Job returns the spec of a job that does what the arguments say.
@@ -72,6 +75,13 @@ func (b *Builds) Started() map[uint64]int {
 	return all
 }
 
+// WasMemoryReserved reports whether the build of a lease was told that it has all its memory.
+func (b *Builds) WasMemoryReserved(lease uint64) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.reserved[lease]
+}
+
 // Payload returns what the build of a lease has written.
 func (b *Builds) Payload(lease uint64) string {
 	b.mu.Lock()
@@ -83,6 +93,7 @@ func (b *Builds) Payload(lease uint64) string {
 func (b *Builds) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb.Outcome, error) {
 	b.mu.Lock()
 	b.started[t.Lease]++
+	b.reserved[t.Lease] = t.MemoryReserved
 	b.mu.Unlock()
 	if text := t.Spec.GetObuilder().GetSpec(); text != "" {
 		return b.runTextBuild(ctx, t, out, text)

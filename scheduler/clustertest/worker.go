@@ -34,7 +34,8 @@ func (c *Cluster) StartWorker(with capability.Capability, pool, name string, slo
 		f(&cfg)
 	}
 	c.must(cfg.Complete())
-	daemon, err := workerd.Open(cfg, func(workerd.Env) (map[string]executor.Executor, error) {
+	daemon, err := workerd.Open(cfg, func(env workerd.Env) (map[string]executor.Executor, error) {
+		env.ReportResources(builds.Resources)
 		return map[string]executor.Executor{"command": builds, "obuilder": builds}, nil
 	}, c.log.Named(name))
 	c.must(err)

@@ -33,6 +33,7 @@ type Engines struct {
 	cfg    workerd.Config
 	flags  map[*Kind][]*pflag.Flag
 	limits cgroup.Limits // of a command or step
+	memory bytesize.Size // for all jobs together; 0: the machine decides
 	custom []string      // KIND=PATH
 
 	teams       bool
@@ -57,6 +58,7 @@ type Engines struct {
 // New adds the flags of all kinds of job.
 func New(f *pflag.FlagSet) *Engines {
 	x := &Engines{flags: map[*Kind][]*pflag.Flag{}}
+	f.Var(&x.memory, "memory", "memory `size` for all jobs together; a job's --memory takes its part of the slots (default: the machine's or the cgroup's, less a reserve)")
 	f.Float64Var(&x.limits.CPUs, "step-cpus", 0, "`processors` that a command, or a step of an OBuilder job, may use (root only); 0: all")
 	f.Var((*bytesize.Size)(&x.limits.Memory), "step-memory", "memory `size` that a command or step may use (root only); 0: all")
 	f.Int64Var(&x.limits.PIDs, "step-pids", defaultPIDs, "`number` of processes and threads that a command or step may have at a time (root only)")
@@ -113,7 +115,7 @@ func (x *Engines) Labels() (labels []string) {
 // Check reports all problems with the flags, before anything is opened.
 func (x *Engines) Check(cfg workerd.Config) error {
 	x.cfg = cfg
-	errs := []error{x.checkSystemFlags()}
+	errs := []error{x.checkSystemFlags(), x.checkMemoryFlag()}
 	if len(x.allowedKinds()) == 0 {
 		var flags []string
 		for _, k := range Kinds {
@@ -147,6 +149,9 @@ func (x *Engines) Check(cfg workerd.Config) error {
 func (x *Engines) Build(env workerd.Env) (Executors, error) {
 	ctx := context.Background()
 	x.log = env.Logger
+	if env.ReportResources != nil {
+		env.ReportResources(x.findResources())
+	}
 	if err := x.claimDirectories(env); err != nil {
 		return nil, err
 	}

@@ -23,6 +23,8 @@ type Task struct {
 
 	// MemoryReserved is true if the cluster has set aside all the memory that the job and its services ask for.
 	MemoryReserved bool
+	// Warnings follow the first line of the log, and are shown on the console.
+	Warnings []string
 
 	// CacheScope says whose caches the build may use: builds with equal scopes share what
 	// a build can write to. Empty: the cluster did not say, or there is none.

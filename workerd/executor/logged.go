@@ -29,6 +29,10 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 	if err := log.writeLine(FirstLine(e.worker)); err != nil {
 		return nil, fmt.Errorf("write log: %w", err)
 	}
+	for _, warning := range t.Warnings {
+		_ = log.writeLine("Warning: " + warning) // the last line reports a broken log
+		t.Console.ShowNotice("warning: " + warning)
+	}
 	outcome, err := e.next.Run(ctx, t, log)
 	if phases := phase.Spent(ctx); slices.ContainsFunc(phases, isWorkersPhase) {
 		_ = log.writeLine("Time: " + phasetext.Format(phases)) // the next line reports a broken log

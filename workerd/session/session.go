@@ -37,6 +37,7 @@ type Config struct {
 	Features    []string             // job features that it supports; see package jobkind
 	Missing     []*pb.MissingFeature // job features that it cannot enforce
 	Isolation   *pb.ClientIsolation
+	Resources   *pb.WorkerResources
 	Keys        []string // ids of the pool's keys that the worker has
 	Version     string
 	Revision    *pb.Revision
@@ -376,6 +377,7 @@ func (s *Session) helloMessage(st dialTarget, keys []string) *pb.WorkerMessage {
 		InstanceKey:     s.cfg.InstanceKey,
 		Slots:           s.cfg.Slots,
 		ExtraSlots:      s.cfg.ExtraSlots,
+		Resources:       s.cfg.Resources,
 		Labels:          s.cfg.Labels,
 		Kinds:           s.cfg.Kinds,
 		Features:        s.cfg.Features,

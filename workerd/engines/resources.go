@@ -1,0 +1,41 @@
+package engines
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+// Bounds on --memory. The lower one catches a number without a unit, and the upper one is the cluster's.
+const (
+	minMemory = 16 << 20
+	maxMemory = 1 << 50
+)
+
+func (x *Engines) checkMemoryFlag() error {
+	if x.memory != 0 && (x.memory < minMemory || x.memory > maxMemory) {
+		return fmt.Errorf("--memory %v: give a size from %v to %v, such as 16GiB", x.memory, bytesize.Size(minMemory), bytesize.Size(maxMemory))
+	}
+	return nil
+}
+
+// findResources returns what the worker can give to jobs, or nil if its memory is unknown.
+func (x *Engines) findResources() *pb.WorkerResources {
+	memory := int64(x.memory)
+	if memory == 0 {
+		memory = memoryForJobs(x.findMachineMemory())
+	}
+	if memory == 0 {
+		return nil
+	}
+	step := &pb.Limits{MemoryBytes: x.limits.Memory, CpuMillis: int64(math.Round(max(x.limits.CPUs, 0) * 1000)), Pids: max(x.limits.PIDs, 0)}
+	return &pb.WorkerResources{MemoryBytes: memory, StepLimits: step}
+}
+
+// memoryForJobs leaves a part of a machine's memory to the system and the worker: a sixteenth, but at
+// least 256 MiB, and at most a quarter.
+func memoryForJobs(machine int64) int64 {
+	return machine - min(max(machine/16, 256<<20), machine/4)
+}
