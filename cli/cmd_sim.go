@@ -22,13 +22,14 @@ FILE (- reads standard input) has one event a line. A # starts a comment:
   costs cached=2s uncached=10s          decide as OCluster, with fixed job times
   policy learn=on steal=on shares=load  the defaults again
   policy shares=ocluster                only OCluster's rule for shares
+  policy reserve-memory=off             ignore the memory of jobs
   worker NAME slots=N [labels=k=v,..]   the worker connects and is ready
-             [extra-slots=N]
+             [extra-slots=N] [memory=16GiB] [step-memory=4GiB]
   limits [running=N] [per-client=N] [wide-after=60s]
   leave NAME | pause NAME | unpause NAME | forget NAME
   rate CLIENT R
   submit JOB client=C [hint=H] [urgent] [slots=N] [labels=k=v,..]
-             [concurrency=KEY=N] [priority=N]
+             [concurrency=KEY=N] [priority=N] [memory=6GiB]
              [interactive]              as from weir exec
              [takes=CACHED/UNCACHED]    with takes, the job ends by itself
   finish JOB [failed] | cancel JOB

@@ -92,6 +92,17 @@ func (a *arguments) takeCount(name string) uint32 {
 	return uint32(n)
 }
 
+// takeSize returns a number of bytes, such as 6GiB, or 0 if it is not given.
+func (a *arguments) takeSize(name string) int64 {
+	var size Size
+	if text := a.takeText(name); text != "" {
+		if err := size.UnmarshalText([]byte(text)); err != nil {
+			a.setError("%s=%s: %v", name, text, err)
+		}
+	}
+	return int64(size)
+}
+
 // takeConcurrency reads KEY=N. It returns nil if that is not given.
 func (a *arguments) takeConcurrency(name string) *pb.Concurrency {
 	text := a.takeText(name)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/pb"
@@ -127,9 +129,25 @@ type Submission struct {
 	Priority    uint32
 	Interactive bool      // as from weir exec
 	RerunOf     fsm.JobID // the job that it repeats; 0: none
+	Memory      int64     // bytes, as with --memory
 }
 
-// All jobs have the same spec.
+// marshalSpec returns the job's spec, in which the planner finds its memory.
+func (s *Submission) marshalSpec() ([]byte, error) {
+	if s.Memory == 0 {
+		return spec, nil
+	}
+	return proto.Marshal(&pb.JobSpec{Limits: s.limits()})
+}
+
+func (s *Submission) limits() *pb.Limits {
+	if s.Memory == 0 {
+		return nil
+	}
+	return &pb.Limits{MemoryBytes: s.Memory}
+}
+
+// All jobs without memory have the same spec.
 var (
 	spec       = []byte("sim")
 	specSHA256 = sha256.Sum256(spec)
@@ -143,17 +161,22 @@ func (c *Cluster) Submit(s Submission) (fsm.JobID, error) {
 			return 0, err
 		}
 	}
+	marshalled, err := s.marshalSpec()
+	if err != nil {
+		return 0, err
+	}
+	needs := &pb.JobSpec{Concurrency: s.Concurrency, Limits: s.limits()}
 	suggestion := c.plan.Suggest(plan.Job{
 		Client: s.Client, Hint: s.Hint, Concurrency: s.Concurrency.GetKey(), AtMost: s.Concurrency.GetMost(),
 		FailedOn: plan.FailedWorker(c.state, Pool, s.Client, s.RerunOf),
-		Need:     plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(&pb.JobSpec{Concurrency: s.Concurrency}), Interactive: s.Interactive},
+		Need:     plan.Need{Slots: max(s.Slots, 1), Labels: labelsOf(s.Labels), Features: jobkind.Required(needs), Interactive: s.Interactive, Request: plan.RequestOf(needs)},
 	})
 	id := c.state.LastJob() + 1
 	if s.Takes != (Takes{}) {
 		c.buildTimes[id] = s.Takes
 	}
-	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
-		Client: s.Client, Pool: Pool, Spec: spec, SpecSha256: specSHA256[:],
+	_, err = c.applyCommand(&pb.Command{Op: &pb.Command_SubmitJob{SubmitJob: &pb.SubmitJob{
+		Client: s.Client, Pool: Pool, Spec: marshalled, SpecSha256: specSHA256[:],
 		CacheHint: s.Hint, Urgent: s.Urgent, Slots: s.Slots, Labels: s.Labels, GrantTo: suggestion.Worker(),
 		Concurrency: s.Concurrency, Priority: s.Priority, Interactive: s.Interactive, GoesFirst: s.Interactive && s.Priority == 0,
 		About: fsm.KnownAbout(&pb.JobAbout{RerunOf: uint64(s.RerunOf)}),
@@ -373,6 +396,7 @@ func (c *Cluster) schedulePlannerTick() {
 func (c *Cluster) applyGrant(g plan.Grant) error {
 	_, err := c.applyCommand(&pb.Command{Op: &pb.Command_GrantLease{GrantLease: &pb.GrantLease{
 		Job: uint64(g.Job), Worker: g.Worker, LeashMs: c.leaseTTL().Milliseconds(), InPlaceOf: uint64(g.InPlaceOf),
+		Reservation: fsm.ReservationPB(g.Reservation),
 	}}})
 	if err != nil {
 		return fmt.Errorf("the planner and the state disagree: %w", err)

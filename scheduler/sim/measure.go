@@ -73,8 +73,8 @@ func (m *Measured) recordFinish(j *fsm.Job) {
 		f.waits = append(f.waits, wait)
 		f.speed += float64(ran) / float64(wait+ran)
 	}
-	m.MachineTime += time.Duration(int64(j.Slots)*ran) * time.Millisecond
-	m.busyDuringArrivals += time.Duration(int64(j.Slots)*max(min(a.Ended, m.until)-a.Started, 0)) * time.Millisecond
+	m.MachineTime += time.Duration(int64(j.SlotsOf(a))*ran) * time.Millisecond
+	m.busyDuringArrivals += time.Duration(int64(j.SlotsOf(a))*max(min(a.Ended, m.until)-a.Started, 0)) * time.Millisecond
 	m.Makespan = time.Duration(a.Ended-originMs) * time.Millisecond
 }
 

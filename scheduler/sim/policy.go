@@ -12,6 +12,8 @@ type Policy struct {
 	Learn  bool
 	Steal  bool
 	ByLoad bool // shares=load, instead of shares=ocluster; as in a new pool, failing workers are then held back
+
+	IgnoresMemory bool // reserve-memory=off
 }
 
 // Fixed decides like OCluster. Default is the policy of a new pool.
@@ -45,6 +47,7 @@ func (p *Policy) takeSettings(a *arguments) {
 	for _, c := range p.switches() {
 		*c.on = a.takeOnOff(c.name, *c.on)
 	}
+	p.IgnoresMemory = !a.takeOnOff("reserve-memory", !p.IgnoresMemory)
 	switch rule := a.takeText("shares"); rule {
 	case "":
 	case "load", "ocluster":
@@ -67,12 +70,16 @@ func (p Policy) String() string {
 	if p.ByLoad {
 		words = append(words, "shares=load")
 	}
+	if p.IgnoresMemory {
+		words = append(words, "reserve-memory=off")
+	}
 	return strings.Join(words, ",")
 }
 
 func (p Policy) applyTo(config *pb.PoolConfig) {
 	config.Learn, config.Steal = switchOf(p.Learn), switchOf(p.Steal)
 	config.HoldBack = switchOf(p.ByLoad)
+	config.ReserveMemory = switchOf(!p.IgnoresMemory)
 	config.Shares = pb.ShareRule_SHARE_RULE_OCLUSTER
 	if p.ByLoad {
 		config.Shares = pb.ShareRule_SHARE_RULE_LOAD
@@ -82,7 +89,7 @@ func (p Policy) applyTo(config *pb.PoolConfig) {
 func policyOf(config *pb.PoolConfig) Policy {
 	return Policy{
 		Learn: config.Learn == pb.Switch_SWITCH_ON, Steal: config.Steal == pb.Switch_SWITCH_ON,
-		ByLoad: config.Shares == pb.ShareRule_SHARE_RULE_LOAD,
+		ByLoad: config.Shares == pb.ShareRule_SHARE_RULE_LOAD, IgnoresMemory: config.ReserveMemory != pb.Switch_SWITCH_ON,
 	}
 }
 

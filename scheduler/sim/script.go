@@ -142,10 +142,14 @@ func (s *Script) runLimits(a *arguments) error {
 func (s *Script) runWorker(a *arguments) error {
 	name, slots, labels := a.takeSubject("a worker's name"), a.takePositive("slots"), a.takeLabels("labels")
 	extraSlots := a.takeCount("extra-slots")
+	resources := &pb.WorkerResources{MemoryBytes: a.takeSize("memory"), StepLimits: &pb.Limits{MemoryBytes: a.takeSize("step-memory")}}
 	if err := a.checkConsumed(); err != nil {
 		return err
 	}
-	return s.cluster.ConnectWithExtraSlots(name, slots, extraSlots, labels)
+	if resources.MemoryBytes == 0 && resources.StepLimits.MemoryBytes > 0 {
+		return fmt.Errorf("step-memory needs the worker's memory too: add memory=SIZE")
+	}
+	return s.cluster.connectWorker(&pb.RegisterWorker{Name: name, Slots: slots, ExtraSlots: extraSlots, Labels: labels, Resources: resources})
 }
 
 func (s *Script) runRate(a *arguments) error {
@@ -161,7 +165,7 @@ func (s *Script) runSubmit(a *arguments) error {
 	name := a.takeSubject("a job's name")
 	job := Submission{
 		Client: a.takeText("client"), Hint: a.takeText("hint"), Urgent: a.takeFlag("urgent"), Slots: a.takePositive("slots"),
-		Labels: a.takeLabels("labels"), Takes: a.takeBuildTime("takes"),
+		Labels: a.takeLabels("labels"), Takes: a.takeBuildTime("takes"), Memory: a.takeSize("memory"),
 		Concurrency: a.takeConcurrency("concurrency"), Priority: a.takeCount("priority"), Interactive: a.takeFlag("interactive"),
 	}
 	if err := a.checkConsumed(); err != nil {

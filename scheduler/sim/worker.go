@@ -55,7 +55,13 @@ func (c *Cluster) Connect(name string, slots uint32, labels []*pb.Label) error {
 
 // ConnectWithExtraSlots is Connect for a worker that has further slots for interactive jobs.
 func (c *Cluster) ConnectWithExtraSlots(name string, slots, extraSlots uint32, labels []*pb.Label) error {
-	register := &pb.RegisterWorker{Pool: Pool, Name: name, KeySha256: instanceKey(name), Slots: slots, ExtraSlots: extraSlots, Labels: labels, Version: "sim"}
+	return c.connectWorker(&pb.RegisterWorker{Name: name, Slots: slots, ExtraSlots: extraSlots, Labels: labels})
+}
+
+// connectWorker is Connect for a worker with any offer. It fills in the pool and the worker's key.
+func (c *Cluster) connectWorker(register *pb.RegisterWorker) error {
+	name := register.Name
+	register.Pool, register.KeySha256, register.Version = Pool, instanceKey(name), "sim"
 	if _, err := c.applyCommand(&pb.Command{Op: &pb.Command_RegisterWorker{RegisterWorker: register}}); err != nil {
 		return err
 	}
@@ -85,7 +91,7 @@ func (c *Cluster) ConnectWithExtraSlots(name string, slots, extraSlots uint32, l
 func (c *Cluster) addToPlan(w *worker) {
 	registered, _ := c.state.Worker(Pool, w.name)
 	c.plan.Join(plan.Worker{
-		Name: w.name, Slots: registered.Slots, ExtraSlots: registered.ExtraSlots, Labels: registered.Labels,
+		Name: w.name, Slots: registered.Slots, ExtraSlots: registered.ExtraSlots, Labels: registered.Labels, Resources: registered.Resources,
 		Features: jobkind.AllFeatures, Inactive: inactiveReason(registered),
 	})
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
 )
 
 // Workload describes generated jobs.
@@ -24,8 +26,9 @@ type Workload struct {
 
 // WorkerGroup is a number of identical workers.
 type WorkerGroup struct {
-	Count int    `json:"count"`
-	Slots uint32 `json:"slots"`
+	Count  int    `json:"count"`
+	Slots  uint32 `json:"slots"`
+	Memory Size   `json:"memory"` // 0: jobs reserve none there
 }
 
 // Population is a set of items that are built again and again. Each item has a cache hint for
@@ -58,11 +61,29 @@ type Stream struct {
 
 	Urgent   bool     `json:"urgent"`
 	Slots    uint32   `json:"slots"`
+	Memory   Size     `json:"memory"`
 	Cached   Duration `json:"cached"`
 	Uncached Duration `json:"uncached"`
 	// Spread varies an item's build time, by a factor from 1-Spread to 1+Spread.
 	Spread float64 `json:"spread"`
 }
+
+// Size is a number of bytes, such as "6GiB".
+type Size int64
+
+// UnmarshalText implements encoding.TextUnmarshaler.
+func (s *Size) UnmarshalText(text []byte) error {
+	if err := (*bytesize.Size)(s).Set(string(text)); err != nil {
+		return err
+	}
+	if *s > fsm.MaxMemory {
+		return fmt.Errorf("%q is more than %v", text, bytesize.Size(fsm.MaxMemory))
+	}
+	return nil
+}
+
+// MarshalText implements encoding.TextMarshaler.
+func (s Size) MarshalText() ([]byte, error) { return []byte(bytesize.Size(s).String()), nil }
 
 // Duration is a time in Go's syntax, such as "1h30m".
 type Duration time.Duration
@@ -248,7 +269,7 @@ func (g *generator) chooseSkewedItems(n int) (items []int) {
 func (g *generator) makeSubmission(now time.Duration, item, variant int) Submission {
 	s := g.stream
 	job := Submission{
-		Client: g.client, Urgent: s.Urgent, Slots: max(s.Slots, 1),
+		Client: g.client, Urgent: s.Urgent, Slots: max(s.Slots, 1), Memory: int64(s.Memory),
 		Takes: Takes{Cached: g.scaleBuildTime(s.Cached, item), Uncached: g.scaleBuildTime(s.Uncached, item), Joins: true},
 	}
 	if s.Population != "" {
@@ -286,7 +307,8 @@ func RunWorkload(w *Workload, p Policy, seed uint64) (*Measured, error) {
 	for _, g := range w.Workers {
 		for range g.Count {
 			n++
-			if err := c.Connect(fmt.Sprint("w", n), g.Slots, nil); err != nil {
+			offer := &pb.RegisterWorker{Name: fmt.Sprint("w", n), Slots: g.Slots, Resources: &pb.WorkerResources{MemoryBytes: int64(g.Memory)}}
+			if err := c.connectWorker(offer); err != nil {
 				return nil, err
 			}
 		}
