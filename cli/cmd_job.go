@@ -178,6 +178,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 		t.Row("artifacts", "none")
 	}
 	showSpec(t, j.Spec)
+	if r := lastAttempt(j).GetReservation(); r != nil {
+		t.Row("reserved", ui.Size(r.MemoryBytes)+" of memory, in "+ui.Count(int(r.Slots), "slot", "slots"))
+	}
 	if len(j.Attempts) == 0 {
 		return
 	}

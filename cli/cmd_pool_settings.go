@@ -227,7 +227,7 @@ func settingsText(p *pb.Pool) (set, defaults string) {
 		switch pair := " " + s.flagName() + "=" + value; {
 		case s.Of(p.Config) != 0 && s.Of(p.Config) != s.Initial:
 			set += pair
-		case s.isShareRule() && s.Of(p.Effective) != s.Initial:
+		case s.Initial != 0 && s.Level >= fsm.FirstGatedLevel && s.Of(p.Effective) != s.Initial:
 			inherited += pair
 		default:
 			defaults += pair

@@ -12,6 +12,7 @@ import (
 
 	"github.com/weirbuild/weir/cli/internal/joblookup"
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/kindname"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -62,6 +63,10 @@ func showWorker(t *ui.Table, v *pb.WorkerView, jobs map[uint64]*pb.Job) {
 	t.Row("jobs", fmt.Sprintf("%d running, on %d slots", w.Running, w.Slots))
 	if w.ExtraSlots > 0 {
 		t.Row("extra slots", fmt.Sprintf("%d, only for weir exec and weir shell", w.ExtraSlots))
+	}
+	if r := w.Resources; r != nil {
+		t.Row("memory", fmt.Sprintf("%s for jobs, %s a slot", ui.Size(r.MemoryBytes), ui.Size(r.MemoryBytes/int64(max(w.Slots, 1)))))
+		showWrapped(t, "limits", describeStepLimits(r.StepLimits))
 	}
 	if v.ReservedJobs > 0 {
 		t.Row("reserved", fmt.Sprintf("%s for it, expected to take %s", ui.Count(int(v.ReservedJobs), "job waits", "jobs wait"), ui.Short(time.Duration(v.WorkloadMs)*time.Millisecond)))
@@ -158,4 +163,19 @@ func newWorkerEvict(e *env) *cobra.Command {
 	e.addClientFlags(c)
 	c.Flags().StringVar(&why, "reason", "", "`text` to keep in the jobs' history")
 	return c
+}
+
+// describeStepLimits lists a worker's limits on one command or step, as its flags.
+func describeStepLimits(l *pb.Limits) string {
+	var flags []string
+	if n := l.GetMemoryBytes(); n > 0 {
+		flags = append(flags, "step-memory="+bytesize.Size(n).String())
+	}
+	if n := l.GetCpuMillis(); n > 0 {
+		flags = append(flags, fmt.Sprint("step-cpus=", float64(n)/1000))
+	}
+	if n := l.GetPids(); n > 0 {
+		flags = append(flags, fmt.Sprint("step-pids=", n))
+	}
+	return strings.Join(flags, " ")
 }

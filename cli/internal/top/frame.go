@@ -160,8 +160,8 @@ func clientLines(s Sample) []string {
 func usedSlots(s Sample, p *pb.Pool) int {
 	used := p.Running
 	for _, j := range s.Running {
-		if j.Pool == p.Name && j.Slots > 1 {
-			used += int64(j.Slots) - 1
+		if j.Pool == p.Name {
+			used += int64(ui.SlotsOf(j)) - 1
 		}
 	}
 	if !s.OwnJobsOnly && p.Pause == nil && !slices.ContainsFunc(s.Workers, func(w *pb.Worker) bool { return w.Pool == p.Name && w.Connected && ui.WorkerState(w) != "ready" }) {

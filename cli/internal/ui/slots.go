@@ -27,3 +27,13 @@ func ShareCells(v *pb.ShareView) []string {
 	}
 	return []string{share, strconv.FormatInt(v.HeldSlots, 10), strconv.FormatFloat(v.RecentSlots, 'f', 1, 64)}
 }
+
+// SlotsOf returns the slots that a job holds while it runs, and otherwise those that it asks for.
+func SlotsOf(j *pb.Job) uint32 {
+	if j.State == pb.JobState_JOB_STATE_RUNNING && len(j.Attempts) > 0 {
+		if r := j.Attempts[len(j.Attempts)-1].Reservation; r != nil {
+			return r.Slots
+		}
+	}
+	return max(j.Slots, 1)
+}

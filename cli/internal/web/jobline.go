@@ -46,7 +46,7 @@ type jobRow struct {
 
 // newJobRow makes a row without the facts that only the queues have.
 func newJobRow(j *pb.Job) jobRow {
-	view := &pb.JobView{Job: j.Id, Client: j.Client, Urgent: j.Urgent, Slots: j.Slots, SubmittedMs: j.SubmittedMs}
+	view := &pb.JobView{Job: j.Id, Client: j.Client, Urgent: j.Urgent, Slots: ui.SlotsOf(j), SubmittedMs: j.SubmittedMs}
 	if last := lastAttempt(j); j.State == pb.JobState_JOB_STATE_RUNNING {
 		view.Worker, view.StartedMs = last.GetWorker(), last.GetStartedMs()
 	}
