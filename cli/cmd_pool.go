@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
+	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -83,6 +84,9 @@ func newPoolCreate(e *env) *cobra.Command {
 					r, err := cl.Admin().CreatePool(c.Context(), &pb.CreatePoolRequest{Name: args[0], Config: &config, WorkerTokenSha256: hash})
 					if err == nil && isShareRuleIgnored(&config, r.Pool) {
 						e.printStatus("pool %s has OCluster's rule: upgrade all nodes, then run weir pool set %[1]s --shares load", args[0])
+					}
+					if flag := findIgnoredSwitch(&config, r.GetPool()); err == nil && flag != "" {
+						e.printStatus("pool %s ignores --%s: upgrade all nodes, then run weir pool set %[1]s --%[2]s=on", args[0], flag)
 					}
 					return r.GetWorker(), err
 				}
@@ -172,6 +176,9 @@ func newPoolSet(e *env) *cobra.Command {
 				if err == nil && isShareRuleIgnored(&config, p) {
 					return refusedError("pool %s keeps OCluster's rule: --shares load needs all nodes to be upgraded first", args[0])
 				}
+				if flag := findIgnoredSwitch(&config, p); err == nil && flag != "" {
+					return refusedError("pool %s ignores --%s, which needs all nodes to be upgraded first", args[0], flag)
+				}
 				return e.reportSuccess(err, "changed pool %s", args[0])
 			})
 		},
@@ -186,6 +193,17 @@ func newPoolSet(e *env) *cobra.Command {
 // isShareRuleIgnored reports whether a leader of an older release has dropped the rule that was asked for.
 func isShareRuleIgnored(asked *pb.PoolConfig, got *pb.Pool) bool {
 	return asked.Shares == pb.ShareRule_SHARE_RULE_LOAD && got.GetEffective().GetShares() == pb.ShareRule_SHARE_RULE_UNSPECIFIED
+}
+
+// findIgnoredSwitch returns the flag of a setting that was switched on, but that a leader of an older
+// release has dropped; "" if there is none.
+func findIgnoredSwitch(asked *pb.PoolConfig, got *pb.Pool) string {
+	for _, s := range poolSettings() {
+		if s.Level > fsm.ShareRuleLevel && s.IsSwitch() && s.Of(asked) == int64(pb.Switch_SWITCH_ON) && s.Of(got.GetEffective()) == 0 {
+			return s.flagName()
+		}
+	}
+	return ""
 }
 
 func newPoolDelete(e *env) *cobra.Command {
