@@ -99,12 +99,9 @@ func (s *State) finishAttempt(c *pb.FinishAttempt) Result {
 	repeat := a.Outcome != nil
 	out := a.Outcome
 	if !repeat {
-		out = outcomeOf(c.GetOutcome())
-		phases := Phases("")
-		if s.level >= PhasesLevel {
-			phases = phasesOf(c.GetOutcome())
-		}
-		s.endAttemptWithPhases(j, out, phases)
+		reported := s.withinLevel(c.GetOutcome())
+		out = outcomeOf(reported)
+		s.endMeasuredAttempt(j, out, measurementsOf(reported))
 	}
 	return Result{
 		Job: j.ID, Lease: id, Attempt: a.No, Worker: a.Worker, Recorded: true, Outcome: out,
@@ -132,13 +129,13 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 
 // endAttempt ends the running attempt and frees the worker's slots. retry.go decides what
 // happens to the job.
-func (s *State) endAttempt(j *Job, out *pb.Outcome) { s.endAttemptWithPhases(j, out, "") }
+func (s *State) endAttempt(j *Job, out *pb.Outcome) { s.endMeasuredAttempt(j, out, "") }
 
-func (s *State) endAttemptWithPhases(j *Job, out *pb.Outcome, phases Phases) {
+func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Measurements) {
 	next := cloneJobAndAttempts(j)
 	next.Lease = 0
 	a := next.Last()
-	a.Ended, a.Outcome, a.Phases = s.now, out, phases
+	a.Ended, a.Outcome, a.Measurements = s.now, out, m
 	s.settleHint(j, a)
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)
@@ -190,5 +187,6 @@ func outcomeOf(c *pb.Outcome) *pb.Outcome {
 	return &pb.Outcome{
 		Kind: c.GetKind(), ExitCode: c.GetExitCode(), Signal: clipAndCopy(c.GetSignal(), MaxValueLen),
 		Message: clipAndCopy(c.GetMessage(), MaxReasonLen), Output: clipAndCopy(c.GetOutput(), MaxOutputLen),
+		MemoryKill: c.GetMemoryKill(),
 	}
 }

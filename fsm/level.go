@@ -71,6 +71,7 @@ const (
 	MemoryLevel      = 15 // workers report their resources, and a lease can reserve memory
 	LeaderZonesLevel = 15 // several zones can be preferred for the leader
 	HoldBackLevel    = 15 // a pool can hold back workers that keep failing
+	UsageLevel       = 15 // attempts record their peak memory and processor time, and why they were killed for memory
 )
 
 // FirstGatedLevel is the first feature level whose commands wait until the whole cluster has it.

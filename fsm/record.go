@@ -96,7 +96,7 @@ type Attempt struct {
 	Started        int64
 	Ended          int64        // 0: it runs
 	Outcome        *pb.Outcome  // nil: it runs
-	Phases         Phases       // of the outcome, which itself has none
+	Measurements   Measurements // of the outcome, which itself has none
 	Log            *pb.LogInfo  // nil: not complete yet
 	RenewalTimeout int64        // ms without an acknowledged renewal until the worker kills it; 0: never
 	Reservation    *Reservation // nil: it takes the job's slots, and no memory is set aside

@@ -153,6 +153,56 @@ func (OutcomeKind) EnumDescriptor() ([]byte, []int) {
 	return file_weir_v1_job_proto_rawDescGZIP(), []int{1}
 }
 
+// MemoryKill says whose memory had run out when the kernel killed a process of a job.
+type MemoryKill int32
+
+const (
+	MemoryKill_MEMORY_KILL_UNSPECIFIED MemoryKill = 0
+	MemoryKill_MEMORY_KILL_OWN_LIMIT   MemoryKill = 1 // the job reached its own limit, or its worker's limit for each job
+	MemoryKill_MEMORY_KILL_MACHINE     MemoryKill = 2 // the worker's machine or container ran out
+)
+
+// Enum value maps for MemoryKill.
+var (
+	MemoryKill_name = map[int32]string{
+		0: "MEMORY_KILL_UNSPECIFIED",
+		1: "MEMORY_KILL_OWN_LIMIT",
+		2: "MEMORY_KILL_MACHINE",
+	}
+	MemoryKill_value = map[string]int32{
+		"MEMORY_KILL_UNSPECIFIED": 0,
+		"MEMORY_KILL_OWN_LIMIT":   1,
+		"MEMORY_KILL_MACHINE":     2,
+	}
+)
+
+func (x MemoryKill) Enum() *MemoryKill {
+	p := new(MemoryKill)
+	*p = x
+	return p
+}
+
+func (x MemoryKill) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MemoryKill) Descriptor() protoreflect.EnumDescriptor {
+	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+}
+
+func (MemoryKill) Type() protoreflect.EnumType {
+	return &file_weir_v1_job_proto_enumTypes[2]
+}
+
+func (x MemoryKill) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MemoryKill.Descriptor instead.
+func (MemoryKill) EnumDescriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+}
+
 // ShareRule is how a pool divides its slots among clients.
 type ShareRule int32
 
@@ -187,11 +237,11 @@ func (x ShareRule) String() string {
 }
 
 func (ShareRule) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[2].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
 }
 
 func (ShareRule) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[2]
+	return &file_weir_v1_job_proto_enumTypes[3]
 }
 
 func (x ShareRule) Number() protoreflect.EnumNumber {
@@ -200,7 +250,7 @@ func (x ShareRule) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ShareRule.Descriptor instead.
 func (ShareRule) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{2}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
 }
 
 type Switch int32
@@ -236,11 +286,11 @@ func (x Switch) String() string {
 }
 
 func (Switch) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[3].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
 }
 
 func (Switch) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[3]
+	return &file_weir_v1_job_proto_enumTypes[4]
 }
 
 func (x Switch) Number() protoreflect.EnumNumber {
@@ -249,7 +299,7 @@ func (x Switch) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Switch.Descriptor instead.
 func (Switch) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{3}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
 // JobAccess is how much of its jobs a client shares with another. Each value includes those before it.
@@ -286,11 +336,11 @@ func (x JobAccess) String() string {
 }
 
 func (JobAccess) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[4].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
 }
 
 func (JobAccess) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[4]
+	return &file_weir_v1_job_proto_enumTypes[5]
 }
 
 func (x JobAccess) Number() protoreflect.EnumNumber {
@@ -299,7 +349,7 @@ func (x JobAccess) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use JobAccess.Descriptor instead.
 func (JobAccess) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 type CapabilityKind int32
@@ -347,11 +397,11 @@ func (x CapabilityKind) String() string {
 }
 
 func (CapabilityKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_weir_v1_job_proto_enumTypes[5].Descriptor()
+	return file_weir_v1_job_proto_enumTypes[6].Descriptor()
 }
 
 func (CapabilityKind) Type() protoreflect.EnumType {
-	return &file_weir_v1_job_proto_enumTypes[5]
+	return &file_weir_v1_job_proto_enumTypes[6]
 }
 
 func (x CapabilityKind) Number() protoreflect.EnumNumber {
@@ -360,7 +410,7 @@ func (x CapabilityKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CapabilityKind.Descriptor instead.
 func (CapabilityKind) EnumDescriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 // JobSpec describes what to build. It never changes after the submit. Nodes and workers
@@ -2095,12 +2145,14 @@ func (x *GitContext) GetCredentialsSecret() string {
 type Outcome struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Kind            OutcomeKind            `protobuf:"varint,1,opt,name=kind,proto3,enum=weir.v1.OutcomeKind" json:"kind,omitempty"`
-	ExitCode        int32                  `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`                           // of the build's program, when it exited
-	Signal          string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                                                // such as "SIGKILL", when a signal ended the program
-	Message         string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                                              // one line for people, at most 1 KiB
-	Output          string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                                                // the build's result, such as an image digest; above 4 KiB, where in the log it is (client.Output reads it)
-	Phases          []*Phase               `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                // where the attempt's time went on the worker; from level 11
-	ArtifactsBundle *string                `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"` // only in a worker's report: the id of the bundle that the attempt has stored
+	ExitCode        int32                  `protobuf:"varint,2,opt,name=exit_code,json=exitCode,proto3" json:"exit_code,omitempty"`                               // of the build's program, when it exited
+	Signal          string                 `protobuf:"bytes,3,opt,name=signal,proto3" json:"signal,omitempty"`                                                    // such as "SIGKILL", when a signal ended the program
+	Message         string                 `protobuf:"bytes,4,opt,name=message,proto3" json:"message,omitempty"`                                                  // one line for people, at most 1 KiB
+	Output          string                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`                                                    // the build's result, such as an image digest; above 4 KiB, where in the log it is (client.Output reads it)
+	Phases          []*Phase               `protobuf:"bytes,6,rep,name=phases,proto3" json:"phases,omitempty"`                                                    // where the attempt's time went on the worker; from level 11
+	ArtifactsBundle *string                `protobuf:"bytes,7,opt,name=artifacts_bundle,json=artifactsBundle,proto3,oneof" json:"artifacts_bundle,omitempty"`     // only in a worker's report: the id of the bundle that the attempt has stored
+	Usage           *Usage                 `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`                                                      // absent: unknown; from level 15
+	MemoryKill      MemoryKill             `protobuf:"varint,9,opt,name=memory_kill,json=memoryKill,proto3,enum=weir.v1.MemoryKill" json:"memory_kill,omitempty"` // set if the attempt failed because the kernel killed a process for memory; from level 15
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -2184,6 +2236,73 @@ func (x *Outcome) GetArtifactsBundle() string {
 	return ""
 }
 
+func (x *Outcome) GetUsage() *Usage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
+func (x *Outcome) GetMemoryKill() MemoryKill {
+	if x != nil {
+		return x.MemoryKill
+	}
+	return MemoryKill_MEMORY_KILL_UNSPECIFIED
+}
+
+// Usage is what the processes of an attempt have used. Zero means unknown.
+type Usage struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	PeakMemoryBytes int64                  `protobuf:"varint,1,opt,name=peak_memory_bytes,json=peakMemoryBytes,proto3" json:"peak_memory_bytes,omitempty"` // without the page cache, which the kernel takes back when it needs to
+	CpuMs           int64                  `protobuf:"varint,2,opt,name=cpu_ms,json=cpuMs,proto3" json:"cpu_ms,omitempty"`                                 // processor time, in user and kernel mode
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_weir_v1_job_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_job_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Usage) GetPeakMemoryBytes() int64 {
+	if x != nil {
+		return x.PeakMemoryBytes
+	}
+	return 0
+}
+
+func (x *Usage) GetCpuMs() int64 {
+	if x != nil {
+		return x.CpuMs
+	}
+	return 0
+}
+
 // Phase is a part of an attempt, such as "fetching" or "running".
 type Phase struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2195,7 +2314,7 @@ type Phase struct {
 
 func (x *Phase) Reset() {
 	*x = Phase{}
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2207,7 +2326,7 @@ func (x *Phase) String() string {
 func (*Phase) ProtoMessage() {}
 
 func (x *Phase) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[21]
+	mi := &file_weir_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2220,7 +2339,7 @@ func (x *Phase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Phase.ProtoReflect.Descriptor instead.
 func (*Phase) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Phase) GetName() string {
@@ -2257,7 +2376,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2388,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[22]
+	mi := &file_weir_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2401,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Attempt) GetNumber() uint32 {
@@ -2373,7 +2492,7 @@ type Reservation struct {
 
 func (x *Reservation) Reset() {
 	*x = Reservation{}
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2385,7 +2504,7 @@ func (x *Reservation) String() string {
 func (*Reservation) ProtoMessage() {}
 
 func (x *Reservation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[23]
+	mi := &file_weir_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2398,7 +2517,7 @@ func (x *Reservation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Reservation.ProtoReflect.Descriptor instead.
 func (*Reservation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Reservation) GetSlots() uint32 {
@@ -2429,7 +2548,7 @@ type LogInfo struct {
 
 func (x *LogInfo) Reset() {
 	*x = LogInfo{}
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2560,7 @@ func (x *LogInfo) String() string {
 func (*LogInfo) ProtoMessage() {}
 
 func (x *LogInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[24]
+	mi := &file_weir_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2573,7 @@ func (x *LogInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogInfo.ProtoReflect.Descriptor instead.
 func (*LogInfo) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LogInfo) GetBytes() int64 {
@@ -2527,7 +2646,7 @@ type Job struct {
 
 func (x *Job) Reset() {
 	*x = Job{}
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2539,7 +2658,7 @@ func (x *Job) String() string {
 func (*Job) ProtoMessage() {}
 
 func (x *Job) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[25]
+	mi := &file_weir_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2552,7 +2671,7 @@ func (x *Job) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Job.ProtoReflect.Descriptor instead.
 func (*Job) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Job) GetId() uint64 {
@@ -2749,7 +2868,7 @@ type FirstError struct {
 
 func (x *FirstError) Reset() {
 	*x = FirstError{}
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2761,7 +2880,7 @@ func (x *FirstError) String() string {
 func (*FirstError) ProtoMessage() {}
 
 func (x *FirstError) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[26]
+	mi := &file_weir_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2774,7 +2893,7 @@ func (x *FirstError) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FirstError.ProtoReflect.Descriptor instead.
 func (*FirstError) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FirstError) GetLine() uint32 {
@@ -2823,7 +2942,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2954,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[27]
+	mi := &file_weir_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2967,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Pool) GetName() string {
@@ -2997,7 +3116,7 @@ type PoolConfig struct {
 
 func (x *PoolConfig) Reset() {
 	*x = PoolConfig{}
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3009,7 +3128,7 @@ func (x *PoolConfig) String() string {
 func (*PoolConfig) ProtoMessage() {}
 
 func (x *PoolConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[28]
+	mi := &file_weir_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3022,7 +3141,7 @@ func (x *PoolConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolConfig.ProtoReflect.Descriptor instead.
 func (*PoolConfig) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PoolConfig) GetLeaseTtlMs() int64 {
@@ -3246,7 +3365,7 @@ type Pause struct {
 
 func (x *Pause) Reset() {
 	*x = Pause{}
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3258,7 +3377,7 @@ func (x *Pause) String() string {
 func (*Pause) ProtoMessage() {}
 
 func (x *Pause) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[29]
+	mi := &file_weir_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3271,7 +3390,7 @@ func (x *Pause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pause.ProtoReflect.Descriptor instead.
 func (*Pause) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Pause) GetSinceMs() int64 {
@@ -3321,7 +3440,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3333,7 +3452,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[30]
+	mi := &file_weir_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3346,7 +3465,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Worker) GetPool() string {
@@ -3529,7 +3648,7 @@ type FailureStreak struct {
 
 func (x *FailureStreak) Reset() {
 	*x = FailureStreak{}
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3541,7 +3660,7 @@ func (x *FailureStreak) String() string {
 func (*FailureStreak) ProtoMessage() {}
 
 func (x *FailureStreak) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[31]
+	mi := &file_weir_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3554,7 +3673,7 @@ func (x *FailureStreak) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailureStreak.ProtoReflect.Descriptor instead.
 func (*FailureStreak) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *FailureStreak) GetFailures() uint32 {
@@ -3589,7 +3708,7 @@ type WorkerResources struct {
 
 func (x *WorkerResources) Reset() {
 	*x = WorkerResources{}
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3601,7 +3720,7 @@ func (x *WorkerResources) String() string {
 func (*WorkerResources) ProtoMessage() {}
 
 func (x *WorkerResources) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[32]
+	mi := &file_weir_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3614,7 +3733,7 @@ func (x *WorkerResources) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerResources.ProtoReflect.Descriptor instead.
 func (*WorkerResources) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WorkerResources) GetMemoryBytes() int64 {
@@ -3641,7 +3760,7 @@ type ClientIsolation struct {
 
 func (x *ClientIsolation) Reset() {
 	*x = ClientIsolation{}
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3653,7 +3772,7 @@ func (x *ClientIsolation) String() string {
 func (*ClientIsolation) ProtoMessage() {}
 
 func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[33]
+	mi := &file_weir_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3666,7 +3785,7 @@ func (x *ClientIsolation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientIsolation.ProtoReflect.Descriptor instead.
 func (*ClientIsolation) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ClientIsolation) GetGaps() []string {
@@ -3687,7 +3806,7 @@ type MissingFeature struct {
 
 func (x *MissingFeature) Reset() {
 	*x = MissingFeature{}
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3699,7 +3818,7 @@ func (x *MissingFeature) String() string {
 func (*MissingFeature) ProtoMessage() {}
 
 func (x *MissingFeature) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[34]
+	mi := &file_weir_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3712,7 +3831,7 @@ func (x *MissingFeature) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissingFeature.ProtoReflect.Descriptor instead.
 func (*MissingFeature) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *MissingFeature) GetName() string {
@@ -3740,7 +3859,7 @@ type Disk struct {
 
 func (x *Disk) Reset() {
 	*x = Disk{}
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3752,7 +3871,7 @@ func (x *Disk) String() string {
 func (*Disk) ProtoMessage() {}
 
 func (x *Disk) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[35]
+	mi := &file_weir_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3765,7 +3884,7 @@ func (x *Disk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Disk.ProtoReflect.Descriptor instead.
 func (*Disk) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Disk) GetFreeBytes() int64 {
@@ -3793,7 +3912,7 @@ type Revision struct {
 
 func (x *Revision) Reset() {
 	*x = Revision{}
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3805,7 +3924,7 @@ func (x *Revision) String() string {
 func (*Revision) ProtoMessage() {}
 
 func (x *Revision) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[36]
+	mi := &file_weir_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3818,7 +3937,7 @@ func (x *Revision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Revision.ProtoReflect.Descriptor instead.
 func (*Revision) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Revision) GetCommit() string {
@@ -3854,7 +3973,7 @@ type Client struct {
 
 func (x *Client) Reset() {
 	*x = Client{}
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3866,7 +3985,7 @@ func (x *Client) String() string {
 func (*Client) ProtoMessage() {}
 
 func (x *Client) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[37]
+	mi := &file_weir_v1_job_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3879,7 +3998,7 @@ func (x *Client) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Client.ProtoReflect.Descriptor instead.
 func (*Client) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{37}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Client) GetName() string {
@@ -3970,7 +4089,7 @@ type SharedJobs struct {
 
 func (x *SharedJobs) Reset() {
 	*x = SharedJobs{}
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3982,7 +4101,7 @@ func (x *SharedJobs) String() string {
 func (*SharedJobs) ProtoMessage() {}
 
 func (x *SharedJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[38]
+	mi := &file_weir_v1_job_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3995,7 +4114,7 @@ func (x *SharedJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedJobs.ProtoReflect.Descriptor instead.
 func (*SharedJobs) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{38}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SharedJobs) GetClient() string {
@@ -4026,7 +4145,7 @@ type ClientInPool struct {
 
 func (x *ClientInPool) Reset() {
 	*x = ClientInPool{}
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4038,7 +4157,7 @@ func (x *ClientInPool) String() string {
 func (*ClientInPool) ProtoMessage() {}
 
 func (x *ClientInPool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[39]
+	mi := &file_weir_v1_job_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4051,7 +4170,7 @@ func (x *ClientInPool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientInPool.ProtoReflect.Descriptor instead.
 func (*ClientInPool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{39}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClientInPool) GetPool() string {
@@ -4101,7 +4220,7 @@ type PrunedHint struct {
 
 func (x *PrunedHint) Reset() {
 	*x = PrunedHint{}
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4113,7 +4232,7 @@ func (x *PrunedHint) String() string {
 func (*PrunedHint) ProtoMessage() {}
 
 func (x *PrunedHint) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[40]
+	mi := &file_weir_v1_job_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4126,7 +4245,7 @@ func (x *PrunedHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrunedHint.ProtoReflect.Descriptor instead.
 func (*PrunedHint) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{40}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *PrunedHint) GetHint() string {
@@ -4159,7 +4278,7 @@ type Capability struct {
 
 func (x *Capability) Reset() {
 	*x = Capability{}
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4171,7 +4290,7 @@ func (x *Capability) String() string {
 func (*Capability) ProtoMessage() {}
 
 func (x *Capability) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_job_proto_msgTypes[41]
+	mi := &file_weir_v1_job_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4184,7 +4303,7 @@ func (x *Capability) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Capability.ProtoReflect.Descriptor instead.
 func (*Capability) Descriptor() ([]byte, []int) {
-	return file_weir_v1_job_proto_rawDescGZIP(), []int{41}
+	return file_weir_v1_job_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *Capability) GetId() string {
@@ -4394,7 +4513,7 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\acommits\x18\x02 \x03(\tR\acommits\x12\x1d\n" +
 	"\n" +
 	"no_history\x18\x03 \x01(\bR\tnoHistory\x12-\n" +
-	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\"\x87\x02\n" +
+	"\x12credentials_secret\x18\x04 \x01(\tR\x11credentialsSecret\"\xe3\x02\n" +
 	"\aOutcome\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.weir.v1.OutcomeKindR\x04kind\x12\x1b\n" +
 	"\texit_code\x18\x02 \x01(\x05R\bexitCode\x12\x16\n" +
@@ -4402,8 +4521,14 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\amessage\x18\x04 \x01(\tR\amessage\x12\x16\n" +
 	"\x06output\x18\x05 \x01(\tR\x06output\x12&\n" +
 	"\x06phases\x18\x06 \x03(\v2\x0e.weir.v1.PhaseR\x06phases\x12.\n" +
-	"\x10artifacts_bundle\x18\a \x01(\tH\x00R\x0fartifactsBundle\x88\x01\x01B\x13\n" +
-	"\x11_artifacts_bundle\"<\n" +
+	"\x10artifacts_bundle\x18\a \x01(\tH\x00R\x0fartifactsBundle\x88\x01\x01\x12$\n" +
+	"\x05usage\x18\b \x01(\v2\x0e.weir.v1.UsageR\x05usage\x124\n" +
+	"\vmemory_kill\x18\t \x01(\x0e2\x13.weir.v1.MemoryKillR\n" +
+	"memoryKillB\x13\n" +
+	"\x11_artifacts_bundle\"J\n" +
+	"\x05Usage\x12*\n" +
+	"\x11peak_memory_bytes\x18\x01 \x01(\x03R\x0fpeakMemoryBytes\x12\x15\n" +
+	"\x06cpu_ms\x18\x02 \x01(\x03R\x05cpuMs\"<\n" +
 	"\x05Phase\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1f\n" +
 	"\vduration_ms\x18\x02 \x01(\x03R\n" +
@@ -4642,7 +4767,12 @@ const file_weir_v1_job_proto_rawDesc = "" +
 	"\x16OUTCOME_WORKER_REVOKED\x10\b\x12\x10\n" +
 	"\fOUTCOME_LOST\x10\t\x12\x13\n" +
 	"\x0fOUTCOME_EVICTED\x10\n" +
-	"*U\n" +
+	"*]\n" +
+	"\n" +
+	"MemoryKill\x12\x1b\n" +
+	"\x17MEMORY_KILL_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15MEMORY_KILL_OWN_LIMIT\x10\x01\x12\x17\n" +
+	"\x13MEMORY_KILL_MACHINE\x10\x02*U\n" +
 	"\tShareRule\x12\x1a\n" +
 	"\x16SHARE_RULE_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSHARE_RULE_LOAD\x10\x01\x12\x17\n" +
@@ -4677,124 +4807,128 @@ func file_weir_v1_job_proto_rawDescGZIP() []byte {
 	return file_weir_v1_job_proto_rawDescData
 }
 
-var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_weir_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
+var file_weir_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_weir_v1_job_proto_goTypes = []any{
 	(JobState)(0),           // 0: weir.v1.JobState
 	(OutcomeKind)(0),        // 1: weir.v1.OutcomeKind
-	(ShareRule)(0),          // 2: weir.v1.ShareRule
-	(Switch)(0),             // 3: weir.v1.Switch
-	(JobAccess)(0),          // 4: weir.v1.JobAccess
-	(CapabilityKind)(0),     // 5: weir.v1.CapabilityKind
-	(*JobSpec)(nil),         // 6: weir.v1.JobSpec
-	(*Terminal)(nil),        // 7: weir.v1.Terminal
-	(*WindowSize)(nil),      // 8: weir.v1.WindowSize
-	(*UploadLayers)(nil),    // 9: weir.v1.UploadLayers
-	(*Workspace)(nil),       // 10: weir.v1.Workspace
-	(*Service)(nil),         // 11: weir.v1.Service
-	(*ServiceFile)(nil),     // 12: weir.v1.ServiceFile
-	(*JobAbout)(nil),        // 13: weir.v1.JobAbout
-	(*JobSummary)(nil),      // 14: weir.v1.JobSummary
-	(*Limits)(nil),          // 15: weir.v1.Limits
-	(*Concurrency)(nil),     // 16: weir.v1.Concurrency
-	(*SealedSecrets)(nil),   // 17: weir.v1.SealedSecrets
-	(*CommandJob)(nil),      // 18: weir.v1.CommandJob
-	(*ObuilderJob)(nil),     // 19: weir.v1.ObuilderJob
-	(*SandboxJob)(nil),      // 20: weir.v1.SandboxJob
-	(*DockerJob)(nil),       // 21: weir.v1.DockerJob
-	(*CustomJob)(nil),       // 22: weir.v1.CustomJob
-	(*EnvVar)(nil),          // 23: weir.v1.EnvVar
-	(*Label)(nil),           // 24: weir.v1.Label
-	(*GitContext)(nil),      // 25: weir.v1.GitContext
-	(*Outcome)(nil),         // 26: weir.v1.Outcome
-	(*Phase)(nil),           // 27: weir.v1.Phase
-	(*Attempt)(nil),         // 28: weir.v1.Attempt
-	(*Reservation)(nil),     // 29: weir.v1.Reservation
-	(*LogInfo)(nil),         // 30: weir.v1.LogInfo
-	(*Job)(nil),             // 31: weir.v1.Job
-	(*FirstError)(nil),      // 32: weir.v1.FirstError
-	(*Pool)(nil),            // 33: weir.v1.Pool
-	(*PoolConfig)(nil),      // 34: weir.v1.PoolConfig
-	(*Pause)(nil),           // 35: weir.v1.Pause
-	(*Worker)(nil),          // 36: weir.v1.Worker
-	(*FailureStreak)(nil),   // 37: weir.v1.FailureStreak
-	(*WorkerResources)(nil), // 38: weir.v1.WorkerResources
-	(*ClientIsolation)(nil), // 39: weir.v1.ClientIsolation
-	(*MissingFeature)(nil),  // 40: weir.v1.MissingFeature
-	(*Disk)(nil),            // 41: weir.v1.Disk
-	(*Revision)(nil),        // 42: weir.v1.Revision
-	(*Client)(nil),          // 43: weir.v1.Client
-	(*SharedJobs)(nil),      // 44: weir.v1.SharedJobs
-	(*ClientInPool)(nil),    // 45: weir.v1.ClientInPool
-	(*PrunedHint)(nil),      // 46: weir.v1.PrunedHint
-	(*Capability)(nil),      // 47: weir.v1.Capability
-	(*Artifacts)(nil),       // 48: weir.v1.Artifacts
-	(CacheSharing)(0),       // 49: weir.v1.CacheSharing
+	(MemoryKill)(0),         // 2: weir.v1.MemoryKill
+	(ShareRule)(0),          // 3: weir.v1.ShareRule
+	(Switch)(0),             // 4: weir.v1.Switch
+	(JobAccess)(0),          // 5: weir.v1.JobAccess
+	(CapabilityKind)(0),     // 6: weir.v1.CapabilityKind
+	(*JobSpec)(nil),         // 7: weir.v1.JobSpec
+	(*Terminal)(nil),        // 8: weir.v1.Terminal
+	(*WindowSize)(nil),      // 9: weir.v1.WindowSize
+	(*UploadLayers)(nil),    // 10: weir.v1.UploadLayers
+	(*Workspace)(nil),       // 11: weir.v1.Workspace
+	(*Service)(nil),         // 12: weir.v1.Service
+	(*ServiceFile)(nil),     // 13: weir.v1.ServiceFile
+	(*JobAbout)(nil),        // 14: weir.v1.JobAbout
+	(*JobSummary)(nil),      // 15: weir.v1.JobSummary
+	(*Limits)(nil),          // 16: weir.v1.Limits
+	(*Concurrency)(nil),     // 17: weir.v1.Concurrency
+	(*SealedSecrets)(nil),   // 18: weir.v1.SealedSecrets
+	(*CommandJob)(nil),      // 19: weir.v1.CommandJob
+	(*ObuilderJob)(nil),     // 20: weir.v1.ObuilderJob
+	(*SandboxJob)(nil),      // 21: weir.v1.SandboxJob
+	(*DockerJob)(nil),       // 22: weir.v1.DockerJob
+	(*CustomJob)(nil),       // 23: weir.v1.CustomJob
+	(*EnvVar)(nil),          // 24: weir.v1.EnvVar
+	(*Label)(nil),           // 25: weir.v1.Label
+	(*GitContext)(nil),      // 26: weir.v1.GitContext
+	(*Outcome)(nil),         // 27: weir.v1.Outcome
+	(*Usage)(nil),           // 28: weir.v1.Usage
+	(*Phase)(nil),           // 29: weir.v1.Phase
+	(*Attempt)(nil),         // 30: weir.v1.Attempt
+	(*Reservation)(nil),     // 31: weir.v1.Reservation
+	(*LogInfo)(nil),         // 32: weir.v1.LogInfo
+	(*Job)(nil),             // 33: weir.v1.Job
+	(*FirstError)(nil),      // 34: weir.v1.FirstError
+	(*Pool)(nil),            // 35: weir.v1.Pool
+	(*PoolConfig)(nil),      // 36: weir.v1.PoolConfig
+	(*Pause)(nil),           // 37: weir.v1.Pause
+	(*Worker)(nil),          // 38: weir.v1.Worker
+	(*FailureStreak)(nil),   // 39: weir.v1.FailureStreak
+	(*WorkerResources)(nil), // 40: weir.v1.WorkerResources
+	(*ClientIsolation)(nil), // 41: weir.v1.ClientIsolation
+	(*MissingFeature)(nil),  // 42: weir.v1.MissingFeature
+	(*Disk)(nil),            // 43: weir.v1.Disk
+	(*Revision)(nil),        // 44: weir.v1.Revision
+	(*Client)(nil),          // 45: weir.v1.Client
+	(*SharedJobs)(nil),      // 46: weir.v1.SharedJobs
+	(*ClientInPool)(nil),    // 47: weir.v1.ClientInPool
+	(*PrunedHint)(nil),      // 48: weir.v1.PrunedHint
+	(*Capability)(nil),      // 49: weir.v1.Capability
+	(*Artifacts)(nil),       // 50: weir.v1.Artifacts
+	(CacheSharing)(0),       // 51: weir.v1.CacheSharing
 }
 var file_weir_v1_job_proto_depIdxs = []int32{
-	18, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
-	19, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
-	20, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
-	21, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
-	22, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
-	25, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
-	24, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
-	17, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
-	16, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
-	15, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
-	11, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
-	9,  // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
-	10, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
-	7,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
-	8,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
-	23, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
-	12, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
-	23, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
-	18, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
-	23, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
+	19, // 0: weir.v1.JobSpec.command:type_name -> weir.v1.CommandJob
+	20, // 1: weir.v1.JobSpec.obuilder:type_name -> weir.v1.ObuilderJob
+	21, // 2: weir.v1.JobSpec.sandbox:type_name -> weir.v1.SandboxJob
+	22, // 3: weir.v1.JobSpec.docker:type_name -> weir.v1.DockerJob
+	23, // 4: weir.v1.JobSpec.custom:type_name -> weir.v1.CustomJob
+	26, // 5: weir.v1.JobSpec.git:type_name -> weir.v1.GitContext
+	25, // 6: weir.v1.JobSpec.labels:type_name -> weir.v1.Label
+	18, // 7: weir.v1.JobSpec.sealed:type_name -> weir.v1.SealedSecrets
+	17, // 8: weir.v1.JobSpec.concurrency:type_name -> weir.v1.Concurrency
+	16, // 9: weir.v1.JobSpec.limits:type_name -> weir.v1.Limits
+	12, // 10: weir.v1.JobSpec.services:type_name -> weir.v1.Service
+	10, // 11: weir.v1.JobSpec.layers:type_name -> weir.v1.UploadLayers
+	11, // 12: weir.v1.JobSpec.workspace:type_name -> weir.v1.Workspace
+	8,  // 13: weir.v1.JobSpec.terminal:type_name -> weir.v1.Terminal
+	9,  // 14: weir.v1.Terminal.size:type_name -> weir.v1.WindowSize
+	24, // 15: weir.v1.Service.env:type_name -> weir.v1.EnvVar
+	13, // 16: weir.v1.Service.files:type_name -> weir.v1.ServiceFile
+	24, // 17: weir.v1.CommandJob.env:type_name -> weir.v1.EnvVar
+	19, // 18: weir.v1.SandboxJob.command:type_name -> weir.v1.CommandJob
+	24, // 19: weir.v1.DockerJob.build_args:type_name -> weir.v1.EnvVar
 	1,  // 20: weir.v1.Outcome.kind:type_name -> weir.v1.OutcomeKind
-	27, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
-	26, // 22: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
-	30, // 23: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
-	29, // 24: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
-	6,  // 25: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
-	0,  // 26: weir.v1.Job.state:type_name -> weir.v1.JobState
-	26, // 27: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
-	28, // 28: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
-	16, // 29: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
-	48, // 30: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
-	13, // 31: weir.v1.Job.about:type_name -> weir.v1.JobAbout
-	14, // 32: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
-	4,  // 33: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
-	32, // 34: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
-	34, // 35: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
-	35, // 36: weir.v1.Pool.pause:type_name -> weir.v1.Pause
-	34, // 37: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
-	3,  // 38: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
-	3,  // 39: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
-	49, // 40: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
-	3,  // 41: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
-	2,  // 42: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
-	3,  // 43: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
-	3,  // 44: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
-	24, // 45: weir.v1.Worker.labels:type_name -> weir.v1.Label
-	35, // 46: weir.v1.Worker.pause:type_name -> weir.v1.Pause
-	42, // 47: weir.v1.Worker.revision:type_name -> weir.v1.Revision
-	41, // 48: weir.v1.Worker.disk:type_name -> weir.v1.Disk
-	40, // 49: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
-	39, // 50: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
-	38, // 51: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
-	37, // 52: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
-	15, // 53: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
-	45, // 54: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
-	44, // 55: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
-	4,  // 56: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
-	5,  // 57: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
-	58, // [58:58] is the sub-list for method output_type
-	58, // [58:58] is the sub-list for method input_type
-	58, // [58:58] is the sub-list for extension type_name
-	58, // [58:58] is the sub-list for extension extendee
-	0,  // [0:58] is the sub-list for field type_name
+	29, // 21: weir.v1.Outcome.phases:type_name -> weir.v1.Phase
+	28, // 22: weir.v1.Outcome.usage:type_name -> weir.v1.Usage
+	2,  // 23: weir.v1.Outcome.memory_kill:type_name -> weir.v1.MemoryKill
+	27, // 24: weir.v1.Attempt.outcome:type_name -> weir.v1.Outcome
+	32, // 25: weir.v1.Attempt.log:type_name -> weir.v1.LogInfo
+	31, // 26: weir.v1.Attempt.reservation:type_name -> weir.v1.Reservation
+	7,  // 27: weir.v1.Job.spec:type_name -> weir.v1.JobSpec
+	0,  // 28: weir.v1.Job.state:type_name -> weir.v1.JobState
+	27, // 29: weir.v1.Job.outcome:type_name -> weir.v1.Outcome
+	30, // 30: weir.v1.Job.attempts:type_name -> weir.v1.Attempt
+	17, // 31: weir.v1.Job.concurrency:type_name -> weir.v1.Concurrency
+	50, // 32: weir.v1.Job.artifacts:type_name -> weir.v1.Artifacts
+	14, // 33: weir.v1.Job.about:type_name -> weir.v1.JobAbout
+	15, // 34: weir.v1.Job.summary:type_name -> weir.v1.JobSummary
+	5,  // 35: weir.v1.Job.shared:type_name -> weir.v1.JobAccess
+	34, // 36: weir.v1.Job.first_error:type_name -> weir.v1.FirstError
+	36, // 37: weir.v1.Pool.config:type_name -> weir.v1.PoolConfig
+	37, // 38: weir.v1.Pool.pause:type_name -> weir.v1.Pause
+	36, // 39: weir.v1.Pool.effective:type_name -> weir.v1.PoolConfig
+	4,  // 40: weir.v1.PoolConfig.learn:type_name -> weir.v1.Switch
+	4,  // 41: weir.v1.PoolConfig.steal:type_name -> weir.v1.Switch
+	51, // 42: weir.v1.PoolConfig.share_caches:type_name -> weir.v1.CacheSharing
+	4,  // 43: weir.v1.PoolConfig.terminals:type_name -> weir.v1.Switch
+	3,  // 44: weir.v1.PoolConfig.shares:type_name -> weir.v1.ShareRule
+	4,  // 45: weir.v1.PoolConfig.hold_back:type_name -> weir.v1.Switch
+	4,  // 46: weir.v1.PoolConfig.reserve_memory:type_name -> weir.v1.Switch
+	25, // 47: weir.v1.Worker.labels:type_name -> weir.v1.Label
+	37, // 48: weir.v1.Worker.pause:type_name -> weir.v1.Pause
+	44, // 49: weir.v1.Worker.revision:type_name -> weir.v1.Revision
+	43, // 50: weir.v1.Worker.disk:type_name -> weir.v1.Disk
+	42, // 51: weir.v1.Worker.missing:type_name -> weir.v1.MissingFeature
+	41, // 52: weir.v1.Worker.client_isolation:type_name -> weir.v1.ClientIsolation
+	40, // 53: weir.v1.Worker.resources:type_name -> weir.v1.WorkerResources
+	39, // 54: weir.v1.Worker.failing:type_name -> weir.v1.FailureStreak
+	16, // 55: weir.v1.WorkerResources.step_limits:type_name -> weir.v1.Limits
+	47, // 56: weir.v1.Client.pools:type_name -> weir.v1.ClientInPool
+	46, // 57: weir.v1.Client.sees:type_name -> weir.v1.SharedJobs
+	5,  // 58: weir.v1.SharedJobs.access:type_name -> weir.v1.JobAccess
+	6,  // 59: weir.v1.Capability.kind:type_name -> weir.v1.CapabilityKind
+	60, // [60:60] is the sub-list for method output_type
+	60, // [60:60] is the sub-list for method input_type
+	60, // [60:60] is the sub-list for extension type_name
+	60, // [60:60] is the sub-list for extension extendee
+	0,  // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_job_proto_init() }
@@ -4820,8 +4954,8 @@ func file_weir_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_job_proto_rawDesc), len(file_weir_v1_job_proto_rawDesc)),
-			NumEnums:      6,
-			NumMessages:   42,
+			NumEnums:      7,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -68,7 +68,7 @@ func sanitizeOutcome(o *pb.Outcome) *pb.Outcome {
 	switch o.GetKind() {
 	case pb.OutcomeKind_OUTCOME_SUCCEEDED, pb.OutcomeKind_OUTCOME_FAILED, pb.OutcomeKind_OUTCOME_CANCELLED,
 		pb.OutcomeKind_OUTCOME_TIMED_OUT, pb.OutcomeKind_OUTCOME_WORKER_RESTARTED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
-		o.Phases, o.ArtifactsBundle = fsm.ValidPhases(o.Phases), nil
+		o.Phases, o.Usage, o.ArtifactsBundle = fsm.ValidPhases(o.Phases), fsm.ValidUsage(o.Usage), nil
 		return o
 	}
 	return &pb.Outcome{

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/fsm/fsmtest"
 	"github.com/weirbuild/weir/proto/pb"
@@ -43,6 +45,38 @@ func TestPhasesAreStoredWithinLimitsFromTheirLevel(t *testing.T) {
 				if have := phasetext.Format(o.Phases); have != want || o.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 					t.Errorf("level %d: %v with %q, want %q", level, o.Kind, have, want)
 				}
+			}
+		}
+	}
+}
+
+func TestUsageAndMemoryKillAreStoredFromTheirLevel(t *testing.T) {
+	reported := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_FAILED, MemoryKill: pb.MemoryKill_MEMORY_KILL_OWN_LIMIT,
+		Usage: &pb.Usage{PeakMemoryBytes: 200 << 20, CpuMs: -1}}
+	for level, want := range map[uint32]*pb.Outcome{
+		fsm.UsageLevel - 1: {Kind: reported.Kind},
+		fsm.UsageLevel:     {Kind: reported.Kind, MemoryKill: reported.MemoryKill, Usage: &pb.Usage{PeakMemoryBytes: 200 << 20}},
+	} {
+		s := stateWithWorker(t, nil)
+		fsmtest.Apply(t, s, &pb.Command{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: level}}})
+		r := fsmtest.Apply(t, s, fsmtest.Submit("alice", "linux", "", func(c *pb.SubmitJob) { c.GrantTo = "w1" }))
+		finish := fsmtest.Finish(r.Lease, fsmtest.Holder("linux", "w1"), reported.Kind)
+		finish.GetFinishAttempt().Outcome = reported
+		fsmtest.Apply(t, s, finish)
+
+		var snapshot bytes.Buffer
+		restored := fsmtest.State(t)
+		if _, err := s.WriteTo(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		if err := restored.Restore(&snapshot); err != nil {
+			t.Fatal(err)
+		}
+		for _, state := range []*fsm.State{s, restored} {
+			j, _, _ := state.Attempt(r.Lease)
+			shown := fsm.JobPB(j, false)
+			if !proto.Equal(shown.Outcome, want) || !proto.Equal(shown.Attempts[0].Outcome, want) {
+				t.Errorf("level %d: the job has %v and its attempt %v, want %v", level, shown.Outcome, shown.Attempts[0].Outcome, want)
 			}
 		}
 	}
