@@ -169,6 +169,9 @@ func showJob(t *ui.Table, j *pb.Job) {
 	if phases := lastAttempt(j).GetOutcome().GetPhases(); len(phases) > 0 {
 		t.Row("time", phasetext.Format(phases))
 	}
+	if used := phasetext.FormatUsage(lastAttempt(j).GetOutcome().GetUsage()); used != "" {
+		t.Row("used", used)
+	}
 	for _, out := range outputLines(j) {
 		t.Row("output", out)
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/journal"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
@@ -35,6 +36,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	outcome, err := (*pb.Outcome)(nil), refusal
 	left := ""
 	var phases []*pb.Phase
+	meter := new(usage.Meter)
 	task.CacheLeft = func(name string) { left = name }
 	if e := ticket.Wait(); e != nil {
 		w.StatusChanged()
@@ -42,7 +44,7 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 	}
 	if err == nil {
 		stopTimeout := w.enforceRenewalTimeout(a)
-		outcome, phases, err = w.executeJob(a, task, exec)
+		outcome, phases, err = w.executeJob(a, task, exec, meter)
 		stopTimeout()
 	} else {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
@@ -57,14 +59,14 @@ func (w *Worker) runAttempt(a *attempt, ticket journal.Ticket, task executor.Tas
 		w.cacheHints.Ended(hint, a.lease, jobkind.Of(task.Spec), cmp.Or(task.Files.LeftCache(), left))
 	}
 	outcome = proto.CloneOf(outcome) // an executor may return the same one to several attempts
-	outcome.Phases = phases
+	outcome.Phases, outcome.Usage = phases, meter.Total()
 	task.Files.Finish(outcome.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED && !a.isFenced()) // before a draining worker sees the attempt end
 	w.endAttempt(a, cleanOutcome(outcome), label, time.Since(start))
 }
 
 // executeJob runs the job and writes its log. An error means that the worker is at fault,
 // not the job.
-func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor) (*pb.Outcome, []*pb.Phase, error) {
+func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Executor, meter *usage.Meter) (*pb.Outcome, []*pb.Phase, error) {
 	log, err := w.spool.Create(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt})
 	if err != nil {
 		w.explainInLog(spool.ID{Lease: a.lease, Job: a.grant.Job, Attempt: a.grant.Attempt}, err)
@@ -72,7 +74,7 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	}
 	a.setLog(log)
 	w.session.Started(a.lease)
-	ctx := phase.Start(a.ctx, durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
+	ctx := phase.Start(usage.WithMeter(a.ctx, meter), durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
 	attached := w.consoles.Open(&task, func(why *executor.CancelledError) { a.stop(why) })
 	defer attached.Close()
 	outcome, err := runExecutor(ctx, exec, task, log)

@@ -1,10 +1,11 @@
-// Package phasetext says where an attempt's time went, in the same words in logs, commands and web pages.
+// Package phasetext says where an attempt's time went and what it used, in the same words in logs, commands and web pages.
 package phasetext
 
 import (
 	"strings"
 	"time"
 
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/pb"
 )
 
@@ -12,14 +13,35 @@ import (
 func Format(phases []*pb.Phase) string {
 	parts := make([]string, len(phases))
 	for i, p := range phases {
-		d := time.Duration(p.GetDurationMs()) * time.Millisecond
-		switch {
-		case d >= time.Minute:
-			d = d.Round(time.Second)
-		case d >= time.Second:
-			d = d.Round(100 * time.Millisecond)
-		}
-		parts[i] = p.GetName() + " " + d.String()
+		parts[i] = p.GetName() + " " + formatMillis(p.GetDurationMs())
 	}
 	return strings.Join(parts, ", ")
+}
+
+// FormatUsage returns a line such as "processor time 7m2s, peak memory 1.2GiB", without what is unknown.
+func FormatUsage(u *pb.Usage) string {
+	var parts []string
+	if ms := u.GetCpuMs(); ms > 0 {
+		parts = append(parts, "processor time "+formatMillis(ms))
+	}
+	if peak := u.GetPeakMemoryBytes(); peak > 0 {
+		parts = append(parts, "peak memory "+bytesize.Rounded(peak))
+	}
+	return strings.Join(parts, ", ")
+}
+
+// FormatWithUsage joins Format and FormatUsage.
+func FormatWithUsage(phases []*pb.Phase, u *pb.Usage) string {
+	return strings.Trim(Format(phases)+"; "+FormatUsage(u), "; ")
+}
+
+func formatMillis(ms int64) string {
+	d := time.Duration(ms) * time.Millisecond
+	switch {
+	case d >= time.Minute:
+		d = d.Round(time.Second)
+	case d >= time.Second:
+		d = d.Round(100 * time.Millisecond)
+	}
+	return d.String()
 }

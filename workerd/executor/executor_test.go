@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
 // executorFunc plays the part of a kind of job.
@@ -181,6 +182,30 @@ func TestLoggedSaysWhereTheTimeWent(t *testing.T) {
 			end()
 			var log bytes.Buffer
 			if _, err := Logged(says("x", succeeded, nil), "w1").Run(ctx, Task{}, &log); err != nil || log.String() != want {
+				t.Errorf("log %q, want %q; %v", log.String(), want, err)
+			}
+		})
+	}
+}
+
+func TestLoggedSaysWhatALargeJobUsed(t *testing.T) {
+	for _, c := range []struct {
+		peak, request int64
+		want          string
+	}{
+		{200 << 20, 0, "Time: waiting 3s, running 0s; processor time 1.5s, peak memory 200 MiB\n"},
+		{0, 1 << 30, "Time: waiting 3s, running 0s; processor time 1.5s\n"},
+		{5 << 20, 0, ""},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			meter := new(usage.Meter)
+			meter.AddCommand(c.peak, time.Second)
+			meter.AddCommand(c.peak/2, time.Second/2)
+			ctx := phase.Start(usage.WithMeter(t.Context(), meter), 3*time.Second)
+			task := Task{Spec: &pb.JobSpec{Limits: &pb.Limits{MemoryBytes: c.request}}}
+			var log bytes.Buffer
+			_, err := Logged(says("x", succeeded, nil), "w1").Run(ctx, task, &log)
+			if want := "Building on w1\nx\n" + c.want + "Job succeeded\n"; err != nil || log.String() != want {
 				t.Errorf("log %q, want %q; %v", log.String(), want, err)
 			}
 		})

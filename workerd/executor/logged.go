@@ -12,11 +12,13 @@ import (
 	"github.com/weirbuild/weir/proto/phasetext"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/phase"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
 // Logged begins a log with the worker's name and ends it with how the attempt
-// went, each on a line of its own. Before the last line it says where the time went, unless the job
-// only waited and ran: the log of a plain command has nothing but its output between the two lines.
+// went, each on a line of its own. Before the last line it says where the time went and what the job used,
+// unless it only waited and ran, with little memory: the log of a small, plain command has nothing but its output
+// between the two lines.
 func Logged(next Executor, worker string) Executor { return logged{next, worker} }
 
 type logged struct {
@@ -34,13 +36,23 @@ func (e logged) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		t.Console.ShowNotice("warning: " + warning)
 	}
 	outcome, err := e.next.Run(ctx, t, log)
-	if phases := phase.Spent(ctx); slices.ContainsFunc(phases, isWorkersPhase) {
-		_ = log.writeLine("Time: " + phasetext.Format(phases)) // the next line reports a broken log
+	phases, used := phase.Spent(ctx), usage.MeterOf(ctx).Total()
+	if slices.ContainsFunc(phases, isWorkersPhase) || isWorthShowing(used, t.Spec) {
+		_ = log.writeLine("Time: " + phasetext.FormatWithUsage(phases, used)) // the next line reports a broken log
 	}
 	if logErr := log.writeLine(lastLine(outcome, err)); logErr != nil {
 		return nil, errors.Join(err, fmt.Errorf("write log: %w", logErr))
 	}
 	return outcome, err
+}
+
+// notableMemory is the peak from which even the log of a plain command shows what it used.
+const notableMemory = 64 << 20
+
+// isWorthShowing reports whether a job's usage could help its owner to choose --memory.
+func isWorthShowing(used *pb.Usage, spec *pb.JobSpec) bool {
+	hasRequest := spec.GetLimits().GetMemoryBytes() > 0
+	return used != nil && (hasRequest || used.PeakMemoryBytes >= notableMemory)
 }
 
 // isWorkersPhase reports whether the worker did something for the job in a phase, such as fetching.

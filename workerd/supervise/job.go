@@ -28,6 +28,10 @@ type job struct {
 	// wantsTerminal is set when a process is suspended for using the terminal from the background.
 	wantsTerminal atomic.Bool
 
+	// See report. They are complete when allExited is closed.
+	cpu             time.Duration
+	largestResident int64
+
 	mu          sync.Mutex
 	firstExited chan struct{}                   // closed before exits gets its status
 	guestExits  map[int]chan syscall.WaitStatus // by the guests' first processes
@@ -78,6 +82,7 @@ func (s *supervisor) superviseCommand(c startOrder, files []int) report {
 	}
 	j.killAll()
 	j.guests.Wait()
+	rep.CPU, rep.LargestResident = j.cpu, j.largestResident
 	return rep
 }
 
@@ -185,7 +190,8 @@ func (j *job) reapChildren() {
 	first, ended := j.pid, map[int]syscall.WaitStatus{}
 	for {
 		var status syscall.WaitStatus
-		pid, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, nil)
+		var used syscall.Rusage // by the child, and by those that it has waited for
+		pid, err := syscall.Wait4(-1, &status, syscall.WUNTRACED, &used)
 		switch {
 		case err == syscall.EINTR:
 			continue
@@ -201,6 +207,8 @@ func (j *job) reapChildren() {
 			}
 			continue
 		}
+		j.cpu += time.Duration(used.Utime.Nano() + used.Stime.Nano())
+		j.largestResident = max(j.largestResident, int64(used.Maxrss)<<10)
 		if j.pidFile != "" {
 			ended[pid] = status // the real process may end before the one that started it
 		}

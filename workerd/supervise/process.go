@@ -139,11 +139,22 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 	var stopping sync.WaitGroup
 	defer stopping.Wait()
 	stopping.Go(func() { p.stopOnCancel(ctx, c, streams.ended) })
+	finishMeasuring := p.measureCommand(c)
 	rep, err := p.awaitReport(c.Streams)
+	finishMeasuring(rep)
 	if outErr := streams.finishCopying(); outErr != nil {
 		return Exit{}, outErr
 	}
 	return streams.reportLeftovers(c.Streams, rep), err
+}
+
+// measureCommand measures a running command for its meter, until finish gets its report.
+func (p *process) measureCommand(c Command) (finish func(report)) {
+	if c.Meter == nil {
+		return func(report) {}
+	}
+	stopSampling := sampleMemory(p.supervisor.Pid, c.MemoryGroup)
+	return func(rep report) { c.Meter.AddCommand(stopSampling(rep.LargestResident), rep.CPU) }
 }
 
 // awaitReport returns when every process of the command is dead.

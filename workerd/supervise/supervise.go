@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
 // DefaultGrace is the default time between SIGTERM and SIGKILL.
@@ -58,6 +59,11 @@ type Command struct {
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the
 	// caller's. It requires root.
 	Group string
+
+	// Meter gets the command's peak memory and processor time, where the system tells them. It may be nil.
+	Meter *usage.Meter
+	// MemoryGroup is the cgroup of the command's processes, for a better measurement; empty: it has none of its own.
+	MemoryGroup string
 
 	// PIDFile is a file for commands that only start the real process and exit with 0, such
 	// as runc. It contains that process's pid, and the exit status is that process's.

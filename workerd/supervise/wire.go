@@ -83,6 +83,9 @@ type report struct {
 	Exit   Exit
 	Unfit  bool // the supervisor must not run another command
 
+	CPU             time.Duration // of all processes
+	LargestResident int64         // bytes, of one process; only on Linux
+
 	Leftovers []string // the programs that were killed after LeftoverGrace
 
 	// A report with one of these is not the last.

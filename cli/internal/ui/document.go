@@ -56,7 +56,7 @@ var timestampFields = map[protoreflect.Name]string{
 const timestampLayout = "2006-01-02T15:04:05.000Z"
 
 // optionalNumberMessages are the messages in which 0 means that a number was not set.
-var optionalNumberMessages = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true}
+var optionalNumberMessages = map[protoreflect.Name]bool{"PoolConfig": true, "JobSpec": true, "Limits": true, "ClientInPool": true, "Usage": true}
 
 // omittedAtZero are the numeric fields in which 0 means "none", in any message.
 var omittedAtZero = map[protoreflect.Name]bool{

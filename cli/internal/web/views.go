@@ -98,7 +98,7 @@ var templateFuncs = template.FuncMap{
 		return timeElement(at*1000, "clock", time.Unix(at, 0).Format(time.TimeOnly))
 	},
 	"kind": func(k pb.OutcomeKind) stateLabel { return outcomeLabel(&pb.Outcome{Kind: k}) }, "worker": workerLabel, "streak": ui.DescribeStreak, "spelled": ui.AuditDetail,
-	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause, "phases": phasetext.Format,
+	"labels": formatLabels, "last": lastAttempt, "why": outcomeCause, "measurements": phasetext.FormatWithUsage,
 }
 
 // outcomeCause explains the outcome of an attempt or a job. It returns "" if the state says it all.

@@ -26,6 +26,8 @@ type Groups interface {
 	// Shortages returns how often a group, or a group in it, has reached its memory limit. It grows
 	// with each kill, and also if the kernel could free memory in the end.
 	Shortages(group string) (int64, error)
+	// UsedMemory returns the bytes that a group's processes use, without the page cache.
+	UsedMemory(group string) (int64, error)
 	// Processes returns the processes of a group, without those of groups in it.
 	Processes(group string) ([]int, error)
 	// Start calls fork, which starts a process with attr, so that the process begins in a group. An
@@ -134,18 +136,22 @@ func writeSettings(f Files, settings []setting) error {
 	return nil
 }
 
-// readCounter returns the value of a line "key value" in a file.
-func readCounter(f Files, file, key string) (int64, error) {
+// readCounter returns the value of a line "key value" in a file, or the sum for several keys.
+func readCounter(f Files, file string, keys ...string) (sum int64, err error) {
 	text, err := f.ReadFile(file)
 	if err != nil {
-		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
+		return 0, fmt.Errorf("read the counters of a cgroup: %w", err)
 	}
-	for line := range strings.Lines(string(text)) {
-		if k, value, ok := strings.Cut(strings.TrimSpace(line), " "); ok && k == key {
-			return strconv.ParseInt(value, 10, 64)
+	for _, key := range keys {
+		_, rest, _ := strings.Cut("\n"+string(text), "\n"+key+" ")
+		value, _, _ := strings.Cut(rest, "\n")
+		n, err := strconv.ParseInt(value, 10, 64)
+		if err != nil {
+			return 0, fmt.Errorf("read the counters of a cgroup: %s has no %s", file, key)
 		}
+		sum += n
 	}
-	return 0, fmt.Errorf("read the events of a cgroup: %s has no %s", file, key)
+	return sum, nil
 }
 
 // readPIDs reads a file of process ids.

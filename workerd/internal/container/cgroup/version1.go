@@ -113,6 +113,10 @@ func (v version1) Shortages(group string) (int64, error) {
 	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 }
 
+func (v version1) UsedMemory(group string) (int64, error) {
+	return readCounter(v, v.filePath("memory", group, "memory.stat"), "total_rss", "total_shmem")
+}
+
 func (v version1) Processes(group string) ([]int, error) {
 	return readPIDs(v, filepath.Join(root, "pids", group))
 }

@@ -124,4 +124,8 @@ func (v version2) Shortages(group string) (int64, error) {
 	return readCounter(v, v.filePath(group, "memory.events"), "max")
 }
 
+func (v version2) UsedMemory(group string) (int64, error) {
+	return readCounter(v, v.filePath(group, "memory.stat"), "anon", "shmem")
+}
+
 func (v version2) Processes(group string) ([]int, error) { return readPIDs(v, v.filePath(group, "")) }

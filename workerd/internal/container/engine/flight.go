@@ -14,6 +14,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 )
 
 // flight is an operation in flight, which builds can wait for: a running step, or the removal of a result.
@@ -131,7 +132,7 @@ func (e *Engine) startFlight(starter context.Context, s Step) (*flight, error) {
 	}
 	// Only the build that has started the step knows the secrets that its processes may show.
 	observed := proclist.WithObserver(context.Background(), func(list func() []proclist.Process) { proclist.ReportProcesses(starter, list) })
-	ctx, cancel := context.WithCancelCause(observed)
+	ctx, cancel := context.WithCancelCause(usage.WithMeter(observed, usage.MeterOf(starter))) // builds that only wait for it use nothing
 	f := &flight{users: 1, cancel: cancel, log: log, done: make(chan struct{}), pending: true}
 	e.flights[s.ID] = f
 	e.metrics.misses.Inc()

@@ -29,6 +29,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
 	"github.com/weirbuild/weir/workerd/internal/outage"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -288,6 +289,7 @@ func (k *instance) superviseRunc(ctx context.Context, out io.Writer, c supervise
 	defer cancel(nil)
 	outputs := &outputs{cancel: cancel}
 	c.Env, c.Dir, c.View.Network = runcEnv, "/", k.inheritedNetwork()
+	c.Meter, c.MemoryGroup = usage.MeterOf(ctx), k.group
 	more, err := k.connectCommand(&c, outputs.watch)
 	if err != nil {
 		return supervise.Exit{}, err

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/internal/proclist"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -176,6 +177,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		Keep:   a.visibleDirs(),
 		Alias:  supervise.Alias{Dir: a.Dir, Path: a.seenAs},
 		View:   a.view,
+		Meter:  usage.MeterOf(ctx),
 
 		Streams:    a.Task.Console.Streams(),
 		BeforeStop: func(list func() []proclist.Process) { a.reportProcesses(ctx, list) },

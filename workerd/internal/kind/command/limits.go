@@ -75,6 +75,7 @@ func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io
 		return exit, false, fmt.Errorf("apply the job's resource limits: %w", f.unavailable)
 	}
 	c.Group = f.prefix + strconv.FormatUint(a.Task.Lease, 10)
+	c.MemoryGroup = c.Group
 	if err := f.groups.Limit(c.Group, limits); err != nil {
 		return exit, false, err
 	}

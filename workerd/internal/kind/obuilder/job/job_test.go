@@ -25,6 +25,7 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/jobdir"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder"
 	"github.com/weirbuild/weir/workerd/internal/kind/obuilder/job"
+	"github.com/weirbuild/weir/workerd/internal/usage"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
 
@@ -58,6 +59,23 @@ func TestOutcomes(t *testing.T) {
 			if o, err := executor.Timed(e).Run(t.Context(), executor.Task{Lease: 7, Spec: spec, TimeLimit: limit}, &log); err != nil || limit > 20*time.Second {
 				t.Fatalf("%v, %v; log:\n%s", o, err, &log)
 			}
+		}
+	})
+	t.Run("usage of the steps that run", func(t *testing.T) {
+		text := `((from busybox) (shell /bin/sh -c) (run (shell "dd if=/dev/zero bs=100M count=1 >/dev/null")) (run (shell "true")))`
+		measure := func() *pb.Usage {
+			meter := new(usage.Meter)
+			task := executor.Task{Lease: 7, Spec: &pb.JobSpec{Kind: &pb.JobSpec_Obuilder{Obuilder: &pb.ObuilderJob{Spec: text}}}}
+			if o, err := e.Run(usage.WithMeter(t.Context(), meter), task, io.Discard); o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+				t.Fatalf("%v, %v", o, err)
+			}
+			return meter.Total()
+		}
+		if used := measure(); used.GetPeakMemoryBytes() < 90<<20 || used.GetPeakMemoryBytes() > 130<<20 || used.GetCpuMs() == 0 {
+			t.Errorf("100 MiB: %v", used)
+		}
+		if used := measure(); used != nil {
+			t.Errorf("from the cache: %v", used)
 		}
 	})
 	for name, c := range map[string]struct {
