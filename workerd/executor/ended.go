@@ -128,6 +128,6 @@ func BlameJob(o *pb.Outcome, err error) (*pb.Outcome, error) {
 		return o, err
 	}
 	o = Failed("%s", err)
-	o.ExitCode = int32(failure.ExitCode)
+	o.ExitCode, o.MemoryKill = int32(failure.ExitCode), failure.MemoryKill
 	return o, nil
 }

@@ -2,26 +2,34 @@ package executor
 
 import (
 	"io"
-	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
 // OutOfMemory is the outcome of a program that failed after the kernel had killed one of
 // its processes at the memory limit.
 func OutOfMemory(exitCode int) *pb.Outcome {
-	o := Failed(outOfMemoryMessage)
-	o.ExitCode = int32(exitCode)
+	o := Failed("the program exceeded its memory limit and was killed: raise the limit with --memory, if the worker allows more")
+	o.ExitCode, o.MemoryKill = int32(exitCode), pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
 	return o
 }
 
-const outOfMemoryMessage = "the program exceeded its memory limit and was killed: raise the limit with --memory, if the worker allows more"
+// KilledForMemory is the outcome of a program that failed after the kernel had killed one of its processes.
+func KilledForMemory(why pb.MemoryKill, exitCode int) *pb.Outcome {
+	if why == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT {
+		return OutOfMemory(exitCode)
+	}
+	o := Failed("%s", jobfault.DescribeMachineKill("the program"))
+	o.ExitCode, o.MemoryKill = int32(exitCode), why
+	return o
+}
 
-// CloseCaches closes a job's caches. It drops them if a process was killed at the memory limit, which the
+// CloseCaches closes a job's caches. It drops them if a process was killed for lack of memory, which the
 // exit code of the program itself does not show.
 func CloseCaches(caches *jobfiles.Caches, o *pb.Outcome, log io.Writer) {
-	if strings.HasPrefix(o.GetMessage(), outOfMemoryMessage) {
+	if o.GetMemoryKill() != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED {
 		o = nil
 	}
 	caches.Close(o, log)

@@ -72,7 +72,7 @@ func (j *job) startGuest(o order) {
 		return
 	}
 	c := *o.Guest
-	c.Dir, c.User, c.Group = j.command.Dir, j.command.User, j.command.Group
+	c.Dir, c.User, c.Group, c.OOMScore = j.command.Dir, j.command.User, j.command.Group, j.command.OOMScore
 	pid, outputs, exits, err := j.launchGuest(c, o.files[1:])
 	j.guests.Go(func() {
 		defer conn.Close()

@@ -55,6 +55,7 @@ func (s *supervisor) prepareProcess() error {
 	if err := forbidCoreDumps(); err != nil {
 		return fmt.Errorf("forbid core dumps: %w", err)
 	}
+	openOwnOOMScore()
 	// A command of the same user must not trace its supervisor.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return fmt.Errorf("forbid tracing: %w", err)

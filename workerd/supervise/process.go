@@ -129,7 +129,7 @@ func (p *process) runCommand(ctx context.Context, c Command, out io.Writer) (Exi
 		return Exit{}, err
 	}
 	start := &startOrder{Argv: c.Argv, Env: c.Env, Dir: c.Dir, User: c.User.processCredential(), Result: c.Result != nil, Hide: c.Hide, Keep: c.Keep,
-		Alias: c.Alias, View: c.View, Group: c.Group, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
+		Alias: c.Alias, View: c.View, Group: c.Group, OOMScore: c.OOMScore, PIDFile: c.PIDFile, Probe: c.probe, TakesGuests: c.ServeGuests != nil}
 	err = p.orders.sendOrder(order{Start: start}, append(start.addStreams(c.Streams, streams, c.Stdin), c.Result, network)...)
 	streams.closeFarEnds()
 	if err != nil {

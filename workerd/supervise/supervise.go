@@ -59,6 +59,8 @@ type Command struct {
 	// Group is the cgroup that the command starts in (see package cgroup); empty: the
 	// caller's. It requires root.
 	Group string
+	// OOMScore is the command's oom_score_adj on Linux (see JobOOMScore); 0: the caller's.
+	OOMScore int
 
 	// Meter gets the command's peak memory and processor time, where the system tells them. It may be nil.
 	Meter *usage.Meter

@@ -60,8 +60,9 @@ func newSocketPair() ([2]int, error) {
 	return unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 }
 
-// forkInCgroup starts the command, in its cgroup.
+// forkInCgroup starts the command, in its cgroup and with its OOM score.
 func (c startOrder) forkInCgroup(path string, attr *syscall.ProcAttr) (pid int, err error) {
+	defer lendOOMScore(c.OOMScore)()
 	fork := func() (int, error) { return syscall.ForkExec(path, c.Argv, attr) }
 	if c.Group == "" {
 		return fork()

@@ -34,20 +34,21 @@ type order struct {
 }
 
 type startOrder struct {
-	Argv    []string
-	Env     []string
-	Dir     string
-	User    *syscall.Credential
-	Stdin   bool
-	Stderr  bool
-	Result  bool
-	Hide    []string
-	Keep    []string
-	Alias   Alias
-	View    View
-	Group   string
-	PIDFile string
-	Probe   bool
+	Argv     []string
+	Env      []string
+	Dir      string
+	User     *syscall.Credential
+	Stdin    bool
+	Stderr   bool
+	Result   bool
+	Hide     []string
+	Keep     []string
+	Alias    Alias
+	View     View
+	Group    string
+	OOMScore int
+	PIDFile  string
+	Probe    bool
 
 	HasTerminal bool
 	Size        WindowSize

@@ -4,11 +4,15 @@ package container
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"time"
 
+	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/logins"
+	"github.com/weirbuild/weir/workerd/internal/jobfault"
 	"github.com/weirbuild/weir/workerd/internal/privatenet"
 	"github.com/weirbuild/weir/workerd/supervise"
 )
@@ -136,10 +140,35 @@ type Secret struct {
 type Exit struct {
 	Code        int
 	OutOfMemory int64 // the memory limit in bytes if a process was killed at it; otherwise 0
+	// MachineOutOfMemory says that a process was killed below that limit, because the machine had run out.
+	MachineOutOfMemory bool
 
 	// DiskFull is a message if the disk was full when the command failed; otherwise "". The engine sets it,
 	// sandboxes do not.
 	DiskFull string
+}
+
+// MemoryKill says why the kernel has killed one of the command's processes, if it has.
+func (e Exit) MemoryKill() pb.MemoryKill {
+	switch {
+	case e.OutOfMemory > 0:
+		return pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
+	case e.MachineOutOfMemory:
+		return pb.MemoryKill_MEMORY_KILL_MACHINE
+	}
+	return pb.MemoryKill_MEMORY_KILL_UNSPECIFIED
+}
+
+// HadMemoryKill reports whether the kernel has killed one of the command's processes for lack of memory.
+func (e Exit) HadMemoryKill() bool { return e.OutOfMemory > 0 || e.MachineOutOfMemory }
+
+// DescribeMemoryKill says why the kernel has killed a process of what, such as "the command".
+func (e Exit) DescribeMemoryKill(what string) *jobfault.Failure {
+	text := jobfault.DescribeMachineKill(what)
+	if e.OutOfMemory > 0 {
+		text = fmt.Sprintf("%s exceeded its memory limit of %v and was killed", what, bytesize.Size(e.OutOfMemory))
+	}
+	return &jobfault.Failure{Text: text, MemoryKill: e.MemoryKill()}
 }
 
 // Fetcher fetches base images. Package fetchtest tests implementations.

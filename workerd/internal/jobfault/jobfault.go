@@ -2,7 +2,11 @@
 // other error it runs again on another worker.
 package jobfault
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
 
 // Failure is an error that would happen on every worker, such as a missing commit, or a command
 // that exits with an error.
@@ -11,9 +15,16 @@ type Failure struct {
 	ExitCode   int    // of a command, if it has ended with one
 	NotStarted bool   // the command's program could not be started
 	Remote     string // the image or URL that was being transferred; "": unknown
+
+	MemoryKill pb.MemoryKill // why the kernel has killed one of the command's processes, if it has
 }
 
 func (f *Failure) Error() string { return f.Text }
 
 // Failed makes a failure.
 func Failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Sprintf(format, args...)} }
+
+// DescribeMachineKill says that something was killed because the machine had no memory left.
+func DescribeMachineKill(what string) string {
+	return what + " was killed because the worker ran out of memory, not at a limit of its own: run fewer jobs at once, or reserve memory with --memory"
+}

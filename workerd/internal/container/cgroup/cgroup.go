@@ -21,11 +21,14 @@ type Groups interface {
 	Home() (string, error)
 	// Limit creates a group if necessary, and sets its limits.
 	Limit(group string, l Limits) error
-	// Kills returns how often the kernel has killed a process in a group at the memory limit.
+	// Kills returns how often the kernel has killed a process in a group for lack of memory, whether at the
+	// group's limit or because the machine had run out.
 	Kills(group string) (int64, error)
-	// Shortages returns how often a group, or a group in it, has reached its memory limit. It grows
-	// with each kill, and also if the kernel could free memory in the end.
-	Shortages(group string) (int64, error)
+	// WatchLimit watches whether a group runs out of memory at its own limit. The group need not exist yet, but
+	// must be removed afterwards. Call stop exactly once; it reports whether that has happened.
+	WatchLimit(group string) (stop func() (wasExhausted bool))
+	// OwnMemoryGroup returns the group that the memory of this process counts for.
+	OwnMemoryGroup() (string, error)
 	// UsedMemory returns the bytes that a group's processes use, without the page cache.
 	UsedMemory(group string) (int64, error)
 	// Processes returns the processes of a group, without those of groups in it.

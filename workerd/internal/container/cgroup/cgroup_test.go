@@ -83,6 +83,7 @@ func machineOf(version string) recorded {
 			"new:" + root + " memory.events":      "low 0\nhigh 0\nmax 0\noom 0\noom_kill 0\noom_group_kill 0\n",
 			"new:" + root + " cgroup.procs":       "",
 			root + "/killed/memory.events":        "low 0\nhigh 0\nmax 41\noom 2\noom_kill 1\noom_group_kill 0\n",
+			root + "/killed/memory.stat":          "anon 1000\nfile 90200\nshmem 200\nanon_thp 0\ninactive_anon 7\n",
 			root + "/killed/cgroup.procs":         "17\n4711\n",
 			root + "/damaged/memory.events":       "low 0\n",
 			root + "/short/buildkit/cgroup.procs": "",
@@ -92,13 +93,12 @@ func machineOf(version string) recorded {
 		"new:" + root + "/memory memory.limit_in_bytes":       "9223372036854771712\n",
 		"new:" + root + "/memory memory.memsw.limit_in_bytes": "9223372036854771712\n",
 		"new:" + root + "/memory memory.oom_control":          "oom_kill_disable 0\nunder_oom 0\noom_kill 0\n",
-		"new:" + root + "/memory memory.failcnt":              "0\n",
 		"new:" + root + "/pids pids.max":                      "max\n",
 		"new:" + root + "/pids cgroup.procs":                  "",
 		"new:" + root + "/cpu cpu.cfs_period_us":              "100000\n",
 		"new:" + root + "/cpu cpu.cfs_quota_us":               "-1\n",
 		root + "/memory/killed/memory.oom_control":            "oom_kill_disable 0\nunder_oom 0\noom_kill 1\n",
-		root + "/memory/killed/memory.failcnt":                "41\n",
+		root + "/memory/killed/memory.stat":                   "cache 90200\nrss 1000\ntotal_cache 90200\ntotal_rss 1000\ntotal_rss_huge 0\ntotal_shmem 200\n",
 		root + "/pids/killed/cgroup.procs":                    "17\n4711\n",
 		root + "/memory/damaged/memory.oom_control":           "oom_kill_disable 0\n",
 	}
@@ -109,10 +109,10 @@ func TestAnswers(t *testing.T) {
 	for _, version := range []string{"1", "2"} {
 		g := In(machineOf(version))
 		kills, err := g.Kills("killed")
-		shortages, err2 := g.Shortages("killed")
+		used, err2 := g.UsedMemory("killed")
 		pids, err3 := g.Processes("killed")
-		if err != nil || err2 != nil || err3 != nil || kills != 1 || shortages != 41 || !slices.Equal(pids, []int{17, 4711}) {
-			t.Errorf("version %s: %d kills, %d shortages, processes %v; %v, %v, %v", version, kills, shortages, pids, err, err2, err3)
+		if err != nil || err2 != nil || err3 != nil || kills != 1 || used != 1200 || !slices.Equal(pids, []int{17, 4711}) {
+			t.Errorf("version %s: %d kills, %d bytes, processes %v; %v, %v, %v", version, kills, used, pids, err, err2, err3)
 		}
 		if n, err := g.Kills("damaged"); err == nil {
 			t.Errorf("version %s: %d kills of a damaged file", version, n)
@@ -238,10 +238,10 @@ func TestHere(t *testing.T) {
 		}
 	}
 	kills, err := g.Kills(group)
-	shortages, err2 := g.Shortages(group)
+	used, err2 := g.UsedMemory(group)
 	pids, err3 := g.Processes(group)
-	if err != nil || err2 != nil || err3 != nil || kills != 0 || shortages != 0 || len(pids) != 0 {
-		t.Errorf("%d, %d, %v; %v, %v, %v", kills, shortages, pids, err, err2, err3)
+	if err != nil || err2 != nil || err3 != nil || kills != 0 || used != 0 || len(pids) != 0 {
+		t.Errorf("%d, %d, %v; %v, %v, %v", kills, used, pids, err, err2, err3)
 	}
 	cmd := exec.Command("/bin/sh", "-c", "read x; ((true) && echo three; true); true")
 	in, err := cmd.StdinPipe()

@@ -3,6 +3,7 @@
 package cgroup
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -12,6 +13,8 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // version1 has a tree of groups for each controller. A group need not be in all trees.
@@ -103,14 +106,61 @@ func (v version1) Kills(group string) (int64, error) {
 	return readCounter(v, v.filePath("memory", group, "memory.oom_control"), "oom_kill")
 }
 
-// Shortages counts failures to get memory, because version 1 does not count kills in groups within
-// a group.
-func (v version1) Shortages(group string) (int64, error) {
-	text, err := v.ReadFile(v.filePath("memory", group, "memory.failcnt"))
-	if err != nil {
-		return 0, fmt.Errorf("read the events of a cgroup: %w", err)
+// WatchLimit has the kernel count the group's failures to get memory, since no file does: memory.failcnt also
+// grows when the page cache reaches the limit. A group also hears of the failures of the groups around it, so
+// only those count that its parent has not heard of.
+func (v version1) WatchLimit(group string) (stop func() bool) {
+	_ = v.MkdirAll(v.filePath("memory", group, "")) // the subscription fails without it
+	outer, outerErr := v.subscribeToFailures(filepath.Dir(filepath.Join("/", group)))
+	own, ownErr := v.subscribeToFailures(group)
+	return func() bool {
+		ownCount := closeSubscription(own) // first, because the kernel tells the parent first
+		outerCount := closeSubscription(outer)
+		if ownErr != nil || outerErr != nil {
+			return true // the likelier cause of a kill, and one that repeats no build
+		}
+		return ownCount > outerCount
 	}
-	return strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
+}
+
+// subscribeToFailures returns an eventfd that counts how often a group, or one around it, runs out of memory.
+func (v version1) subscribeToFailures(group string) (fd int, err error) {
+	control, err := unix.Open(v.filePath("memory", group, "memory.oom_control"), unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return -1, err
+	}
+	defer unix.Close(control)
+	if fd, err = unix.Eventfd(0, unix.EFD_CLOEXEC|unix.EFD_NONBLOCK); err != nil {
+		return -1, err
+	}
+	return fd, v.WriteFile(v.filePath("memory", group, "cgroup.event_control"), fmt.Appendf(nil, "%d %d", fd, control))
+}
+
+// closeSubscription returns the count of an eventfd; fd may be -1.
+func closeSubscription(fd int) uint64 {
+	if fd < 0 {
+		return 0
+	}
+	defer unix.Close(fd)
+	var count [8]byte
+	_, _ = unix.Read(fd, count[:]) // it fails if the count is 0
+	return binary.NativeEndian.Uint64(count[:])
+}
+
+func (v version1) OwnMemoryGroup() (string, error) {
+	text, err := v.ReadFile("/proc/self/cgroup")
+	if err != nil {
+		return "", fmt.Errorf("find our cgroup: %w", err)
+	}
+	_, rest, found := strings.Cut(string(text), ":memory:")
+	if !found {
+		return "", errors.New("find our cgroup: /proc/self/cgroup does not name it")
+	}
+	group, _, _ := strings.Cut(rest, "\n")
+	if _, err := v.Kills(group); errors.Is(err, fs.ErrNotExist) {
+		return "/", nil // a container without a cgroup namespace has its own group mounted as the root
+	}
+	return group, nil
 }
 
 func (v version1) UsedMemory(group string) (int64, error) {

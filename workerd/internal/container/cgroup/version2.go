@@ -120,9 +120,18 @@ func (v version2) Kills(group string) (int64, error) {
 	return readCounter(v, v.filePath(group, "memory.events"), "oom_kill")
 }
 
-func (v version2) Shortages(group string) (int64, error) {
-	return readCounter(v, v.filePath(group, "memory.events"), "max")
+// WatchLimit reads the event "oom". Unlike "max", the page cache does not cause it, and unlike "oom_kill", only the
+// group's own limit does.
+func (v version2) WatchLimit(group string) (stop func() bool) {
+	file := v.filePath(group, "memory.events")
+	before, _ := readCounter(v, file, "oom") // the group may not exist yet
+	return func() bool {
+		after, err := readCounter(v, file, "oom")
+		return err != nil || after > before
+	}
 }
+
+func (v version2) OwnMemoryGroup() (string, error) { return v.ownGroup() }
 
 func (v version2) UsedMemory(group string) (int64, error) {
 	return readCounter(v, v.filePath(group, "memory.stat"), "anon", "shmem")

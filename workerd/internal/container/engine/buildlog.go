@@ -50,8 +50,11 @@ func (l *Log) WriteNote(format string, args ...any) error {
 
 // ReportKilledProcess reports that a process was killed although its command succeeded.
 func (l *Log) ReportKilledProcess(exit container.Exit) error {
-	if exit.Code != 0 || exit.OutOfMemory == 0 {
+	if exit.Code != 0 || !exit.HadMemoryKill() {
 		return nil
+	}
+	if exit.MachineOutOfMemory {
+		return l.WriteNote("[the command succeeded, but one of its processes was killed because the worker ran out of memory]")
 	}
 	return l.WriteNote("[the command succeeded, but one of its processes was killed at the memory limit of %v]", bytesize.Size(exit.OutOfMemory))
 }

@@ -169,7 +169,7 @@ func withDiskError(err, fault error, dir string) error {
 	var failure *jobfault.Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
-		return &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted}
+		return &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted, MemoryKill: failure.MemoryKill}
 	case fault != nil && failure != nil: // the command may have been killed because of that
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:

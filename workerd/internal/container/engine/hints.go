@@ -35,7 +35,7 @@ var (
 // ExplainFailure adds hints to the log of a command that has failed, if its last output points to the worker's
 // isolation or to a missing network. getNetwork says how to give it one.
 func (e *Engine) ExplainFailure(log *Log, c container.Command, exit container.Exit, getNetwork string) (err error) {
-	if exit.Code == 0 || exit.OutOfMemory > 0 || exit.DiskFull != "" {
+	if exit.Code == 0 || exit.HadMemoryKill() || exit.DiskFull != "" {
 		return nil
 	}
 	output := strings.ToLower(log.tail.String())

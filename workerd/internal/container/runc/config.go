@@ -100,6 +100,7 @@ func (k *instance) processConfig() *specs.Process {
 		Env:          k.Env,
 		Cwd:          k.Dir,
 		Capabilities: &specs.LinuxCapabilities{Bounding: capabilities, Effective: capabilities, Permitted: capabilities},
+		OOMScoreAdj:  &k.oomScore,
 		Rlimits:      []specs.POSIXRlimit{openFilesLimit()}, // core dumps: see package supervise
 	}
 }

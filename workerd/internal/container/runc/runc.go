@@ -24,6 +24,7 @@ import (
 
 	"github.com/opencontainers/runtime-spec/specs-go"
 
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/container/userns"
@@ -188,12 +189,13 @@ func (k *instance) runAndRemove(ctx context.Context, out io.Writer) (_ container
 type instance struct {
 	*Sandbox
 	container.Command
-	root    string
-	id      string
-	group   string // its cgroup
-	bundle  string
-	secrets string        // a directory in memory
-	files   []specs.Mount // mounts of files in the bundle
+	root     string
+	id       string
+	group    string // its cgroup
+	oomScore int
+	bundle   string
+	secrets  string        // a directory in memory
+	files    []specs.Mount // mounts of files in the bundle
 
 	started chan struct{} // closed when its program is seen running; see watchStart
 	ended   chan struct{} // closed when its processes are gone
@@ -211,9 +213,10 @@ type instance struct {
 }
 
 func (s *Sandbox) newContainer(root string, c container.Command) *instance {
+	oomScore := supervise.JobOOMScore(c.Limits.Memory > 0) // the sandbox's own limit is no request
 	c.Limits = c.Limits.Within(s.cfg.Limits)
 	id := s.prefix + strconv.FormatInt(s.next.Add(1), 10)
-	return &instance{Sandbox: s, Command: c, root: root, id: id, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
+	return &instance{Sandbox: s, Command: c, root: root, id: id, oomScore: oomScore, group: filepath.Join("/", s.home, id), bundle: filepath.Join(s.pathTo("bundles"), id),
 		secrets: filepath.Join(s.secrets.dir, id), started: make(chan struct{}), ended: make(chan struct{}), suspensions: make(chan func(), 1),
 		hasLeftovers: make(chan struct{}), interrupts: make(chan struct{}, 1)}
 }
@@ -243,7 +246,9 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	if k.ServeGuests != nil {
 		guests.Go(k.serveGuests)
 	}
+	stopWatchingKills := cgroup.WatchKills(k.groups, k.group, k.Limits.Memory)
 	status, err := k.startAndWait(ctx, out)
+	kill, unknownKill := stopWatchingKills()
 	stopWatching()
 	close(k.ended)
 	guests.Wait()
@@ -253,21 +258,22 @@ func (k *instance) run(ctx context.Context, out io.Writer) (container.Exit, erro
 	if err != nil {
 		return container.Exit{}, fmt.Errorf("run container: %w", err)
 	}
+	exit := container.Exit{Code: exitCode(status), MachineOutOfMemory: kill == pb.MemoryKill_MEMORY_KILL_MACHINE}
+	if kill == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT {
+		exit.OutOfMemory = k.Limits.Memory
+		usage.MeterOf(ctx).AddCommand(k.Limits.Memory, 0) // which the samples may have missed
+	}
 	if err := startError(k.logFile()); err != nil {
-		if kills, _ := k.groups.Kills(k.group); k.gvisor && kills > 0 { // its kernel was killed
-			return container.Exit{Code: 128 + int(syscall.SIGKILL), OutOfMemory: k.Limits.Memory}, nil
+		if k.gvisor && exit.HadMemoryKill() { // its kernel was killed
+			exit.Code = 128 + int(syscall.SIGKILL)
+			return exit, nil
 		}
 		return container.Exit{}, err
 	}
-	exit := container.Exit{Code: exitCode(status)}
 	if k.Limits.Memory == 0 {
-		return exit, nil
+		return exit, nil // its group need not count memory
 	}
-	kills, err := k.groups.Kills(k.group)
-	if kills > 0 {
-		exit.OutOfMemory = k.Limits.Memory
-	}
-	return exit, err
+	return exit, unknownKill
 }
 
 // exitCode returns the code that a shell would report.
@@ -325,6 +331,9 @@ func (k *instance) removeContainer() error {
 		err = errors.Join(k.callRunc(context.Background(), "delete", "--force", k.id), k.groups.Remove(k.group))
 	} else if !k.tryFastDelete() {
 		err = k.callRunc(context.Background(), "delete", "--force", k.id)
+	}
+	if err == nil && k.Limits.Memory > 0 {
+		err = k.groups.Remove(k.group) // which WatchKills may have made, and runc never seen
 	}
 	return errors.Join(err, k.releaseIDs(), os.RemoveAll(k.bundle), os.RemoveAll(k.secrets))
 }

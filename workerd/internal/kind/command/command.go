@@ -189,7 +189,7 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		a.warnOfSharedPorts(a.Task.Console)
 	}
 	a.Task.Console.ReportStart(a.jobPath(a.Checkout()))
-	exit, outOfMemory, err := a.runProgram(ctx, command, out)
+	exit, kill, err := a.runProgram(ctx, command, out)
 	var fault *supervise.StartError
 	switch {
 	case errors.As(err, &fault):
@@ -198,12 +198,22 @@ func (a *attempt) runInDir(ctx context.Context, dir string, out io.Writer) (*pb.
 		return nil, err
 	case exit.Stopped && ctx.Err() != nil:
 		return executor.Ended(ctx)
-	case outOfMemory:
-		failed := executor.OutOfMemory(max(0, exit.Code))
+	case kill.cause != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED:
+		failed := executor.KilledForMemory(kill.cause, max(0, exit.Code))
 		failed.Signal = exit.SignalName()
 		return failed, nil
 	}
-	return executor.OnDisk(outcomeOf(exit), diskspace.Full(a.Dir)), nil
+	outcome := outcomeOf(exit)
+	if kill.isPossible {
+		outcome.Message += "; the worker ran out of memory meanwhile, and the kernel may have killed one of the job's processes"
+	}
+	return executor.OnDisk(outcome, diskspace.Full(a.Dir)), nil
+}
+
+// memoryKill says whether the kernel has killed a process of a failed program for lack of memory.
+type memoryKill struct {
+	cause      pb.MemoryKill
+	isPossible bool // it has killed one in a cgroup that the program shares with others
 }
 
 // reportProcesses reports the processes of a program that is about to be stopped. Those of a custom kind

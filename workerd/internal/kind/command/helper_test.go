@@ -176,6 +176,9 @@ func roleWorker() {
 	}
 	outcome, err := e.Run(context.Background(), task(script(os.Getenv("SCRIPT"))), os.Stdout)
 	fmt.Println("outcome", outcome.GetKind(), err)
+	if outcome.GetKind() == pb.OutcomeKind_OUTCOME_FAILED {
+		fmt.Println(outcome.Message)
+	}
 }
 
 // startWorker starts this binary as roleWorker.

@@ -13,9 +13,11 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"syscall"
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/misconfig"
 	"github.com/weirbuild/weir/workerd/supervise"
@@ -25,6 +27,7 @@ import (
 type limiter struct {
 	groups      cgroup.Groups
 	prefix      string        // of the cgroups' names, since workers of one machine share a parent
+	ownGroup    string        // that the worker's memory counts for; "": unknown
 	limits      cgroup.Limits // for each attempt
 	unavailable error         // why cgroups cannot be used
 	// partial is why some kinds of limit do not work, although the worker's own do.
@@ -47,6 +50,7 @@ func openLimiter(workDir string, l cgroup.Limits, log hclog.Logger) (*limiter, e
 	if f.unavailable == nil {
 		f.partial = cgroup.TryLimits(f.groups, f.prefix+"0")
 	}
+	f.ownGroup, _ = f.groups.OwnMemoryGroup() // last, since probeCgroups may move the worker
 	return f, nil
 }
 
@@ -61,35 +65,63 @@ func (f *limiter) probeCgroups(workDir string) error {
 	return errors.Join(f.groups.Sweep(f.prefix), f.groups.Limit(group, f.limits), f.groups.Remove(group))
 }
 
-// runWithLimits runs a command within the attempt's limits. outOfMemory reports that the command
-// failed after the kernel had killed one of its processes at the memory limit.
-func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+// runWithLimits runs a command within the attempt's limits.
+func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, kill memoryKill, err error) {
 	f := a.limiter
 	asked := cgroup.LimitsOf(a.Task.Spec)
 	limits := asked.Within(f.limits)
-	if limits == (cgroup.Limits{}) || f.unavailable != nil && asked == (cgroup.Limits{}) {
+	c.OOMScore = supervise.JobOOMScore(asked.Memory > 0)
+	sharedKills := f.countSharedKills()
+	if limits == (cgroup.Limits{}) || (f.unavailable != nil && asked == (cgroup.Limits{})) {
 		exit, err = a.runner.Run(ctx, c, out)
-		return exit, false, err
+		return exit, f.findSharedKill(exit, sharedKills), err
 	}
 	if f.unavailable != nil {
-		return exit, false, fmt.Errorf("apply the job's resource limits: %w", f.unavailable)
+		return exit, kill, fmt.Errorf("apply the job's resource limits: %w", f.unavailable)
 	}
 	c.Group = f.prefix + strconv.FormatUint(a.Task.Lease, 10)
 	c.MemoryGroup = c.Group
 	if err := f.groups.Limit(c.Group, limits); err != nil {
-		return exit, false, err
+		return exit, kill, err
 	}
 	defer func() {
 		if err := f.groups.Remove(c.Group); err != nil {
 			a.area.Log.Warn("could not remove a job's cgroup; the next start of the worker removes it", "job", a.Task.Job, "error", err)
 		}
 	}()
+	stopWatching := cgroup.WatchKills(f.groups, c.Group, limits.Memory)
 	exit, err = a.runner.Run(ctx, c, out)
-	if err != nil || exit.Ok() || limits.Memory == 0 {
-		return exit, false, err
+	cause, unknown := stopWatching()
+	switch {
+	case err != nil || exit.Ok():
+		return exit, kill, err
+	case unknown != nil && limits.Memory == 0: // the group does not count memory
+		return exit, f.findSharedKill(exit, sharedKills), nil
+	case cause == pb.MemoryKill_MEMORY_KILL_OWN_LIMIT:
+		c.Meter.AddCommand(limits.Memory, 0) // which the samples may have missed
 	}
-	kills, err := f.groups.Kills(c.Group)
-	return exit, kills > 0, err
+	return exit, memoryKill{cause: cause}, unknown
+}
+
+// countSharedKills returns how many processes the kernel has killed in the worker's own cgroup. Programs are in that
+// one if they have none that counts their memory.
+func (f *limiter) countSharedKills() int64 {
+	if f.ownGroup == "" {
+		return 0
+	}
+	kills, _ := f.groups.Kills(f.ownGroup) // without the count, none is noticed
+	return kills
+}
+
+// findSharedKill compares countSharedKills with its result from before a program's start.
+func (f *limiter) findSharedKill(exit supervise.Exit, before int64) memoryKill {
+	switch {
+	case exit.Ok() || f.countSharedKills() <= before:
+		return memoryKill{}
+	case exit.Signal == syscall.SIGKILL || exit.Code == 128+int(syscall.SIGKILL):
+		return memoryKill{cause: pb.MemoryKill_MEMORY_KILL_MACHINE}
+	}
+	return memoryKill{isPossible: true}
 }
 
 // whyUnavailable says why jobs cannot have limits of their own; nil if they can.

@@ -28,10 +28,10 @@ func openLimiter(_ string, l cgroup.Limits, _ hclog.Logger) (*limiter, error) {
 
 func (*limiter) whyUnavailable() error { return errors.New("limits need the cgroups of Linux") }
 
-func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+func (a *attempt) runWithLimits(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, kill memoryKill, err error) {
 	if cgroup.LimitsOf(a.Task.Spec) != (cgroup.Limits{}) {
-		return exit, false, fmt.Errorf("apply the job's resource limits: %w", a.limiter.whyUnavailable())
+		return exit, kill, fmt.Errorf("apply the job's resource limits: %w", a.limiter.whyUnavailable())
 	}
 	exit, err = a.runner.Run(ctx, c, out)
-	return exit, false, err
+	return exit, kill, err
 }

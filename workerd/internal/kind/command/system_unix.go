@@ -23,6 +23,6 @@ func (a *attempt) setSystemVariables(env *variables) {
 func defaultShell() []string { return shellcmd.Unix() }
 
 // runProgram runs a command within the attempt's limits; see runWithLimits.
-func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, kill memoryKill, err error) {
 	return a.runWithLimits(ctx, c, out)
 }

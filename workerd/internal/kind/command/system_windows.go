@@ -39,10 +39,10 @@ func defaultShell() []string { return []string{"cmd"} }
 
 // runProgram runs a command within the attempt's limits; see runWithLimits. Windows has no file
 // descriptor 3, so a program writes its result to the file that WEIR_OUTPUT names.
-func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, outOfMemory bool, err error) {
+func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Writer) (exit supervise.Exit, kill memoryKill, err error) {
 	for _, dir := range []string{"Roaming", "Local"} {
 		if err := os.MkdirAll(filepath.Join(a.Home(), "AppData", dir), 0o700); err != nil {
-			return exit, false, fmt.Errorf("make the job's home: %w", err)
+			return exit, kill, fmt.Errorf("make the job's home: %w", err)
 		}
 	}
 	result, path := c.Result, filepath.Join(a.Dir, "output")
@@ -50,15 +50,15 @@ func (a *attempt) runProgram(ctx context.Context, c supervise.Command, out io.Wr
 		return a.runWithLimits(ctx, c, out)
 	}
 	c.Result, c.Env = nil, append(c.Env, "WEIR_OUTPUT="+path)
-	if exit, outOfMemory, err = a.runWithLimits(ctx, c, out); err != nil {
-		return exit, outOfMemory, err
+	if exit, kill, err = a.runWithLimits(ctx, c, out); err != nil {
+		return exit, kill, err
 	}
 	written, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return exit, outOfMemory, nil
+		return exit, kill, nil
 	} else if err == nil {
 		defer written.Close()
 		_, err = io.Copy(result, written)
 	}
-	return exit, outOfMemory, err
+	return exit, kill, err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weirbuild/weir/internal/bytesize"
+	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/workerd/internal/container/cgroup"
 	"github.com/weirbuild/weir/workerd/internal/jobfault"
 )
@@ -52,20 +53,11 @@ func (e limitedEngine) Build(ctx context.Context, r Request, out io.Writer) erro
 	if e.limits.Memory == 0 {
 		return e.Engine.Build(ctx, r, out)
 	}
-	before, err := e.groups.Shortages(e.group)
-	if err != nil {
-		return err
-	}
-	err = e.Engine.Build(ctx, r, out)
-	var failure *jobfault.Failure
-	if !errors.As(err, &failure) || failure.ExitCode != 128+9 {
-		return err
-	}
-	after, lost := e.groups.Shortages(e.group)
-	if lost != nil {
-		return lost
-	}
-	if after > before {
+	stopWatching := e.groups.WatchLimit(e.group)
+	err := e.Engine.Build(ctx, r, out)
+	wasExhausted := stopWatching()
+	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && failure.ExitCode == 128+9 && wasExhausted {
+		failure.MemoryKill = pb.MemoryKill_MEMORY_KILL_OWN_LIMIT
 		failure.Text += fmt.Sprintf(" (killed: the steps of all Dockerfiles on this worker together reached their memory limit of %v)", bytesize.Size(e.limits.Memory))
 	}
 	return err

@@ -9,7 +9,6 @@ import (
 	"io"
 	"slices"
 
-	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/workerd/internal/container"
 	"github.com/weirbuild/weir/workerd/internal/container/engine"
@@ -93,8 +92,10 @@ func (b *build) runInDraft(ctx context.Context, dir string, c container.Command,
 	switch {
 	case exit.Code == 0:
 		return nil
-	case exit.OutOfMemory > 0:
-		return &jobfault.Failure{Text: fmt.Sprintf("the command exceeded its memory limit of %v and was killed", bytesize.Size(exit.OutOfMemory)), ExitCode: exit.Code}
+	case exit.HadMemoryKill():
+		failure := exit.DescribeMemoryKill("the command")
+		failure.ExitCode = exit.Code
+		return failure
 	default:
 		return &jobfault.Failure{Text: fmt.Sprintf("the command exited with code %d", exit.Code), ExitCode: exit.Code}
 	}

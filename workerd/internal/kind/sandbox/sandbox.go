@@ -179,7 +179,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	}
 	outcome = executor.OnDisk(outcomeOf(exit, append(around.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
-		outcome.Message += around.describeLostService(ctx)
+		around.addLostService(ctx, outcome)
 	} else if ended := around.findEnded(); ended != nil {
 		around.warnUser(fmt.Sprintf("%v while the job ran; only the job's own command decides its result", ended))
 	}
@@ -226,8 +226,8 @@ func secretMounts(t executor.Task) (list []container.Secret) {
 
 func outcomeOf(exit container.Exit, bases []string) *pb.Outcome {
 	switch {
-	case exit.Code != 0 && exit.OutOfMemory > 0:
-		return executor.OutOfMemory(exit.Code)
+	case exit.Code != 0 && exit.HadMemoryKill():
+		return executor.KilledForMemory(exit.MemoryKill(), exit.Code)
 	case exit.Code != 0:
 		failed := executor.Failed("the program exited with code %d", exit.Code)
 		failed.ExitCode = int32(exit.Code)

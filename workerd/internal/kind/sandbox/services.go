@@ -14,7 +14,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/proto/jobkind"
 	"github.com/weirbuild/weir/proto/obuilder/spec"
 	"github.com/weirbuild/weir/proto/pb"
@@ -168,7 +167,7 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 	s.running.Go(func() {
 		defer close(v.ended)
 		exit, err := s.runService(containers, r, wanted, v)
-		v.isDone = err == nil && exit.Code == 0 && exit.OutOfMemory == 0 && len(v.ports) == 0
+		v.isDone = err == nil && exit.Code == 0 && !exit.HadMemoryKill() && len(v.ports) == 0
 		if v.err = v.explainEnd(exit, err); err == nil { // it has ended by itself, even if the job has ended since
 			s.log.Note(v.describeWithOutput(v.err))
 		} else if s.life.Err() == nil {
@@ -247,8 +246,8 @@ func (v *service) explainEnd(exit container.Exit, err error) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("run service %s: %w", v.name, err)
-	case exit.OutOfMemory > 0:
-		return jobfault.Failed("service %s exceeded its memory limit of %v and was killed", v.name, bytesize.Size(exit.OutOfMemory))
+	case exit.HadMemoryKill():
+		return exit.DescribeMemoryKill("service " + v.name)
 	case exit.DiskFull != "":
 		return jobfault.Failed("service %s exited with code %d; %s", v.name, exit.Code, exit.DiskFull)
 	}
@@ -280,9 +279,9 @@ func (s *surroundings) findEnded() error {
 	return nil
 }
 
-// describeLostService returns an addition to the message of a job that has failed, if it has lost a service.
+// addLostService adds to the outcome of a job that has failed that it has lost a service, if it has.
 // A job often notices that before the service's container has ended.
-func (s *surroundings) describeLostService(ctx context.Context) string {
+func (s *surroundings) addLostService(ctx context.Context, o *pb.Outcome) {
 	ctx, cancel := context.WithTimeout(ctx, lostServiceWait)
 	defer cancel()
 	for _, v := range s.services {
@@ -293,10 +292,13 @@ func (s *surroundings) describeLostService(ctx context.Context) string {
 			}
 		}
 	}
-	if ended := s.findEnded(); ended != nil {
-		return "; before that, " + ended.Error()
+	ended := s.findEnded()
+	if ended != nil {
+		o.Message += "; before that, " + ended.Error()
 	}
-	return ""
+	if failure, ok := errors.AsType[*jobfault.Failure](ended); ok {
+		o.MemoryKill = cmp.Or(o.MemoryKill, failure.MemoryKill)
+	}
 }
 
 // listImages returns the services' images, as NAME@DIGEST.
