@@ -188,7 +188,11 @@ func workerError(err error) *pb.Outcome {
 	if errors.Is(err, executor.ErrKilled) {
 		message = "worker was shut down"
 	}
-	return &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: message}
+	o := &pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR, Message: message}
+	if errors.Is(err, executor.ErrReservationBroken) {
+		o.MemoryKill = pb.MemoryKill_MEMORY_KILL_MACHINE
+	}
+	return o
 }
 
 // errorLabel returns a metrics label of its own for a service that was unavailable, since

@@ -58,6 +58,7 @@ type Config struct {
 	RegistryClients []string      // that may use the worker's registry logins; nil: all
 	MinFree         int64         // bytes; 0: any
 	HealthCheck     time.Duration // between two; 0: none
+	HealthCommand   string        // a program; empty: none
 	MetricsListen   string
 	MetricsPages    []string // NAME=URL
 	LogLevel        string
@@ -132,6 +133,7 @@ func (c *Config) AddFlags(fs *pflag.FlagSet) {
 	fs.StringSliceVar(&c.RegistryClients, "registry-logins-for", c.RegistryClients, "only jobs of these `clients` pull images with the worker's registry logins; separate them with commas, or give '' for none (default: all)")
 	fs.Var((*bytesize.Size)(&c.MinFree), "min-free", "start no new jobs with less free disk `space` than this, or too few free inodes; 0: always start them")
 	fs.DurationVar(&c.HealthCheck, "health-check", c.HealthCheck, "`time` between test builds of each kind of job; while one fails, no new jobs start; 0: no test builds")
+	fs.StringVar(&c.HealthCommand, "health-command", c.HealthCommand, "`program` that checks this machine, as the job user, with the test builds and after each failed build; if it fails, that build starts again and this worker takes no jobs until it passes")
 	fs.StringVar(&c.MetricsListen, "metrics-listen", c.MetricsListen, "serve /metrics, /healthz and /readyz over HTTP on this loopback `host:port`, which each worker on a machine needs for itself; empty: do not")
 	fs.StringArrayVar(&c.MetricsPages, "metrics-page", c.MetricsPages, "let the cluster serve metrics from this machine's loopback, as `NAME=URL`, at /pool/POOL/worker/WORKER/NAME; may be repeated (default: "+HostPage+"="+DefaultHostPage+")")
 	fs.StringVar(&c.LogLevel, "log-level", c.LogLevel, "lowest `level` to log: trace, debug, info, warn or error")
@@ -195,6 +197,7 @@ func (c *Config) Validate() error {
 	bad(c.StateDir != "" && isWithin(c.WorkDir, c.StateDir),
 		"--work-dir %s is inside the state directory, which jobs must not reach: choose another directory", c.WorkDir)
 	bad(c.UpdateCommand != "" && !filepath.IsAbs(c.UpdateCommand), "--update-command %s: give the absolute path of a program", c.UpdateCommand)
+	bad(c.HealthCommand != "" && !filepath.IsAbs(c.HealthCommand), "--health-command %s: give the absolute path of a program", c.HealthCommand)
 	bad(!slices.Contains([]string{"", "auto", "same", "host"}, c.JobPaths), "--job-paths %q is unknown: use auto, same or host", c.JobPaths)
 	bad(c.Grace < 0, "--grace %v is negative", c.Grace)
 	bad(c.HealthCheck != 0 && c.HealthCheck < minHealthCheck, "--health-check %v is too short: give at least %v, or 0 for no health checks", c.HealthCheck, minHealthCheck)

@@ -1,6 +1,7 @@
 package workerd
 
 import (
+	"context"
 	"maps"
 	"slices"
 
@@ -8,10 +9,10 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/health"
 )
 
-// newHealthChecker returns the health checker for executors that have a test build. It also notes
-// the executors that depend on other services, or set their own pace.
-func (w *Worker) newHealthChecker(executors map[string]executor.Executor) *health.Checker {
-	c := health.Config{Interval: w.cfg.HealthCheck, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
+// newHealthChecker returns the health checker for executors that have a test build, and for the operator's
+// command, which may be nil. It also notes the executors that depend on other services, or set their own pace.
+func (w *Worker) newHealthChecker(executors map[string]executor.Executor, command func(context.Context) error) *health.Checker {
+	c := health.Config{Interval: w.cfg.HealthCheck, Command: command, Changed: w.StatusChanged, Log: w.log.Named("health"), Registerer: w.reg}
 	for _, kind := range slices.Sorted(maps.Keys(executors)) {
 		if e, ok := executors[kind].(executor.Dependent); ok {
 			w.outside = append(w.outside, e)

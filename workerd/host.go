@@ -109,6 +109,9 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 		Spec: new(pb.JobSpec), TimeLimit: durationFromMillis(g.TimeLimitMs), LogLimit: smallerLimit(g.LogLimitBytes, h.cfg.LogLimit), Kill: a.kill, CacheScope: g.CacheScope,
 	}
 	task.MemoryReserved = g.MemoryReserved
+	if h.health.HasCommand() {
+		task.CheckWorker = h.health.CheckAfterFailure
+	}
 	task.HasWorkerLogins = slices.Contains(h.cfg.RegistryClients, g.Client)
 	if err := proto.Unmarshal(g.Spec, task.Spec); err != nil {
 		return task, nil, errors.New("the worker cannot read the job's specification: upgrade the worker")

@@ -56,6 +56,8 @@ type Env struct {
 	ReportIsolation func(gaps []string)
 	// ReportResources tells the cluster what the worker can give to jobs.
 	ReportResources func(*pb.WorkerResources)
+	// SetHealthCommand tells the worker how to run Config.HealthCommand; see health.Config.
+	SetHealthCommand func(run func(context.Context) error)
 }
 
 // Build makes the executors, by the kinds of job that they run; see package jobkind.
@@ -162,11 +164,13 @@ func (w *Worker) openResources(build Build) error {
 		Running: func() int { n, _ := w.table.currentLoad(); return n }}
 	found := detectLabels()
 	var isolation *pb.ClientIsolation
+	var healthCommand func(context.Context) error
 	env := Env{StateDir: w.cfg.StateDir, WorkDir: w.cfg.WorkDir, Logger: w.log, Registerer: w.reg, Trash: w.trash,
-		AddCache:        func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
-		Feature:         func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
-		ReportResources: func(r *pb.WorkerResources) { w.resources = r },
-		ReportIsolation: func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
+		AddCache:         func(c diskspace.Cache) { w.pruner.Caches = append(w.pruner.Caches, c) },
+		Feature:          func(name string) { found = append(found, &pb.Label{Name: name, Value: "yes"}) },
+		ReportResources:  func(r *pb.WorkerResources) { w.resources = r },
+		SetHealthCommand: func(run func(context.Context) error) { healthCommand = run },
+		ReportIsolation:  func(gaps []string) { isolation = &pb.ClientIsolation{Gaps: gaps} }}
 	executors, err := build(env)
 	if err != nil {
 		return err
@@ -178,7 +182,7 @@ func (w *Worker) openResources(build Build) error {
 	for kind, e := range executors {
 		w.executors[kind] = executor.Standard(e, w.cfg.Name)
 	}
-	w.health = w.newHealthChecker(executors)
+	w.health = w.newHealthChecker(executors, healthCommand)
 	if err := w.openCacheHints(executors); err != nil {
 		return err
 	}

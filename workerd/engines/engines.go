@@ -191,6 +191,9 @@ func (x *Engines) Build(env workerd.Env) (Executors, error) {
 		}
 		maps.Copy(executors, some)
 	}
+	if err := x.openHealthCommand(env); err != nil {
+		return nil, err
+	}
 	if err := jobdir.CheckPassEnv(x.cfg.PassEnv); err != nil { // only jobs on the host refuse it
 		env.Logger.Warn("a value of --pass-env is wrong", "error", err)
 	}

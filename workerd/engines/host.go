@@ -56,8 +56,24 @@ func (x *Engines) checkCustom() error {
 	return errors.Join(errs...)
 }
 
+// openHealthCommand prepares for the operator's check, which runs on the host even if no job may.
+func (x *Engines) openHealthCommand(env workerd.Env) error {
+	if x.cfg.HealthCommand == "" {
+		return nil
+	}
+	if x.commands == nil {
+		if err := x.openHostExecutor(env); err != nil {
+			return err
+		}
+	}
+	env.SetHealthCommand(func(ctx context.Context) error {
+		return x.commands.RunHealthCommand(ctx, x.cfg.HealthCommand, x.cfg.Pool)
+	})
+	return nil
+}
+
 // openHost prepares for jobs that run on this host.
-func (x *Engines) openHost(env workerd.Env) (err error) {
+func (x *Engines) openHost(env workerd.Env) error {
 	if x.commands != nil {
 		return nil
 	}
@@ -69,6 +85,10 @@ func (x *Engines) openHost(env workerd.Env) (err error) {
 	if runtime.GOOS == "linux" && x.canCreateUserNamespaces() {
 		env.Feature("userns")
 	}
+	return x.openHostExecutor(env)
+}
+
+func (x *Engines) openHostExecutor(env workerd.Env) error {
 	paths := command.Paths(cmp.Or(x.cfg.JobPaths, string(command.AutoPaths)))
 	if paths == command.AutoPaths && x.cfg.AllSlots() == 1 {
 		paths = command.HostPaths // which are the same for all jobs then

@@ -52,6 +52,10 @@ type Task struct {
 	// also watch for the end of the attempt.
 	Guests <-chan Guest
 
+	// CheckWorker has the operator's health command run, and returns an error if that shows that the worker is
+	// broken. The command runs even if ctx has ended. Nil: there is none.
+	CheckWorker func(ctx context.Context) error
+
 	CacheLeft func(name string) // called by LeaveCache; may be nil
 
 	collect func(jobfiles.Tree) // see CollectArtifacts
@@ -76,11 +80,11 @@ type Framed interface {
 
 // Standard wraps next in the layers that every kind of job has: the log begins with
 // the worker's name and ends with the outcome, run time and log size are limited, artifacts are
-// stored, and neither the log nor the outcome shows a secret of the job.
+// stored, the worker takes the blame where it is due, and neither the log nor the outcome shows a secret of the job.
 func Standard(next Executor, worker string) Executor {
 	// Masked is the innermost layer, so that no secret is split by the layers that cut
 	// the log or insert lines into it.
-	limited := WithFiles(Timed(Limited(Masked(Echoed(next)))))
+	limited := WithFiles(BlameWorker(Timed(Limited(Masked(Echoed(next))))))
 	if _, ok := next.(Framed); ok {
 		return limited
 	}

@@ -1,5 +1,5 @@
 // Package health regularly runs a trivial build of each kind of job that a worker
-// accepts, to detect a worker that cannot build.
+// accepts, and the operator's own command, to detect a worker that cannot build.
 //
 // Builds run one at a time, each with a time limit. After a failure the next check comes
 // sooner, so that a repaired worker is back quickly. Reading the result never waits. The
@@ -7,6 +7,7 @@
 package health
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -17,7 +18,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/weirbuild/weir/internal/kindname"
-	"github.com/weirbuild/weir/internal/retry"
 )
 
 const (
@@ -35,8 +35,10 @@ type Kind struct {
 
 // Config holds a Checker's settings.
 type Config struct {
-	Interval   time.Duration // between two checks; 0: there are none
-	Kinds      []Kind
+	Interval time.Duration // between two checks; 0: none are regular, and no kind is checked
+	Kinds    []Kind
+	// Command runs the operator's check; nil: there is none. A *CommandError means that it has run and failed.
+	Command    func(context.Context) error
 	Changed    func() // called when Why returns something new; must not block
 	Log        hclog.Logger
 	Registerer prometheus.Registerer // nil: none
@@ -48,13 +50,19 @@ type Checker struct {
 	passed *prometheus.GaugeVec
 	took   *prometheus.GaugeVec
 
-	mu  sync.Mutex
-	why string
+	wake chan struct{} // buffer 1; see CheckAfterFailure
+
+	mu        sync.Mutex
+	why       string
+	requested *commandRun // the next run of the command, if somebody has asked for it
 }
 
 // New returns a checker. Run does the first check.
 func New(c Config) *Checker {
-	h := &Checker{cfg: c, passed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
+	if c.Interval == 0 {
+		c.Kinds = nil
+	}
+	h := &Checker{cfg: c, wake: make(chan struct{}, 1), passed: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "weir_worker_health_check_passed", Help: "1 if the latest health check for this kind of job passed, else 0."}, []string{"kind"}),
 		took: prometheus.NewGaugeVec(prometheus.GaugeOpts{
 			Name: "weir_worker_health_check_seconds", Help: "Duration of the latest health check for this kind of job."}, []string{"kind"})}
@@ -67,7 +75,7 @@ func New(c Config) *Checker {
 	return h
 }
 
-func (h *Checker) isEnabled() bool { return h.cfg.Interval > 0 && len(h.cfg.Kinds) > 0 }
+func (h *Checker) isEnabled() bool { return len(h.cfg.Kinds) > 0 || h.cfg.Command != nil }
 
 // Why returns the failure that the latest check found, or "".
 func (h *Checker) Why() string {
@@ -81,43 +89,68 @@ func (h *Checker) Run(ctx context.Context) {
 	if !h.isEnabled() {
 		return
 	}
+	due := time.NewTimer(0)
+	defer due.Stop()
+	kindsWhy, wasHealthy := "", false
 	for {
-		why, ended := h.checkAllKinds(ctx)
-		if ended {
+		isRegular := false
+		select {
+		case <-ctx.Done():
 			return
+		case <-h.wake:
+		case <-due.C:
+			isRegular = true
+			kindsWhy = h.checkAllKinds(ctx)
 		}
-		h.setReason(why)
-		wait := h.cfg.Interval
-		if why != "" {
-			wait = min(wait, retryInterval)
+		waiting := h.takeRequest()
+		commandErr := h.checkCommand(ctx)
+		if ctx.Err() != nil {
+			return // which is not a failure
 		}
-		if retry.Sleep(ctx, wait) != nil {
-			return
+		why := kindsWhy
+		if commandErr != nil {
+			why = cmp.Or(why, commandErr.Error())
 		}
+		h.setReason(why) // first, so that the worker gets no job into the slot of a failed one
+		waiting.finish(commandErr)
+		switch {
+		case why != "" && (isRegular || wasHealthy):
+			due.Reset(min(cmp.Or(h.cfg.Interval, retryInterval), retryInterval))
+		case isRegular && h.cfg.Interval > 0:
+			due.Reset(h.cfg.Interval)
+		}
+		wasHealthy = why == ""
 	}
 }
 
-// checkAllKinds tries every kind and returns the first failure. ended is true if ctx ended, which
-// is not a failure.
-func (h *Checker) checkAllKinds(ctx context.Context) (why string, ended bool) {
+// checkAllKinds tries every kind and returns the first failure.
+func (h *Checker) checkAllKinds(ctx context.Context) (why string) {
 	for _, k := range h.cfg.Kinds {
-		begun := time.Now()
-		err := runTestBuild(ctx, k)
-		if ctx.Err() != nil {
-			return "", true
-		}
-		h.took.WithLabelValues(k.Name).Set(time.Since(begun).Seconds())
-		if err == nil {
-			h.passed.WithLabelValues(k.Name).Set(1)
-			continue
-		}
-		h.passed.WithLabelValues(k.Name).Set(0)
-		h.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
-		if why == "" {
+		if err := h.checkKind(ctx, k); err != nil && why == "" {
 			why = fmt.Sprintf("the health check for %s jobs fails: %s", kindname.Format(k.Name), err)
 		}
 	}
-	return why, false
+	return why
+}
+
+// checkKind runs one check, and records its result in the metrics.
+func (h *Checker) checkKind(ctx context.Context, k Kind) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	begun := time.Now()
+	err := runTestBuild(ctx, k)
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	h.took.WithLabelValues(k.Name).Set(time.Since(begun).Seconds())
+	if err == nil {
+		h.passed.WithLabelValues(k.Name).Set(1)
+		return nil
+	}
+	h.passed.WithLabelValues(k.Name).Set(0)
+	h.cfg.Log.Debug("health check failed", "kind", k.Name, "error", err)
+	return err
 }
 
 // errSlow is the reason when a trivial build exceeds its time limit.

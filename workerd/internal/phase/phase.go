@@ -27,11 +27,12 @@ const (
 	Downloading Name = "downloading files"
 	Pulling     Name = "pulling the image"
 	Running     Name = "running"
+	Checking    Name = "checking the worker"
 	Uploading   Name = "uploading files"
 )
 
 // order is the order in which phases are reported.
-var order = []Name{Waiting, Fetching, CheckingOut, Downloading, Pulling, Running, Uploading}
+var order = []Name{Waiting, Fetching, CheckingOut, Downloading, Pulling, Running, Checking, Uploading}
 
 // timer measures the phases of one attempt.
 type timer struct {

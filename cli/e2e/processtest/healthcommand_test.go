@@ -1,0 +1,44 @@
+//go:build linux
+
+package processtest
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+// A build that fails on a worker whose health command fails starts again elsewhere. A real error fails once.
+func TestHealthCommand(t *testing.T) {
+	testenv.Slow(t, "runs whole clusters as processes")
+	w := start(t, local.Config{Nodes: 1})
+	workerCap, ci := w.createPool("jobs", nil), w.createClient("ci")
+	check, broken := filepath.Join(w.shared, "check"), filepath.Join(w.shared, "broken")
+	w.must(os.WriteFile(check, []byte("#!/bin/sh\n[ ! -e "+broken+" ] || { echo checking; echo no compiler in $WEIR_POOL; exit 1; }\n"), 0o755))
+	w.worker("jobs", "fragile", workerCap, 2, "--health-command", check)
+	submit := func(script string) *command {
+		return w.startWeir(ci, "submit", "--pool", "jobs", "--", "sh", "-c", script)
+	}
+
+	wrong := submit("exit 3")
+	w.checkRefused(wrong.wait(), 1, "exited with code 3")
+	if shown := w.ok(ci, "job", "show", fmt.Sprint(wrong.job())); strings.Contains(shown, "worker error") || !strings.Contains(shown, "processor time") {
+		t.Errorf("a real error:\n%s", shown)
+	}
+
+	w.must(os.WriteFile(broken, nil, 0o644))
+	sound := submit(`[ $WEIR_ATTEMPT = 2 ]`)
+	const why = "the health command fails: no compiler in jobs"
+	w.waitUntil("the worker to take no jobs", func() bool {
+		return strings.Contains(w.ok(ci, "job", "explain", fmt.Sprint(sound.job())), why)
+	})
+	w.worker("jobs", "solid", workerCap, 2)
+	a := sound.wait()
+	w.checkOutputHas(a, "Job stopped by its worker: the build failed (the program exited with code 1), and "+why+"\n")
+	w.checkOutputHas(a, "Building on solid\nJob succeeded\n")
+}

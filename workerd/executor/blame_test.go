@@ -1,0 +1,47 @@
+package executor
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+func TestBlameWorker(t *testing.T) {
+	broken := errors.New("the health command fails")
+	failed := Failed("the program exited with code 1")
+	byMachine := &pb.Outcome{Kind: failed.Kind, MemoryKill: pb.MemoryKill_MEMORY_KILL_MACHINE}
+	atLimit := &pb.Outcome{Kind: failed.Kind, MemoryKill: pb.MemoryKill_MEMORY_KILL_OWN_LIMIT}
+	attached, inWorkspace := &pb.JobSpec{Streams: true}, &pb.JobSpec{Workspace: &pb.Workspace{}}
+	for name, c := range map[string]struct {
+		outcome     *pb.Outcome
+		task        Task
+		check, want error
+		isChecked   bool
+	}{
+		"success":                {outcome: succeeded, check: broken},
+		"real error":             {outcome: failed, task: Task{MemoryReserved: true}, isChecked: true},
+		"broken worker":          {outcome: failed, check: broken, want: broken, isChecked: true},
+		"exec on broken worker":  {outcome: failed, task: Task{Spec: attached}, check: broken, isChecked: true},
+		"workspace likewise":     {outcome: failed, task: Task{Spec: inWorkspace}, check: broken, isChecked: true},
+		"own limit":              {outcome: atLimit, task: Task{MemoryReserved: true}, check: broken},
+		"machine":                {outcome: byMachine, isChecked: true},
+		"machine, reserved":      {outcome: byMachine, task: Task{MemoryReserved: true}, want: ErrReservationBroken},
+		"machine, reserved exec": {outcome: byMachine, task: Task{MemoryReserved: true, Spec: attached}, isChecked: true},
+	} {
+		isChecked := false
+		c.task.CheckWorker = func(ctx context.Context) error {
+			isChecked = true
+			if waits := ctx.Err() == nil; waits != c.task.IsRepeatable() {
+				t.Errorf("%s: whether the result waits for the check: %v", name, waits)
+			}
+			return c.check
+		}
+		o, err := BlameWorker(Refuse(c.outcome)).Run(t.Context(), c.task, io.Discard)
+		if !errors.Is(err, c.want) || (err == nil && o != c.outcome) || isChecked != c.isChecked {
+			t.Errorf("%s: %v, %v; checked: %v", name, o, err, isChecked)
+		}
+	}
+}

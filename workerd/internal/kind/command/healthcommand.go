@@ -1,0 +1,26 @@
+package command
+
+import (
+	"context"
+	"strings"
+
+	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/executor"
+	"github.com/weirbuild/weir/workerd/internal/health"
+	"github.com/weirbuild/weir/workerd/internal/sidelog"
+)
+
+// RunHealthCommand runs the operator's check like a job without a source. If it fails, the error is a
+// *health.CommandError with its last line.
+func (e *Executor) RunHealthCommand(ctx context.Context, program, pool string) error {
+	t := executor.Task{Lease: executor.HealthcheckLease, Job: "healthcheck", Attempt: 1, Pool: pool, Spec: &pb.JobSpec{}}
+	output := sidelog.NewTail(1)
+	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}}, output)
+	if err != nil || o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		return err
+	}
+	if last := strings.TrimSpace(output.String()); last != "" {
+		return &health.CommandError{Reason: last}
+	}
+	return &health.CommandError{Reason: o.Message}
+}
