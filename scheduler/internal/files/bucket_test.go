@@ -56,7 +56,7 @@ func TestBucketWhoseListingLagsLacksNothing(t *testing.T) {
 	p := n.storeSource("source")
 	n.fake.SetFaults(s3test.Faults{NoListing: true})
 	testenv.Must(t, n.sweepBucket(t.Context(), new(suspects)))
-	if missing, err := n.findUndurable(t.Context(), p.bundle); len(missing) > 0 || err != nil || n.IsLost(p.bundle.Id) {
+	if missing, err := n.findUndurable(t.Context(), p.bundle, n.readLayout().ruleFor(p.bundle)); len(missing) > 0 || err != nil || n.IsLost(p.bundle.Id) {
 		t.Errorf("the bucket lacks %v, with the warnings %q: %v", missing, n.Warnings(), err)
 	}
 }
@@ -65,7 +65,7 @@ func TestBucketMakesWayForAnObjectOfTheRightSize(t *testing.T) {
 	n := startNode(t, new(s3test.Fake))
 	p := n.storeSource("source")
 	n.writePiece(p, "sou")
-	if missing, err := n.findUndurable(t.Context(), p.bundle); len(missing) != 1 || err != nil || len(n.fake.Keys()) > 0 {
+	if missing, err := n.findUndurable(t.Context(), p.bundle, n.readLayout().ruleFor(p.bundle)); len(missing) != 1 || err != nil || len(n.fake.Keys()) > 0 {
 		t.Errorf("the bucket lacks %v, and has %q: %v", missing, n.fake.Keys(), err)
 	}
 }

@@ -6,22 +6,21 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"slices"
+	"sync"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/auth"
 )
 
-// peerStallTimeout is how long another node may take to send the next part of a piece.
-const peerStallTimeout = 10 * time.Second
+const keepAliveInterval = time.Second
 
-// GetPiece sends a piece whose digest it has checked. Another node gets it only from this node's disk.
+// GetPiece sends a piece whose digest it has checked. A node of another zone gets it only from this node's disk.
 func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPieceServer) error {
 	ctx := stream.Context()
 	c, err := s.identifyStream(ctx, pb.FileService_GetPiece_FullMethodName, req.Ref.GetProof())
@@ -42,34 +41,77 @@ func (s *Service) GetPiece(req *pb.GetPieceRequest, stream pb.FileService_GetPie
 		}
 		defer release()
 	}
-	f, diskErr := s.openStoredPiece(ctx, p)
-	if diskErr == nil {
+	if f, err := s.openStoredPiece(ctx, p); err == nil {
 		defer f.close()
 		return s.sendPiece(stream, io.NewSectionReader(f, 0, p.record().StoredBytes))
 	}
-	var sp *spool
-	switch mayHaveIt := errors.Is(diskErr, errDiskHangs); {
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case c.Kind == auth.Node && mayHaveIt:
-		return s.diskRefusal(diskErr)
-	case c.Kind == auth.Node:
-		return refusal(reason.NotFound, "node %s does not have %v", s.Name, p)
-	case p.bundle.InBucket:
-		if sp, err = s.fetchFromBucket(ctx, p); err != nil {
-			return err
-		}
-	default:
-		var away []string
-		if sp, away = s.fetchFromAnyPeer(ctx, p); mayHaveIt {
-			away = append(away, s.Name)
-		}
-		if sp == nil {
-			return cmp.Or(context.Cause(ctx), s.explainAbsence(c, p, away))
-		}
+	stop := s.keepReaderWaiting(stream)
+	content, closeContent, err := s.openAbsentPiece(ctx, c, p, req)
+	stop()
+	if err != nil {
+		return err
 	}
-	defer sp.close()
-	return s.sendPiece(stream, sp.newReader())
+	defer closeContent()
+	return s.sendPiece(stream, content)
+}
+
+// openAbsentPiece gets a piece that was not on this node's disk a moment ago.
+func (s *Service) openAbsentPiece(ctx context.Context, c caller, p pieceID, req *pb.GetPieceRequest) (_ *io.SectionReader, closeContent func(), _ error) {
+	isPeer := c.Kind == auth.Node
+	if p.bundle.InBucket && !isPeer {
+		sp, err := s.fetchFromBucket(ctx, p)
+		if err != nil {
+			return nil, nil, err
+		}
+		return sp.newReader(), sp.close, nil
+	}
+	holders := convertIDs[raftnode.NodeID](req.FetchFrom)
+	if !isPeer {
+		holders = s.otherIDs()
+	}
+	if len(holders) > 0 {
+		fetch, err := s.arrivals.beginFetch(ctx, p)
+		if err != nil {
+			return nil, nil, err
+		}
+		defer fetch.end()
+	} else if req.AwaitArrival {
+		s.arrivals.awaitPush(ctx, p)
+	}
+	f, diskErr := s.openStoredPiece(ctx, p)
+	if diskErr == nil {
+		return io.NewSectionReader(f, 0, p.record().StoredBytes), func() { f.close() }, nil
+	}
+	sp, away := s.fetchAndKeep(ctx, p, holders)
+	switch mayHaveIt := errors.Is(diskErr, errDiskHangs); {
+	case sp != nil:
+		return sp.newReader(), sp.close, nil
+	case isPeer && mayHaveIt:
+		return nil, nil, s.diskRefusal(diskErr)
+	case isPeer:
+		return nil, nil, cmp.Or(context.Cause(ctx), refusal(reason.NotFound, "node %s does not have %v", s.Name, p))
+	case mayHaveIt:
+		away = append(away, s.Name)
+	}
+	return nil, nil, cmp.Or(context.Cause(ctx), s.explainAbsence(c, p, away))
+}
+
+// keepReaderWaiting sends empty messages until stop is called, so that the reader does not give up on a piece that
+// comes over a slow line. A node that hears no other one sends none.
+func (s *Service) keepReaderWaiting(stream pb.FileService_GetPieceServer) (stop func()) {
+	ctx, cancel := context.WithCancel(stream.Context())
+	var sending sync.WaitGroup
+	sending.Go(func() {
+		for retry.Sleep(ctx, keepAliveInterval) == nil {
+			if slices.ContainsFunc(s.otherIDs(), s.isSending) && stream.Send(&pb.PieceData{}) != nil {
+				return
+			}
+		}
+	})
+	return func() {
+		cancel()
+		sending.Wait()
+	}
 }
 
 func (s *Service) sendPiece(stream pb.FileService_GetPieceServer, from *io.SectionReader) error {
@@ -105,22 +147,6 @@ func (s *Service) reportDamage(p pieceID, err error) {
 	s.Logger.Warn("dropping a damaged file; another node's copy replaces it", "file", s.disk.path(p), "error", err)
 }
 
-// fetchFromAnyPeer gets a piece, and keeps it if the disk takes it. If no node sends it, it returns the
-// nodes that may have it.
-func (s *Service) fetchFromAnyPeer(ctx context.Context, p pieceID) (_ *spool, away []string) {
-	for _, m := range s.otherMembers() {
-		sp, err := s.fetchFromPeer(ctx, p, m.ID, false)
-		if err == nil {
-			_ = sp.keepOnDisk() // the node's status reports a failure
-			return sp, nil
-		}
-		if status.Code(err) != codes.NotFound {
-			away = append(away, m.Name)
-		}
-	}
-	return nil, away
-}
-
 // explainAbsence refuses a piece that no running node has. A job waits for files that may come back.
 func (s *Service) explainAbsence(c caller, p pieceID, away []string) error {
 	isForJob, whyAwaited := c.Kind == auth.Worker, explainReturn(s.Store.Copy(nil), p.bundle, s.Store.Now())
@@ -149,25 +175,4 @@ func adviseOnLoss(b *fsm.Bundle) string {
 		return "upload the directory again"
 	}
 	return "a later build saves the cache again"
-}
-
-func (s *Service) fetchFromPeer(ctx context.Context, p pieceID, from raftnode.NodeID, diskOnly bool) (*spool, error) {
-	conn, err := s.Bulk.Conn(string(from))
-	if err != nil {
-		return nil, err
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	return s.spoolPiece(ctx, p, diskOnly, func(w io.Writer) error {
-		stall := time.AfterFunc(peerStallTimeout, cancel)
-		defer stall.Stop()
-		stream, err := pb.NewFileServiceClient(conn).GetPiece(ctx, &pb.GetPieceRequest{Ref: p.ref(), Local: true})
-		if err != nil {
-			return err
-		}
-		return receiveChunks(w, stream.Recv, func(bytes int) {
-			stall.Reset(peerStallTimeout)
-			s.metrics.received.Add(float64(bytes))
-		})
-	})
 }

@@ -33,7 +33,7 @@ func (n *testNode) storeDamagedSource(pieceBytes int) *fsm.Bundle {
 
 func (n *testNode) wantUndurable(b *fsm.Bundle, want ...uint32) {
 	n.t.Helper()
-	if got, err := n.findUndurable(n.t.Context(), b); err != nil || !slices.Equal(got, want) {
+	if got, err := n.findUndurable(n.t.Context(), b, n.readLayout().ruleFor(b)); err != nil || !slices.Equal(got, want) {
 		n.t.Errorf("an upload must send the pieces %v, want %v: %v", got, want, err)
 	}
 }

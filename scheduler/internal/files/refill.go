@@ -27,7 +27,7 @@ const (
 // those that it has, and deletes those that the state does not know. It must end after the node has
 // stopped serving.
 func (s *Service) Run(ctx context.Context) error {
-	defer s.stragglers.Wait()
+	defer s.awaitStragglers()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return s.disk.watch(ctx) })
 	g.Go(func() error {
@@ -42,6 +42,13 @@ func (s *Service) Run(ctx context.Context) error {
 		return s.refillDisk(ctx)
 	})
 	return g.Wait()
+}
+
+// awaitStragglers gives the copies that still run a moment, and then ends them.
+func (s *Service) awaitStragglers() {
+	defer s.stopBackground()
+	defer time.AfterFunc(stragglerTimeout, s.stopBackground).Stop()
+	s.stragglers.Wait()
 }
 
 // gap is a piece that this node lacks, and that others have.
@@ -171,14 +178,6 @@ func (s *Service) fillGaps(ctx context.Context, gaps []gap) int64 {
 }
 
 func (s *Service) fillGap(ctx context.Context, g gap) bool {
-	first := rand.IntN(len(g.holders))
-	for i := range g.holders {
-		sp, err := s.fetchFromPeer(ctx, g.pieceID, g.holders[(first+i)%len(g.holders)], true)
-		if err == nil {
-			defer sp.close()
-			return sp.keepOnDisk() == nil
-		}
-		s.Logger.Debug("cannot copy a piece to this node", "bundle", g.bundle.Id, "piece", g.number, "error", err)
-	}
-	return false
+	rand.Shuffle(len(g.holders), func(i, j int) { g.holders[i], g.holders[j] = g.holders[j], g.holders[i] })
+	return s.fetchToDisk(ctx, g.pieceID, g.holders) == nil
 }

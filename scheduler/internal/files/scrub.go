@@ -49,7 +49,7 @@ func (s *Service) scrubPiece(ctx context.Context, p pieceID) int64 {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, errDiskHangs):
 		return 0
 	case !errors.Is(err, errDamaged): // a damaged piece was dropped, and refillDisk copies it
-		sp, _ := s.fetchFromAnyPeer(ctx, p)
+		sp, _ := s.fetchAndKeep(ctx, p, s.otherIDs())
 		if sp == nil {
 			s.Logger.Warn("no other node can replace a file that cannot be read", "file", s.disk.path(p))
 			break

@@ -25,6 +25,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/peers"
 	"github.com/weirbuild/weir/scheduler/internal/state"
 )
 
@@ -40,6 +41,7 @@ const (
 // Peers provides connections to the other members.
 type Peers interface {
 	Conn(member string) (grpc.ClientConnInterface, error) // by node id
+	Line(member string) peers.Line
 }
 
 // Config connects the service to the rest of the node.
@@ -75,9 +77,16 @@ type Service struct {
 
 	uploads, downloads *slots              // by caller
 	pushes             *slots              // by peer
+	fetches            *slots              // that other nodes have asked for
 	memory             *semaphore.Weighted // for pieces that the disk does not take
 	counting           *semaphore.Weighted // held by AssessRisks
-	stragglers         sync.WaitGroup      // copies that go on after a majority has a piece
+
+	pushSpeeds, fetchSpeeds speeds
+	arrivals                arrivals
+
+	stragglers     sync.WaitGroup  // copies that go on after their caller has left
+	background     context.Context // theirs
+	stopBackground context.CancelFunc
 }
 
 // New returns the service of one node.
@@ -90,9 +99,11 @@ func New(c Config) *Service {
 		uploads:   &slots{total: 12, each: 6, maxWaiting: 12}, // one that waits holds up to 3 MiB
 		downloads: &slots{total: 16, each: 8, maxWaiting: 1000},
 		pushes:    &slots{total: 64, each: 4, maxWaiting: 1000},
+		fetches:   &slots{total: 8, each: 8, maxWaiting: 1000},
 		memory:    semaphore.NewWeighted(2 * bundle.MaxStoredPieceBytes),
 		counting:  semaphore.NewWeighted(1),
 	}
+	s.background, s.stopBackground = context.WithCancel(context.Background())
 	s.health.badObjects = map[string]pieceID{}
 	s.disk = newDisk(c.Dir, s.clusterName)
 	s.disk.onDamage = s.reportDamage
@@ -135,6 +146,21 @@ func (s *Service) otherMembers() []raftnode.Member {
 		}
 	}
 	return append(answering, silent...)
+}
+
+func (s *Service) otherIDs() (ids []raftnode.NodeID) {
+	for _, m := range s.otherMembers() {
+		ids = append(ids, m.ID)
+	}
+	return ids
+}
+
+// convertIDs converts node ids to strings, or back.
+func convertIDs[To, From ~string](ids []From) (converted []To) {
+	for _, id := range ids {
+		converted = append(converted, To(id))
+	}
+	return converted
 }
 
 // voters returns the ids of the voters, and how many of them are a majority.

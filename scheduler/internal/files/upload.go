@@ -42,7 +42,7 @@ func (s *Service) BeginUpload(ctx context.Context, req *pb.BeginUploadRequest) (
 	if !result.Repeat {
 		return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: selectPieces(b, func(pieceID) bool { return true })}, nil
 	}
-	missing, err := s.findUndurable(ctx, b)
+	missing, err := s.findUndurable(ctx, b, s.readLayout().ruleFor(b))
 	return &pb.BeginUploadReply{Bundle: b.Bundle, Missing: missing}, err
 }
 
@@ -79,7 +79,9 @@ func (s *Service) CommitUpload(ctx context.Context, req *pb.CommitUploadRequest)
 	if err != nil {
 		return nil, err
 	}
-	missing, err := s.findUndurable(ctx, b)
+	rule := s.readLayout().ruleFor(b)
+	rule.zones = nil // PutPiece has waited for a second zone if one could take the piece, so sending it again would not help
+	missing, err := s.findUndurable(ctx, b, rule)
 	if err == nil && len(missing) > 0 && b.InBucket {
 		err = s.checkSameBucket(ctx, b)
 	}
@@ -120,15 +122,15 @@ func (s *Service) propose(ctx context.Context, c *pb.Command) (fsm.Result, error
 }
 
 // findUndurable returns the pieces of a bundle that too few nodes have, or that are not in the bucket.
-func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle) ([]uint32, error) {
+func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle, rule copyRule) ([]uint32, error) {
 	if b.InBucket {
 		return s.prepareObjects(ctx, b)
 	}
-	counts, needed := s.neededCopies(b)
-	copies, answered := make([]int, len(b.Manifest.Pieces)), 0
+	holders, answered, needed := make([][]raftnode.NodeID, len(b.Manifest.Pieces)), 0, rule.needed
+	isUndurable := func(ids []raftnode.NodeID) bool { return !rule.hasEnoughCopies(ids) || rule.lacksZone(ids) }
 	var silent []string
 	broken := 0
-	members := slices.DeleteFunc(s.node.Members(), func(m raftnode.Member) bool { return !counts(m.ID) })
+	members := slices.DeleteFunc(s.node.Members(), func(m raftnode.Member) bool { return !rule.counts(m.ID) })
 	for a := range s.askMembers(ctx, members, &pb.MissingPiecesRequest{Bundle: b.Id}) {
 		if a.err != nil {
 			silent = append(silent, a.member.Name+": "+status.Convert(a.err).Message())
@@ -139,9 +141,9 @@ func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle) ([]uint32, e
 		}
 		answered++
 		for _, i := range selectPieces(b, a.has) {
-			copies[i]++
+			holders[i] = append(holders[i], a.member.ID)
 		}
-		if slices.Min(copies) >= needed {
+		if !slices.ContainsFunc(holders, isUndurable) {
 			return nil, nil
 		}
 	}
@@ -152,7 +154,7 @@ func (s *Service) findUndurable(ctx context.Context, b *fsm.Bundle) ([]uint32, e
 		}
 		return nil, refusal(why, "store %v: too few nodes say which pieces they have (%s): try again", b, strings.Join(silent, "; "))
 	}
-	return selectPieces(b, func(p pieceID) bool { return copies[p.number] < needed }), nil
+	return selectPieces(b, func(p pieceID) bool { return isUndurable(holders[p.number]) }), nil
 }
 
 // prepareObjects returns the pieces that the bucket lacks. It removes the damaged objects that it finds, which a

@@ -46,7 +46,7 @@ func TestHangingDiskIsReportedAndLosesNothing(t *testing.T) {
 	if _, err := n.MissingPieces(t.Context(), &pb.MissingPiecesRequest{}); !hasReason(err, reason.StoreBroken) {
 		t.Errorf("a survey got %v", err)
 	}
-	if _, err := n.findUndurable(t.Context(), p.bundle); !hasReason(err, reason.StoreBroken) {
+	if _, err := n.findUndurable(t.Context(), p.bundle, n.readLayout().ruleFor(p.bundle)); !hasReason(err, reason.StoreBroken) {
 		t.Errorf("a commit got %v", err)
 	}
 	n.runInBackground(n.Run)

@@ -38,6 +38,7 @@ type Set struct {
 
 	mu     sync.Mutex
 	conns  map[target]*spread.Conn
+	lines  map[target]*lineWatcher
 	closed bool
 }
 
@@ -49,7 +50,7 @@ func New(c Config) *Set {
 	if c.Dial == nil {
 		c.Dial = dial.Dialer{}.Dial
 	}
-	return &Set{Config: c, conns: map[target]*spread.Conn{}}
+	return &Set{Config: c, conns: map[target]*spread.Conn{}, lines: map[target]*lineWatcher{}}
 }
 
 // Members returns the members of the cluster, this node among them.
@@ -70,13 +71,14 @@ func (s *Set) Conn(member string) (grpc.ClientConnInterface, error) {
 	if c, ok := s.conns[to]; ok {
 		return c, nil
 	}
+	line := &lineWatcher{dial: s.Dial}
 	c, err := spread.New(func() (*grpc.ClientConn, error) {
-		return grpc.NewClient("passthrough:///"+to.address, s.dialOptions(to)...)
+		return grpc.NewClient("passthrough:///"+to.address, s.dialOptions(to, line)...)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", to.address, err)
 	}
-	s.conns[to] = c
+	s.conns[to], s.lines[to] = c, line
 	return c, nil
 }
 
@@ -134,6 +136,7 @@ func (s *Set) pruneConnections() {
 		if !kept[to] {
 			_ = c.Close() // its calls fail; the peer is gone
 			delete(s.conns, to)
+			delete(s.lines, to)
 		}
 	}
 }
@@ -151,14 +154,14 @@ func (s *Set) Close() error {
 	return errors.Join(errs...)
 }
 
-func (s *Set) dialOptions(to target) []grpc.DialOption {
+func (s *Set) dialOptions(to target, line *lineWatcher) []grpc.DialOption {
 	creds := s.Credentials
 	if to.name != "" {
 		creds = namedCredentials{creds, to.name}
 	}
 	return []grpc.DialOption{
-		grpc.WithContextDialer(s.Dial), // gRPC's own would use HTTPS_PROXY
-		grpc.WithTransportCredentials(creds),
+		grpc.WithContextDialer(line.dialAndMeasure), // gRPC's own would use HTTPS_PROXY
+		grpc.WithTransportCredentials(watchedCredentials{creds, line}),
 		grpc.WithConnectParams(grpc.ConnectParams{
 			Backoff:           backoff.Config{BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: time.Second},
 			MinConnectTimeout: 2 * time.Second,

@@ -1,0 +1,110 @@
+package files
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// arrivalStallTimeout is how long a push may bring nothing before those who wait for the piece fetch it themselves.
+const arrivalStallTimeout = 5 * time.Second
+
+// arrivals are the pieces that are on their way to this node. Whoever needs one waits for it, so it comes once.
+type arrivals struct {
+	mu     sync.Mutex
+	pieces map[arrivalKey]*arrival
+}
+
+type arrivalKey struct {
+	bundle string
+	number uint32
+}
+
+// arrival is a push by another node, or a fetch by this one.
+type arrival struct {
+	all        *arrivals
+	key        arrivalKey
+	isPush     bool
+	progressAt atomic.Pointer[time.Time] // of a push
+	ended      chan struct{}
+}
+
+func (a *arrivals) newArrival(p pieceID, isPush bool) *arrival {
+	r := &arrival{all: a, key: arrivalKey{p.bundle.Id, p.number}, isPush: isPush, ended: make(chan struct{})}
+	r.noteProgress()
+	return r
+}
+
+// register records an arrival, unless the piece is on its way already. Then it returns that arrival.
+func (a *arrivals) register(r *arrival) (earlier *arrival) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if earlier := a.pieces[r.key]; earlier != nil && !earlier.isStalled() {
+		return earlier
+	}
+	if a.pieces == nil {
+		a.pieces = map[arrivalKey]*arrival{}
+	}
+	a.pieces[r.key] = r
+	return nil
+}
+
+// beginPush never waits, since the bytes are travelling anyway.
+func (a *arrivals) beginPush(p pieceID) *arrival {
+	r := a.newArrival(p, true)
+	a.register(r)
+	return r
+}
+
+// beginFetch waits until the piece is not on its way any more. The caller looks at the disk again before it fetches.
+func (a *arrivals) beginFetch(ctx context.Context, p pieceID) (*arrival, error) {
+	r := a.newArrival(p, false)
+	for ctx.Err() == nil {
+		earlier := a.register(r)
+		if earlier == nil {
+			return r, nil
+		}
+		earlier.await(ctx)
+	}
+	return nil, context.Cause(ctx)
+}
+
+// awaitPush waits for no fetch, which may itself be waiting for the node that asks.
+func (a *arrivals) awaitPush(ctx context.Context, p pieceID) {
+	a.mu.Lock()
+	r := a.pieces[arrivalKey{p.bundle.Id, p.number}]
+	a.mu.Unlock()
+	if r != nil && r.isPush {
+		r.await(ctx)
+	}
+}
+
+func (r *arrival) noteProgress() { r.progressAt.Store(new(time.Now())) }
+
+// isStalled is never true of a fetch, which ends by itself when it stalls.
+func (r *arrival) isStalled() bool {
+	return r.isPush && time.Since(*r.progressAt.Load()) > arrivalStallTimeout
+}
+
+// await returns when the arrival has ended or stalled, or ctx has ended.
+func (r *arrival) await(ctx context.Context) {
+	for !r.isStalled() {
+		select {
+		case <-r.ended:
+			return
+		case <-ctx.Done():
+			return
+		case <-time.After(arrivalStallTimeout / 5):
+		}
+	}
+}
+
+func (r *arrival) end() {
+	r.all.mu.Lock()
+	defer r.all.mu.Unlock()
+	if r.all.pieces[r.key] == r {
+		delete(r.all.pieces, r.key)
+	}
+	close(r.ended)
+}

@@ -1,0 +1,113 @@
+package files
+
+import (
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/raftnode"
+)
+
+const (
+	// smallPieceBytes is the size up to which a piece takes about a round trip, however thin the line is.
+	smallPieceBytes = 64 << 10
+	// assumedRate and thinRate are in bytes a second. The first stands in for a line that was not measured.
+	assumedRate = 25 << 20
+	thinRate    = 4 << 20
+	// sampleDecay is the weight that the earlier transfers keep when one more has ended.
+	sampleDecay   = 0.8
+	speedMemory   = 30 * time.Minute
+	failureMemory = 30 * time.Second
+)
+
+// speeds remembers how fast pieces have travelled between this node and each other one, in one direction.
+// It reads no clock: callers pass the time.
+type speeds struct {
+	mu    sync.Mutex
+	peers map[raftnode.NodeID]speed
+}
+
+// speed is the rate of all transfers with one peer together.
+type speed struct {
+	bytes, seconds float64 // of the transfers that have ended
+	measuredAt     time.Time
+	failedAt       time.Time
+	pending        int64     // bytes of the transfers that run
+	busySince      time.Time // since when they have run, and none has ended
+}
+
+func (s *speeds) of(id raftnode.NodeID) speed {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.peers[id]
+}
+
+func (s *speeds) change(id raftnode.NodeID, change func(*speed)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.peers == nil {
+		s.peers = map[raftnode.NodeID]speed{}
+	}
+	v := s.peers[id]
+	change(&v)
+	s.peers[id] = v
+}
+
+func (s *speeds) beginTransfer(id raftnode.NodeID, size int64, now time.Time) {
+	if size <= smallPieceBytes {
+		return
+	}
+	s.change(id, func(v *speed) {
+		if v.pending == 0 {
+			v.busySince = now
+		}
+		v.pending += size
+	})
+}
+
+func (s *speeds) endTransfer(id raftnode.NodeID, size int64, hasArrived bool, now time.Time) {
+	s.change(id, func(v *speed) {
+		if hasArrived {
+			v.failedAt = time.Time{}
+		}
+		if size <= smallPieceBytes {
+			return
+		}
+		v.pending -= size
+		if !hasArrived {
+			return
+		}
+		if !v.isMeasured(now) {
+			v.bytes, v.seconds = 0, 0
+		}
+		v.bytes = v.bytes*sampleDecay + float64(size)
+		v.seconds = v.seconds*sampleDecay + now.Sub(v.busySince).Seconds()
+		v.measuredAt, v.busySince = now, now
+	})
+}
+
+// noteFailure makes a peer the last choice for a while.
+func (s *speeds) noteFailure(id raftnode.NodeID, now time.Time) {
+	s.change(id, func(v *speed) { v.failedAt = now })
+}
+
+func (v speed) hasFailed(now time.Time) bool { return now.Sub(v.failedAt) < failureMemory }
+
+func (v speed) isMeasured(now time.Time) bool {
+	return v.seconds > 0 && now.Sub(v.measuredAt) < speedMemory
+}
+
+func (v speed) rate(now time.Time) float64 {
+	if !v.isMeasured(now) {
+		return assumedRate
+	}
+	return v.bytes / v.seconds
+}
+
+// estimate returns how long one more piece would take. That is no less than the running ones have taken so far.
+func (v speed) estimate(size int64, now time.Time) time.Duration {
+	d := time.Duration(float64(v.pending+size) / v.rate(now) * float64(time.Second))
+	if v.pending > 0 {
+		return max(d, now.Sub(v.busySince))
+	}
+	return d
+}

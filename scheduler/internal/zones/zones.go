@@ -1,0 +1,58 @@
+// Package zones says which zone each member is in, for the services that place copies of files and logs.
+// It decides nothing about votes.
+package zones
+
+import (
+	"slices"
+
+	"github.com/weirbuild/weir/fsm"
+	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/state"
+)
+
+// survivableZones is the number of zones from which a cluster must survive the loss of any one.
+const survivableZones = 3
+
+// Map has the zones of the members that have one.
+type Map map[raftnode.NodeID]string
+
+// Read returns the zones that the leader has recorded for some members.
+func Read(store *state.Store, members []raftnode.Member) Map {
+	z := Map{}
+	store.View(func(st *fsm.State) {
+		for _, role := range st.Autopilot().GetRoles() {
+			id := raftnode.NodeID(role.NodeId)
+			if role.Zone != "" && slices.ContainsFunc(members, func(m raftnode.Member) bool { return m.ID == id }) {
+				z[id] = role.Zone
+			}
+		}
+	})
+	return z
+}
+
+// Together reports whether two members are known to be in the same zone.
+func (z Map) Together(a, b raftnode.NodeID) bool { return z[a] != "" && z[a] == z[b] }
+
+// Apart reports whether two members are known to be in different zones.
+func (z Map) Apart(a, b raftnode.NodeID) bool { return z[a] != "" && z[b] != "" && z[a] != z[b] }
+
+// NeedsTwo reports whether there are so many zones that what is acknowledged should be in two of them.
+func (z Map) NeedsTwo() bool {
+	names := map[string]bool{}
+	for _, name := range z {
+		names[name] = true
+	}
+	return len(names) >= survivableZones
+}
+
+// SpansTwo reports whether some members are in at least two zones.
+func (z Map) SpansTwo(ids []raftnode.NodeID) bool {
+	return slices.ContainsFunc(ids, func(a raftnode.NodeID) bool {
+		return slices.ContainsFunc(ids, func(b raftnode.NodeID) bool { return z.Apart(a, b) })
+	})
+}
+
+// AddsZone reports whether a member is in a zone that none of the others is in.
+func (z Map) AddsZone(id raftnode.NodeID, others []raftnode.NodeID) bool {
+	return z[id] != "" && !slices.ContainsFunc(others, func(other raftnode.NodeID) bool { return z.Together(id, other) })
+}
