@@ -10,8 +10,12 @@ import (
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/raftnode"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 )
+
+// otherZoneTimeout is how long a log that a majority has waits for a peer in another zone, whose disk may be full.
+const otherZoneTimeout = 30 * time.Second
 
 // markWhole records that this node has the whole log, and queues it for a sync. mu is held.
 // The caller then calls queueForPeers, which tells the peers where the log ends.
@@ -101,17 +105,34 @@ func (t *term) appendIfReplicated(f *flow, ready []*flow) []*flow {
 	if f.stage != durable {
 		return ready
 	}
-	have := 1
+	var peers []raftnode.NodeID
 	for i := range f.copies {
 		if f.copies[i].whole {
-			have++
+			peers = append(peers, f.copies[i].to.id)
 		}
 	}
-	if have < t.quorum {
+	hasWaited := time.Since(f.final.at) > otherZoneTimeout
+	if !t.isMajority(peers) || (t.lacksOtherZone(peers) && !hasWaited) {
 		return ready
 	}
 	f.stage = proposed
 	return append(ready, f)
+}
+
+// isMajority reports whether this node and some peers are a majority of the voters. mu is held.
+func (t *term) isMajority(peers []raftnode.NodeID) bool {
+	voters := 1
+	for _, id := range peers {
+		if t.layout.isVoter(id) {
+			voters++
+		}
+	}
+	return voters >= t.quorum
+}
+
+// lacksOtherZone reports whether a log that these peers have must also reach another zone. mu is held.
+func (t *term) lacksOtherZone(peers []raftnode.NodeID) bool {
+	return t.needsOtherZone && !slices.ContainsFunc(peers, func(id raftnode.NodeID) bool { return t.layout.zones.Apart(t.layout.self, id) })
 }
 
 // proposeCompletion records in the state which logs are complete and who holds them. Raft entries are

@@ -205,7 +205,7 @@ func (r *reader) describeDownNodes(log *pb.LogInfo, silent []raftnode.NodeID) st
 		logName(r.logKey()), strings.Join(them, " and "), has, do, one)
 }
 
-// orderSources returns the other members, with the recorded holders first.
+// orderSources returns the other members, with the recorded holders first, and among them those of this zone.
 func (r *reader) orderSources(log *pb.LogInfo) (ids []raftnode.NodeID) {
 	for _, m := range r.Peers.Members() {
 		if m.ID != r.Self {
@@ -218,6 +218,7 @@ func (r *reader) orderSources(log *pb.LogInfo) (ids []raftnode.NodeID) {
 		}
 		return 1
 	}
+	ids = r.readLayout().ownZoneFirst(ids)
 	slices.SortStableFunc(ids, func(a, b raftnode.NodeID) int { return cmp.Compare(later(a), later(b)) })
 	return ids
 }

@@ -279,10 +279,11 @@ func (s *Service) copyBatch(ctx context.Context, gaps []gap) (errs []error) {
 }
 
 func (s *Service) copyOne(ctx context.Context, g gap) error {
+	from := s.readLayout().ownZoneFirst(g.from)
 	if g.log != nil {
-		return s.fetchCompleteLog(ctx, g.key, g.log, g.from)
+		return s.fetchCompleteLog(ctx, g.key, g.log, from)
 	}
-	_, err := s.fetchLog(ctx, g.key, g.from[0])
+	_, err := s.fetchLog(ctx, g.key, from[0])
 	return err
 }
 

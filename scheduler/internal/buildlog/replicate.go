@@ -2,6 +2,7 @@ package buildlog
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -14,6 +15,8 @@ const (
 	// peerTimeout is how long a peer may be away or leave a request unanswered before
 	// another voter, if there is one, gets the copies.
 	peerTimeout = 3 * time.Second
+	// failureMemory is how long a peer that has failed is the last choice.
+	failureMemory = time.Minute
 	// trailInterval is how often a peer that is not needed for a majority gets the new
 	// part of a log.
 	trailInterval = time.Second
@@ -28,8 +31,7 @@ func (t *term) runReplicators(ctx context.Context) error {
 		}
 	}()
 	for {
-		others, quorum := t.otherVoters()
-		gone, fresh := t.updatePeers(others, quorum)
+		gone, fresh := t.updatePeers(t.readLayout())
 		for _, r := range gone {
 			stops[r]()
 			delete(stops, r)
@@ -44,10 +46,22 @@ func (t *term) runReplicators(ctx context.Context) error {
 }
 
 // updatePeers updates the list of peers that get copies.
-func (t *term) updatePeers(others []raftnode.NodeID, quorum int) (gone, fresh []*replicator) {
+func (t *term) updatePeers(l layout) (gone, fresh []*replicator) {
 	t.mu.Lock()
-	ids := chooseReplicaTargets(others, quorum, t.peers)
-	t.quorum = quorum
+	var current, failing []raftnode.NodeID
+	for _, r := range t.peers {
+		current = append(current, r.id)
+		if r.isFailing() {
+			failing = append(failing, r.id)
+			t.failedAt[r.id] = time.Now()
+		}
+	}
+	maps.DeleteFunc(t.failedAt, func(_ raftnode.NodeID, at time.Time) bool { return time.Since(at) > failureMemory })
+	ids := l.chooseReplicaTargets(current, t.failedAt)
+	t.layout, t.quorum = l, l.quorum
+	t.needsOtherZone = l.zones.NeedsTwo() && slices.ContainsFunc(ids, func(id raftnode.NodeID) bool {
+		return l.zones.Apart(l.self, id) && !l.isSilent(id) && !slices.Contains(failing, id)
+	})
 	for _, r := range t.peers {
 		if !slices.Contains(ids, r.id) {
 			gone = append(gone, r)
@@ -71,28 +85,6 @@ func (t *term) updatePeers(others []raftnode.NodeID, quorum int) (gone, fresh []
 	t.mu.Unlock()
 	t.proposeCompletion(ready)
 	return gone, fresh
-}
-
-// chooseReplicaTargets selects the voters that get copies: enough for a majority, and two if there are two.
-// It keeps the current ones unless they fail.
-func chooseReplicaTargets(others []raftnode.NodeID, quorum int, now []*replicator) []raftnode.NodeID {
-	want := min(len(others), max(2, quorum-1))
-	var chosen, failing []raftnode.NodeID
-	for _, r := range now {
-		switch {
-		case !slices.Contains(others, r.id):
-		case r.isFailing():
-			failing = append(failing, r.id)
-		case len(chosen) < want:
-			chosen = append(chosen, r.id)
-		}
-	}
-	for _, id := range others {
-		if len(chosen) < want && !slices.Contains(chosen, id) && !slices.Contains(failing, id) {
-			chosen = append(chosen, id)
-		}
-	}
-	return append(chosen, failing[:min(len(failing), want-len(chosen))]...)
 }
 
 // addPeer adds a peer for every incomplete log. mu is held.

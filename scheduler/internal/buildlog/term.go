@@ -35,6 +35,10 @@ type term struct {
 	unsynced []unsynced // complete here, not known to be on disk
 	unplaced []*flow    // from before: ask the other nodes first
 	recent   int        // bytes of packed pieces that the flows hold
+
+	layout         layout
+	needsOtherZone bool                          // a log is complete only once a peer in another zone has it
+	failedAt       map[raftnode.NodeID]time.Time // when peers were last seen failing
 }
 
 // Lead does the leader's part until the term ends: it receives logs from workers, copies them
@@ -46,10 +50,11 @@ func (s *Service) Lead(ctx context.Context) error {
 	t := &term{
 		Service: s, ctx: ctx, since: time.Now(),
 		wakeSync: make(chan struct{}, 1), wakePlace: make(chan struct{}, 1),
-		flows: make(map[store.Key]*flow),
+		flows: make(map[store.Key]*flow), failedAt: map[raftnode.NodeID]time.Time{},
 	}
 	s.Store.View(func(st *fsm.State) { t.began = st.Now() })
-	_, t.quorum = s.otherVoters()
+	t.layout = s.readLayout()
+	t.quorum, t.needsOtherZone = t.layout.quorum, t.layout.zones.NeedsTwo()
 	g.Go(func() error { return t.runReplicators(ctx) })
 	g.Go(func() error { return t.syncLoop(ctx) })
 	g.Go(func() error { return t.placeLoop(ctx) })
@@ -240,7 +245,14 @@ func (t *term) selectEagerPeer(f *flow) {
 			return
 		}
 	}
-	f.eagerPeer, f.paced = f.copies[f.key.Job%uint64(len(f.copies))].to, time.Now()
+	for i := range uint64(len(f.copies)) {
+		peer := f.copies[(f.key.Job+i)%uint64(len(f.copies))].to
+		ids := []raftnode.NodeID{peer.id}
+		if t.isMajority(ids) && !t.lacksOtherZone(ids) {
+			f.eagerPeer, f.paced = peer, time.Now()
+			return
+		}
+	}
 }
 
 // feedTrailingPeers sends the new part of a log to the peers that trail, when it is time. They get all of
