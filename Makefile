@@ -76,8 +76,10 @@ race: ## the quick tests of nodes, worker and client under the race detector; or
 
 FAULTS ?= 100
 SEED   ?= 1
-chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1)
-	WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR))
+SITES  ?= 3 2+2+1 1+1+1
+chaos: ## as root: FAULTS (100) faults, or FOR=2h, in the order of SEED (1), for each layout in SITES
+	for sites in $(SITES); do \
+	  WEIR_NO_SKIP=1 $(GO) test -v -count=1 -timeout 0 ./cli/e2e/chaostest -run Chaos -sites $$sites -faults $(FAULTS) -seed $(SEED) $(if $(FOR),-for $(FOR)) || exit 1; done
 
 FUZZTIME ?= 30s
 fuzz: ## run every fuzzer, each for FUZZTIME (30s)

@@ -89,7 +89,9 @@ func originOf(j *pb.Job) string { return fmt.Sprint(j.Id, " ", lastAttempt(j).Ge
 // checkArtifacts downloads a job's artifacts and compares them with what its last attempt has made. No
 // fault excuses a loss. Only a job that has not succeeded may have none.
 func (v *verdict) checkArtifacts(j *pb.Job) {
+	v.load.mu.Lock()
 	f := v.load.files[j.Id]
+	v.load.mu.Unlock()
 	if f == nil || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED && j.Artifacts == nil {
 		return
 	}

@@ -94,24 +94,36 @@ var moreFaults = []fault{
 type injection struct {
 	*world
 	load             *load
+	verdict          *verdict
 	leader, follower *local.Node
 	node             *local.Node // one of these two
 	worker           string
 	length           time.Duration
+
+	site, otherSite, thirdSite string // site is that of node
 }
 
-func (w *world) newInjection(l *load, r *rand.Rand) injection {
-	s := injection{world: w, load: l, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
+func (w *world) newInjection(v *verdict, r *rand.Rand) injection {
+	s := injection{world: w, load: v.load, verdict: v, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
 	var err error
 	s.leader, err = w.Leader(w.t.Context(), w.admin)
 	w.must(err)
-	s.follower = w.Nodes[(slices.Index(w.Nodes, s.leader)+1+r.IntN(2))%3]
+	s.follower = w.Nodes[(slices.Index(w.Nodes, s.leader)+1+r.IntN(len(nodes)-1))%len(nodes)]
 	s.node = []*local.Node{s.leader, s.follower}[r.IntN(2)]
+	if isAcrossSites() {
+		s.site = siteOf[s.node.Name]
+		others, first := slices.DeleteFunc(slices.Clone(sites), func(site string) bool { return site == s.site }), r.IntN(2)
+		s.otherSite, s.thirdSite = others[first], others[1-first]
+	}
 	return s
 }
 
 func (s injection) String() string {
-	return fmt.Sprintf("leader %s, follower %s, node %s, worker %s, %v", s.leader.Name, s.follower.Name, s.node.Name, s.worker, s.length)
+	text := fmt.Sprintf("leader %s, follower %s, node %s, worker %s, %v", s.leader.Name, s.follower.Name, s.node.Name, s.worker, s.length)
+	if isAcrossSites() {
+		text += fmt.Sprintf(", site %s, other site %s", s.site, s.otherSite)
+	}
+	return text
 }
 
 // holdFault waits for the fault's duration. No check depends on anything happening within that time.
@@ -171,9 +183,11 @@ func (s injection) waitUntilNodeMayStop(n *local.Node) { s.runWeirUntilDone("raf
 
 func (s injection) wipeNode() {
 	s.node.Process.Kill()
-	s.runShell("find '%s' -mindepth 1 -delete", s.node.DataDir())
+	s.emptyDataDir(s.node)
 	s.startNode(s.node)
 }
+
+func (w *world) emptyDataDir(n *local.Node) { w.runShell("find '%s' -mindepth 1 -delete", n.DataDir()) }
 
 func (s injection) replaceCertificate() {
 	pair, err := s.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: s.node.Name, Hosts: []string{hostName(s.node.Name)}, Valid: 7 * 24 * time.Hour})

@@ -16,10 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/reason"
 )
 
-const (
-	submitters = 6
-	logLines   = 400
-)
+const logLines = 400
 
 // script is the test build. It records its progress in a file outside weir. The kernel holds the lock for a
 // concurrency key as long as any process of the build is alive. A build that finds the file "gate" locks it,
@@ -81,8 +78,8 @@ type followResult struct {
 func (w *world) startLoad() *load {
 	running, stop := context.WithCancel(w.t.Context())
 	l := &load{world: w, stop: stop, calls: map[uint64][]call{}, followed: map[uint64]followResult{}, files: map[uint64]*jobFiles{}}
-	l.storesFiles.Store(isShortRun())
-	for i := range submitters {
+	l.storesFiles.Store(!hasMoreFaults())
+	for i := range countSubmitters() {
 		cl, r := w.dial(testTimeout, w.Addresses()...), rand.New(rand.NewPCG(*seed, uint64(1+i)))
 		l.clients.Go(func() {
 			for running.Err() == nil && !w.shouldAbort() {
@@ -95,13 +92,21 @@ func (w *world) startLoad() *load {
 		l.clients.Go(func() {
 			for i, tick := 0, time.Tick(100*time.Millisecond); running.Err() == nil; <-tick {
 				i++
-				l.readRecentJob(running, cl, i%submitters)
+				l.readRecentJob(running, cl, i%countSubmitters())
 			}
 		})
 	}
 	l.startStreams(running)
 	w.t.Cleanup(l.stopAndWait)
 	return l
+}
+
+// countSubmitters leaves processors for the larger cluster across sites.
+func countSubmitters() int {
+	if isAcrossSites() {
+		return 4
+	}
+	return 6
 }
 
 func (l *load) stopAndWait() {

@@ -25,6 +25,7 @@ var (
 	duration   = flag.Duration("for", 0, "inject faults for this `time`, whatever -faults says")
 	buildTo    = flag.String("build", "", "only build the programs, into this `directory`")
 	seed       = flag.Uint64("seed", 1, "decides the faults, their order and their length")
+	layout     = flag.String("sites", "3", "`nodes` in each site: 3 for one site, or three numbers such as 2+2+1")
 	only       = flag.String("only", "", "inject only faults whose names match this `regexp`")
 )
 
@@ -36,10 +37,14 @@ func isShortRun() bool {
 	return *faultCount < len(faults) && *duration == 0 && *only == "" && *buildTo == ""
 }
 
+// hasMoreFaults reports whether the run needs what moreFaults do: disks, clocks, a bucket and the released binary.
+func hasMoreFaults() bool { return !isShortRun() && !isAcrossSites() }
+
 func TestMain(m *testing.M) {
 	flag.Parse()
-	var err error
+	err := placeHosts(*layout)
 	switch {
+	case err != nil:
 	case *buildTo != "":
 		err = buildPrograms(*buildTo)
 	case testenv.IsPackageShrunk() || os.Getenv(programEnv) != "" || exec.Command("unshare", "--mount", "--net", "true").Run() != nil:
@@ -106,11 +111,13 @@ func TestChaos(t *testing.T) {
 	}
 	var first []fault
 	kinds, order := slices.Clone(faults), rand.New(rand.NewPCG(*seed, 0))
-	if !isShortRun() {
+	if isAcrossSites() {
+		kinds = slices.Clone(siteFaults)
+	} else if hasMoreFaults() {
 		first, kinds = upgradeSteps(order), append(kinds, moreFaults...)
 	}
 	kinds = slices.DeleteFunc(kinds, func(f fault) bool { return !regexp.MustCompile(*only).MatchString(f.name) })
-	endsWithBucket := !isShortRun() && regexp.MustCompile(*only).MatchString(refusingBucket.name)
+	endsWithBucket := hasMoreFaults() && regexp.MustCompile(*only).MatchString(refusingBucket.name)
 	if len(kinds) == 0 && !endsWithBucket {
 		t.Fatalf("no fault matches %q", *only)
 	}
@@ -119,12 +126,16 @@ func TestChaos(t *testing.T) {
 	l := w.startLoad()
 	v := &verdict{w: w, load: l, counts: map[string]int{}}
 	defer func() { // even if a fault could not be healed
+		if isAcrossSites() {
+			w.wan.heal()
+			w.wan.removeDelay()
+		}
 		l.stopAndWait()
 		v.checkAll()
 	}()
 	inject := func(f fault) {
 		v.faults++
-		s := w.newInjection(l, order)
+		s := w.newInjection(v, order)
 		t.Logf("%s fault %d: %s (%s)", time.Now().Format("15:04:05.000"), v.faults, f.name, s)
 		f.inject(s)
 		if outage := l.timeSubmit(); outage > v.outage {

@@ -18,7 +18,7 @@ const releasedName = "weir-released"
 // buildPrograms puts the binaries that a run needs into a directory.
 func buildPrograms(dir string) error {
 	build := []string{"build", "-o", filepath.Join(dir, "weir")}
-	if !isShortRun() {
+	if hasMoreFaults() {
 		path, err := commandOutput("../../../.ci/released", "--find", "0.1.0")
 		if err != nil {
 			return err
@@ -27,6 +27,12 @@ func buildPrograms(dir string) error {
 			return err
 		}
 		overlay, err := writeClockOverlay(dir)
+		if err != nil {
+			return err
+		}
+		build = append(build, "-overlay", overlay)
+	} else if isAcrossSites() {
+		overlay, err := writeShortLogOverlay(dir)
 		if err != nil {
 			return err
 		}

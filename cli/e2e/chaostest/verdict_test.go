@@ -31,6 +31,9 @@ const (
 	notLinear     = "histories not linearizable"
 	wrongTime     = "jobs with the time of a wrong clock"
 
+	zoneOutvotes = "times that a zone kept half of the votes"
+	cacheLost    = "saved caches lost"
+
 	streamDamaged  = "streams with lost or doubled bytes"
 	streamBroken   = "streams ended although their worker lived"
 	streamRepeated = "commands with streams started twice"
@@ -48,6 +51,7 @@ type verdict struct {
 
 	artifactsCompared int // jobs
 	logsCutByPower    int
+	cachesCompared    int
 }
 
 func (v *verdict) recordViolation(promise, format string, args ...any) {
@@ -93,6 +97,11 @@ func (v *verdict) checkAll() {
 	for _, promise := range []string{lost, createdTwice, finishedTwice, heldTwice, overlapped, restarted, logIncomplete, logOpen, logAbandoned, artifactsLost, cacheDamaged, wrongDiskUse,
 		notLinear, wrongTime, streamDamaged, streamBroken, streamRepeated} {
 		row(promise, v.counts[promise])
+	}
+	if isAcrossSites() {
+		row("caches compared in another site", v.cachesCompared)
+		row(cacheLost, v.counts[cacheLost])
+		row(zoneOutvotes, v.counts[zoneOutvotes])
 	}
 	row("other failures", v.w.failures.Load())
 	row("longest time without service after a fault", fmt.Sprintf("%v (%s)", v.outage.Round(time.Millisecond), v.outageAfter))

@@ -25,7 +25,7 @@ import (
 // testTimeout is the longest that any expected event may take on a slow machine.
 const testTimeout = 5 * time.Minute
 
-// The hosts. Clients run in the test's own process.
+// The hosts, unless placeHosts replaces them. Clients run in the test's own process.
 var (
 	nodes   = []string{"n1", "n2", "n3"}
 	workers = []string{"w1", "w2"}
@@ -44,7 +44,10 @@ type world struct {
 	nameServers   []*dialtest.NameServer
 	abandonedLogs []string // logs that a follower abandoned during an outage
 
-	// Unused in a short run.
+	wan           *wan // nil on one site
+	hasLargeState bool // see padState
+
+	// Only for moreFaults.
 	disks     map[string]*disk // by host
 	clocks    map[string]*atomic.Int64
 	gossipKey string // its id
@@ -84,12 +87,15 @@ func startWorld(t *testing.T) *world {
 	})
 	w.makeNetwork()
 	w.startNameServers(dir)
-	c := local.Config{Dir: dir, Binary: os.Getenv(programEnv), Profile: "default", Proxy: advertiseByName, NodesBy: map[string][]string{},
+	c := local.Config{Dir: dir, Nodes: len(nodes), Binary: os.Getenv(programEnv), Profile: "default", Proxy: advertiseByName, NodesBy: map[string][]string{},
 		Flags: []string{"--snapshot-entries", "500"}, NodeFlags: map[string][]string{"n3": {"--log-store", "wal"}}}
 	for _, n := range nodes {
 		c.Hosts, c.NodesBy[n] = append(c.Hosts, hostName(n)), hostCommand(n)
 	}
-	if isShortRun() {
+	if isAcrossSites() {
+		w.prepareSites(&c)
+	}
+	if !hasMoreFaults() {
 		for _, n := range nodes {
 			w.mountTmpfs(filepath.Join(dir, n, "data"))
 		}
@@ -100,7 +106,7 @@ func startWorld(t *testing.T) *world {
 	w.Cluster, err = local.Start(t.Context(), c)
 	w.must(err)
 	t.Cleanup(func() { w.must(w.Close()) })
-	if !isShortRun() {
+	if hasMoreFaults() {
 		w.startBucket()
 	}
 	w.admin = w.dial(testTimeout, w.Addresses()...)
@@ -109,6 +115,9 @@ func startWorld(t *testing.T) *world {
 	}
 	w.runWeirUntilDone("pool create p --attempts 10 --keep-jobs 1000000 --worker-cap worker.cap")
 	w.runWeirUntilDone("client add ci --rate 10 --file ci.cap")
+	if isAcrossSites() {
+		w.runWeirUntilDone(fmt.Sprint("raft autopilot set --stable-after ", stableAfter))
+	}
 	w.Binary = os.Getenv(programEnv)
 	for _, name := range workers {
 		w.startWorker(name)
@@ -261,7 +270,7 @@ func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nod
 
 func (w *world) startWorker(name string) {
 	p, err := w.StartWorkerBy(w.bootCommand(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody",
-		"--state-dir", filepath.Join(w.WorkerDir(name), "disk", "state"), "--min-free", "0", "--log-level", "debug")
+		"--state-dir", filepath.Join(w.WorkerDir(name), "disk", "state"), "--label", "host="+name, "--min-free", "0", "--log-level", "debug")
 	w.must(err)
 	w.workers[name] = p
 }

@@ -1,0 +1,159 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	// voteMoveTimeout is how long a zone may have half of the votes: they move one at a time.
+	voteMoveTimeout = 30 * time.Second
+	// recentJobs is how many of the newest jobs are compared while a site is gone.
+	recentJobs = 8
+)
+
+// checkVotes checks that no zone keeps half of the votes.
+func (s injection) checkVotes() {
+	var unsafeSince time.Time
+	s.waitFor(func() error {
+		status, err := s.admin.Members().GetAutopilot(s.t.Context(), &pb.GetAutopilotRequest{})
+		if err != nil {
+			return err
+		}
+		votes, total := map[string]int{}, 0
+		for _, m := range status.Members {
+			if m.Voter {
+				votes[siteOf[m.Name]]++
+				total++
+			}
+		}
+		switch {
+		case !slices.ContainsFunc(sites, func(site string) bool { return 2*votes[site] >= total }):
+			return nil
+		case unsafeSince.IsZero():
+			unsafeSince = time.Now()
+		case time.Since(unsafeSince) > voteMoveTimeout:
+			s.verdict.recordViolation(zoneOutvotes, "%v: %v", votes, status.Members)
+			return nil
+		}
+		return fmt.Errorf("the votes are %v", votes)
+	})
+}
+
+// checkRecentJobs compares the newest jobs while a site is gone. Once it is back, its copies would hide a loss.
+func (s injection) checkRecentJobs() {
+	s.load.mu.Lock()
+	ids := s.load.jobs[max(0, len(s.load.jobs)-recentJobs):]
+	s.load.mu.Unlock()
+	for _, id := range ids {
+		j, err := s.admin.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: id})
+		if isUnknownJob(err) {
+			s.verdict.recordViolation(lost, "without site %s, the cluster does not know job %d", s.site, id)
+			continue
+		}
+		s.must(err)
+		if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+			continue
+		}
+		s.verdict.checkArtifacts(j)
+		if a := lastAttempt(j); a.Log != nil {
+			if log, err := s.readLog(j); err != nil || !isExpectedLog(log, id, a.Worker) {
+				s.verdict.recordViolation(logIncomplete, "without site %s, job %d has %d bytes, %v: %v", s.site, id, len(log), err, a)
+			}
+		}
+	}
+}
+
+// readLog returns the log of a job's last attempt.
+func (w *world) readLog(j *pb.Job) (string, error) {
+	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
+	defer cancel()
+	logs, attempt := follower{}, lastAttempt(j).GetNumber()
+	err := w.admin.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: attempt, Follow: true}, logs.Log)
+	return logs[attempt], err
+}
+
+// runInSite runs a script on a site's worker, and returns the finished job.
+func (s injection) runInSite(site, script string, spec *pb.JobSpec) *pb.Job {
+	spec.Kind = &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-ec", script}}}
+	spec.Labels = []*pb.Label{{Name: "host", Value: workerIn(site)}}
+	spec.Urgent = true
+	reply, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec})
+	s.must(err)
+	j := s.waitForJob(reply.Job)
+	if j == nil {
+		s.t.Fatalf("%s: the cluster does not know job %d", lost, reply.Job)
+	}
+	return j
+}
+
+// mustRunInSite is runInSite for a job that must succeed.
+func (s injection) mustRunInSite(site, script string, spec *pb.JobSpec) *pb.Job {
+	j := s.runInSite(site, script, spec)
+	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		s.t.Fatalf("job %d has not succeeded in site %s: %v", j.Id, site, j.Attempts)
+	}
+	return j
+}
+
+// storeArtifacts shows that a site can run builds and store their files.
+func (s injection) storeArtifacts(site string) {
+	s.mustRunInSite(site, "head -c 200000 /dev/urandom >out", &pb.JobSpec{Artifacts: []string{"out"}, RequireArtifacts: true})
+}
+
+// The first script fills a cache and its artifacts with bytes that no compression shrinks. The second one has
+// those artifacts as its input, so it needs both.
+const (
+	fillCacheScript  = `mkdir -p ~/kept; head -c 500000 /dev/urandom | tee out >~/kept/data; echo "filled by $WEIR_JOB_ID"`
+	checkCacheScript = `cmp out ~/kept/data`
+)
+
+// savedCache is a cache that only one job has filled.
+type savedCache struct {
+	key string
+	job *pb.Job
+}
+
+// saveCache returns as soon as the cluster lists a new cache from a site's worker.
+func (s injection) saveCache(site string) savedCache {
+	c := savedCache{key: rand.Text()}
+	c.job = s.mustRunInSite(site, fillCacheScript, &pb.JobSpec{Caches: []string{"~/kept"}, CacheKey: c.key, Artifacts: []string{"out"}})
+	s.waitFor(func() error {
+		for request := (&pb.ListCachesRequest{Pool: "p"}); ; {
+			page, err := s.admin.Files().ListCaches(s.t.Context(), request)
+			if slices.ContainsFunc(page.GetCaches(), func(saved *pb.SavedCache) bool { return saved.Job == c.job.Id }) {
+				return nil
+			}
+			if page.GetNextAfter() == "" {
+				return fmt.Errorf("the cache of job %d is not saved: %v", c.job.Id, err)
+			}
+			request.After = page.NextAfter
+		}
+	})
+	c.job = s.waitForJob(c.job.Id) // its log may be complete by now
+	return c
+}
+
+// checkCacheRestores checks that another site gets the cache, the artifacts and the log of the job that saved it.
+func (s injection) checkCacheRestores(c savedCache, site string) {
+	s.verdict.cachesCompared++
+	j := s.runInSite(site, checkCacheScript, &pb.JobSpec{Caches: []string{"~/kept"}, CacheKey: c.key, Inputs: []uint64{c.job.Id}})
+	if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+		log, err := s.readLog(j)
+		s.verdict.recordViolation(cacheLost, "job %d in site %s, after job %d: %v, %v\n%s", j.Id, site, c.job.Id, j.Attempts, err, log)
+	}
+	if lastAttempt(c.job).Log == nil {
+		return
+	}
+	if log, err := s.readLog(c.job); err != nil || !strings.Contains(log, fmt.Sprintln("filled by", c.job.Id)) || !strings.HasSuffix(log, "Job succeeded\n") {
+		s.verdict.recordViolation(logIncomplete, "job %d: %v\n%s", c.job.Id, err, log)
+	}
+}

@@ -1,0 +1,204 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+)
+
+var (
+	sites  = []string{"a", "b", "c"}
+	siteOf = map[string]string{} // by host; empty on one site. The clients are in no site, and near to all.
+)
+
+const (
+	stableAfter = 2 * time.Second
+	// reactionTime is long enough for autopilot to notice a silent node, and to move its vote.
+	reactionTime = 3 * stableAfter
+	// maxSiteOutage is generous, but less than TCP takes to notice a dead peer.
+	maxSiteOutage = 100 * time.Second
+	thinLineRate  = 10_000_000 // bits per second
+)
+
+func isAcrossSites() bool { return len(siteOf) > 0 }
+
+// placeHosts replaces the hosts by those of a layout such as 2+2+1. Each site gets one worker.
+func placeHosts(layout string) error {
+	if layout == "3" {
+		return nil
+	}
+	counts := strings.Split(layout, "+")
+	nodes, workers = nil, nil
+	for i, text := range counts {
+		count, _ := strconv.Atoi(text) // 0 is refused
+		if len(counts) != len(sites) || count < 1 || count > 3 {
+			return fmt.Errorf("-sites %s: give 3 for one site, or one to three nodes for each of three sites, such as 2+2+1", layout)
+		}
+		for range count {
+			node := fmt.Sprint("n", len(nodes)+1)
+			address[node], siteOf[node] = fmt.Sprint("192.0.2.", 11+len(nodes)), sites[i]
+			nodes = append(nodes, node)
+		}
+		worker := fmt.Sprint("w", i+1)
+		address[worker], siteOf[worker] = fmt.Sprint("192.0.2.", 21+i), sites[i]
+		workers = append(workers, worker)
+	}
+	return nil
+}
+
+func (w *world) prepareSites(c *local.Config) {
+	w.startWAN()
+	c.Profile, c.Flags = "wan", []string{"--snapshot-entries", fmt.Sprint(snapshotEntries)}
+	for _, n := range nodes {
+		c.NodeFlags[n] = append(c.NodeFlags[n], "--zone", siteOf[n])
+	}
+}
+
+func workerIn(site string) string { return workers[slices.Index(sites, site)] }
+
+func (w *world) nodesIn(site string) []*local.Node {
+	return slices.DeleteFunc(slices.Clone(w.Nodes), func(n *local.Node) bool { return siteOf[n.Name] != site })
+}
+
+func bothWays(site, other string) []link { return []link{{site, other}, {other, site}} }
+
+// siteFaults replace all other faults in a run across sites.
+var siteFaults = []fault{
+	{"a link between sites fails", func(s injection) { s.failLinks(bothWays(s.site, s.otherSite)...) }},
+	{"a link between sites fails one way", func(s injection) { s.failLinks(link{s.site, s.otherSite}) }},
+	{"links between sites fail one after another", injection.failLinksInTurn},
+	{"a site's links fail one after another", injection.isolateSiteInSteps},
+	{"no other site hears a site", func(s injection) { s.isolateSite(link{s.site, s.otherSite}, link{s.site, s.thirdSite}) }},
+	{"a site hears no other site", func(s injection) { s.isolateSite(link{s.otherSite, s.site}, link{s.thirdSite, s.site}) }},
+	{"a site's line is thin", injection.useThinLine},
+	{"lose a site", func(s injection) { s.loseSite(func() {}) }},
+	{"lose a site after a link has failed", injection.loseSiteAfterLink},
+	{"lose a site while another's line is thin", injection.loseSiteBesideThinLine},
+	{"lose a site, which returns with empty disks", injection.replaceSite},
+	{"a node gets a snapshot over a slow line", injection.sendSnapshotSlowly},
+	{"lose the leader's site while it sends a snapshot", injection.loseSiteDuringSnapshot},
+	{"kill the leader", func(s injection) { s.killNodes(s.leader) }},
+	{"kill a follower", func(s injection) { s.killNodes(s.follower) }},
+	{"kill a majority", func(s injection) { s.killNodes(s.Nodes[:len(nodes)/2+1]...) }},
+	{"restart a node", func(s injection) { s.stopNode(s.node); s.startNode(s.node) }},
+	{"freeze the leader", func(s injection) { s.freezeProcess(s.leader.Process, s.holdFault) }},
+	{"kill a worker", injection.killWorker},
+	{"transfer leadership", func(s injection) { s.runWeirUntilDone("raft transfer") }},
+}
+
+// cutAndLetAutopilotReact cuts links, and checks what autopilot makes of that.
+func (s injection) cutAndLetAutopilotReact(links ...link) {
+	s.wan.cutLinks(links...)
+	<-time.After(reactionTime)
+	s.checkVotes()
+}
+
+// failLinks leaves each site a way to the others, so no build has an excuse for a restart.
+func (s injection) failLinks(links ...link) {
+	defer s.wan.heal()
+	s.cutAndLetAutopilotReact(links...)
+	s.storeArtifacts(s.site)
+}
+
+// failLinksInTurn heals a link as the next one fails, so that what the nodes know of each other is out of date.
+func (s injection) failLinksInTurn() {
+	s.cutAndLetAutopilotReact(bothWays(s.site, s.otherSite)...)
+	s.wan.heal()
+	s.failLinks(bothWays(s.otherSite, s.thirdSite)...)
+}
+
+func (s injection) isolateSiteInSteps() {
+	s.cutAndLetAutopilotReact(bothWays(s.site, s.otherSite)...)
+	s.isolateSite(bothWays(s.site, s.thirdSite)...)
+}
+
+// isolateSite cuts the last links of a site, whose nodes and worker keep running.
+func (s injection) isolateSite(links ...link) {
+	s.worker = workerIn(s.site)
+	defer s.recordDeath(time.Now(), false) // its leases may expire
+	defer s.wan.heal()
+	s.wan.cutLinks(links...)
+	s.holdFault()
+	s.storeArtifacts(s.otherSite)
+	s.checkVotes()
+}
+
+func (s injection) useThinLine() {
+	defer s.wan.heal()
+	s.wan.limitLine(s.site, thinLineRate)
+	s.checkCacheRestores(s.saveCache(s.site), s.otherSite)
+}
+
+// loseSiteAfterLink takes one end of a link that has failed. The other two sites still reach each other.
+func (s injection) loseSiteAfterLink() {
+	defer s.wan.heal()
+	s.cutAndLetAutopilotReact(bothWays(s.site, s.otherSite)...)
+	s.loseSite(func() {})
+}
+
+// loseSiteBesideThinLine leaves a majority that needs a thin line, and whose files may be on one side of it only.
+func (s injection) loseSiteBesideThinLine() {
+	defer s.wan.heal()
+	s.wan.limitLine(s.thirdSite, thinLineRate)
+	s.loseSite(func() {})
+}
+
+func (s injection) replaceSite() {
+	s.loseSite(func() {
+		for _, n := range s.nodesIn(s.site) {
+			s.emptyDataDir(n)
+		}
+	})
+	s.waitUntilCopiesAreBack()
+}
+
+// waitUntilCopiesAreBack waits for emptied nodes. Until then, the loss of another site would be a second one.
+func (s injection) waitUntilCopiesAreBack() {
+	s.waitUntilHealthy()
+	for _, n := range s.Nodes {
+		s.waitUntilNodeMayStop(n)
+	}
+}
+
+// loseSite takes a site's network and power, just after its worker has saved a cache. While the site is gone,
+// the others must run builds and have all that was acknowledged. Then it returns.
+func (s injection) loseSite(beforeReturn func()) {
+	s.loseSiteWithCache(s.saveCache(s.site), beforeReturn)
+}
+
+func (s injection) loseSiteWithCache(cache savedCache, beforeReturn func()) {
+	s.worker = workerIn(s.site)
+	defer s.recordDeath(time.Now(), false)
+	hosts := []string{s.worker}
+	for _, n := range s.nodesIn(s.site) {
+		hosts = append(hosts, n.Name)
+	}
+
+	// The network goes first, so that nobody is told of the end of a connection.
+	s.wan.cutLinks(slices.Concat(bothWays(s.site, s.otherSite), bothWays(s.site, s.thirdSite))...)
+	s.runShell("for host in %s; do ip link set $host down; done", strings.Join(hosts, " "))
+	for _, host := range hosts {
+		s.findProcess(host).Kill()
+	}
+
+	if outage := s.load.timeSubmit(); outage > maxSiteOutage {
+		s.fail("without site %s, a submit has taken %v", s.site, outage)
+	}
+	s.checkCacheRestores(cache, s.otherSite)
+	s.checkRecentJobs()
+	s.checkVotes()
+
+	beforeReturn()
+	s.wan.heal()
+	s.runShell("for host in %s; do ip link set $host up; done", strings.Join(hosts, " "))
+	for _, n := range s.nodesIn(s.site) {
+		s.startNode(n)
+	}
+	s.startWorker(s.worker)
+}

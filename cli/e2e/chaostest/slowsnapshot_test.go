@@ -1,0 +1,136 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/proto/pb"
+)
+
+const (
+	snapshotEntries = 200
+	trailingEntries = 64
+	// At slowLineRate, a snapshot with this padding takes longer than the wan profile allows for a call.
+	paddingJobs  = 24
+	paddingBytes = 90_000    // for each job, before it is encoded
+	slowLineRate = 2_000_000 // bits per second
+)
+
+// writeShortLogOverlay returns a file for go build -overlay, with which nodes keep only trailingEntries behind
+// a snapshot. It would take a quarter of an hour to leave a node further behind than they usually keep.
+func writeShortLogOverlay(dir string) (string, error) {
+	path, err := filepath.Abs("../../../raftnode/config.go")
+	if err != nil {
+		return "", err
+	}
+	source, err := os.ReadFile(path)
+	if err != nil {
+		return "", err
+	}
+	const setting = "cmp.Or(c.TrailingLogs, "
+	before, after, ok := strings.Cut(string(source), setting)
+	if !ok {
+		return "", fmt.Errorf("%s has no %q: adapt writeShortLogOverlay", path, setting)
+	}
+	overlay, err := json.Marshal(map[string]map[string]string{"Replace": {path: dir + "/config.go"}})
+	return dir + "/overlay.json", errors.Join(err,
+		os.WriteFile(dir+"/config.go", fmt.Append(nil, before, setting, trailingEntries, ", ", after), 0o644),
+		os.WriteFile(dir+"/overlay.json", overlay, 0o644))
+}
+
+func (s injection) sendSnapshotSlowly() {
+	defer s.wan.heal()
+	n := s.findFarNode()
+	s.leaveNodeBehind(n)
+	s.awaitLogLine(n, "Installed remote snapshot", func() { s.startBehindSlowLine(n) })
+}
+
+// loseSiteDuringSnapshot leaves a majority that may need the vote of a node which waits for the rest of a snapshot.
+func (s injection) loseSiteDuringSnapshot() {
+	defer s.wan.heal()
+	n := s.findFarNode()
+	s.site, s.thirdSite = siteOf[s.leader.Name], siteOf[n.Name]
+	for _, site := range sites {
+		if site != s.site && site != s.thirdSite {
+			s.otherSite = site
+		}
+	}
+	s.leaveNodeBehind(n)
+	cache := s.saveCache(s.site)
+	s.awaitLogLine(n, "creating new snapshot", func() { s.startBehindSlowLine(n) })
+	s.loseSiteWithCache(cache, func() {})
+}
+
+// findFarNode returns a node outside the leader's site. It prefers the last, whose site has the fewest.
+func (s injection) findFarNode() *local.Node {
+	if last := s.Nodes[len(s.Nodes)-1]; siteOf[last.Name] != siteOf[s.leader.Name] {
+		return last
+	}
+	return s.Nodes[0]
+}
+
+// leaveNodeBehind stops a node until the leader has removed the entries that it needs next.
+func (s injection) leaveNodeBehind(n *local.Node) {
+	s.wan.removeDelay()
+	defer s.wan.heal()
+	s.padState()
+	s.stopNode(n)
+	needed := s.status(s.leader).LastIndex + 1
+	s.waitFor(func() error {
+		for range 20 {
+			if _, err := s.admin.Members().SetAutopilot(s.t.Context(), &pb.AutopilotSettings{StableAfterMs: new(stableAfter.Milliseconds())}); err != nil {
+				return err
+			}
+		}
+		for _, other := range s.Nodes { // any of them may come to lead
+			if other != n && s.status(other).SnapshotIndex < needed+trailingEntries {
+				return fmt.Errorf("%s still has entry %d", other.Name, needed)
+			}
+		}
+		return nil
+	})
+}
+
+func (s injection) startBehindSlowLine(n *local.Node) {
+	s.wan.limitLine(siteOf[n.Name], slowLineRate)
+	s.startNode(n)
+}
+
+// awaitLogLine calls cause, and waits until a node logs a text.
+func (w *world) awaitLogLine(n *local.Node, text string, cause func()) {
+	before, err := os.Stat(n.Process.Log)
+	w.must(err)
+	cause()
+	w.waitFor(func() error {
+		log, err := os.ReadFile(n.Process.Log)
+		if err == nil && !bytes.Contains(log[before.Size():], []byte(text)) {
+			return fmt.Errorf("%s has not logged %q", n.Name, text)
+		}
+		return err
+	})
+}
+
+// padState makes the state large, once.
+func (w *world) padState() {
+	if w.hasLargeState {
+		return
+	}
+	w.hasLargeState = true
+	for range paddingJobs {
+		padding := make([]byte, paddingBytes)
+		_, _ = rand.Read(padding) // it never fails
+		command := &pb.CommandJob{Argv: []string{"true", base64.StdEncoding.EncodeToString(padding)}}
+		_, err := w.admin.Submit(w.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: command}}})
+		w.must(err)
+	}
+}

@@ -1,0 +1,182 @@
+//go:build linux
+
+package chaostest
+
+import (
+	"context"
+	"net/netip"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	wanDelay = 15 * time.Millisecond // each way
+	wanMTU   = 9000                  // large packets save the relay work
+	// maxQueueing is how long a packet may wait for a thin line. A router drops those that would wait longer.
+	maxQueueing = 200 * time.Millisecond
+)
+
+// link is one direction between two sites.
+type link struct{ from, to string }
+
+// line is one direction of a site's connection to all other sites.
+type line struct {
+	site       string
+	isOutbound bool
+}
+
+type packet struct {
+	data []byte
+	to   *os.File
+	due  time.Time
+}
+
+// wan carries the packets between sites, and delays, limits or drops them. Each host sends them to a TUN
+// device, since many kernels lack netem.
+type wan struct {
+	devices map[string]*os.File // by host
+	hosts   map[netip.Addr]string
+	queues  map[link]chan packet
+
+	mu        sync.Mutex
+	delay     time.Duration
+	isCut     map[link]bool
+	bitRates  map[string]int // of the sites with a thin line
+	busyUntil map[line]time.Time
+}
+
+// startWAN routes the traffic between sites through a new wan. That within a site stays on the bridge.
+func (w *world) startWAN() {
+	n := &wan{devices: map[string]*os.File{}, hosts: map[netip.Addr]string{}, queues: map[link]chan packet{},
+		delay: wanDelay, isCut: map[link]bool{}, bitRates: map[string]int{}, busyUntil: map[line]time.Time{}}
+	for host, site := range siteOf {
+		n.devices[host], n.hosts[netip.MustParseAddr(address[host])] = w.makeTUN(host), host
+		for other, otherSite := range siteOf {
+			if otherSite != site {
+				w.runShell("ip -n %s route add %s dev wan src %s", host, address[other], address[host])
+				n.queues[link{site, otherSite}] = make(chan packet, 4096)
+			}
+		}
+	}
+	running, stop := context.WithCancel(context.Background())
+	var relays sync.WaitGroup
+	for host := range n.devices {
+		relays.Go(func() { n.readPackets(host) })
+	}
+	for _, queue := range n.queues {
+		relays.Go(func() { deliverPackets(running, queue) })
+	}
+	w.t.Cleanup(func() {
+		stop()
+		for _, device := range n.devices {
+			device.Close()
+		}
+		relays.Wait()
+	})
+	w.wan = n
+}
+
+// makeTUN gives a host the device "wan", and returns its other end.
+func (w *world) makeTUN(host string) *os.File {
+	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	w.must(err)
+	request, err := unix.NewIfreq("wan")
+	w.must(err)
+	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+	w.must(unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
+	w.runShell("ip link set wan netns %[1]s; ip -n %[1]s link set wan mtu %[2]d txqueuelen 4096 up", host, wanMTU)
+	return os.NewFile(uintptr(fd), "wan of "+host)
+}
+
+// readPackets queues what a host sends, until its device is closed.
+func (n *wan) readPackets(host string) {
+	buffer := make([]byte, wanMTU)
+	for {
+		size, err := n.devices[host].Read(buffer)
+		if err != nil {
+			return
+		}
+		const ipv4HeaderBytes = 20 // the last four are the destination
+		if size < ipv4HeaderBytes || buffer[0]>>4 != 4 {
+			continue
+		}
+		receiver := n.hosts[netip.AddrFrom4([4]byte(buffer[ipv4HeaderBytes-4:]))]
+		l := link{siteOf[host], siteOf[receiver]}
+		due, ok := n.schedulePacket(l, size)
+		if !ok {
+			continue
+		}
+		select {
+		case n.queues[l] <- packet{append([]byte(nil), buffer[:size]...), n.devices[receiver], due}:
+		default: // a full queue drops it
+		}
+	}
+}
+
+// schedulePacket returns when a packet arrives, or false if it is dropped.
+func (n *wan) schedulePacket(l link, size int) (due time.Time, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.isCut[l] {
+		return due, false
+	}
+	due = time.Now()
+	for _, thin := range []line{{l.from, true}, {l.to, false}} {
+		rate := n.bitRates[thin.site]
+		if rate == 0 {
+			continue
+		}
+		wait := max(0, n.busyUntil[thin].Sub(due))
+		if wait > maxQueueing {
+			return due, false
+		}
+		due = due.Add(wait + time.Duration(8*size)*time.Second/time.Duration(rate))
+		n.busyUntil[thin] = due
+	}
+	return due.Add(n.delay), true
+}
+
+func deliverPackets(ctx context.Context, queue <-chan packet) {
+	for {
+		select {
+		case p := <-queue:
+			time.Sleep(time.Until(p.due))
+			_, _ = p.to.Write(p.data) // a network may lose packets
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (n *wan) cutLinks(links ...link) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, l := range links {
+		n.isCut[l] = true
+	}
+}
+
+func (n *wan) limitLine(site string, bitRate int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.bitRates[site] = bitRate
+}
+
+// removeDelay speeds up work that tests nothing.
+func (n *wan) removeDelay() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.delay = 0
+}
+
+// heal undoes all changes.
+func (n *wan) heal() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.delay = wanDelay
+	clear(n.isCut)
+	clear(n.bitRates)
+}
