@@ -14,7 +14,9 @@ type testNet struct {
 	mu     sync.Mutex
 	rate   int // bytes per second of each connection; 0: no limit
 	broken map[string]bool
-	change chan struct{} // closed, and replaced, when broken changes
+	// holdOpen, if set, gets the connections that are closed while they are cut. Their other ends are not told.
+	holdOpen func(net.Conn)
+	change   chan struct{} // closed, and replaced, when broken changes
 }
 
 func newTestNet() *testNet {
@@ -142,5 +144,9 @@ func (c *testConn) SetDeadline(t time.Time) error {
 
 func (c *testConn) Close() error {
 	c.stop.Do(func() { close(c.closed) })
+	if blocked, _ := c.net.isBlocked(c.from, c.to); blocked && c.net.holdOpen != nil {
+		c.net.holdOpen(c.Conn)
+		return c.Conn.SetDeadline(time.Now())
+	}
 	return c.Conn.Close()
 }

@@ -3,6 +3,8 @@ package raftnode
 import (
 	"crypto/rand"
 	"fmt"
+	"net"
+	"path/filepath"
 	"testing"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -55,4 +57,36 @@ func TestCatchingUpOverASlowLink(t *testing.T) {
 		late.start()
 		late.catchesUp(10)
 	})
+}
+
+// Raft reads a snapshot in its main loop, and casts no vote meanwhile.
+func TestFollowerVotesAfterItsLeaderVanishedDuringASnapshot(t *testing.T) {
+	testenv.Slow(t, "takes seconds")
+	t.Parallel()
+	held := make(chan net.Conn, 1000)
+	t.Cleanup(func() {
+		for len(held) > 0 {
+			(<-held).Close()
+		}
+	})
+	c := newTestCluster(t, 3, func(c *Config) { c.TrailingLogs = 1 })
+	c.net.holdOpen = func(conn net.Conn) { held <- conn }
+	c.startAll()
+	late := c.followers(c.leader())[0]
+	late.kill()
+	for range 20 {
+		c.propose(randomCommand(50 << 10))
+	}
+	c.snapshotAll()
+	c.net.limitRate(100 << 10)
+	late.start()
+	eventually(t, "the snapshot to be on its way", func() error {
+		if partial, err := filepath.Glob(filepath.Join(late.dir, "snapshots", "*.tmp")); partial == nil {
+			return fmt.Errorf("none is being written: %v", err)
+		}
+		return nil
+	})
+	c.net.cut(c.leader().addr)
+	c.net.limitRate(0)
+	late.catchesUp(20)
 }

@@ -1,7 +1,10 @@
 package transport
 
 import (
+	"errors"
 	"net"
+	"os"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -45,5 +48,37 @@ func (c *callConn) Write(p []byte) (int, error) {
 			return 0, err
 		}
 	}
+	return c.Conn.Write(p)
+}
+
+// minStallTimeout allows for a sender whose disk is slow.
+const minStallTimeout = 5 * time.Second
+
+// answerConn gives up on a call that has stopped arriving. Raft reads a snapshot in its main loop, without a
+// deadline. If the sender lost power, this node would cast no vote until TCP's keepalive has failed, after minutes.
+type answerConn struct {
+	net.Conn
+	stallTimeout time.Duration
+	isInCall     atomic.Bool // a call has begun to arrive, and has no answer yet
+}
+
+func (c *answerConn) Read(p []byte) (int, error) {
+	var deadline time.Time
+	if c.isInCall.Load() {
+		deadline = time.Now().Add(c.stallTimeout)
+	}
+	if err := c.SetReadDeadline(deadline); err != nil {
+		return 0, err
+	}
+	n, err := c.Conn.Read(p)
+	c.isInCall.Store(true)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		c.Close() // or Raft would wait once more, to discard the rest
+	}
+	return n, err
+}
+
+func (c *answerConn) Write(p []byte) (int, error) {
+	c.isInCall.Store(false)
 	return c.Conn.Write(p)
 }

@@ -109,7 +109,7 @@ func (s *Stream) serveConn(conn *trackedConn) bool {
 	if writeFrame(conn, reply) != nil || err != nil || p.For != ForRaft {
 		return false
 	}
-	_ = conn.SetDeadline(time.Time{}) // Raft notices a dead connection itself
+	_ = conn.SetDeadline(time.Time{}) // it may be idle for any time
 	select {
 	case s.conns <- conn:
 		return true
@@ -244,7 +244,7 @@ func (s *Stream) Dial(address raft.ServerAddress, timeout time.Duration) (net.Co
 func (s *Stream) Accept() (net.Conn, error) {
 	select {
 	case c := <-s.conns:
-		return c, nil
+		return &answerConn{Conn: c, stallTimeout: max(s.config.DialTimeout, minStallTimeout)}, nil
 	case <-s.life.Done():
 		return nil, net.ErrClosed
 	}
