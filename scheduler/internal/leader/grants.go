@@ -143,6 +143,7 @@ func buildGrant(j *fsm.Job, a *fsm.Attempt, p *pool, cacheScope string, files *p
 		TimeLimitMs: resolveLimit(timeLimit, p.limits.TimeLimitMs, p.config.TimeLimitMs), LogLimitBytes: resolveLimit(logLimit, p.limits.LogLimitBytes, p.config.LogLimitBytes),
 		Cached: a.Cached, Sealed: j.Sealed, LeashMs: a.RenewalTimeout, CacheScope: cacheScope, Files: files, WaitedMs: j.WaitedMs(),
 		Reservation: fsm.ReservationPB(a.Reservation), MemoryReserved: plan.IsMemoryReserved(j, a),
+		MayRepeat: j.Failures+1 < p.limits.Attempts,
 	}
 }
 
