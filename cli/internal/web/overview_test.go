@@ -11,7 +11,8 @@ import (
 // The overview lists each warning of the nodes and workers once.
 func TestOverviewListsWarningsOnce(t *testing.T) {
 	var d overviewData
-	d.addWorkerProblems([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true}})
+	d.addWorkerProblems([]*pb.Worker{{Name: "w1", Pool: "linux", Connected: true, Why: "the disk is nearly full"}, {Name: "w2", Connected: true},
+		{Name: "w3", Pool: "linux", Connected: true, State: "ready", Failing: &pb.FailureStreak{Failures: 6}}})
 	d.addNodes(nodeRows([]client.NodeReport{
 		{Status: &pb.NodeStatus{Name: "n1", State: "leader", Warning: "the last backup is old"}},
 		{Status: &pb.NodeStatus{Name: "n2", Warning: "the certificate expires"}},
@@ -23,6 +24,7 @@ func TestOverviewListsWarningsOnce(t *testing.T) {
 		{"nodes n2, n3: the certificate expires", "/cluster"},
 		{"node n3: disk error: no space left", "/cluster"},
 		{"worker w1 of pool linux takes no jobs: the disk is nearly full", "/worker/linux/w1"},
+		{"worker w3 of pool linux has failed 6 attempts in a row", "/worker/linux/w3"},
 	}
 	if !slices.Equal(d.Problems, want) {
 		t.Errorf("the problems are %q; want %q", d.Problems, want)
