@@ -18,6 +18,23 @@ func (sharedCaches) Costs(_, _ string) Costs {
 	return Costs{Cached: 10_000, Uncached: 600_000, Measured: true}
 }
 
+func TestStreaksCountOnlyWhatMayBeTheWorkersFault(t *testing.T) {
+	const failed = pb.OutcomeKind_OUTCOME_FAILED
+	for outcome, want := range map[*pb.Outcome]bool{
+		{Kind: failed}: true,
+		{Kind: pb.OutcomeKind_OUTCOME_WORKER_ERROR}:                     true,
+		{Kind: failed, MemoryKill: pb.MemoryKill_MEMORY_KILL_MACHINE}:   true,
+		{Kind: failed, MemoryKill: pb.MemoryKill_MEMORY_KILL_OWN_LIMIT}: false,
+		{Kind: pb.OutcomeKind_OUTCOME_CANCELLED}:                        false,
+		{Kind: pb.OutcomeKind_OUTCOME_TIMED_OUT}:                        false,
+		{Kind: pb.OutcomeKind_OUTCOME_WORKER_LOST}:                      false,
+	} {
+		if got := ExtendsStreak(&fsm.Job{Submission: &fsm.Submission{}}, outcome); got != want {
+			t.Errorf("%v counts: %v, want %v", outcome, got, want)
+		}
+	}
+}
+
 // failingHistory drives a pool in which most attempts fail.
 type failingHistory struct {
 	*Pool

@@ -47,7 +47,7 @@ func isAtDesk(j *fsm.Job) bool { return j.Interactive || jobkind.IsWorkspaceHint
 // ExtendsStreak reports whether an outcome of a job counts against the worker.
 func ExtendsStreak(j *fsm.Job, o *pb.Outcome) bool {
 	isFailure := o.GetKind() == pb.OutcomeKind_OUTCOME_FAILED || o.GetKind() == pb.OutcomeKind_OUTCOME_WORKER_ERROR
-	return isFailure && !isAtDesk(j)
+	return isFailure && o.MemoryKill != pb.MemoryKill_MEMORY_KILL_OWN_LIMIT && !isAtDesk(j)
 }
 
 // recordOutcome notes how an attempt has ended. It must run before the attempt's slots are freed.

@@ -117,6 +117,9 @@ func (m *Model) configAtLevel(c *pb.PoolConfig) *pb.PoolConfig {
 	if m.level < fsm.ShareRuleLevel {
 		c.Shares = pb.ShareRule_SHARE_RULE_UNSPECIFIED
 	}
+	if m.level < fsm.HoldBackLevel {
+		c.HoldBack = pb.Switch_SWITCH_UNSPECIFIED
+	}
 	if m.level < fsm.MemoryLevel {
 		c.ReserveMemory = pb.Switch_SWITCH_UNSPECIFIED
 	}
