@@ -80,9 +80,9 @@ func newJobExplain(e *env) *cobra.Command {
 			return out.Print(r, func(t *ui.Table) {
 				if r.Job.State == pb.JobState_JOB_STATE_SETTLED {
 					t.Line("job %d has finished: %s; see `weir job show %d`", id, ui.Outcome(r.Job.Outcome), id)
-					return
+				} else {
+					t.Line("job %d is %s: %s", id, ui.State(r.Job), r.Why)
 				}
-				t.Line("job %d is %s: %s", id, ui.State(r.Job), r.Why)
 				for _, d := range r.Details {
 					t.Line("  %s", d)
 				}
