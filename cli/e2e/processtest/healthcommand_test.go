@@ -26,7 +26,7 @@ func TestHealthCommand(t *testing.T) {
 	}
 
 	wrong := submit("exit 3")
-	w.checkRefused(wrong.wait(), 1, "exited with code 3")
+	w.checkRefused(wrong.wait(), 1, "failed (exit code 3)")
 	if shown := w.ok(ci, "job", "show", fmt.Sprint(wrong.job())); strings.Contains(shown, "worker error") || !strings.Contains(shown, "processor time") {
 		t.Errorf("a real error:\n%s", shown)
 	}
