@@ -21,6 +21,7 @@ func (s self) Describe(st *pb.NodeStatus) {
 	st.FeatureLevel, st.NowMs = s.featureLevel(), s.wallTime().UnixMilli()
 	st.BucketError = s.files.BucketError()
 	st.Zone, st.Standby = s.cfg.Zone, s.cfg.Standby
+	st.Unreachable = s.pilot.Unreachable()
 	var last *pb.Backup
 	s.store.View(func(state *fsm.State) { st.AgreedLevel, last = state.FeatureLevel(), state.LastBackup() })
 	st.LastBackupMs = last.GetSavedMs()

@@ -44,6 +44,9 @@ func (s *Server) Run(ctx context.Context) (err error) {
 	defer part("watches", base, s.api.Run)()
 	defer part("gRPC", base, s.serveGRPC)()
 	defer part("clocks", base, s.clocks.run)()
+	if s.cfg.Zone != "" {
+		defer part("links", base, s.pilot.WatchLinks)()
+	}
 	defer part("state hashes", base, s.same.run)()
 	defer part("certificate", base, s.expiry.run)()
 	defer part("revoked certificates", base, s.recheckCallers)()

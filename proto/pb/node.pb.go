@@ -777,6 +777,7 @@ type NodeStatus struct {
 	LastTerm             uint64                 `protobuf:"varint,33,opt,name=last_term,json=lastTerm,proto3" json:"last_term,omitempty"`         // of the entry at last_index
 	Keys                 *NodeKeys              `protobuf:"bytes,34,opt,name=keys,proto3" json:"keys,omitempty"`                                  // missing: the node's release does not report them
 	BucketError          string                 `protobuf:"bytes,35,opt,name=bucket_error,json=bucketError,proto3" json:"bucket_error,omitempty"` // why the node cannot use the bucket for files now; empty: no failure is known
+	Unreachable          []string               `protobuf:"bytes,36,rep,name=unreachable,proto3" json:"unreachable,omitempty"`                    // ids of the members that do not answer this node; only nodes with a zone look
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
 }
@@ -1054,6 +1055,13 @@ func (x *NodeStatus) GetBucketError() string {
 		return x.BucketError
 	}
 	return ""
+}
+
+func (x *NodeStatus) GetUnreachable() []string {
+	if x != nil {
+		return x.Unreachable
+	}
+	return nil
 }
 
 // NodeKeys says whom a node trusts. It has fingerprints only.
@@ -3050,7 +3058,7 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\x05added\x18\x03 \x01(\bR\x05added\x12\x10\n" +
 	"\x03why\x18\x04 \x01(\tR\x03why\x12\x17\n" +
 	"\ano_vote\x18\x05 \x01(\bR\x06noVote\"\x0f\n" +
-	"\rStatusRequest\"\xf7\b\n" +
+	"\rStatusRequest\"\x99\t\n" +
 	"\n" +
 	"NodeStatus\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x12\n" +
@@ -3093,7 +3101,8 @@ const file_weir_v1_node_proto_rawDesc = "" +
 	"\astandby\x18  \x01(\bR\astandby\x12\x1b\n" +
 	"\tlast_term\x18! \x01(\x04R\blastTerm\x12%\n" +
 	"\x04keys\x18\" \x01(\v2\x11.weir.v1.NodeKeysR\x04keys\x12!\n" +
-	"\fbucket_error\x18# \x01(\tR\vbucketError\"\xf5\x01\n" +
+	"\fbucket_error\x18# \x01(\tR\vbucketError\x12 \n" +
+	"\vunreachable\x18$ \x03(\tR\vunreachable\"\xf5\x01\n" +
 	"\bNodeKeys\x12\x17\n" +
 	"\aca_pins\x18\x01 \x03(\tR\x06caPins\x121\n" +
 	"\x14revoked_certificates\x18\x02 \x01(\rR\x13revokedCertificates\x12/\n" +

@@ -17,6 +17,7 @@ type member struct {
 	zone             string
 	standby, demoted bool
 	ready            bool          // it serves, by its own account
+	unreachable      []string      // ids of the members that it cannot reach, by its own account
 	lasted           time.Duration // how long it has had its health
 }
 
@@ -29,6 +30,8 @@ func (m member) isCandidate() bool { return m.zone != "" && !m.demoted }
 type cluster struct {
 	members []member
 	led     time.Duration // by this leader
+	// hasJustShrunk is true for stableAfter after a member was removed.
+	hasJustShrunk bool
 
 	stableAfter     time.Duration
 	removeDeadAfter time.Duration // 0: never

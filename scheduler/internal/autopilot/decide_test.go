@@ -35,6 +35,12 @@ func parseMembers(text string) cluster {
 		if is("preferred") && m.zone != "" && !slices.Contains(c.leaderZones, m.zone) {
 			c.leaderZones = append(c.leaderZones, m.zone)
 		}
+		for _, part := range parts {
+			if id, ok := strings.CutPrefix(part, "misses-"); ok {
+				m.unreachable = append(m.unreachable, id)
+			}
+		}
+		c.hasJustShrunk = c.hasJustShrunk || is("shrunk")
 		if is("five") {
 			c.minVoters = 5
 		}
@@ -118,6 +124,10 @@ func TestSteps(t *testing.T) {
 		{"while both others are cut off", "a1:leader a2:voter b1:voter:silent c1:silent", ""},
 		{"a node with an empty disk catches up", "a1:leader a2 b1:voter c1:behind", ""},
 		{"or has not told its zone", "a1:leader a2 b1:voter n1:just", ""},
+		{"also among five voters", "a1:leader a2:voter b1:voter b2:voter n1:just", ""},
+		{"or has not joined yet", "a1:leader:shrunk a2:voter b1:voter b2:voter", ""},
+		{"a node that others cannot reach displaces no standby", "a1 a2:standby:leader b1:voter:misses-a1 c1:voter", ""},
+		{"a preferred node could not win", "a1:voter a2:voter b1:leader:five b2:voter:silent c1:voter:preferred:misses-a1:misses-a2", ""},
 		{"the last node of the third zone stays", "a1:leader a2:voter b1:voter b2:voter c1:voter:dead", ""},
 		{"unless the operator gives it up", "a1:leader a2 b1:voter c1:dead:demoted", "promote a2, remove c1"},
 		{"two zones", "a1:leader a2 b1:voter", "promote a2"},
@@ -176,6 +186,7 @@ func TestZoneTolerance(t *testing.T) {
 		{"a1:leader a2:voter a3:voter", "a", "add a node in another zone"},
 		{"a1:leader b1:voter c1:voter:silent", "a b", "c1 (zone c, silent)"},
 		{"a1:leader a2:voter b1:voter c1:demoted", "a", "'weir raft promote' for c1"},
+		{"a1:leader b1:voter c1:voter:misses-b1", "a", "c1 cannot reach b1"},
 		{"a1:leader b1:voter n1:voter", "a b", "Give --zone to n1"},
 		{"a1:leader a2:voter b1:voter c1", "a", "about to move votes"},
 	} {

@@ -21,6 +21,7 @@ type sites struct {
 	random *rand.Rand
 	down   map[string]bool // nodes by name, and links by their two zones, sorted
 	events []string
+	steps  int // that were taken
 	// isInterrupted is true from a leader's death between two steps until the votes are balanced again.
 	isInterrupted bool
 }
@@ -112,6 +113,12 @@ func (s *sites) passSecond(mayInterrupt bool) {
 			health = raftnode.Healthy
 		}
 		s.members[i].Health, s.members[i].lasted = health, m.lasted+time.Second
+		s.members[i].unreachable = nil
+		for _, other := range s.members {
+			if !s.reaches(m, other) {
+				s.members[i].unreachable = append(s.members[i].unreachable, string(other.ID))
+			}
+		}
 		if health != m.Health {
 			s.members[i].lasted = 0
 		}
@@ -128,6 +135,7 @@ func (s *sites) takeSteps(mayInterrupt bool) {
 			return
 		}
 		s.note("%s %s", next.action, next.member.Name)
+		s.steps++
 		s.apply(next)
 		switch now := s.currentVoters(); {
 		case next.action == transfer:
@@ -170,6 +178,12 @@ func TestHistoriesKeepTheZoneRule(t *testing.T) {
 		for range 25 {
 			s.breakOrMend()
 			s.passTime(time.Duration(s.random.Int64N(int64(3*s.stableAfter))), true)
+		}
+		s.passTime(4*tenure*s.stableAfter, false)
+		before := s.steps
+		s.passTime(2*tenure*s.stableAfter, false)
+		if s.steps > before {
+			s.fail("votes or leadership keep moving while nothing else changes")
 		}
 		clear(s.down)
 		s.passTime(4*tenure*s.stableAfter, false)

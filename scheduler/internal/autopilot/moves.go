@@ -45,8 +45,8 @@ func (c cluster) mayMoveTo(chosen voters) bool {
 	switch {
 	case !chosen.hasMajority(member.isHealthy) || slices.ContainsFunc(chosen, c.isOnItsWay):
 		return false
-	case !c.spansEnoughZones() && len(chosen) > len(now) && slices.ContainsFunc(c.members, c.isNewcomer):
-		return false // it may be in a third zone, as when a node returns with an empty disk
+	case !c.spansEnoughZones() && (c.hasJustShrunk || slices.ContainsFunc(c.members, c.isNewcomer)):
+		return false // a third zone's node that returns with an empty disk is removed, and then joins as a new one
 	case !c.keepsZoneRule(now) || chosen.count(c.isWorking) > now.count(c.isWorking):
 		return true
 	}

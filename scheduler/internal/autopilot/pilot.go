@@ -41,9 +41,11 @@ type Pilot struct {
 	node     *raftnode.Node
 	changing sync.Mutex // held from a decision until its change is made
 
-	mu    sync.Mutex
-	begun time.Time // this leadership
-	seen  map[raftnode.NodeID]observation
+	mu          sync.Mutex
+	begun       time.Time // this leadership
+	seen        map[raftnode.NodeID]observation
+	shrunk      time.Time // when a member was last removed
+	unreachable []string  // of WatchLinks
 }
 
 // observation holds this leader's latest knowledge of a member.
@@ -78,6 +80,11 @@ func (p *Pilot) Lead(leadership context.Context) error {
 func (p *Pilot) publishObservations(begun time.Time, seen map[raftnode.NodeID]observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	for id := range p.seen {
+		if _, ok := seen[id]; !ok && seen != nil {
+			p.shrunk = time.Now()
+		}
+	}
 	p.begun, p.seen = begun, seen
 }
 
@@ -88,7 +95,7 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 		switch {
 		case m.Health == raftnode.Silent:
 			s.status = nil
-		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
+		case !s.status.GetReady() || len(s.status.Unreachable) > 0 || time.Since(s.asked) >= statusInterval:
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			s.status, _ = p.Status(ctx, m.Peer) // its health says so
 			s.asked = time.Now()
@@ -117,13 +124,16 @@ func (p *Pilot) describeCluster() cluster {
 	if !p.begun.IsZero() {
 		c.led = time.Since(p.begun)
 	}
-	seen := p.seen
+	seen, shrunk := p.seen, p.shrunk
 	p.mu.Unlock()
-	for _, of := range p.node.Members() {
+	members := p.node.Members()
+	c.hasJustShrunk = time.Since(shrunk) < c.stableAfter || len(members) < len(seen)
+	for _, of := range members {
 		role := roleOf(stored, of.ID)
 		m := member{Member: of, zone: role.Zone, standby: role.Standby, demoted: role.Demoted}
 		if s := seen[m.ID]; s.health == m.Health || s.health == unfit { // otherwise it has just changed
 			m.Health, m.lasted, m.ready = s.health, time.Since(s.since), s.status.GetReady()
+			m.unreachable = s.status.GetUnreachable()
 		}
 		c.members = append(c.members, m)
 	}

@@ -16,10 +16,10 @@ func (c cluster) zoneTolerance() *pb.ZoneTolerance {
 	if len(zones) == 0 {
 		return nil
 	}
-	t := &pb.ZoneTolerance{}
+	t, now := &pb.ZoneTolerance{}, c.currentVoters()
 	for _, zone := range zones {
 		remains := func(m member) bool { return m.isHealthy() && m.zone != zone && m.zone != "" } // one without a zone may be in any
-		if c.currentVoters().hasMajority(remains) {
+		if slices.ContainsFunc(now, func(m member) bool { return now.canElect(m, remains) }) {
 			t.Survived = append(t.Survived, zone)
 		} else {
 			t.NotSurvived = append(t.NotSurvived, zone)
@@ -45,6 +45,13 @@ func (c cluster) adviseOnZones() string {
 		return fmt.Sprintf("Only nodes in three zones can share the votes safely. Run 'weir raft promote' for %s.", listNames(demoted))
 	case len(failed) > 0:
 		return fmt.Sprintf("The leader cannot count on %s. Start or reconnect what has failed, or add a node in a further zone.", describeFailures(failed))
+	}
+	healthy := filter(c.currentVoters(), member.isHealthy)
+	for _, from := range healthy {
+		cutOff := filter(healthy, func(to member) bool { return slices.Contains(from.unreachable, string(to.ID)) })
+		if len(cutOff) > 0 {
+			return fmt.Sprintf("Node %s cannot reach %s. Check the network and the firewalls between them.", from.Name, listNames(cutOff))
+		}
 	}
 	return "Autopilot is about to move votes. If this lasts, read the leader's log."
 }

@@ -62,13 +62,19 @@ func (c cluster) rankCandidates() []member {
 	slices.SortFunc(all, func(a, b member) int {
 		return cmp.Or(
 			compareTrueFirst(c.isWorking(a), c.isWorking(b)),
-			compareTrueFirst(a.Voter || a.ready, b.Voter || b.ready),
+			compareTrueFirst(a.Voter || c.isPrepared(a), b.Voter || c.isPrepared(b)),
 			compareTrueFirst(!a.standby, !b.standby),
 			compareTrueFirst(a.Voter, b.Voter),
 			compareTrueFirst(a.Leader, b.Leader),
 			cmp.Compare(a.Name, b.Name))
 	})
 	return all
+}
+
+// isPrepared reports whether a member could take the vote of one that works: it serves, and has links to all healthy voters.
+func (c cluster) isPrepared(m member) bool {
+	isCutOff := func(o member) bool { return o.Voter && o.isHealthy() && !m.isLinkedTo(o) }
+	return m.ready && !slices.ContainsFunc(c.members, isCutOff)
 }
 
 // compareTrueFirst orders true before false.
