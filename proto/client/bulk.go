@@ -3,17 +3,17 @@ package client
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"slices"
 	"sync"
 	"time"
 )
 
-// bulkChoiceInterval is how long pieces go to one node before the client checks that it still follows.
+// bulkChoiceInterval is how long pieces go to one node before the client chooses again.
 const bulkChoiceInterval = 30 * time.Second
 
 // bulkNodes are the connections for pieces. They are separate from the others, so that a transfer
-// delays no call and no log, and they prefer a follower, because the leader has more to do.
+// delays no call and no log, and they go to the nearest node. A follower that is about as near is preferred,
+// because the leader has more to do.
 type bulkNodes struct {
 	choosing sync.Mutex // pieces that start together share one choice
 	traffic  traffic    // of all of them
@@ -49,7 +49,10 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 	if current != nil && isFresh {
 		return current, nil
 	}
-	best := p.findFollower(ctx, failed)
+	var best *node
+	if len(p.nodes) > 1 {
+		best, _ = p.findNearest(ctx, failed, func(r timedReport) bool { return r.Status.State != "leader" })
+	}
 	if best == nil {
 		var err error
 		if best, err = p.readyNode(ctx); err != nil {
@@ -76,36 +79,6 @@ func (p *pool) chooseBulkNode(ctx context.Context) (*node, error) {
 	}
 	b.current, b.chosen = b.dialed[best.addr], time.Now()
 	return b.current, nil
-}
-
-// findFollower returns the first follower that answers and has not failed. Without one, it returns
-// another node that answers, preferably one whose failure is longest ago, or nil.
-func (p *pool) findFollower(ctx context.Context, failed []string) (best *node) {
-	if len(p.nodes) < 2 {
-		return nil
-	}
-	var asking sync.WaitGroup
-	defer asking.Wait()
-	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
-	defer cancel()
-	reports := make(chan NodeReport, len(p.nodes))
-	for _, i := range rand.Perm(len(p.nodes)) {
-		asking.Go(func() { reports <- p.nodes[i].fetchReport(ctx, p) })
-	}
-	for range p.nodes {
-		r := <-reports
-		if r.Status == nil || r.isEmptyNode() {
-			continue
-		}
-		n, rank := p.nodes[slices.Index(p.addrs, r.Address)], slices.Index(failed, r.Address)
-		if rank < 0 && r.Status.State != "leader" && hasRecentLeader(r.Status) {
-			return n
-		}
-		if best == nil || rank < slices.Index(failed, best.addr) {
-			best = n
-		}
-	}
-	return best
 }
 
 // avoidBulkNode makes the next piece choose a node again, and this one last.

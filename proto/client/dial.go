@@ -77,6 +77,7 @@ func (c nodeCredentials) ClientHandshake(ctx context.Context, authority string, 
 		return nil, nil, err
 	}
 	c.node.line.recordRoundTrip(begun)
+	c.node.handshakeTime.Store(int64(time.Since(begun)))
 	return receipts.WrapClient(conn), info, nil
 }
 

@@ -34,6 +34,8 @@ type fakeNode struct {
 	create  func() error
 	members func() []*pb.Member
 	workers []*pb.Worker
+
+	roundTrip time.Duration // for placedClient
 }
 
 func (n *fakeNode) Submit(_ context.Context, r *pb.SubmitRequest) (*pb.SubmitReply, error) {
@@ -171,7 +173,7 @@ func (c *cluster) client(t *testing.T, o Options) *Client {
 	if c.memory != nil {
 		cl.pool.dialer.Connect = c.memory.Dial
 	}
-	cl.pool.current = 0 // tests say what the first node does, and the next
+	cl.pool.current, cl.pool.headStart = 0, dialTimeout // tests say what the first node does, and the next
 	return cl
 }
 

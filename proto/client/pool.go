@@ -23,7 +23,7 @@ import (
 	"github.com/weirbuild/weir/proto/spread"
 )
 
-// dialTimeout is how long one address may take before the next is tried.
+// dialTimeout is how long an address may take to connect.
 const dialTimeout = time.Second
 
 // maxMessage is the largest answer in bytes. The largest one lists the workers of all pools.
@@ -36,6 +36,8 @@ type node struct {
 	err     *lastError
 	traffic *traffic
 	line    *slowLine
+
+	dialTime, handshakeTime atomic.Int64 // of the last connection, in nanoseconds; 0: none has come so far
 }
 
 // pool has a connection to each address, and remembers which node answered last.
@@ -55,12 +57,21 @@ type pool struct {
 
 	releaseLookups func()
 
-	mu      sync.Mutex
-	current int
+	headStart   time.Duration   // of the node that is dialed first
+	lifetime    context.Context // ends when the pool is closed
+	endLifetime context.CancelFunc
+	reviewing   sync.WaitGroup
+
+	mu         sync.Mutex
+	current    int
+	failedAt   map[*node]time.Time
+	nextReview time.Time
 }
 
 func newPool(addrs []string, creds credentials.TransportCredentials, header metadata.MD, agent string, dialer dial.Dialer) (*pool, error) {
 	p := &pool{header: header, creds: creds, agent: agent, dialer: dialer, addrs: slices.Clone(addrs), releaseLookups: dial.OwnLookups()}
+	p.headStart, p.failedAt = nearRoundTrip, map[*node]time.Time{}
+	p.lifetime, p.endLifetime = context.WithCancel(context.Background())
 	p.bucket = newBucket(dialer.Proxy)
 	for _, addr := range addrs {
 		n, err := p.newNode(addr, new(traffic))
@@ -86,6 +97,7 @@ func (p *pool) newNode(addr string, traffic *traffic) (*node, error) {
 			conn, err := n.err.dialAndRecord(ctx, p.dialer, addr)
 			if err == nil {
 				p.line.recordRoundTrip(begun)
+				n.dialTime.Store(int64(p.measureDial(conn, begun)))
 			}
 			return conn, err
 		}),
@@ -111,6 +123,10 @@ func (p *pool) awaitNames(ctx context.Context) {
 
 func (p *pool) close() error {
 	defer p.releaseLookups()
+	p.mu.Lock() // no review begins after this
+	p.endLifetime()
+	p.mu.Unlock()
+	p.reviewing.Wait()
 	p.bucket.close()
 	all := p.bulk.close()
 	if p.members != nil {
@@ -142,6 +158,7 @@ func (p *pool) deprioritizeNode(n *node) {
 	defer p.mu.Unlock()
 	if p.nodes[p.current] == n {
 		p.current = (p.current + 1) % len(p.nodes)
+		p.failedAt[n], p.nextReview = time.Now(), time.Time{}
 	}
 }
 
@@ -153,34 +170,56 @@ func (p *pool) readyNode(ctx context.Context) (*node, error) {
 	return p.readyListedNode(ctx, false)
 }
 
-// readyListedNode returns a connected node from the capability: the current one, or the first other node
-// that connects. If hurry is set, it dials the others concurrently, which leaves time for unlisted members.
+// readyListedNode returns a connected node from the capability: the current one, or else the nearest. Nodes whose
+// calls have just failed come last. If hurry is set, it leaves time for unlisted members.
 func (p *pool) readyListedNode(ctx context.Context, hurry bool) (*node, error) {
+	if n := p.connectedCurrentNode(); n != nil {
+		return n, nil
+	}
 	if hurry {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, 2*dialTimeout)
 		defer cancel()
 	}
 	p.mu.Lock()
-	start := p.current
+	nodes, failed := slices.Concat(p.nodes[p.current:], p.nodes[:p.current]), p.recentFailuresLocked()
 	p.mu.Unlock()
-	var failed unreachedError
-	for i := range p.nodes {
-		at := (start + i) % len(p.nodes)
-		n := p.nodes[at]
-		if err := n.awaitConnection(ctx); err != nil {
-			failed.causes = append(failed.causes, fmt.Errorf("%s: %w", n.addr, err))
-			if hurry {
-				firstConnected(p.nodes)
-			}
-			continue
+	var fresh, avoided []*node
+	for _, n := range nodes {
+		if slices.Contains(failed, n.addr) {
+			avoided = append(avoided, n)
+		} else {
+			fresh = append(fresh, n)
 		}
-		p.mu.Lock()
-		p.current = at
-		p.mu.Unlock()
-		return n, nil
 	}
-	return nil, &failed
+	failures := map[*node]error{}
+	for _, group := range [][]*node{fresh, avoided} {
+		if n := p.connectNearest(ctx, group, failures); n != nil {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.current = slices.Index(p.nodes, n)
+			if p.nextReview.IsZero() && len(failed) == 0 { // after a failure, a far node may have won by being connected already
+				p.nextReview = time.Now().Add(reviewInterval)
+			}
+			return n, nil
+		}
+	}
+	var unreached unreachedError
+	for _, n := range nodes {
+		unreached.causes = append(unreached.causes, failures[n])
+	}
+	return nil, &unreached
+}
+
+// connectedCurrentNode returns the node that gets the calls, or nil if it is not connected.
+func (p *pool) connectedCurrentNode() *node {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if len(p.nodes) == 0 || !p.nodes[p.current].isConnected() {
+		return nil
+	}
+	p.reviewChoiceLocked()
+	return p.nodes[p.current]
 }
 
 func (n *node) isConnected() bool { return n.conn.GetState() == connectivity.Ready }

@@ -1,0 +1,217 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"time"
+)
+
+// A client finds the nearest node by racing them. On one site the first that it tries wins, and no other is dialed.
+const (
+	// nearRoundTrip is by how much a round trip may be longer than the shortest, and still be about as short.
+	nearRoundTrip = 5 * time.Millisecond
+	// nearHandshake is how long a connection to a near node may take in all, with the work on both sides.
+	nearHandshake = 25 * time.Millisecond
+	// nearerTimeout is how long a node that the network shows to be nearer may be slower, as it is on a busy machine.
+	nearerTimeout = 300 * time.Millisecond
+	// reviewInterval is how often a client that calls a far node looks for a nearer one, and how long it
+	// avoids a node that has failed.
+	reviewInterval = 30 * time.Second
+)
+
+// connectNearest returns the first of some nodes that connects, or nil. It records why the others have failed.
+// The first node has a head start, so that clients spread over nodes that are about as near.
+func (p *pool) connectNearest(ctx context.Context, nodes []*node, failures map[*node]error) *node {
+	type result struct {
+		node *node
+		err  error
+	}
+	var dialing sync.WaitGroup
+	defer dialing.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, started := make(chan result, len(nodes)), 0
+	startUpTo := func(count int) {
+		for _, n := range nodes[started:count] {
+			dialing.Go(func() { results <- result{n, n.awaitConnection(ctx)} })
+		}
+		started = count
+	}
+	startUpTo(min(1, len(nodes)))
+	begun := time.Now()
+	headStart := time.NewTimer(p.headStart)
+	defer headStart.Stop()
+	var best *node
+	for pending := slices.Clone(nodes); len(pending) > 0; {
+		select {
+		case <-headStart.C:
+			rest, hasDialed := nearHandshake-time.Since(begun), nodes[0].dialTime.Load() > 0
+			if rest > 0 && hasDialed && nodes[0].isNear() {
+				headStart.Reset(rest)
+				continue
+			}
+		case r := <-results:
+			pending = slices.DeleteFunc(pending, func(n *node) bool { return n == r.node })
+			switch {
+			case r.err != nil:
+				failures[r.node] = fmt.Errorf("%s: %w", r.node.addr, r.err)
+			case best == nil:
+				best = r.node
+				defer time.AfterFunc(nearerTimeout, cancel).Stop()
+			case r.node.isNearerThan(best):
+				best = r.node
+			}
+			if best != nil && !hasNearerNode(pending, best) {
+				return best
+			}
+		}
+		startUpTo(len(nodes))
+	}
+	return best
+}
+
+// measureDial returns the round trip to a node that has just been dialed.
+func (p *pool) measureDial(conn net.Conn, begun time.Time) time.Duration {
+	if p.dialer.Proxy != nil {
+		return time.Since(begun)
+	}
+	return cmp.Or(kernelRoundTrip(conn), time.Since(begun))
+}
+
+// isNearerThan reports whether dialing has shown that a node is clearly nearer than another one.
+func (n *node) isNearerThan(other *node) bool {
+	own := time.Duration(n.dialTime.Load())
+	return own > 0 && own+nearRoundTrip < time.Duration(other.dialTime.Load())
+}
+
+func hasNearerNode(nodes []*node, than *node) bool {
+	return slices.ContainsFunc(nodes, func(n *node) bool { return n.isNearerThan(than) })
+}
+
+// isNear reports whether the node's last connection was made as quickly as on one site, as far as it has come.
+func (n *node) isNear() bool {
+	return time.Duration(n.dialTime.Load()) <= nearRoundTrip && time.Duration(n.handshakeTime.Load()) <= nearHandshake
+}
+
+// timedReport is a report with the round trip of its call.
+type timedReport struct {
+	NodeReport
+	node      *node
+	roundTrip time.Duration
+}
+
+// isAboutAsNear compares a node with the nearest one. The time of a call also depends on how
+// busy the node is, so zones and the time for dialing count too.
+func (r timedReport) isAboutAsNear(nearest timedReport) bool {
+	if zone := r.Status.GetZone(); zone != "" && zone == nearest.Status.GetZone() {
+		return true
+	}
+	return r.roundTrip <= nearest.roundTrip+nearRoundTrip && !nearest.node.isNearerThan(r.node)
+}
+
+// findNearest asks all nodes at once. It returns the nearest that has a leader and has not failed, or a
+// preferred one that is about as near. Without any, it returns another node that answers, preferably one whose failure
+// is longest ago, or nil. failed has addresses, with the latest failure last.
+func (p *pool) findNearest(ctx context.Context, failed []string, isPreferred func(timedReport) bool) (_ *node, works bool) {
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithTimeout(ctx, explainTimeout)
+	defer cancel()
+	reports := make(chan timedReport, len(p.nodes))
+	for _, i := range rand.Perm(len(p.nodes)) {
+		asking.Go(func() { reports <- p.nodes[i].fetchTimedReport(ctx, p) })
+	}
+	var working []timedReport
+	var fallback *node
+	var giveUp <-chan time.Time // nil until a node works
+	for pending := slices.Clone(p.nodes); len(pending) > 0; {
+		var r timedReport
+		select {
+		case r = <-reports:
+		case <-giveUp:
+			return chooseAmong(working, isPreferred).node, true
+		}
+		pending = slices.DeleteFunc(pending, func(n *node) bool { return n == r.node })
+		if r.Status == nil || r.isEmptyNode() {
+			continue
+		}
+		if rank := slices.Index(failed, r.Address); rank >= 0 || !hasRecentLeader(r.Status) {
+			if fallback == nil || rank < slices.Index(failed, fallback.addr) {
+				fallback = r.node
+			}
+			continue
+		}
+		working = append(working, r)
+		switch best := chooseAmong(working, isPreferred); {
+		case hasNearerNode(pending, best.node):
+			giveUp = time.After(nearerTimeout)
+		case isPreferred(best):
+			return best.node, true
+		case best.node == r.node:
+			giveUp = time.After(nearHandshake)
+		}
+	}
+	if len(working) > 0 {
+		return chooseAmong(working, isPreferred).node, true
+	}
+	return fallback, false
+}
+
+// chooseAmong chooses among reports, which are in the order in which they have arrived.
+func chooseAmong(reports []timedReport, isPreferred func(timedReport) bool) timedReport {
+	nearest := reports[0]
+	for _, r := range reports {
+		if r.node.isNearerThan(nearest.node) {
+			nearest = r
+		}
+	}
+	for _, r := range reports {
+		if isPreferred(r) && r.isAboutAsNear(nearest) {
+			return r
+		}
+	}
+	return nearest
+}
+
+func (n *node) fetchTimedReport(ctx context.Context, p *pool) timedReport {
+	if err := n.awaitConnection(ctx); err != nil {
+		return timedReport{NodeReport: NodeReport{Address: n.addr, Err: err}, node: n}
+	}
+	begun := time.Now()
+	report := n.fetchReport(ctx, p)
+	return timedReport{report, n, time.Since(begun)}
+}
+
+// recentFailuresLocked returns the addresses of the nodes that calls avoid.
+func (p *pool) recentFailuresLocked() (addrs []string) {
+	for _, n := range p.nodes {
+		if time.Since(p.failedAt[n]) < reviewInterval {
+			addrs = append(addrs, n.addr)
+		}
+	}
+	return addrs
+}
+
+// reviewChoiceLocked looks for a nearer node in the background, if calls go to a far one and it is time. So a client
+// returns to its own site once that works again.
+func (p *pool) reviewChoiceLocked() {
+	current := p.nodes[p.current]
+	if len(p.nodes) < 2 || current.isNear() || time.Now().Before(p.nextReview) || p.lifetime.Err() != nil {
+		return
+	}
+	p.nextReview = time.Now().Add(reviewInterval)
+	failed := p.recentFailuresLocked()
+	p.reviewing.Go(func() {
+		best, works := p.findNearest(p.lifetime, failed, func(r timedReport) bool { return r.node == current })
+		p.mu.Lock()
+		defer p.mu.Unlock()
+		if works && p.nodes[p.current] == current {
+			p.current = slices.Index(p.nodes, best)
+		}
+	})
+}
