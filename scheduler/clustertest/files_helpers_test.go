@@ -29,6 +29,8 @@ type testBundle struct {
 	pieces   [][]byte
 	manifest *pb.Manifest
 	proof    *pb.LeaseProof // of its sender
+
+	cacheName, cacheScope string
 }
 
 func newTestBundle(proof *pb.LeaseProof) *testBundle {
@@ -54,7 +56,7 @@ type fileCluster struct {
 	builds     *Builds
 }
 
-func startFileCluster(t *testing.T, o Options) *fileCluster {
+func startFileCluster(t testing.TB, o Options) *fileCluster {
 	c := &fileCluster{Cluster: Start(t, o), builds: NewBuilds()}
 	c.worker, c.ci = c.NewPool("p", nil), c.NewClient("ci")
 	c.StartWorker(c.worker, "p", "w1", 4, c.builds)

@@ -126,7 +126,11 @@ func (n *Node) dialPeer(ctx context.Context, _, address string) (net.Conn, error
 	if !ok {
 		return nil, fmt.Errorf("dial %s: no node has this address", address)
 	}
-	return n.cluster.Net.dial(ctx, n.Name, to.node, to.address)
+	address = to.address
+	if route := n.cluster.options.Route; route != nil {
+		address = route(n.Name, to.node, address)
+	}
+	return n.cluster.Net.dial(ctx, n.Name, to.node, address)
 }
 
 // PassTime makes every client that is away from the node now be away for so much longer.
