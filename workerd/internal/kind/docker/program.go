@@ -3,6 +3,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -78,12 +79,16 @@ func OpenProgram(ctx context.Context, c EngineConfig) (*Program, error) {
 	if p.stepLogs, err = openStepLogs(c.Dir, maxStepLogsSize); err != nil {
 		return nil, err
 	}
-	storage, _, err := p.queryDocker(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}")
+	storage, _, err := p.queryDocker(ctx, "info", "--format", "{{.DockerRootDir}}\t{{.DriverStatus}}\t{{.Driver}}")
 	if err != nil {
 		return nil, err
 	}
 	root, driver, _ := strings.Cut(storage, "\t")
 	p.root, p.multiPlatform = root, strings.Contains(driver, "io.containerd.snapshotter")
+	if p.multiPlatform {
+		_, snapshotter, _ := strings.Cut(driver, "\t")
+		p.root = cmp.Or(p.findContainerdLayers(ctx, snapshotter), root)
+	}
 	return p, p.removeLeftoverImages(ctx, c.Dir)
 }
 

@@ -1,0 +1,55 @@
+//go:build linux
+
+package docker
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+func TestParseContainerdRoot(t *testing.T) {
+	for config, want := range map[string]string{
+		"version = 2\nroot = \"/data/containerd\"\n":       "/data/containerd",
+		"  root='/data/c d' # moved\n[grpc]\n":             "/data/c d",
+		"#root = \"/var/lib/containerd\"\n":                "",
+		"[plugins.\"some.plugin\"]\n  root = \"/other\"\n": "",
+	} {
+		if got := parseContainerdRoot(config); got != want {
+			t.Errorf("%q: %q, want %q", config, got, want)
+		}
+	}
+}
+
+func TestContainerdTellsItsSnapshotterRoot(t *testing.T) {
+	testenv.Slow(t, "starts containerd")
+	testenv.NeedRoot(t)
+	testenv.Need(t, "containerd", "containerd")
+	dir := t.TempDir()
+	socket, config := filepath.Join(dir, "sock"), filepath.Join(dir, "config.toml")
+	text := fmt.Sprintf(`version = 2
+root = "%[1]s/root"
+state = "%[1]s/state"
+disabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]
+`, dir)
+	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	daemon := exec.Command("containerd", "--config", config, "--address", socket)
+	if err := daemon.Start(); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		_ = daemon.Process.Kill() // it may have exited
+		_ = daemon.Wait()         // it was killed
+	}()
+	want := filepath.Join(dir, "root", "io.containerd.snapshotter.v1.overlayfs")
+	testenv.WaitUntil(t, "containerd to name "+want, func() bool { return askSnapshotterRoot(t.Context(), socket, "overlayfs") == want })
+	if got := askSnapshotterRoot(t.Context(), socket, "nosuch"); got != "" {
+		t.Errorf("an unknown snapshotter is in %s", got)
+	}
+}
