@@ -77,6 +77,8 @@ func (w *Worker) executeJob(a *attempt, task executor.Task, exec executor.Execut
 	ctx := phase.Start(usage.WithMeter(a.ctx, meter), durationFromMillis(a.grant.WaitedMs)+time.Since(a.granted))
 	attached := w.consoles.Open(&task, func(why *executor.CancelledError) { a.stop(why) })
 	defer attached.Close()
+	task.Disks = w.pruner.StartWatch()
+	defer task.Disks.Stop()
 	outcome, err := runExecutor(ctx, exec, task, log)
 	phases := phase.Spent(ctx)
 	if err == nil {

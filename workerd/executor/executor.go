@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/proto/pb"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/jobfiles"
 )
 
@@ -55,6 +56,10 @@ type Task struct {
 	// CheckWorker has the operator's health command run, and returns an error if that shows that the worker is
 	// broken. The command runs even if ctx has ended. Nil: there is none.
 	CheckWorker func(ctx context.Context) error
+	// Disks tells whether the build has failed on a full disk, and makes room; nil: nobody does.
+	Disks *diskspace.Watch
+	// MayRepeat is true if the job's pool would allow it another attempt.
+	MayRepeat bool
 
 	CacheLeft func(name string) // called by LeaveCache; may be nil
 
@@ -84,7 +89,7 @@ type Framed interface {
 func Standard(next Executor, worker string) Executor {
 	// Masked is the innermost layer, so that no secret is split by the layers that cut
 	// the log or insert lines into it.
-	limited := WithFiles(BlameWorker(Timed(Limited(Masked(Echoed(next))))))
+	limited := WithFiles(BlameWorker(Timed(Limited(Masked(Echoed(scanned{next}))))))
 	if _, ok := next.(Framed); ok {
 		return limited
 	}

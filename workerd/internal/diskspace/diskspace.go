@@ -22,9 +22,12 @@ func Usage(dir string) (free, size int64, err error) {
 	return disk.Free, disk.Size, nil
 }
 
+// fullBytes is the free space below which a disk counts as full.
+const fullBytes = 1 << 20
+
 // Full returns a message if a directory's disk is nearly full, which may explain an error, and ""
 // otherwise.
-func Full(dir string) string { return Shortage(dir, 1<<20) }
+func Full(dir string) string { return Shortage(dir, fullBytes) }
 
 // Shortage returns a message if a directory's disk has fewer than least bytes free for users other than
 // root, or an equally small share of its inodes. Otherwise it returns "".

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -68,25 +66,5 @@ func TestReserveOnAFullDisk(t *testing.T) {
 		if why := diskspace.Shortage(dir, 1); !strings.Contains(why, "nearly full") {
 			t.Errorf("a full disk is said to be %q", why)
 		}
-	})
-}
-
-// A disk that was full only briefly is reported too.
-func TestFullDuring(t *testing.T) {
-	disktest.Disk(t, 100<<20, func(t *testing.T, dir string) {
-		synctest.Test(t, func(t *testing.T) {
-			if diskspace.FullDuring(dir, func() {}) {
-				t.Error("an empty disk was nearly full")
-			}
-			if !diskspace.FullDuring(dir, func() {
-				file := disktest.Fill(t, dir)
-				<-time.After(time.Second)
-				if err := os.Remove(file); err != nil {
-					t.Error(err)
-				}
-			}) {
-				t.Error("a disk that was full for a second is reported as never full")
-			}
-		})
 	})
 }

@@ -41,6 +41,9 @@ type Pruner struct {
 
 	futileAt time.Time // when pruning everything last freed too little; reset once enough is free
 
+	makingRoom sync.Mutex
+	emptyings  []emptying // of the last emptyInterval
+
 	mu  sync.Mutex
 	why string
 }
@@ -136,13 +139,23 @@ func (p *Pruner) pruneByAge(ctx context.Context) {
 	if p.AwaitDeletions != nil {
 		p.AwaitDeletions(ctx)
 	}
+	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.cacheShortage(c) == "" }, time.Time{})
+}
+
+// pruneOldestFirst prunes each cache until enough returns true for it. It keeps what was used since
+// keepSince, unless that is zero.
+func (p *Pruner) pruneOldestFirst(ctx context.Context, enough func(Cache) bool, keepSince time.Time) {
 	failed := map[string]bool{}
-	for _, unused := range pruneAges {
+	for _, age := range pruneAges {
 		for _, c := range p.Caches {
-			if failed[c.Name] || p.cacheShortage(c) == "" {
+			if failed[c.Name] || enough(c) {
 				continue
 			}
-			if err := p.pruneCache(ctx, c, unused); err != nil && ctx.Err() == nil {
+			unused := age
+			if !keepSince.IsZero() {
+				unused = max(age, time.Since(keepSince))
+			}
+			if err := pruneCache(ctx, c, unused, enough); err != nil && ctx.Err() == nil {
 				p.Log.Warn("could not prune cache", "cache", c.Name, "error", err)
 				failed[c.Name] = true
 			}
@@ -150,10 +163,10 @@ func (p *Pruner) pruneByAge(ctx context.Context) {
 	}
 }
 
-func (p *Pruner) pruneCache(ctx context.Context, c Cache, unused time.Duration) error {
+func pruneCache(ctx context.Context, c Cache, unused time.Duration, enough func(Cache) bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, pruneTimeout, errors.New("it took longer than "+pruneTimeout.String()))
 	defer cancel()
-	return c.Prune(ctx, unused, func() bool { return p.cacheShortage(c) == "" })
+	return c.Prune(ctx, unused, func() bool { return enough(c) })
 }
 
 func (p *Pruner) setReason(why string, changed func()) {

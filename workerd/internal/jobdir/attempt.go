@@ -47,7 +47,23 @@ type Attempt struct {
 // Run gives an attempt its directory, and calls run, which must leave no process. Afterwards it keeps the
 // artifacts and caches of a program that has started, and removes the rest. The result is that of an
 // executor.Executor: a *jobfault.Failure from run becomes a failed build.
+//
+// If the build fails on a full disk and room can be made, Run may call run once more, with a new directory.
 func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
+	outcome, err := a.runOnce(ctx, t, out, run)
+	if err != errRunAgain {
+		return outcome, err
+	}
+	writeLine(out, "The disk was full, so this worker has removed old results and caches. Running the build again, from the start.")
+	t.Files.ForgetRun()
+	t.Disks = nil // there is no more room to make
+	return a.runOnce(ctx, t, out, run)
+}
+
+// errRunAgain means that a build has failed on a full disk, which has room now.
+var errRunAgain = errors.New("the build must run again")
+
+func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run func(*Attempt) (*pb.Outcome, error)) (*pb.Outcome, error) {
 	attempt, err := a.beginAttempt(t)
 	if err != nil {
 		return nil, err
@@ -55,11 +71,20 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	defer attempt.removeFiles()
 	t.Files.ForgetEarlierAttempt()
 	defer func() { t.Files.CloseKept(attempt.keptPlace()) }()
-	outcome, err := run(attempt)
-	if err != nil && ctx.Err() != nil {
+	outcome, runErr := run(attempt)
+	if runErr != nil && ctx.Err() != nil {
 		outcome, err = executor.Ended(ctx)
 	} else {
-		outcome, err = executor.BlameJob(outcome, err)
+		outcome, err = executor.BlameJob(outcome, runErr)
+	}
+	fullDir := attempt.findFullDisk(ctx, outcome, runErr)
+	if fullDir != "" {
+		attempt.caches.NoteFullDisk()
+	}
+	hasMadeRoom := fullDir != "" && t.Disks.MakeRoom(ctx, fullDir)
+	if hasMadeRoom && isRepeatable(t) && ctx.Err() == nil {
+		executor.CloseCaches(attempt.caches, outcome, out)
+		return nil, errRunAgain
 	}
 	hasFailed := outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED
 	end := jobfiles.WorkspaceEnd{HasStarted: attempt.hasStarted, Outcome: outcome, WasKilled: attempt.wasKilled()}
@@ -84,10 +109,10 @@ func (a *Area) Run(ctx context.Context, t executor.Task, out io.Writer, run func
 	if wantsKeeping && !isOutOfSpace {
 		t.Files.KeepDirectory(attempt.keptPlace(), out)
 	} else if wantsKeeping {
-		_, _ = fmt.Fprintln(out, "\nThe job's directory is not kept, since the disk is full") // the last line reports a broken log
+		writeLine(out, "The job's directory is not kept, since the disk is full")
 	}
-	if isOutOfSpace && t.Files.MakeRoom() {
-		_, _ = fmt.Fprintln(out, "\nCaches: the disk was full, so this worker has removed its idle caches; the job may fit now") // the last line reports a broken log
+	if hasMadeRoom {
+		writeLine(out, "The disk was full, so this worker has removed old results and caches. The job may fit now.")
 	}
 	return outcome, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/proto/reason"
 	"github.com/weirbuild/weir/workerd/internal/artifacts"
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
 	"github.com/weirbuild/weir/workerd/internal/phase"
 )
 
@@ -34,11 +35,11 @@ type Artifacts struct {
 
 // PackArtifacts packs the files that the job's patterns match. None of its processes may be left. A
 // *jobfault.Failure says why the artifacts cannot be kept.
-func (a *Attempt) PackArtifacts(ctx context.Context, from Tree) (*Artifacts, error) {
+func (a *Attempt) PackArtifacts(ctx context.Context, from Tree, disks *diskspace.Watch) (*Artifacts, error) {
 	defer phase.Begin(ctx, phase.Uploading)()
 	request := a.describeArtifacts(from)
 	packed, err := artifacts.Pack(ctx, request)
-	if syserr.IsDiskFull(err) && a.MakeRoom() {
+	if syserr.IsDiskFull(err) && disks.MakeRoom(ctx, a.manager.cfg.Dir) {
 		packed, err = artifacts.Pack(ctx, request)
 	}
 	if err == nil {

@@ -17,6 +17,13 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/helddir"
 )
 
+// NoteFullDisk tells Close that the build has failed on a full disk, which may have room again.
+func (c *Caches) NoteFullDisk() {
+	if c != nil {
+		c.wasDiskFull = true
+	}
+}
+
 // Close takes the caches back, once none of the job's processes is left. outcome is nil if the program did
 // not end by itself.
 func (c *Caches) Close(outcome *pb.Outcome, log io.Writer) {
@@ -175,7 +182,7 @@ func (c *Caches) checkMayKeepChanges(o *openCache, outcome *pb.Outcome) error {
 		return errors.New("the build was stopped after it had changed it")
 	case o.inCheckout != "":
 		return errors.New("the build failed after it had changed it")
-	case diskspace.Full(c.attempt.manager.cfg.Dir) != "":
+	case c.wasDiskFull || diskspace.Full(c.attempt.manager.cfg.Dir) != "":
 		return errors.New("the disk was full")
 	}
 	return nil

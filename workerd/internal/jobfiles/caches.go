@@ -25,6 +25,8 @@ type Caches struct {
 	attempt *Attempt
 	place   Place
 	open    []*openCache
+
+	wasDiskFull bool
 }
 
 // Mount is a directory of the host that belongs at a path in the container.

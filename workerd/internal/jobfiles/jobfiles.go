@@ -132,20 +132,15 @@ func (a *Attempt) Finish(succeeded bool) {
 	}
 }
 
-// MakeRoom removes this worker's idle caches, after the attempt has run out of disk space. It reports
-// whether there were any.
-func (a *Attempt) MakeRoom() bool {
+// ForgetRun prepares for another run of the build, after one whose caches are closed.
+func (a *Attempt) ForgetRun() {
 	if a == nil {
-		return false
+		return
 	}
-	store := a.manager.store
-	if idle, _ := store.FindIdle(func(c *copies.Copy) bool { return !c.IsRetired }); idle == nil {
-		return false
-	}
-	if err := store.Prune(context.Background(), time.Now().Add(time.Hour), func() bool { return false }); err != nil {
-		a.manager.cfg.Log.Warn("could not remove idle caches from a full disk", "error", err)
-	}
-	return true
+	a.update, a.cacheDirs = nil, nil
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.saves = nil
 }
 
 // LeftCache names a cache that the attempt has left on this worker; "": none.

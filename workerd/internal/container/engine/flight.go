@@ -154,7 +154,7 @@ func (e *Engine) produceResult(ctx context.Context, s Step, f *flight) (result, 
 	began := time.Now()
 	r, err := s.produceInto(ctx, draft.Dir(), log)
 	r.Base, r.Created = s.Base, began
-	if err = withDiskError(err, log.fileError(), draft.Dir()); err != nil {
+	if err = withDiskError(err, log.fileError(), e.dir); err != nil {
 		return r, errors.Join(err, e.holdFailedTree(f, draft))
 	}
 	if err := draft.Commit(); err != nil {
@@ -169,7 +169,9 @@ func withDiskError(err, fault error, dir string) error {
 	var failure *jobfault.Failure
 	switch {
 	case errors.As(err, &failure) && full != "":
-		return &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted, MemoryKill: failure.MemoryKill}
+		return &diskspace.FullError{Dir: dir, Err: &jobfault.Failure{Text: failure.Text + "; " + full, ExitCode: failure.ExitCode, NotStarted: failure.NotStarted, MemoryKill: failure.MemoryKill}}
+	case diskspace.IsFull(err):
+		return &diskspace.FullError{Dir: dir, Err: err}
 	case fault != nil && failure != nil: // the command may have been killed because of that
 		return fmt.Errorf("keep the step's log: %w; %v", fault, err)
 	case fault != nil:

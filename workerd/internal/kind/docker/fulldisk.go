@@ -16,14 +16,15 @@ import (
 type fullDiskReporter struct{ Engine }
 
 // Build implements Engine.
-func (e fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) (err error) {
+func (e fullDiskReporter) Build(ctx context.Context, r Request, out io.Writer) error {
 	dir := e.Dir()
 	if dir == "" {
 		return e.Engine.Build(ctx, r, out)
 	}
-	full := diskspace.FullDuring(dir, func() { err = e.Engine.Build(ctx, r, out) })
-	var failure *jobfault.Failure
-	if full && errors.As(err, &failure) {
+	watch := diskspace.StartWatch(dir)
+	defer watch.Stop()
+	err := e.Engine.Build(ctx, r, out)
+	if failure, ok := errors.AsType[*jobfault.Failure](err); ok && watch.WasNearlyFull() {
 		failure.Text += "; the disk of " + dir + " was nearly full during the build"
 	}
 	return err

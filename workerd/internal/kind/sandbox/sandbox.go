@@ -177,6 +177,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 	if err != nil {
 		return nil, err
 	}
+	t.Disks.NoteUse(c.Root())
 	outcome = executor.OnDisk(outcomeOf(exit, append(around.listImages(), c.Name)), cmp.Or(exit.DiskFull, diskspace.Full(a.Dir)))
 	if exit.Code != 0 {
 		around.addLostService(ctx, outcome)

@@ -1,0 +1,48 @@
+package diskspace
+
+import (
+	"bytes"
+	"io"
+)
+
+// complaints are what Unix and Windows say of a full disk, without the first letter, whose case varies.
+var complaints = [][]byte{[]byte("o space left on device"), []byte("ot enough space on the disk")}
+
+// longestComplaint is at least the length of each of the complaints.
+const longestComplaint = 32
+
+func isComplaint(text []byte) bool {
+	for _, complaint := range complaints {
+		if bytes.Contains(text, complaint) {
+			return true
+		}
+	}
+	return false
+}
+
+// ScanOutput returns a writer that passes a build's output on, and notes if it says that a disk is full.
+func (w *Watch) ScanOutput(out io.Writer) io.Writer {
+	if w == nil {
+		return out
+	}
+	return &complaintScanner{watch: w, to: out}
+}
+
+type complaintScanner struct {
+	watch *Watch
+	to    io.Writer
+	tail  []byte // the end of the earlier output, since a complaint may span writes
+}
+
+func (s *complaintScanner) Write(p []byte) (int, error) {
+	s.tail = append(s.tail, p[:min(len(p), longestComplaint)]...)
+	if isComplaint(s.tail) || isComplaint(p) {
+		s.watch.noteComplaint()
+	}
+	last := s.tail
+	if len(p) > longestComplaint {
+		last = p
+	}
+	s.tail = append(s.tail[:0], last[max(0, len(last)-longestComplaint):]...)
+	return s.to.Write(p)
+}

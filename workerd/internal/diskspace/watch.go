@@ -1,0 +1,167 @@
+package diskspace
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/weirbuild/weir/internal/fsutil"
+)
+
+const (
+	// sampleInterval is how often a Watch looks at its disks. nearlyFull is more than can be written in
+	// that time: files that fill a disk are often deleted a moment later.
+	sampleInterval = 50 * time.Millisecond
+	nearlyFull     = 64 << 20
+	// failureDelay is how long a build may take to clean up and fail, once its disk was full.
+	failureDelay = 5 * time.Second
+)
+
+// FullError marks an error that came while the disk of Dir was full. It adds nothing to the message.
+type FullError struct {
+	Dir string
+	Err error
+}
+
+func (e *FullError) Error() string { return e.Err.Error() }
+func (e *FullError) Unwrap() error { return e.Err }
+
+// Watch observes disks during a build, to tell afterwards whether it has failed for lack of space. A nil
+// Watch finds nothing, and makes no room.
+type Watch struct {
+	began time.Time
+	stop  func()
+
+	pruner      *Pruner // nil: it cannot make room
+	hasMadeRoom bool
+
+	mu    sync.Mutex
+	disks []*watchedDisk
+	// hasComplaint is true if the build has said that a disk is full. Alone, that proves nothing.
+	hasComplaint bool
+}
+
+type watchedDisk struct {
+	dir     string
+	atStart room
+	// lowMark is the free space below which the disk counts as nearly full. On a disk that is short from the
+	// start, the build must use up half of the rest.
+	lowMark       int64
+	isUsed        bool // by the build
+	wasNearlyFull bool
+	fullAt        time.Time // when it was last seen full
+}
+
+// StartWatch watches the disks of some directories until Stop is called.
+func StartWatch(dirs ...string) *Watch {
+	w := &Watch{began: time.Now()}
+	for _, dir := range dirs {
+		free, _, err := Usage(dir)
+		if err == nil && w.findDisk(dir) == nil { // the disk's users report errors
+			w.disks = append(w.disks, &watchedDisk{dir: dir, atStart: measureRoom(dir), lowMark: max(fullBytes, min(free/2, nearlyFull))})
+		}
+	}
+	done := make(chan struct{})
+	var sampling sync.WaitGroup
+	sampling.Go(func() {
+		tick := time.NewTicker(sampleInterval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+				w.sampleDisks()
+			}
+		}
+	})
+	w.stop = func() {
+		close(done)
+		sampling.Wait()
+	}
+	return w
+}
+
+// Stop ends the watch.
+func (w *Watch) Stop() { w.stop() }
+
+func (w *Watch) findDisk(dir string) *watchedDisk {
+	i := slices.IndexFunc(w.disks, func(d *watchedDisk) bool { return fsutil.IsSameDisk(d.dir, dir) })
+	if i < 0 {
+		return nil
+	}
+	return w.disks[i]
+}
+
+func (w *Watch) sampleDisks() {
+	for _, d := range w.disks {
+		if Shortage(d.dir, d.lowMark) == "" {
+			continue
+		}
+		isFull := Full(d.dir) != ""
+		w.mu.Lock()
+		d.wasNearlyFull = true
+		if isFull {
+			d.fullAt = time.Now()
+		}
+		w.mu.Unlock()
+	}
+}
+
+func (w *Watch) noteComplaint() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.hasComplaint = true
+}
+
+// NoteUse notes that the build writes to a directory, and looks at the disks at once.
+func (w *Watch) NoteUse(dir string) {
+	if w == nil {
+		return
+	}
+	w.sampleDisks()
+	if d := w.findDisk(dir); d != nil {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		d.isUsed = true
+	}
+}
+
+// WasNearlyFull reports whether a disk was nearly full at some time.
+func (w *Watch) WasNearlyFull() bool {
+	w.sampleDisks()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.disks, func(d *watchedDisk) bool { return d.wasNearlyFull })
+}
+
+// FindFullDisk returns a directory on the disk whose lack of space explains why the build has just failed, or
+// "". err is the build's error, if it has one. A disk is to blame if
+//
+//   - a FullError names it,
+//   - the build uses it, and it was full in the last seconds, or
+//   - it was nearly full at some time, and the build or its error says that there was no space.
+func (w *Watch) FindFullDisk(err error) string {
+	if w == nil {
+		return ""
+	}
+	if full, ok := errors.AsType[*FullError](err); ok {
+		return full.Dir
+	}
+	w.sampleDisks()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range w.disks {
+		if d.isUsed && time.Since(d.fullAt) < failureDelay {
+			return d.dir
+		}
+	}
+	hasComplaint := w.hasComplaint || IsFull(err) || (err != nil && isComplaint([]byte(err.Error())))
+	for _, d := range w.disks {
+		if d.wasNearlyFull && hasComplaint {
+			return d.dir
+		}
+	}
+	return ""
+}

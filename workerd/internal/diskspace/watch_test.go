@@ -1,0 +1,59 @@
+//go:build linux
+
+package diskspace_test
+
+import (
+	"errors"
+	"io"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/weirbuild/weir/workerd/internal/diskspace"
+	"github.com/weirbuild/weir/workerd/internal/diskspace/disktest"
+)
+
+func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
+	const complaint = "cc: write error: No space left on device\n"
+	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
+		for name, c := range map[string]struct {
+			isUsed, fills bool
+			output        string
+			runsOn        time.Duration // after the disk has room again
+			err           error
+			isBlamed      bool
+		}{
+			"words on a disk with room":       {isUsed: true, output: complaint},
+			"full just before the end":        {isUsed: true, fills: true, runsOn: time.Second, isBlamed: true},
+			"full long before the end":        {isUsed: true, fills: true, runsOn: time.Minute},
+			"full long before, with words":    {isUsed: true, fills: true, runsOn: time.Minute, output: complaint, isBlamed: true},
+			"full long before, with an error": {fills: true, runsOn: time.Minute, err: errors.New("git: " + complaint), isBlamed: true},
+			"another build's disk":            {fills: true},
+			"an error that names the disk":    {err: &diskspace.FullError{Dir: dir, Err: io.EOF}, isBlamed: true},
+		} {
+			synctest.Test(t, func(t *testing.T) {
+				w := diskspace.StartWatch(dir)
+				defer w.Stop()
+				if c.fills {
+					filler := disktest.Fill(t, dir)
+					<-time.After(time.Second)
+					if err := os.Remove(filler); err != nil {
+						t.Fatal(err)
+					}
+				}
+				out := w.ScanOutput(io.Discard)
+				for _, b := range []byte(c.output) {
+					_, _ = out.Write([]byte{b})
+				}
+				<-time.After(c.runsOn)
+				if c.isUsed {
+					w.NoteUse(dir)
+				}
+				if got := w.FindFullDisk(c.err); (got == dir) != c.isBlamed || w.WasNearlyFull() != c.fills {
+					t.Errorf("%s: the full disk is %q, and nearly full is %v", name, got, w.WasNearlyFull())
+				}
+			})
+		}
+	})
+}
