@@ -31,8 +31,8 @@ yes "$WEIR_JOB_ID $WEIR_ATTEMPT $(seq -s ' ' "$6")" | head -c "$5" >out/data
 chmod 750 out/data; chmod 640 out/origin; ln -s data out/link
 `
 
-// linesAboutFiles are what a worker adds to the log of such a build.
-var linesAboutFiles = regexp.MustCompile(`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |Time: |\n?Cache |Caches: ).*\n`)
+// linesAboutFiles are what a worker adds to the log of such a build. An outage adds a line for each node, and advice.
+var linesAboutFiles = regexp.MustCompile(`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
 
 var numberLine = func() string {
 	var line strings.Builder

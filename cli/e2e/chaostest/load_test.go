@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -45,6 +46,9 @@ func expectedLog(job uint64, worker string) string {
 func isExpectedLog(log string, job uint64, worker string) bool {
 	return linesAboutFiles.ReplaceAllString(log, "") == expectedLog(job, worker)
 }
+
+// buildOutput matches the lines that the build itself writes.
+var buildOutput = regexp.MustCompile(`(?m)^\d+ (first|second) \d+\n`)
 
 // load runs clients that submit, follow, cancel and read jobs, and records every response.
 type load struct {

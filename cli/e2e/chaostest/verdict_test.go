@@ -218,6 +218,6 @@ func (v *verdict) checkLog(j *pb.Job) {
 		v.recordViolation(logIncomplete, "for the client that followed job %d, it ended with %q: %v", j.Id, f.logEnd, a)
 	}
 	if err != nil || !isExpectedLog(logs[a.Number], j.Id, a.Worker) {
-		v.recordViolation(logIncomplete, "job %d has %d bytes, %v: %v", j.Id, len(logs[a.Number]), err, a)
+		v.recordViolation(logIncomplete, "job %d has %d bytes, %v: %v\n%s", j.Id, len(logs[a.Number]), err, a, buildOutput.ReplaceAllString(logs[a.Number], ""))
 	}
 }
