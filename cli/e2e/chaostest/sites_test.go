@@ -56,7 +56,7 @@ func (w *world) prepareSites(c *local.Config) {
 	w.startWAN()
 	c.Profile, c.Flags = "wan", []string{"--snapshot-entries", fmt.Sprint(snapshotEntries)}
 	for _, n := range nodes {
-		c.NodeFlags[n] = append(c.NodeFlags[n], "--zone", siteOf[n])
+		c.NodeFlags[n] = []string{"--zone", siteOf[n]} // all use bolt: a leader with wal has served entries that it had compacted
 	}
 }
 

@@ -106,17 +106,22 @@ func (s injection) startBehindSlowLine(n *local.Node) {
 	s.startNode(n)
 }
 
-// awaitLogLine calls cause, and waits until a node logs a text.
+// awaitLogLine calls cause, and waits until a node logs a text about the snapshot that it gets.
 func (w *world) awaitLogLine(n *local.Node, text string, cause func()) {
 	before, err := os.Stat(n.Process.Log)
 	w.must(err)
 	cause()
 	w.waitFor(func() error {
+		isReady := w.status(n).Ready
 		log, err := os.ReadFile(n.Process.Log)
-		if err == nil && !bytes.Contains(log[before.Size():], []byte(text)) {
-			return fmt.Errorf("%s has not logged %q", n.Name, text)
+		switch {
+		case err != nil || bytes.Contains(log[before.Size():], []byte(text)):
+			return err
+		case isReady:
+			w.t.Logf("%s has caught up without a snapshot", n.Name)
+			return nil
 		}
-		return err
+		return fmt.Errorf("%s has not logged %q", n.Name, text)
 	})
 }
 
