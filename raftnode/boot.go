@@ -154,18 +154,22 @@ func decideNewCluster(self Peer, expect int, empty []Peer, silent int) bootstrap
 	return bootstrapDecision{make: empty}
 }
 
+// answerSeparator precedes each answer in the text of describeWait.
+const answerSeparator = "; "
+
 // describeWait returns the reason for waiting, followed by the answer of each node.
 func describeWait(waits string, answers []helloAnswer) string {
 	var b strings.Builder
 	b.WriteString(waits)
 	for _, a := range answers {
+		b.WriteString(answerSeparator)
 		switch code := status.Code(a.err); {
 		case a.err == nil:
-			fmt.Fprintf(&b, "; %s says %q", cmp.Or(a.peer, Peer{Address: a.address}), a.says)
+			fmt.Fprintf(&b, "%s says %.500q", cmp.Or(a.peer, Peer{Address: a.address}), a.says)
 		case code == codes.Unavailable || code == codes.DeadlineExceeded:
-			fmt.Fprintf(&b, "; cannot reach %s: %s", a.address, client.Brief(a.err))
+			fmt.Fprintf(&b, "cannot reach %s: %s", a.address, client.Brief(a.err))
 		default:
-			fmt.Fprintf(&b, "; %s refused: %s", a.address, status.Convert(a.err).Message())
+			fmt.Fprintf(&b, "%s refused: %s", a.address, status.Convert(a.err).Message())
 		}
 	}
 	return b.String()

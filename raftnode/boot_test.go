@@ -421,3 +421,16 @@ func removedNodeSaysSo(t *testing.T, down bool) {
 	c.propose("b")
 	c.nodes = append(c.nodes, gone)
 }
+
+// Two nodes without a leader ask each other again and again, and each reports the other's answer.
+func TestReportsOfWaitingNodesDoNotGrow(t *testing.T) {
+	s := Status{ClusterID: "c1", State: "follower"}
+	var reports []string
+	for range 3 {
+		s.Why = describeWait("joining cluster c1", []helloAnswer{{address: "n2:7000", says: statusLine(s)}})
+		reports = append(reports, s.Why)
+	}
+	if reports[2] != reports[1] {
+		t.Errorf("the reports are %q", reports)
+	}
+}

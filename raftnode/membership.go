@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -65,7 +66,8 @@ func statusLine(s Status) string {
 	case s.State == "joining" || s.State == "waiting":
 		return fmt.Sprintf("empty, joining cluster %s", s.ClusterID)
 	default:
-		return fmt.Sprintf("%s of cluster %s, not ready: %s", s.State, s.ClusterID, s.Why)
+		why, _, _ := strings.Cut(s.Why, answerSeparator)
+		return fmt.Sprintf("%s of cluster %s, not ready: %s", s.State, s.ClusterID, why)
 	}
 }
 
