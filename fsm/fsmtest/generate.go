@@ -57,7 +57,14 @@ func (g *Generator) Next(s *fsm.State) *pb.Command {
 }
 
 // setAutopilot sometimes asks for too few voters.
-func (g *Generator) setAutopilot(*fsm.State) *pb.Command { return SetAutopilot(2+g.r.Uint32N(4), "a") }
+func (g *Generator) setAutopilot(*fsm.State) *pb.Command {
+	c := SetAutopilot(2+g.r.Uint32N(4), "a")
+	if g.oneIn(2) {
+		settings := c.GetSetAutopilot().Settings
+		settings.LeaderZone, settings.LeaderZones = new("b"), []string{"b", "a"}
+	}
+	return c
+}
 
 // setWebURL sometimes uses an invalid URL.
 func (g *Generator) setWebURL(*fsm.State) *pb.Command {
@@ -253,6 +260,9 @@ func (g *Generator) finishAttempt(s *fsm.State) *pb.Command {
 	c := Finish(id, g.pickHolder(j), kinds[g.r.IntN(len(kinds))])
 	c.GetFinishAttempt().GetOutcome().ExitCode = int32(g.r.IntN(2) * 7)
 	c.GetFinishAttempt().GetOutcome().Message = g.randomName("because ", 3)
+	if g.oneIn(3) {
+		c.GetFinishAttempt().GetOutcome().Usage = &pb.Usage{PeakMemoryBytes: g.r.Int64N(1 << 30), CpuMs: g.r.Int64N(60_000)}
+	}
 	return c
 }
 

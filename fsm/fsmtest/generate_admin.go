@@ -40,8 +40,8 @@ func (g *Generator) randomPoolConfig() *pb.PoolConfig {
 		MaxQueued: int64(g.r.IntN(40)), MaxQueuedPerClient: int64(g.r.IntN(20)), KeepJobs: int64(g.r.IntN(10)),
 		KeepForMs: int64(g.r.IntN(3600 * 1000)), CachedCostMs: int64(g.r.IntN(20_000)), UncachedCostMs: int64(g.r.IntN(1_000_000)) - 1000,
 		Learn: pb.Switch(g.r.IntN(3)), Steal: pb.Switch(g.r.IntN(3)), Shares: pb.ShareRule(g.r.IntN(3)),
-		ReserveMemory: pb.Switch(g.r.IntN(3)),
-		WaitLimitMs:   int64(g.r.IntN(2) * g.r.IntN(60_000)), MaxUrgentPerHour: int64(g.r.IntN(6)),
+		ReserveMemory: pb.Switch(g.r.IntN(3)), HoldBack: pb.Switch(g.r.IntN(3)),
+		WaitLimitMs: int64(g.r.IntN(2) * g.r.IntN(60_000)), MaxUrgentPerHour: int64(g.r.IntN(6)),
 		MaxUrgentPerHourTotal: int64(g.r.IntN(2) * g.r.IntN(9)),
 		MaxRunning:            int64(g.r.IntN(3) / 2 * g.r.IntN(8)), MaxRunningPerClient: int64(g.r.IntN(3) / 2 * g.r.IntN(4)), WideAfterMs: int64(g.r.IntN(2)),
 	}
