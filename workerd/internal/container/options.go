@@ -20,9 +20,11 @@ type Options struct {
 	Limits   Limits `json:",omitzero"` // a command may succeed under limits and yet produce less
 	ShmBytes int64  `json:",omitzero"` // the size of /dev/shm; 0: the default
 	Pull     bool   `json:"-"`         // resolve the tags of base images again
+
+	IsMemoryReserved bool `json:"-"` // the cluster has set Limits.Memory aside
 }
 
 // OptionsOf returns a job's options.
-func OptionsOf(job *pb.JobSpec) Options {
-	return Options{Limits: cgroup.LimitsOf(job), ShmBytes: job.GetShmBytes(), Pull: job.GetPull()}
+func OptionsOf(job *pb.JobSpec, isMemoryReserved bool) Options {
+	return Options{Limits: cgroup.LimitsOf(job), ShmBytes: job.GetShmBytes(), Pull: job.GetPull(), IsMemoryReserved: isMemoryReserved}
 }

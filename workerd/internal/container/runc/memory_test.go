@@ -35,13 +35,14 @@ func TestMemoryOfContainers(t *testing.T) {
 	} {
 		command := container.Command{Argv: []string{"/bin/sh", "-c", "cat /proc/self/oom_score_adj; " + c.text}, Env: []string{"PATH=/bin"}, Dir: "/"}
 		command.Limits.Memory = c.limit << 20
+		command.IsMemoryReserved = c.limit == 128
 		meter := new(usage.Meter)
 		var out bytes.Buffer
 		exit, err := s.Run(usage.WithMeter(t.Context(), meter), root, command, &out)
 		if err != nil || exit.MemoryKill() != c.kill || (exit.Code != 0) != exit.HadMemoryKill() {
 			t.Errorf("%s within %d MiB: %+v, %v, %q; want %v", c.text, c.limit, exit, err, &out, c.kill)
 		}
-		if !strings.HasPrefix(out.String(), fmt.Sprintln(supervise.JobOOMScore(c.limit > 0))) {
+		if !strings.HasPrefix(out.String(), fmt.Sprintln(supervise.JobOOMScore(c.limit > 0, command.IsMemoryReserved))) {
 			t.Errorf("the score within %d MiB: %q", c.limit, &out)
 		}
 		used := meter.Total()

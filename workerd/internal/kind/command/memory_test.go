@@ -127,8 +127,14 @@ func TestMemoryScores(t *testing.T) {
 			return
 		}
 		spec.Limits = &pb.Limits{MemoryBytes: 64 << 20}
-		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(true)) {
+		if o, log := run(t, e, spec); log != fmt.Sprintln(supervise.JobOOMScore(true, false)) {
 			t.Errorf("with a request: %v, %q", o, log)
+		}
+		reserved := task(spec)
+		reserved.MemoryReserved = true
+		var log strings.Builder
+		if o, err := e.Run(t.Context(), reserved, &log); log.String() != fmt.Sprintln(supervise.JobOOMScore(true, true)) {
+			t.Errorf("with a reservation: %v, %v, %q", o, err, &log)
 		}
 	})
 }

@@ -93,7 +93,7 @@ func (e *Executor) runJob(ctx context.Context, a *jobdir.Attempt, based func(str
 	if err := a.Prepare(ctx, jobdir.Contents{Dir: job.GetDir(), DirTitle: "the build context (--dir)", WithoutGit: !job.GetIncludeGit()}, out); err != nil {
 		return "", err
 	}
-	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
+	r := Request{Context: a.WorkingDir(), KeepsOrder: t.Files.HasUploadTimes(), Job: job, Options: container.OptionsOf(t.Spec, t.MemoryReserved), Sources: describeSources(t.Spec), Passed: e.area.Passed, OnBaseImage: based,
 		CacheScope: e.scopeOf(t), Kill: t.Kill, Grace: func(cause error) time.Duration { return executor.Grace(cause, e.cfg.Grace) }}
 	var err error
 	if r.Scratch, err = a.Scratch("engine"); err != nil {

@@ -115,7 +115,7 @@ func (e *Executor) runInContainer(ctx context.Context, a *jobdir.Attempt, own *l
 		return nil, err
 	}
 	out = around.log
-	options := container.OptionsOf(t.Spec)
+	options := container.OptionsOf(t.Spec, t.MemoryReserved)
 	c, err := e.cfg.Engine.Prepare(ctx, engine.ImageRequest{Ref: job.GetImage(), Logins: own, Options: options}, out)
 	if err != nil {
 		return nil, err

@@ -109,7 +109,7 @@ func (e *Executor) openSurroundings(ctx context.Context, a *jobdir.Attempt, netw
 		s.names = append(s.names, wanted.GetName())
 	}
 	for _, wanted := range ordered { // one after another, so that the messages about their images do not mix
-		if err := s.startService(ctx, e.cfg.Engine, wanted, a.Task.Spec, own); err != nil {
+		if err := s.startService(ctx, e.cfg.Engine, wanted, container.OptionsOf(a.Task.Spec, a.Task.MemoryReserved), own); err != nil {
 			return s, err
 		}
 	}
@@ -153,7 +153,7 @@ func (s *surroundings) stopServices() {
 }
 
 // startService returns when the service's container can start, or only waits for other services.
-func (s *surroundings) startService(ctx context.Context, containers Engine, wanted *pb.Service, job *pb.JobSpec, own *logins.Set) error {
+func (s *surroundings) startService(ctx context.Context, containers Engine, wanted *pb.Service, options container.Options, own *logins.Set) error {
 	v := &service{name: wanted.GetName(), output: sidelog.NewTail(shownLines),
 		prepared: make(chan struct{}), started: make(chan struct{}), ready: make(chan struct{}),
 		late: make(chan struct{}), silent: make(chan struct{}), ended: make(chan struct{})}
@@ -162,7 +162,7 @@ func (s *surroundings) startService(ctx context.Context, containers Engine, want
 			v.after = append(append(v.after, other), other.after...)
 		}
 	}
-	r := engine.ImageRequest{Ref: wanted.GetImage(), Logins: own, Options: container.OptionsOf(job)}
+	r := engine.ImageRequest{Ref: wanted.GetImage(), Logins: own, Options: options}
 	s.log.Note(fmt.Sprintf("[starting service %s]", v.name))
 	s.running.Go(func() {
 		defer close(v.ended)
