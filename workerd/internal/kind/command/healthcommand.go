@@ -2,6 +2,7 @@ package command
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/weirbuild/weir/proto/pb"
@@ -10,14 +11,21 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/sidelog"
 )
 
+// killedExitCode is how a shell reports that SIGKILL has ended its command.
+const killedExitCode = 128 + 9
+
 // RunHealthCommand runs the operator's check like a job without a source. If it fails, the error is a
-// *health.CommandError with its last line.
+// *health.CommandError with its last line. A check that was killed has given no verdict, and returns another error.
 func (e *Executor) RunHealthCommand(ctx context.Context, program, pool string) error {
 	t := executor.Task{Lease: executor.HealthcheckLease, Job: "healthcheck", Attempt: 1, Pool: pool, Spec: &pb.JobSpec{}}
+	t.MemoryReserved = true // the kernel takes a greedy build before the check
 	output := sidelog.NewTail(1)
 	o, err := e.RunProgram(ctx, t, executor.Program{Argv: []string{program}}, output)
 	if err != nil || o.Kind == pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		return err
+	}
+	if o.MemoryKill != pb.MemoryKill_MEMORY_KILL_UNSPECIFIED || o.Signal == "SIGKILL" || o.ExitCode == killedExitCode {
+		return errors.New(o.Message)
 	}
 	if last := strings.TrimSpace(output.String()); last != "" {
 		return &health.CommandError{Reason: last}
