@@ -14,8 +14,6 @@ const (
 	// that time: files that fill a disk are often deleted a moment later.
 	sampleInterval = 50 * time.Millisecond
 	nearlyFull     = 64 << 20
-	// failureDelay is how long a build may take to clean up and fail, once its disk was full.
-	failureDelay = 5 * time.Second
 )
 
 // FullError marks an error that came while the disk of Dir was full. It adds nothing to the message.
@@ -48,9 +46,8 @@ type watchedDisk struct {
 	// lowMark is the free space below which the disk counts as nearly full. On a disk that is short from the
 	// start, the build must use up half of the rest.
 	lowMark       int64
-	isUsed        bool // by the build
 	wasNearlyFull bool
-	fullAt        time.Time // when it was last seen full
+	wasFullInUse  bool // at a call of NoteUse
 }
 
 // StartWatch watches the disks of some directories until Stop is called.
@@ -99,12 +96,8 @@ func (w *Watch) sampleDisks() {
 		if Shortage(d.dir, d.lowMark) == "" {
 			continue
 		}
-		isFull := Full(d.dir) != ""
 		w.mu.Lock()
 		d.wasNearlyFull = true
-		if isFull {
-			d.fullAt = time.Now()
-		}
 		w.mu.Unlock()
 	}
 }
@@ -115,16 +108,17 @@ func (w *Watch) noteComplaint() {
 	w.hasComplaint = true
 }
 
-// NoteUse notes that the build writes to a directory, and looks at the disks at once.
+// NoteUse is called when the build has stopped writing to a directory, before its files there are removed.
 func (w *Watch) NoteUse(dir string) {
 	if w == nil {
 		return
 	}
 	w.sampleDisks()
 	if d := w.findDisk(dir); d != nil {
+		isFull := Full(dir) != ""
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		d.isUsed = true
+		d.wasFullInUse = d.wasFullInUse || isFull
 	}
 }
 
@@ -140,7 +134,7 @@ func (w *Watch) WasNearlyFull() bool {
 // "". err is the build's error, if it has one. A disk is to blame if
 //
 //   - a FullError names it,
-//   - the build uses it, and it was full in the last seconds, or
+//   - the build has used it, and it was still full when the build stopped, or
 //   - it was nearly full at some time, and the build or its error says that there was no space.
 func (w *Watch) FindFullDisk(err error) string {
 	if w == nil {
@@ -153,7 +147,7 @@ func (w *Watch) FindFullDisk(err error) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, d := range w.disks {
-		if d.isUsed && time.Since(d.fullAt) < failureDelay {
+		if d.wasFullInUse {
 			return d.dir
 		}
 	}

@@ -19,13 +19,15 @@ func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
 	disktest.Disk(t, 8<<20, func(t *testing.T, dir string) {
 		for name, c := range map[string]struct {
 			isUsed, fills bool
+			staysFull     bool // until the build has stopped
 			output        string
 			runsOn        time.Duration // after the disk has room again
 			err           error
 			isBlamed      bool
 		}{
 			"words on a disk with room":       {isUsed: true, output: complaint},
-			"full just before the end":        {isUsed: true, fills: true, runsOn: time.Second, isBlamed: true},
+			"full at the end":                 {isUsed: true, fills: true, staysFull: true, isBlamed: true},
+			"full just before the end":        {isUsed: true, fills: true, runsOn: time.Second},
 			"full long before the end":        {isUsed: true, fills: true, runsOn: time.Minute},
 			"full long before, with words":    {isUsed: true, fills: true, runsOn: time.Minute, output: complaint, isBlamed: true},
 			"full long before, with an error": {fills: true, runsOn: time.Minute, err: errors.New("git: " + complaint), isBlamed: true},
@@ -38,6 +40,9 @@ func TestWatchBlamesADiskOnlyWithEvidence(t *testing.T) {
 				if c.fills {
 					filler := disktest.Fill(t, dir)
 					<-time.After(time.Second)
+					if c.staysFull {
+						w.NoteUse(dir)
+					}
 					if err := os.Remove(filler); err != nil {
 						t.Fatal(err)
 					}

@@ -10,10 +10,10 @@ import (
 )
 
 // isRepeatable reports whether a job may be run again without anybody asking for that. One that a person may
-// have typed into, or that works in a kept directory, may not.
+// have typed into, or that works in a kept directory, may not. Nor may one with a concurrency key, such as a deployment.
 func isRepeatable(t executor.Task) bool {
 	spec := t.Spec
-	return t.MayRepeat && !spec.GetStreams() && !spec.GetAllowShell() && spec.GetWorkspace() == nil && spec.GetReopens() == 0
+	return t.MayRepeat && t.IsRepeatable() && !spec.GetAllowShell() && spec.GetReopens() == 0 && spec.GetConcurrency().GetKey() == ""
 }
 
 // findFullDisk returns a directory on the full disk on which a build has failed, or "".

@@ -72,9 +72,9 @@ func (e *Executor) Run(ctx context.Context, t executor.Task, out io.Writer) (*pb
 		return executor.Failed("%s", err), nil
 	}
 	return e.area.Run(ctx, t, out, func(a *jobdir.Attempt) (*pb.Outcome, error) {
-		t.Disks.NoteUse(e.cfg.Engine.Dir())
 		var bases []string
 		output, err := e.runJob(ctx, a, func(image string) { bases = append(bases, image) }, out)
+		t.Disks.NoteUse(e.cfg.Engine.Dir())
 		if failure, ok := errors.AsType[*jobfault.Failure](err); ok {
 			own, _ := logins.Of(t.Secrets) // if they are invalid, the failure says so
 			return nil, &jobfault.Failure{Text: addLoginAdvice(err, failure, own), ExitCode: failure.ExitCode}
