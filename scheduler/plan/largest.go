@@ -10,7 +10,8 @@ import (
 
 // A job with a request runs only on workers that give it as much as any can. If some worker satisfies the
 // request, the job waits for such a one. Otherwise it runs on the largest, so no request is too large to
-// run. Workers count while they are connected, even if they take no jobs, and for returnGrace afterwards.
+// run. Workers count while they are connected, and for returnGrace afterwards. One that takes no jobs counts only if
+// it is known to satisfy the request.
 
 // returnGrace is how long, in ms, jobs wait for a larger worker that has lost its connection or its leader.
 // It is long enough for a restart or a quick reboot.
@@ -29,6 +30,12 @@ func (c *class) isLargeEnough(worker fsm.Resources) bool {
 	return given.memory >= leastMemory && given.cpuMillis >= c.best.cpuMillis && given.pids >= c.best.pids
 }
 
+// mayWaitFor reports whether the jobs of a class with a request would rather wait for a worker than run on a smaller one.
+func (c *class) mayWaitFor(w *worker) bool {
+	isKnownToSuffice := w.resources.Memory > 0 && c.request.allotmentFrom(w.resources) == c.request.inFull()
+	return w.connected && (w.isActive() || isKnownToSuffice) && c.couldRunIfLargeEnough(w)
+}
+
 // findBestAllotment returns the most that a worker would give the jobs of a class with a request.
 func (p *Pool) findBestAllotment(c *class) (best allotment) {
 	consider := func(worker fsm.Resources) {
@@ -38,7 +45,7 @@ func (p *Pool) findBestAllotment(c *class) (best allotment) {
 	}
 	full := c.request.inFull()
 	for _, w := range p.workers { // the order does not matter
-		if w.connected && c.couldRunIfLargeEnough(w) {
+		if c.mayWaitFor(w) {
 			consider(w.resources)
 		}
 		if best == full {
@@ -53,7 +60,7 @@ func (p *Pool) findBestAllotment(c *class) (best allotment) {
 	return best
 }
 
-// updateBestAllotments is called when workers have come or gone, before any gets a job.
+// updateBestAllotments is called when workers have come, gone or paused, before any gets a job.
 func (p *Pool) updateBestAllotments() {
 	var changed []*class
 	for _, c := range p.classes {

@@ -128,6 +128,7 @@ func (p *Pool) SetInactive(name, why string) {
 		p.mayFillExtraSlot = true
 		p.requeueWorker(w)
 	}
+	p.updateBestAllotments()
 	p.reviewHolds()
 	p.matchWorkers()
 }
