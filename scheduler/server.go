@@ -215,7 +215,8 @@ func (s *Server) wireServices() error {
 	}
 	survey := &api.Survey{Name: s.cfg.Name, Self: func() string { return describeNodeState(node.Status()) }, Disk: func() string { return node.Status().Disk }, Peers: s.peers}
 	forwarder := &api.Forwarder{Name: s.cfg.Name, Leads: s.Leads, Status: node.Status, Leader: node.Leader, WhileLed: node.WhileLed, Peers: s.peers, Guard: s.guard, Survey: survey, Stopping: s.stopping}
-	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, FilesNeed: s.files.ObjectToRemoval, Logger: s.log.Named("autopilot")})
+	s.pilot = autopilot.New(autopilot.Config{Store: s.store, Heartbeat: s.timingProfile().Heartbeat, Status: s.statusOf, OnlyOn: s.logs.OnlyOn, FilesNeed: s.files.ObjectToRemoval,
+		OnlyFilesIn: s.files.ListMembersOfIrreplaceableZones, Logger: s.log.Named("autopilot")})
 	s.registry.MustRegister(s.pilot)
 	s.api = api.New(api.Config{
 		Name: s.cfg.Name, Version: s.cfg.Version, Store: s.store, Leader: s.leader, Logs: s.logs, Files: s.files, Guard: s.guard, Forwarder: forwarder,

@@ -41,6 +41,9 @@ func parseMembers(text string) cluster {
 			}
 		}
 		c.hasJustShrunk = c.hasJustShrunk || is("shrunk")
+		if is("only-files") {
+			c.onlyFilesIn = append(c.onlyFilesIn, m.zone)
+		}
 		if is("five") {
 			c.minVoters = 5
 		}
@@ -187,6 +190,7 @@ func TestZoneTolerance(t *testing.T) {
 		{"a1:leader b1:voter c1:voter:silent", "a b", "c1 (zone c, silent)"},
 		{"a1:leader a2:voter b1:voter c1:demoted", "a", "'weir raft promote' for c1"},
 		{"a1:leader b1:voter c1:voter:misses-b1", "a", "c1 cannot reach b1"},
+		{"a1:leader:only-files b1:voter c1:voter", "a", "have copied them"},
 		{"a1:leader b1:voter n1:voter", "a b", "Give --zone to n1"},
 		{"a1:leader a2:voter b1:voter c1", "a", "about to move votes"},
 	} {

@@ -18,6 +18,7 @@ func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 		return nil, err
 	}
 	c := p.describeCluster()
+	c.onlyFilesIn = p.findOnlyFiles(ctx, c)
 	voters := c.currentVoters()
 	majority := len(voters)/2 + 1
 	status := &pb.AutopilotStatus{
@@ -29,6 +30,20 @@ func (p *Pilot) Report(ctx context.Context) (*pb.AutopilotStatus, error) {
 		status.Members = append(status.Members, c.memberHealth(m))
 	}
 	return status, nil
+}
+
+// findOnlyFiles returns the zones that have the only copies of some files, as they do while a new zone copies them.
+func (p *Pilot) findOnlyFiles(ctx context.Context, c cluster) []string {
+	if len(zonesOf(c.members)) < 2 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	ids, err := p.OnlyFilesIn(ctx)
+	if err != nil { // the nodes' own warnings say what they still copy
+		return nil
+	}
+	return zonesOf(filter(c.members, func(m member) bool { return slices.Contains(ids, m.ID) }))
 }
 
 func (c cluster) memberHealth(m member) *pb.MemberHealth {

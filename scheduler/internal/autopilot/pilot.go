@@ -32,7 +32,9 @@ type Config struct {
 	OnlyOn func(ctx context.Context, member string) int
 	// FilesNeed says why artifacts or uploaded sources still need it; empty: they do not.
 	FilesNeed func(ctx context.Context, member string) (string, error)
-	Logger    hclog.Logger
+	// OnlyFilesIn lists the members whose zones have the only copies of some artifacts or uploaded sources.
+	OnlyFilesIn func(context.Context) ([]raftnode.NodeID, error)
+	Logger      hclog.Logger
 }
 
 // Pilot is a node's autopilot.

@@ -19,7 +19,8 @@ func (c cluster) zoneTolerance() *pb.ZoneTolerance {
 	t, now := &pb.ZoneTolerance{}, c.currentVoters()
 	for _, zone := range zones {
 		remains := func(m member) bool { return m.isHealthy() && m.zone != zone && m.zone != "" } // one without a zone may be in any
-		if slices.ContainsFunc(now, func(m member) bool { return now.canElect(m, remains) }) {
+		keepsLeader := slices.ContainsFunc(now, func(m member) bool { return now.canElect(m, remains) })
+		if keepsLeader && !slices.Contains(c.onlyFilesIn, zone) {
 			t.Survived = append(t.Survived, zone)
 		} else {
 			t.NotSurvived = append(t.NotSurvived, zone)
@@ -52,6 +53,9 @@ func (c cluster) adviseOnZones() string {
 		if len(cutOff) > 0 {
 			return fmt.Sprintf("Node %s cannot reach %s. Check the network and the firewalls between them.", from.Name, listNames(cutOff))
 		}
+	}
+	if len(c.onlyFilesIn) > 0 {
+		return "Some artifacts or uploads are only there. Wait until the other zones have copied them."
 	}
 	return "Autopilot is about to move votes. If this lasts, read the leader's log."
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/weirbuild/weir/internal/bytesize"
 	"github.com/weirbuild/weir/internal/retry"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/zones"
 )
 
 const (
@@ -23,9 +24,10 @@ const (
 
 // Risk counts the artifacts and sources that depend on a member.
 type Risk struct {
-	Only    int    // with a piece that no other running node has, and that this member has or may have
-	Scarce  int    // with a piece that would keep too few copies without this member
-	Copying string // says what the other members lack of those, if Scarce is not 0
+	Only       int    // with a piece that no other running node has, and that this member has or may have
+	Scarce     int    // with a piece that would keep too few copies without this member
+	OnlyInZone int    // with a piece that no running node outside this member's zone has
+	Copying    string // says what the other members lack of those, if Scarce is not 0
 }
 
 // AssessRisks says for each member what stopping it would put at risk. Members that the leader does
@@ -46,7 +48,7 @@ func (s *Service) AssessRisks(ctx context.Context) (map[raftnode.NodeID]Risk, er
 	if answers.lacksOnlyNewBundles(st) && retry.Sleep(ctx, recountDelay) == nil {
 		answers = s.surveyMembers(ctx, heard)
 	}
-	return answers.assessRisks(bundles, members, lost), context.Cause(ctx)
+	return answers.assessRisks(bundles, members, zones.Read(s.Store, members), lost), context.Cause(ctx)
 }
 
 // lacksOnlyNewBundles reports whether all members have answered, and lack only pieces that are still on their way.
@@ -68,7 +70,7 @@ func (v survey) lacksOnlyNewBundles(st *fsm.State) (lacks bool) {
 }
 
 // assessRisks leaves out lost bundles: those of which no member has a piece, or had it when all last answered.
-func (v survey) assessRisks(bundles []*fsm.Bundle, members []raftnode.Member, lost map[string]bool) map[raftnode.NodeID]Risk {
+func (v survey) assessRisks(bundles []*fsm.Bundle, members []raftnode.Member, zoneOf zones.Map, lost map[string]bool) map[raftnode.NodeID]Risk {
 	tallies, voters := make([]riskTally, len(members)), 0
 	for _, m := range members {
 		if m.Voter {
@@ -94,6 +96,7 @@ func (v survey) assessRisks(bundles []*fsm.Bundle, members []raftnode.Member, lo
 		}
 		for i := range tallies {
 			tallies[i].addBundle(b, holders, members)
+			tallies[i].addIfOnlyInZone(holders, zoneOf)
 		}
 	}
 	risks := map[raftnode.NodeID]Risk{}
@@ -144,6 +147,24 @@ func (t *riskTally) addBundle(b *fsm.Bundle, holders [][]raftnode.NodeID, member
 	if isScarce {
 		t.Scarce++
 	}
+}
+
+func (t *riskTally) addIfOnlyInZone(holders [][]raftnode.NodeID, zoneOf zones.Map) {
+	isElsewhere := func(id raftnode.NodeID) bool { return !zoneOf.Together(id, t.member) }
+	if slices.ContainsFunc(holders, func(ids []raftnode.NodeID) bool { return len(ids) > 0 && !slices.ContainsFunc(ids, isElsewhere) }) {
+		t.OnlyInZone++
+	}
+}
+
+// ListMembersOfIrreplaceableZones returns the members whose zones have the only copies of some artifacts or sources.
+func (s *Service) ListMembersOfIrreplaceableZones(ctx context.Context) (ids []raftnode.NodeID, _ error) {
+	risks, err := s.AssessRisks(ctx)
+	for id, risk := range risks {
+		if risk.OnlyInZone > 0 {
+			ids = append(ids, id)
+		}
+	}
+	return ids, err
 }
 
 func (t *riskTally) describeCopying(v survey, members []raftnode.Member) string {

@@ -11,27 +11,29 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/zones"
 )
 
 func TestGuardKeepsTwoCopies(t *testing.T) {
 	b := &fsm.Bundle{Bundle: &pb.Bundle{Id: "b", Manifest: &pb.Manifest{Pieces: []*pb.Piece{{StoredBytes: 100}, {StoredBytes: 20}}}}}
 	for _, c := range []struct {
-		nodes   string // the pieces that each has; "?": it does not answer; "~": it has no vote
-		wasLost bool
-		want    string // for each: it may stop, copies would be scarce, or it has the only one
-		copying string // without n1
+		nodes        string // the pieces that each has; "?": it does not answer; "~": it has no vote
+		wasLost      bool
+		want         string // for each: it may stop, copies would be scarce, or it has the only one
+		copying      string // without n1
+		isOnlyInZone bool   // of n1 and n2
 	}{
 		{nodes: "01 01 01", want: "yes yes yes"},
-		{nodes: "01 01 0", want: "scarce scarce yes", copying: "two copies of some artifacts and uploaded directories yet (1): n3 still has 20"},
-		{nodes: "01 01 ?", want: "scarce scarce yes", copying: "n3 or its disk does not answer"},
-		{nodes: "01 - -", want: "only scarce scarce", copying: "n2 still has 120"},
+		{nodes: "01 01 0", isOnlyInZone: true, want: "scarce scarce yes", copying: "two copies of some artifacts and uploaded directories yet (1): n3 still has 20"},
+		{nodes: "01 01 ?", isOnlyInZone: true, want: "scarce scarce yes", copying: "n3 or its disk does not answer"},
+		{nodes: "01 - -", isOnlyInZone: true, want: "only scarce scarce", copying: "n2 still has 120"},
 		{nodes: "0 0 -", want: "yes yes yes"},
-		{nodes: "0 0 ?", want: "scarce scarce only"},
+		{nodes: "0 0 ?", isOnlyInZone: true, want: "scarce scarce only"},
 		{nodes: "0 0 ?", wasLost: true, want: "yes yes yes"},
-		{nodes: "01 01 -", wasLost: true, want: "scarce scarce yes"},
-		{nodes: "01 01", want: "yes yes"},
-		{nodes: "01 1", want: "only yes", copying: "a copy of"},
-		{nodes: "01 ~-", want: "only yes"},
+		{nodes: "01 01 -", isOnlyInZone: true, wasLost: true, want: "scarce scarce yes"},
+		{nodes: "01 01", isOnlyInZone: true, want: "yes yes"},
+		{nodes: "01 1", isOnlyInZone: true, want: "only yes", copying: "a copy of"},
+		{nodes: "01 ~-", isOnlyInZone: true, want: "only yes"},
 		{nodes: "01 01 - ~01", want: "yes yes yes yes"},
 		{nodes: "01 01 01 - ?", want: "yes yes yes yes yes"},
 	} {
@@ -47,7 +49,7 @@ func TestGuardKeepsTwoCopies(t *testing.T) {
 			}
 			members, answers = append(members, m), append(answers, a)
 		}
-		risks := answers.assessRisks([]*fsm.Bundle{b}, members, map[string]bool{"b": c.wasLost})
+		risks := answers.assessRisks([]*fsm.Bundle{b}, members, zones.Map{"n1": "a", "n2": "a", "n3": "b"}, map[string]bool{"b": c.wasLost})
 		var got []string
 		for _, m := range members {
 			switch r := risks[m.ID]; {
@@ -61,6 +63,9 @@ func TestGuardKeepsTwoCopies(t *testing.T) {
 		}
 		if strings.Join(got, " ") != c.want || !strings.Contains(risks["n1"].Copying, c.copying) {
 			t.Errorf("%+v: got %v and %q", c, got, risks["n1"].Copying)
+		}
+		if (risks["n1"].OnlyInZone > 0) != c.isOnlyInZone || risks["n3"].OnlyInZone > 0 {
+			t.Errorf("%+v: the risks are %+v", c, risks)
 		}
 	}
 }
