@@ -73,6 +73,9 @@ func newSnapshotSave(e *env) *cobra.Command {
 func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Writer) (*pb.SnapshotFile, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	if !stale {
+		findNodeWithLeader(ctx, cl)
+	}
 	stream, err := cl.Backups().Save(ctx, &pb.SaveSnapshotRequest{Stale: stale})
 	if err != nil {
 		return nil, err
@@ -84,6 +87,13 @@ func saveSnapshot(ctx context.Context, cl *client.Client, stale bool, w io.Write
 	defer f.Close()
 	_, err = io.Copy(io.Discard, f)
 	return f.Header, err
+}
+
+// findNodeWithLeader moves a client on from a node that is cut off from the leader, which a stream does not do by itself.
+func findNodeWithLeader(ctx context.Context, cl *client.Client) {
+	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	defer cancel()
+	_, _ = cl.Members().ListMembers(ctx, &pb.ListMembersRequest{}) // the stream's error has better advice
 }
 
 // writeSnapshotFile writes a private file that gets its name only when it is complete and on disk. A name
