@@ -74,12 +74,12 @@ func newWorker(e *env) *cobra.Command {
 		"Which jobs it runs, and how", allow + " job-user job-paths pass-env git-credentials git-credentials-for registry-logins-for",
 		"Keeping jobs apart", "teams " + isolation.FlagNames,
 		"Networks of jobs", engines.NetworkFlagNames,
-		"Limits of a job", "step-cpus step-memory step-pids log-limit grace",
+		"Limits of a job", "memory step-cpus step-memory step-pids log-limit grace",
 		"Disk space", "min-free spool-limit git-cache-limit cache-limit",
 	}, ofEngines, []string{
 		"Updates and stopping", "update-command drain-wait",
 		"Workers that come and go", workerd.LifetimeFlagNames,
-		"Health, metrics and logs", "health-check metrics-listen metrics-page log-level log-json",
+		"Health, metrics and logs", "health-check health-command metrics-listen metrics-page log-level log-json",
 	})...)
 	c.AddCommand(withUsualUmask(newWorkerCheck(e)))
 	c.AddCommand(workerCommands(e)...)
