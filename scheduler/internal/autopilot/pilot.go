@@ -1,6 +1,7 @@
 package autopilot
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,11 +98,10 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 		switch {
 		case m.Health == raftnode.Silent:
 			s.status = nil
-		case !s.status.GetReady() || len(s.status.Unreachable) > 0 || time.Since(s.asked) >= statusInterval:
-			ctx, cancel := context.WithTimeout(ctx, askTimeout)
-			s.status, _ = p.Status(ctx, m.Peer) // its health says so
-			s.asked = time.Now()
-			cancel()
+		case !s.status.GetReady() || time.Since(s.asked) >= statusInterval:
+			s.status, s.asked = p.askForStatus(ctx, m), time.Now()
+		case len(s.status.Unreachable) > 0: // to notice soon that a link is back; one late answer does not make it unfit
+			s.status = cmp.Or(p.askForStatus(ctx, m), s.status)
 		}
 		if m.Health == raftnode.Healthy && (s.status == nil || s.status.Disk != "") {
 			m.Health = unfit
@@ -112,6 +112,14 @@ func (p *Pilot) observeMembers(ctx context.Context, before map[raftnode.NodeID]o
 		seen[m.ID] = s
 	}
 	return seen
+}
+
+// askForStatus returns nil if a member does not answer in time.
+func (p *Pilot) askForStatus(ctx context.Context, m raftnode.Member) *pb.NodeStatus {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	status, _ := p.Status(ctx, m.Peer) // its health says so
+	return status
 }
 
 // describeCluster describes the members as they are now.
