@@ -3,6 +3,7 @@ package storage
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -221,6 +222,23 @@ func TestFloorStaysBelowRemovedEntries(t *testing.T) {
 		must(t, n.store.Log().DeleteRange(2, 4))
 		n.store.log.floor.raiseToLastAppend()
 		if last, err := lastEntryAtStart(t, n.copyAsCrashed()); last != 1 {
+			t.Errorf("the log ends at entry %d: %v", last, err)
+		}
+	})
+}
+
+// A node may write a snapshot of its own just after the leader's has emptied its log.
+func TestFloorSurvivesCompactionOfEmptyLog(t *testing.T) {
+	t.Parallel()
+	forEachStore(t, func(t *testing.T, n *runningNode) {
+		must(t, n.store.Log().DeleteRange(0, 100))
+		raw, err := n.store.stable.store.GetUint64(floorKey)
+		if raw != 0 {
+			t.Errorf("the floor is %d: %v", raw, err)
+		}
+		n.appendEntries(10, 10)
+		must(t, n.store.stable.SetUint64(floorKey, math.MaxUint64)) // as earlier releases did
+		if last, err := lastEntryAtStart(t, n.copyAsCrashed()); last != n.last {
 			t.Errorf("the log ends at entry %d: %v", last, err)
 		}
 	})

@@ -3,6 +3,7 @@ package storage
 import (
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"sync"
 	"time"
@@ -37,6 +38,9 @@ func readFloor(stable stableStore, path string) (uint64, error) {
 	index, err := stable.GetUint64(floorKey)
 	if err != nil && !errors.Is(err, errKeyNotFound) {
 		return 0, ExplainStore("read", path, err)
+	}
+	if index == math.MaxUint64 { // releases up to 0.5.0 stored this when Raft compacted an empty log
+		return 0, nil
 	}
 	return index, nil
 }

@@ -98,7 +98,8 @@ const deleteChunk = 256
 // leaves a gap.
 func (g *guardedLog) DeleteRange(first, last uint64) error {
 	begin, err := g.FirstIndex()
-	if err != nil || last < begin || last < first {
+	isEmpty := begin == 0 // Raft also compacts the log that a snapshot from the leader has just replaced
+	if err != nil || isEmpty || last < begin || last < first {
 		return err
 	}
 	end, err := g.LastIndex()
