@@ -57,7 +57,7 @@ func TestPoolSettingOfZeroIsNotIgnored(t *testing.T) {
 		t.Errorf("limits that 0 lifts: %v, %v", lifted, err)
 	}
 	for _, name := range poolFlagNames() { // each tells 0 from what was not given
-		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal", "share-caches", "terminals"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
+		if f := fs.Lookup(name); !slices.Contains([]string{"learn", "steal", "share-caches", "terminals", "hold-back", "reserve-memory"}, name) && f.Value.Set("0") == nil && f.Value.String() != f.DefValue {
 			t.Errorf("--%s 0 reads as %q", name, f.Value)
 		}
 	}

@@ -69,7 +69,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 			t.Errorf("the table of limits lacks\n%s", row)
 		}
 	}
-	if n := strings.Count(section, "\n| ") - 2; n != len(rows)+9 { // without the heads
+	tables, _, _ := strings.Cut(section, "\n### When memory runs out\n")
+	if n := strings.Count(tables, "\n| ") - 2; n != len(rows)+9 { // without the heads
 		t.Errorf("there are %d rows; %d limits and 9 kinds of names are known here", n, len(rows))
 	}
 	if table := settingsTable(); !strings.Contains(settings, "\n\n"+table) {
