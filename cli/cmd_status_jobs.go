@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/weirbuild/weir/cli/internal/ui"
 	"github.com/weirbuild/weir/proto/client"
@@ -34,11 +35,20 @@ func describeUnrunnable(ctx context.Context, cl *client.Client) (remarks []strin
 	return remarks
 }
 
-// describeFailingWorkers returns a remark for each pool with workers that keep failing.
+const maxUnreadyNamed = 5
+
+// describeFailingWorkers returns a remark for each pool with workers that keep failing, and for the first few workers that are not ready.
 func describeFailingWorkers(workers []*pb.Worker) (remarks []string) {
 	for _, found := range ui.FindFailingWorkers(workers) {
 		w := found.Workers[0]
 		remarks = append(remarks, fmt.Sprintf("Problem: %s. 'weir worker show %s %s' lists its jobs.", found.Text, w.Pool, w.Name))
+	}
+	unready := slices.DeleteFunc(slices.Clone(workers), func(w *pb.Worker) bool { return w.State != "not ready" || w.Pause != nil })
+	for _, w := range unready[:min(len(unready), maxUnreadyNamed)] {
+		remarks = append(remarks, ui.Clean(fmt.Sprintf("Problem: worker %s of pool %s takes no jobs: %s", w.Name, w.Pool, w.Why)))
+	}
+	if len(unready) > maxUnreadyNamed {
+		remarks = append(remarks, fmt.Sprintf("In all, %d workers are not ready: see 'weir worker list'.", len(unready)))
 	}
 	return remarks
 }

@@ -189,3 +189,13 @@ func TestStatusAdviceFitsTheError(t *testing.T) {
 		}
 	}
 }
+
+func TestStatusNamesAWorkerWhoseHealthCommandFails(t *testing.T) {
+	got := describeFailingWorkers([]*pb.Worker{
+		{Pool: "linux", Name: "w1", State: "ready"},
+		{Pool: "linux", Name: "w2", State: "not ready", Why: "the health command fails: no cc"},
+	})
+	if len(got) != 1 || got[0] != "Problem: worker w2 of pool linux takes no jobs: the health command fails: no cc" {
+		t.Errorf("the remarks are %q", got)
+	}
+}
