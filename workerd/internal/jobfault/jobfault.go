@@ -26,5 +26,5 @@ func Failed(format string, args ...any) *Failure { return &Failure{Text: fmt.Spr
 
 // DescribeMachineKill says that something was killed because the machine had no memory left.
 func DescribeMachineKill(what string) string {
-	return what + " was killed because the worker ran out of memory, not at a limit of its own: use a larger worker, or have the pool reserve each job's --memory"
+	return what + " was killed because the worker ran out of memory, not at a limit of its own: use a larger worker, or give all large jobs --memory in a pool that reserves it"
 }
