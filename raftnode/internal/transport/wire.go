@@ -13,6 +13,7 @@ import (
 type Wire struct {
 	*raft.NetworkTransport
 	// Calls is where Raft reads the calls of other nodes. The node takes them from the NetworkTransport's Consumer.
+	// If it is nil, Raft reads them there itself.
 	Calls chan raft.RPC
 	// OnAnswer is called when a member has answered an append or heartbeat that was sent at the time
 	// asked. The member has the log up to match; 0: unknown.
@@ -24,7 +25,12 @@ type Wire struct {
 }
 
 // Consumer implements raft.Transport.
-func (t *Wire) Consumer() <-chan raft.RPC { return t.Calls }
+func (t *Wire) Consumer() <-chan raft.RPC {
+	if t.Calls == nil {
+		return t.NetworkTransport.Consumer()
+	}
+	return t.Calls
+}
 
 // AppendEntries implements raft.Transport.
 func (t *Wire) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
