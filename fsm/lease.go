@@ -131,11 +131,11 @@ func (s *State) expireLease(c *pb.ExpireLease) Result {
 // happens to the job.
 func (s *State) endAttempt(j *Job, out *pb.Outcome) { s.endMeasuredAttempt(j, out, "") }
 
-func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Measurements) {
+func (s *State) endMeasuredAttempt(j *Job, out *pb.Outcome, m Phases) {
 	next := cloneJobAndAttempts(j)
 	next.Lease = 0
 	a := next.Last()
-	a.Ended, a.Outcome, a.Measurements = s.now, out, m
+	a.Ended, a.Outcome, a.Phases = s.now, out, m
 	s.settleHint(j, a)
 	s.learnDuration(j, a)
 	s.correctCharge(j, a)

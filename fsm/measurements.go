@@ -15,9 +15,9 @@ const (
 	maxPhaseMs      = 1 << 40 // 34 years
 )
 
-// Measurements say where an attempt's time went, and what it used. They are a marshalled pb.Outcome with
+// Phases says where an attempt's time went, and also what it used. It is a marshalled pb.Outcome with
 // nothing else, which takes a fifth of the messages' memory and lets successful attempts share their outcome.
-type Measurements string
+type Phases string
 
 // ValidPhases copies the first phases that are within the limits and named in lowercase letters and spaces.
 func ValidPhases(reported []*pb.Phase) (valid []*pb.Phase) {
@@ -53,16 +53,16 @@ func (s *State) withinLevel(o *pb.Outcome) *pb.Outcome {
 
 func hasMeasurements(o *pb.Outcome) bool { return len(o.GetPhases()) > 0 || o.GetUsage() != nil }
 
-func measurementsOf(o *pb.Outcome) Measurements {
+func measurementsOf(o *pb.Outcome) Phases {
 	if !hasMeasurements(o) {
 		return ""
 	}
 	data, _ := proto.Marshal(&pb.Outcome{Phases: ValidPhases(o.GetPhases()), Usage: ValidUsage(o.GetUsage())}) // only invalid UTF-8 could fail
-	return Measurements(data)
+	return Phases(data)
 }
 
 // addTo returns an outcome with these measurements, and leaves o unchanged.
-func (m Measurements) addTo(o *pb.Outcome) *pb.Outcome {
+func (m Phases) addTo(o *pb.Outcome) *pb.Outcome {
 	if m == "" || o == nil {
 		return o
 	}

@@ -41,7 +41,7 @@ func fillJob(m *pb.Job, j *Job) {
 func attemptPB(a *Attempt) *pb.Attempt {
 	return &pb.Attempt{
 		Number: uint32(a.No), Lease: uint64(a.Lease), Worker: a.Worker, StartedMs: a.Started,
-		EndedMs: a.Ended, Outcome: a.Measurements.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
+		EndedMs: a.Ended, Outcome: a.Phases.addTo(a.Outcome), Log: a.Log, Cached: a.Cached,
 		LeashMs: a.RenewalTimeout, Held: a.Held, Reservation: ReservationPB(a.Reservation),
 	}
 }

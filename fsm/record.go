@@ -96,7 +96,7 @@ type Attempt struct {
 	Started        int64
 	Ended          int64        // 0: it runs
 	Outcome        *pb.Outcome  // nil: it runs
-	Measurements   Measurements // of the outcome, which itself has none
+	Phases         Phases       // and the usage of the outcome, which itself has neither
 	Log            *pb.LogInfo  // nil: not complete yet
 	RenewalTimeout int64        // ms without an acknowledged renewal until the worker kills it; 0: never
 	Reservation    *Reservation // nil: it takes the job's slots, and no memory is set aside

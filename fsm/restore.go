@@ -294,7 +294,7 @@ func attemptsOf(m *pb.JobRecord) ([]Attempt, error) {
 		}
 		attempts = append(attempts, Attempt{
 			No: AttemptNo(v.GetNumber()), Lease: LeaseID(v.GetLease()), Worker: v.GetWorker(), Key: &key,
-			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: withoutMeasurements(v.GetOutcome()), Measurements: measurementsOf(v.GetOutcome()), Log: v.GetLog(),
+			Started: v.GetStartedMs(), Ended: v.GetEndedMs(), Outcome: withoutMeasurements(v.GetOutcome()), Phases: measurementsOf(v.GetOutcome()), Log: v.GetLog(),
 			Cached: v.GetCached(), RenewalTimeout: v.GetLeashMs(), Held: v.GetHeld(), Reservation: reservationOf(v.GetReservation()),
 		})
 	}

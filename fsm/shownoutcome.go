@@ -22,7 +22,7 @@ func shownOutcome(j *Job) *pb.Outcome {
 		return &pb.Outcome{Kind: kind, Message: clipText(noAttemptsLeftMessage(j), MaxReasonLen)}
 	}
 	if last != nil && last.Outcome.GetKind() == j.Outcome.GetKind() {
-		return last.Measurements.addTo(j.Outcome)
+		return last.Phases.addTo(j.Outcome)
 	}
 	return j.Outcome
 }
