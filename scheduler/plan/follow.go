@@ -68,6 +68,7 @@ func (p *Pool) HandleEvent(e fsm.Event, f Subject) {
 			p.recordOutcome(f.Job, f.Attempt)
 		}
 		p.RemoveLease(e.Lease)
+		p.matchWorkers() // the outcome may have moved jobs, even if the planner did not know the lease
 	case fsm.ConcurrencyFreed:
 		p.FreeKey(e.Lease)
 	case fsm.JobMoved:
