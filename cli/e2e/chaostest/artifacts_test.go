@@ -32,7 +32,7 @@ chmod 750 out/data; chmod 640 out/origin; ln -s data out/link
 `
 
 // linesAboutFiles are what a worker adds to the log of such a build. An outage adds a line for each node, and advice.
-var linesAboutFiles = regexp.MustCompile(`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
+var linesAboutFiles = regexp.MustCompile(`(?m)^(Unpacked |Stored the artifacts: |Waiting for the cluster to |the cluster's file store is unavailable: |Time: |\n?Cache |Caches: ).*\n((  .*\n)+.*\n)?`)
 
 var numberLine = func() string {
 	var line strings.Builder

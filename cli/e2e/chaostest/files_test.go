@@ -134,15 +134,17 @@ func (s injection) refuseWrites() {
 // checkDiskUse waits until each node has exactly the pieces that the state refers to.
 func (v *verdict) checkDiskUse() {
 	var err error
+	referencedAtFirst, _ := v.w.listReferencedPieces()
 	for begun, tick := time.Now(), time.Tick(2*time.Second); time.Since(begun) < testTimeout; <-tick {
-		if err = v.w.compareDisks(); err == nil {
+		if err = v.w.compareDisks(referencedAtFirst); err == nil {
 			return
 		}
 	}
 	v.recordViolation(wrongDiskUse, "%v", err)
 }
 
-func (w *world) compareDisks() (err error) {
+// compareDisks allows for pieces that were referenced at first: replaced caches keep expiring, and each waits for two sweeps.
+func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 	sizes, needed := w.listReferencedPieces()
 	for _, n := range w.Nodes {
 		paths, _ := filepath.Glob(filepath.Join(filesDir(n), "*", "*")) // the pattern is valid
@@ -154,7 +156,8 @@ func (w *world) compareDisks() (err error) {
 			}
 			size, isReferenced := sizes[info.Name()]
 			found[info.Name()] = info.Size() == size
-			if !isReferenced && info.ModTime().After(w.restoredAt) { // older ones are kept for an undo
+			_, wasReferenced := referencedAtFirst[info.Name()]
+			if !isReferenced && !wasReferenced && info.ModTime().After(w.restoredAt) { // older ones are kept for an undo
 				err = errors.Join(err, fmt.Errorf("nothing refers to %s", path))
 			}
 		}
@@ -178,7 +181,8 @@ func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string)
 	for b := range state.Bundles("") {
 		for i, piece := range b.Manifest.Pieces {
 			name := fmt.Sprint(b.Id, ".", i)
-			if sizes[name] = piece.StoredBytes; b.Committed && !b.InBucket {
+			sizes[name] = piece.StoredBytes
+			if b.Committed && !b.InBucket && !b.Replaced { // nobody copies a cache that a newer one has replaced
 				needed = append(needed, name)
 			}
 		}
