@@ -48,7 +48,7 @@ func wantKill(t *testing.T, o *pb.Outcome, why pb.MemoryKill, words string) {
 	}
 }
 
-// The kernel takes the job without a request, although the other one is larger.
+// The kernel takes the job without a request, although the one with a reservation is larger.
 func TestMemoryOfTheMachineRunsOut(t *testing.T) {
 	e, _ := newSmallExecutor(t, 160<<20)
 	done := filepath.Join(openDir(t), "done")
@@ -60,7 +60,9 @@ func TestMemoryOfTheMachineRunsOut(t *testing.T) {
 		}
 	}}
 	modest := withMemory(128, cgrouptest.Hold(100, "echo ready; until [ -e "+done+" ]; do sleep 0.05; done"))
-	if o, err := e.Run(t.Context(), task(modest), log); o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
+	reserved := task(modest)
+	reserved.MemoryReserved = true
+	if o, err := e.Run(t.Context(), reserved, log); o.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job within its request: %v, %v, %q", o, err, log)
 	}
 	o, _ := run(t, e, withMemory(32, cgrouptest.Touch(64)))
