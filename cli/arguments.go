@@ -39,7 +39,8 @@ func requiredArguments(c *cobra.Command) (names []string) {
 		if word == "--" {
 			continue
 		}
-		if word = strings.TrimPrefix(word, "{"); strings.ContainsAny(word[:1], "-[|") {
+		word = strings.TrimPrefix(word, "{")
+		if strings.ContainsAny(word[:1], "-[|") {
 			break
 		}
 		names = append(names, strings.TrimSuffix(word, "..."))

@@ -48,7 +48,7 @@ func (o *consoleOptions) addFlags(c *cobra.Command) {
 func (o *consoleOptions) chooseTerminal(e *env) *pb.Terminal {
 	keys := tty.File(e.stdin)
 	isInteractive := keys != nil && !tty.IsBackground(keys) && tty.File(e.stdout) != nil && tty.File(e.stderr) != nil
-	if o.forceTerminal || isInteractive && !o.noTerminal {
+	if o.forceTerminal || (isInteractive && !o.noTerminal) {
 		return tty.New(e.stdin, e.stdout).Describe()
 	}
 	return nil

@@ -224,7 +224,8 @@ func (a *attachment) showWaiting(ev *pb.JobEvent) {
 		return
 	}
 	a.waitReason = fmt.Sprintf("job %d is waiting: %s", ev.Job.Id, ev.Why)
-	if e.showProgress("%s", a.waitReason); a.waitNotice == nil && !e.wantsProgress() {
+	e.showProgress("%s", a.waitReason)
+	if a.waitNotice == nil && !e.wantsProgress() {
 		a.waitNotice = time.AfterFunc(waitNoticeDelay, func() {
 			a.mu.Lock()
 			defer a.mu.Unlock()
@@ -241,7 +242,7 @@ func (a *attachment) endAttachment(outcome *pb.Outcome, err error) error {
 	a.mu.Lock()
 	screen := a.screen
 	a.mu.Unlock()
-	hasExited := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || outcome.GetExitCode() > 0 && outcome.GetExitCode() < 128
+	hasExited := outcome.GetKind() == pb.OutcomeKind_OUTCOME_SUCCEEDED || (outcome.GetExitCode() > 0 && outcome.GetExitCode() < 128)
 	if screen != nil && !hasExited {
 		screen.ResetModes()
 	}

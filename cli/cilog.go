@@ -65,7 +65,7 @@ func (e *env) useCI(name string, detached bool) error {
 		return usageError("unknown CI system %q: use %s", name, strings.Join(ciNames, ", "))
 	}
 	for each, system := range ciSystems {
-		if name == each || name == "auto" && os.Getenv(system.variable) == "true" {
+		if name == each || (name == "auto" && os.Getenv(system.variable) == "true") {
 			e.ci = &ciLog{system: system, now: e.now, to: e.stderr}
 			if !detached {
 				e.ci.to = e.stdout

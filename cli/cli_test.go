@@ -76,7 +76,8 @@ func TestHelpOfEveryCommand(t *testing.T) {
 		var help bytes.Buffer
 		printHelp(&help, c, 80)
 		for line := range strings.Lines(help.String()) {
-			if line = strings.TrimSuffix(line, "\n"); utf8.RuneCountInString(line) > 80 {
+			line = strings.TrimSuffix(line, "\n")
+			if utf8.RuneCountInString(line) > 80 {
 				t.Errorf("%s: a line of more than 80 characters: %s", c.CommandPath(), line)
 			}
 		}

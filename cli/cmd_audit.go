@@ -86,7 +86,8 @@ func (o *auditOptions) printChanges(ctx context.Context, e *env, cl *client.Clie
 			}
 			last = c.Number
 		}
-		if req.After = r.NextAfter; req.After == 0 {
+		req.After = r.NextAfter
+		if req.After == 0 {
 			return max(last, r.Forgotten), nil
 		}
 	}

@@ -55,7 +55,8 @@ func listCaches(ctx context.Context, cl *client.Client, req *pb.ListCachesReques
 			return nil, err
 		}
 		all.Caches = append(all.Caches, page.Caches...)
-		if req.After = page.NextAfter; req.After == "" {
+		req.After = page.NextAfter
+		if req.After == "" {
 			return all, nil
 		}
 	}
@@ -86,7 +87,8 @@ func newCacheClear(e *env) *cobra.Command {
 			}
 			feature, what, effect := jobkind.Caches, "clearing caches", "later builds start with empty caches"
 			if len(args) > 0 {
-				if req.Name = args[0]; req.Name == "" {
+				req.Name = args[0]
+				if req.Name == "" {
 					return usageError("the PATH is empty: leave it out to clear all caches")
 				}
 				feature, what, effect = jobkind.CacheKey, "clearing one cache", "later builds start without "+displayName(req.Name) // both came with one level

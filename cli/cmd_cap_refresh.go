@@ -95,7 +95,7 @@ func (o refreshOptions) renewCapability(ctx context.Context, e *env, c capabilit
 	if err != nil {
 		return c, err
 	}
-	if o.keepAddresses || c.NamesBalancer() && !o.noBalancer {
+	if o.keepAddresses || (c.NamesBalancer() && !o.noBalancer) {
 		return c.At(c.Addrs(), pins)
 	}
 	var addresses []string

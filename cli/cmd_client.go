@@ -74,7 +74,7 @@ func newClientRate(e *env) *cobra.Command {
 		Args: cobra.ExactArgs(2),
 		RunE: func(c *cobra.Command, args []string) error {
 			rate, err := strconv.ParseFloat(args[1], 64)
-			if err != nil || rate < 0 || rate == 0 && pool == "" {
+			if err != nil || rate < 0 || (rate == 0 && pool == "") {
 				return usageError("rate %q is not a number above 0", args[1])
 			}
 			return e.withClient(func(cl *client.Client) error {

@@ -176,7 +176,7 @@ func (o *execOptions) translatePaths(e *env, spec *pb.JobSpec) {
 	}
 	isOnTerminal := spec.Terminal != nil || tty.File(e.stdout) != nil
 	mayLackShell := runtime.GOOS == "windows" && spec.GetSandbox() == nil // the worker may well run Windows too
-	translates := o.console.localPaths || isOnTerminal && !mayLackShell
+	translates := o.console.localPaths || (isOnTerminal && !mayLackShell)
 	switch {
 	case firstPath == "":
 	case !translates:

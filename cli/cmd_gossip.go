@@ -40,7 +40,8 @@ func newGossip(e *env) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				switch nodes = slices.DeleteFunc(nodes, func(n gossipNode) bool { return len(n.Ids) == 0 }); {
+				nodes = slices.DeleteFunc(nodes, func(n gossipNode) bool { return len(n.Ids) == 0 })
+				switch {
 				case len(nodes) > 0:
 					return change.run(c.Context(), nodes, args[0])
 				case c.Name() == "add":

@@ -69,7 +69,7 @@ func (g *gossipFiles) installKey(id string) error {
 	file := filepath.Join(g.dir, gossipFile)
 	previous, present := g.readKey(gossipFile)
 	text, spare := g.readKey(spareGossipFile)
-	if !g.isOfCluster() || present != id && spare != id {
+	if !g.isOfCluster() || (present != id && spare != id) {
 		g.printStatus("warning: no file was changed, because %s is not this cluster's CA directory or lacks key %s. "+
 			"Copy that key's file to %s in the CA's directory, and run `weir tls sync` there", g.dir, id, gossipFile)
 		return nil
@@ -84,7 +84,8 @@ func (g *gossipFiles) installKey(id string) error {
 			}
 		}
 	}
-	if _, present = g.readKey(gossipFile); present != id { // it is a link, as syncFile has said
+	_, present = g.readKey(gossipFile)
+	if present != id { // it is a link, as syncFile has said
 		return mtls.WriteSecret(filepath.Join(g.dir, spareGossipFile), text)
 	}
 	nodes, err := findNodeDirs(g.dir)

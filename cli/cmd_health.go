@@ -100,7 +100,8 @@ func containerTargets(root *cobra.Command, argv []string) (targets []healthTarge
 			targets = append(targets, healthTarget{address, s.liveOnly})
 			continue
 		}
-		if address = flagValue(argv, s.flag, address); address == "" {
+		address = flagValue(argv, s.flag, address)
+		if address == "" {
 			return nil
 		}
 		if own, err := loopbackAddress(address); err == nil {

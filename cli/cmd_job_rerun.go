@@ -100,7 +100,8 @@ func (o *rerunOptions) findFailedJobs(ctx context.Context, e *env, cl *client.Cl
 				ids = append(ids, j.Id)
 			}
 		}
-		if req.Before = list.NextBefore; req.Before == 0 {
+		req.Before = list.NextBefore
+		if req.Before == 0 {
 			slices.Reverse(ids)
 			return ids, nil
 		}

@@ -43,7 +43,8 @@ func (e *env) waitForJobs(ctx context.Context, cl *client.Client, out ui.Printer
 	for _, id := range ids {
 		var job *pb.Job
 		result := cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(event *pb.JobEvent) error {
-			if job = event.Job; isWaiting(job) {
+			job = event.Job
+			if isWaiting(job) {
 				e.showProgress("%s", describeWaiting(event))
 			} else {
 				e.showProgress("job %d is %s on %s", id, ui.State(job), lastAttempt(job).GetWorker())

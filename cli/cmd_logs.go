@@ -143,7 +143,7 @@ func (e *env) nextAttempt(ctx context.Context, cl *client.Client, id uint64, las
 	shown := &progressPrinter{env: e, reported: map[string]bool{}, attempt: last - 1}
 	found := errors.New("found")
 	err = cl.Watch(ctx, &pb.WatchRequest{Id: id}, func(ev *pb.JobEvent) error {
-		if a := lastAttempt(ev.Job); a.GetNumber() > last || a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED {
+		if a := lastAttempt(ev.Job); a.GetNumber() > last || (a.GetOutcome() != nil && ev.Job.State != pb.JobState_JOB_STATE_SETTLED) {
 			if err := shown.Event(ev); err != nil {
 				return err
 			}

@@ -125,7 +125,8 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.Stat
 		case h.line != nil:
 			err = print(h.line)
 		default:
-			if missing--; missing == 0 {
+			missing--
+			if missing == 0 {
 				slices.SortStableFunc(recent, func(a, b *pb.NodeLogLine) int { return cmp.Compare(a.AtMs, b.AtMs) })
 				for i := 0; i < len(recent) && err == nil; i++ {
 					err = print(recent[i])

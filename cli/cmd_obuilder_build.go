@@ -69,7 +69,8 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 		return err
 	}
 	var warning error
-	if r.Passed, warning = engines.LookUpPassed(o.passEnv); warning != nil {
+	r.Passed, warning = engines.LookUpPassed(o.passEnv)
+	if warning != nil {
 		e.printStatus("warning: %s", warning)
 	}
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGINT, syscall.SIGTERM)

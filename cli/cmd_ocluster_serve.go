@@ -100,7 +100,8 @@ func (o *oclusterOptions) gatewayConfig(e *env) (c gateway.Config, err error) {
 	if c.HTTPProxy, err = e.proxyURL(); err != nil {
 		return c, err
 	}
-	if c.Advertise = o.advertise; c.Advertise == "" {
+	c.Advertise = o.advertise
+	if c.Advertise == "" {
 		c.Advertise = o.listen
 	}
 	if host, _, err := net.SplitHostPort(c.Advertise); err != nil || host == "" || net.ParseIP(host).IsUnspecified() {

@@ -38,7 +38,8 @@ func (s *onOff) String() string {
 func (s *onOff) Type() string { return "on|off" }
 func (s *onOff) Set(text string) error {
 	on, err := parseSwitch(text)
-	if *s = onOff(pb.Switch_SWITCH_OFF); on {
+	*s = onOff(pb.Switch_SWITCH_OFF)
+	if on {
 		*s = onOff(pb.Switch_SWITCH_ON)
 	}
 	return err

@@ -38,7 +38,7 @@ func pendingKey(file string) (k seal.Key, forget func(made error) error, err err
 	text, err := mtls.ReadSecret(pending)
 	fresh := errors.Is(err, fs.ErrNotExist)
 	forget = func(made error) error {
-		if made == nil || fresh && client.Refused(made) {
+		if made == nil || (fresh && client.Refused(made)) {
 			return os.Remove(pending)
 		}
 		return nil
@@ -133,7 +133,7 @@ func (e *env) rotateKey(c *cobra.Command, cl *client.Client, pool, file string) 
 // the cluster.
 func pendingOrNewKey(keys []seal.Key, now string) (seal.Key, error) {
 	used := func(k seal.Key) bool { return k.Recipient() == now }
-	if at := slices.IndexFunc(keys, used); at > 0 || at < 0 && len(keys) == 1 && now == "" {
+	if at := slices.IndexFunc(keys, used); at > 0 || (at < 0 && len(keys) == 1 && now == "") {
 		return keys[0], nil
 	}
 	return seal.NewKey()

@@ -148,7 +148,8 @@ func (f settingFlag) Set(text string) (err error) {
 	if err != nil {
 		return err
 	}
-	if f.Setting.Set(f.config, n); f.Of(f.config) != n {
+	f.Setting.Set(f.config, n)
+	if f.Of(f.config) != n {
 		return fmt.Errorf("want at most %d", f.Max)
 	}
 	return nil

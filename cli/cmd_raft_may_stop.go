@@ -130,10 +130,12 @@ func addStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes
 		return &codedError{exitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do")}
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
-	if all.Quorum = err == nil; all.Quorum {
+	all.Quorum = err == nil
+	if all.Quorum {
 		facts.Members, facts.Quorum = list.Members, true
 	}
-	if all.StopChecks = list.GetStopChecks(); len(all.StopChecks) == 0 { // no leader, or an older one
+	all.StopChecks = list.GetStopChecks()
+	if len(all.StopChecks) == 0 { // no leader, or an older one
 		all.StopChecks = facts.CheckStops()
 	}
 	return err
@@ -196,7 +198,8 @@ func summarizeStopChecks(checks []*pb.StopCheck) (sentences []string) {
 			form = "Do not stop NODES now: "
 		}
 		form += strings.Join(c.Reasons, "; ")
-		if names[form] = append(names[form], c.Name); len(names[form]) == 1 {
+		names[form] = append(names[form], c.Name)
+		if len(names[form]) == 1 {
 			forms = append(forms, form)
 		}
 	}

@@ -223,7 +223,7 @@ func (p *project) applyToCommand(f *pflag.FlagSet) error {
 	} else if image.Value.String() == p.image || p.image == "" { // another image has other users
 		setDefault("user", p.user)
 	}
-	if p.network == "private" || !isOnHost && !hasOwnServices {
+	if p.network == "private" || (!isOnHost && !hasOwnServices) {
 		setDefault("network", p.network)
 	}
 	if !hasOwnServices && (!isOnHost || p.image == "") { // --image= leaves out the file's containers

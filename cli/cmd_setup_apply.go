@@ -110,7 +110,8 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 	if err == nil {
 		err = e.checkNodeMachine(ctx, m, f, o.behindNAT)
 	}
-	if m.Notify = e.printStatus; err == nil {
+	m.Notify = e.printStatus
+	if err == nil {
 		err = m.InstallNode(f)
 	}
 	if err != nil {
@@ -126,7 +127,8 @@ func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) e
 func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	service, w := setup.WorkerService, o.worker
 	m, err := service.OpenMachine(ctx)
-	if m.Notify = e.printStatus; err == nil {
+	m.Notify = e.printStatus
+	if err == nil {
 		err = errors.Join(checkNewWorker(w), checkWorkerCanRun(ctx, m))
 	}
 	wasRunning := service.IsRunning(ctx)
@@ -183,7 +185,7 @@ func (e *env) installWorker(ctx context.Context, m setup.Machine, w setup.Worker
 	}
 	needsRestart, err := m.CheckWorker(w)
 	// The operator may have added teams.
-	needsRestart = needsRestart || w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath)
+	needsRestart = needsRestart || (w.Teams && setup.WorkerService.PredatesFile(ctx, setup.WorkerConfigPath))
 	if err == nil && needsRestart { // stopping comes first, so that an interrupted run leaves no worker with old settings
 		e.printStatus("the worker restarts with its new settings when its running builds have ended")
 		err = setup.WorkerService.Stop(ctx)

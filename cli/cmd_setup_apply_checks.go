@@ -87,7 +87,7 @@ func checkJobPrograms(ctx context.Context, m setup.Machine) error {
 // installProxy gives a new worker the machine's proxy, or says how to. It returns the worker's further settings.
 func (e *env) installProxy(ctx context.Context, m setup.Machine, w setup.Worker) (settings string, err error) {
 	proxy := m.FindProxy()
-	if proxy.URL == "" || setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile()) {
+	if proxy.URL == "" || (setup.WorkerService.HasOwnVariables(ctx) && (m.IsWorker() || !m.HasProxyFile())) {
 		return w.Settings, nil
 	}
 	if m.IsWorker() || len(proxy.Variables) == 0 {

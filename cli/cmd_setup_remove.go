@@ -142,7 +142,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 		if check == nil {
 			return err
 		}
-		if check.Answer == stopcheck.StopNo || check.Answer != stopcheck.StopYes && losesSpare {
+		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
 			return &codedError{exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; ")))}
 		}
 	}

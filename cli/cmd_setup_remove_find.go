@@ -50,7 +50,7 @@ func findNamedHost(hosts []setup.Host, name string) (*setup.Host, error) {
 	hasExactLogin := func(h setup.Host) bool { return !h.IsGuess && h.Login == name }
 	hasLogin := func(h setup.Host) bool { return !h.IsGuess && setup.WorkerNameFor(h.Login) == bare }
 	hasName := func(h setup.Host) bool {
-		return h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare) ||
+		return (h.Node != nil && (h.Node.Name == bare || setup.WorkerNameFor(h.Node.Host) == bare)) ||
 			slices.ContainsFunc(h.Workers, func(w setup.HostWorker) bool { return w.Name == bare })
 	}
 	for _, isNamed := range []func(setup.Host) bool{hasExactLogin, hasLogin, hasName} {
@@ -162,7 +162,7 @@ func hasWorker(h setup.Host, w setup.HostWorker) bool {
 }
 
 func sharesRole(a, b setup.Host) bool {
-	return a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name || slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
+	return (a.Node != nil && b.Node != nil && a.Node.Name == b.Node.Name) || slices.ContainsFunc(a.Workers, func(w setup.HostWorker) bool { return hasWorker(b, w) })
 }
 
 // addDeadRoles adds what the lists still have for a machine that no longer has it, such as a worker's earlier name.
@@ -201,11 +201,11 @@ func describeRoles(h setup.Host) string {
 }
 
 func isWorkerAlive(w setup.HostWorker) bool {
-	return w.Status.GetConnected() && w.Status.State != "silent" || w.Status.GetState() == "awaited"
+	return (w.Status.GetConnected() && w.Status.State != "silent") || w.Status.GetState() == "awaited"
 }
 
 func isHostAlive(h setup.Host) bool {
-	return h.Member != nil && h.Member.Health != "silent" || slices.ContainsFunc(h.Workers, isWorkerAlive)
+	return (h.Member != nil && h.Member.Health != "silent") || slices.ContainsFunc(h.Workers, isWorkerAlive)
 }
 
 // silenceTimeout is how long the cluster may take to notice that a machine has died.

@@ -153,7 +153,8 @@ func (s *sshSetup) checkMachines(ctx context.Context) error {
 		if err == nil {
 			err = s.recordZone(m)
 		}
-		if errs = append(errs, m.describeError(err)); err == nil {
+		errs = append(errs, m.describeError(err))
+		if err == nil {
 			open, remotes = append(open, m), append(remotes, m.remote)
 		}
 	}
@@ -210,7 +211,7 @@ func (s *sshSetup) nodeRequest(m *sshMachine, step setup.Step, files setupFiles)
 func (s *sshSetup) workerRequest(m *sshMachine, step setup.Step, files setupFiles) setup.Request {
 	req := setup.Request{Step: step, Capability: files.worker.Reveal(), WorkerName: m.workerName, Teams: s.plan.Teams, Wait: s.wait}
 	if m.becomesWorker() {
-		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || s.inherited.worker.Teams && !s.declinesTeams
+		req.Settings, req.Teams = s.inherited.worker.Settings, req.Teams || (s.inherited.worker.Teams && !s.declinesTeams)
 	}
 	return req
 }

@@ -97,7 +97,7 @@ func (s *sshSetup) readSettingsOf(ctx context.Context, m *sshMachine, config str
 	if err != nil {
 		return found, err
 	}
-	if config == setup.WorkerConfig && id.Pool != s.pool || config != setup.WorkerConfig && id.Node == "" {
+	if (config == setup.WorkerConfig && id.Pool != s.pool) || (config != setup.WorkerConfig && id.Node == "") {
 		return found, fmt.Errorf("it is another machine than the cluster's %s", ui.Clean(m.Text))
 	}
 	s.inherited.hasPackage = m.remote.HasPackage()
@@ -190,7 +190,7 @@ func (s *sshSetup) preparePackageOrProgram(m *sshMachine) (warning string, err e
 		whyNoPackage = fmt.Errorf("%s has no copy of it", s.dir)
 	}
 	err = m.remote.Prepare(nil)
-	if whyNoPackage == nil || err == nil && !m.remote.WillInstall() {
+	if whyNoPackage == nil || (err == nil && !m.remote.WillInstall()) {
 		return "", err
 	}
 	return fmt.Sprintf("warning: it gets this program as %s instead of the others' package: %v\n"+
@@ -216,7 +216,7 @@ func (s *sshSetup) prepareRememberedPackage(m *sshMachine, packages []string) er
 // and the nodes run their version.
 func (s *sshSetup) rememberPackages() error {
 	isUsed := func(m *sshMachine) bool {
-		return !m.hasOtherVersion && (m.remote.WillInstall() || m.remote.HasPackage() && len(s.plan.Packages) == 0)
+		return !m.hasOtherVersion && (m.remote.WillInstall() || (m.remote.HasPackage() && len(s.plan.Packages) == 0))
 	}
 	if len(s.packages) == 0 || !slices.ContainsFunc(s.machines, isUsed) {
 		return nil

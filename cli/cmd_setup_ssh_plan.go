@@ -114,7 +114,8 @@ func (s *sshSetup) extendPlan(ctx context.Context) error {
 		if slices.ContainsFunc(s.machines[:i], func(m *sshMachine) bool { return *m.node == n }) {
 			return fmt.Errorf("node %s is named twice", n.Name)
 		}
-		if s.machines[i].node = &n; isNew {
+		s.machines[i].node = &n
+		if isNew {
 			s.added = append(s.added, n)
 		}
 	}

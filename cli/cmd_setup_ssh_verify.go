@@ -119,7 +119,7 @@ func (s *sshSetup) describeWorker(w *pb.Worker) {
 func (s *sshSetup) checkTeams(workers []*pb.Worker) error {
 	var errs []error
 	for _, w := range workers {
-		if !s.plan.Teams || !w.Connected || w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0 {
+		if !s.plan.Teams || !w.Connected || (w.ClientIsolation != nil && len(w.ClientIsolation.Gaps) == 0) {
 			continue
 		}
 		err := usageError("worker %s does not keep clients apart, and `weir worker show %s %[1]s` says why: name it with --worker, or set `teams: true` and restart weir-worker there", w.Name, s.pool)

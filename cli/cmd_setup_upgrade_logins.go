@@ -163,7 +163,7 @@ func (s *maintenance) logInToMachine(ctx context.Context, login string, hosts []
 			}
 		}
 	}
-	if err != nil || m.node == nil && m.worker == nil {
+	if err != nil || (m.node == nil && m.worker == nil) {
 		m.remote.Close()
 		return m.describeError(cmp.Or(err, notTheNode))
 	}

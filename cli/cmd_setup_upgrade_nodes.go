@@ -73,7 +73,7 @@ func findNodeStatus(all *pb.StatusOfNodes, v *memberService) *pb.NodeStatus {
 
 // isNodeDown reports whether the checks have found a node stopped, or crashing over and over.
 func (u *upgrader) isNodeDown(v *memberService) bool {
-	return v.found.PID == 0 || v.found.Restarts > 0 && v.found.Age < time.Minute && findNodeStatus(u.before, v) == nil
+	return v.found.PID == 0 || (v.found.Restarts > 0 && v.found.Age < time.Minute && findNodeStatus(u.before, v) == nil)
 }
 
 // listNodesToRestart returns them in the order of sortNodes.

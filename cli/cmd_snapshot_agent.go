@@ -110,7 +110,7 @@ func (o *agentOptions) serveMetrics(agent *backups.Agent, registry *prometheus.R
 		return func() {}, nil
 	}
 	host, _, err := net.SplitHostPort(o.listen)
-	if ip := net.ParseIP(host); err != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+	if ip := net.ParseIP(host); err != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
 		return nil, usageError("--metrics-listen %q is plain HTTP: give a loopback host:port, such as 127.0.0.1:7003", o.listen)
 	}
 	port, err := net.Listen("tcp", o.listen)

@@ -137,7 +137,7 @@ func describeWorkerRestarts(now, snapshot *fsm.State) (text string) {
 		pools[p.Name] = true
 	}
 	for c := range snapshot.Capabilities() { // a revoked one comes back only with its pool
-		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]]) {
+		if own, known := now.CapabilityByHash(c.Token[:]); isValidForWorkers(c) && (!known || (own.Revoked != 0 && len(c.Pools) > 0 && !pools[c.Pools[0]])) {
 			returned++
 		}
 	}

@@ -35,7 +35,8 @@ func (e *env) protectFile(file string, next *pb.SnapshotFile, content io.Reader,
 	}
 	why := whyIrreplaceable(file, next)
 	if why == "" {
-		if why = whyNotContinued(file, content); why == "" {
+		why = whyNotContinued(file, content)
+		if why == "" {
 			return nil
 		}
 	} else if !force {

@@ -32,7 +32,7 @@ func TestSnapshotSaveProtectsOtherFiles(t *testing.T) {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || err != nil && !strings.Contains(err.Error(), refusal) {
+		if err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), false); (err == nil) != (refusal == "") || (err != nil && !strings.Contains(err.Error(), refusal)) {
 			t.Errorf("got %v, want %q", err, refusal)
 		}
 		err := e.protectFile(file, next, strings.NewReader(snapshot("own", 10)), true)

@@ -58,7 +58,8 @@ func findLargestGroup(nodes []*pb.StatusOfNode, identify func(*pb.NodeKeys) stri
 	for _, n := range nodes {
 		if keys := n.Status.GetKeys(); keys != nil {
 			id := identify(keys)
-			if groups[id] = append(groups[id], n); len(groups[id]) > len(most) {
+			groups[id] = append(groups[id], n)
+			if len(groups[id]) > len(most) {
 				most = groups[id]
 			}
 		}

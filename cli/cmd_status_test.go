@@ -68,7 +68,8 @@ func TestStatusFitsATerminal(t *testing.T) {
 	for _, width := range []int{80, 100} {
 		text := nodesText(t, nodes, width)
 		for line := range strings.Lines(text) {
-			if line = strings.TrimSuffix(line, "\n"); utf8.RuneCountInString(line) > width || ui.Clean(line) != line || strings.HasPrefix(line, "n9") {
+			line = strings.TrimSuffix(line, "\n")
+			if utf8.RuneCountInString(line) > width || ui.Clean(line) != line || strings.HasPrefix(line, "n9") {
 				t.Errorf("at %d columns: %q", width, line)
 			}
 		}

@@ -38,7 +38,7 @@ func listVersions(t *ui.Table, all *pb.StatusOfNodes) {
 	of := func(version string, r *pb.Revision) *versionGroup {
 		this := versionGroup{version: orUnknown(version), commit: orDash(r.GetCommit()[:min(len(r.GetCommit()), 7)]), day: orDash(commitDay(r))}
 		for _, v := range versions {
-			if v.version == this.version && (v.commit == this.commit || r == nil && !all.Quorum) { // only a leader knows the workers' commits
+			if v.version == this.version && (v.commit == this.commit || (r == nil && !all.Quorum)) { // only a leader knows the workers' commits
 				return v
 			}
 		}

@@ -175,7 +175,7 @@ func (o *submitOptions) buildRequest(e *env, argv []string) (*pb.SubmitRequest, 
 		return nil, usageError("--timeout %v: want at least 1s", o.timeout)
 	case o.keepFailed != 0 && o.keepFailed < time.Second:
 		return nil, usageError("--keep-failed %v: want at least 1s", o.keepFailed)
-	case o.wait < 0 || o.wait > 0 && o.wait < time.Second:
+	case o.wait < 0 || (o.wait > 0 && o.wait < time.Second):
 		return nil, usageError("--wait-limit %v: want at least 1s", o.wait)
 	case o.repo != "" && len(o.commits) == 0:
 		return nil, usageError("--repo needs --commit: name the exact commit to build")

@@ -45,7 +45,8 @@ func (o *aboutOptions) findAutomatic(ctx context.Context, f *pflag.FlagSet, ci s
 		found.Ref = strings.TrimPrefix(upload.ReadBranch(ctx, tree.top), "refs/heads/")
 	}
 	found.Name, found.Ref = fitAboutText(found.Name, fsm.MaxJobNameLen), fitAboutText(found.Ref, fsm.MaxRefLen)
-	if found.Link = strings.ReplaceAll(found.Link, " ", "%20"); fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
+	found.Link = strings.ReplaceAll(found.Link, " ", "%20")
+	if fsm.ValidateAbout(&pb.JobAbout{Link: found.Link}) != nil {
 		found.Link = "" // part of a link leads nowhere
 	}
 	for flag, value := range map[string]*string{"name": &found.Name, "ref": &found.Ref, "link": &found.Link} {
@@ -85,7 +86,7 @@ var buildkiteEmoji = lazyregexp.New(`(^|\s)(:[a-z0-9_+-]+:)+`)
 // aboutFromCI reads the variables of the system that --ci names.
 func aboutFromCI(ci string, get func(string) string) *pb.JobAbout {
 	runsIn := func(system string) bool {
-		return ci == system || ci == "auto" && get(ciSystems[system].variable) == "true"
+		return ci == system || (ci == "auto" && get(ciSystems[system].variable) == "true")
 	}
 	switch {
 	case runsIn("github"):

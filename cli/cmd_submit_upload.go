@@ -70,7 +70,7 @@ func (o *fileOptions) sendSource(ctx context.Context, e *env, store *layerStore,
 		o.includeGit = false
 		e.printStatus("warning: --include-git has no effect: %s is not the top of a git repository", displayName(o.upload))
 	}
-	needsLayers := o.forWorkspace || o.includeGit && req.Spec.GetDocker() == nil
+	needsLayers := o.forWorkspace || (o.includeGit && req.Spec.GetDocker() == nil)
 	asking, stop := context.WithCancel(ctx)
 	asks := o.askAboutPool(asking, store, needsLayers)
 	defer func() {
@@ -195,7 +195,7 @@ func (s *layerStore) Renew(ctx context.Context, m *pb.Manifest) (bool, error) {
 
 // explainFailedStart names the settings of git that may have kept a script from starting.
 func (o *fileOptions) explainFailedStart(ctx context.Context, e *env, job *pb.Job) {
-	if code := job.GetOutcome().GetExitCode(); o.upload == "" || code != 126 && code != 127 {
+	if code := job.GetOutcome().GetExitCode(); o.upload == "" || (code != 126 && code != 127) {
 		return
 	}
 	if settings := upload.DescribeSettings(ctx, o.upload); settings != "" {
@@ -211,7 +211,7 @@ func (o *fileOptions) announceUpload(e *env, s *bundle.Selection) error {
 		return usageError("--include %q matches no file in %s", s.Unmatched[0], displayName(o.upload))
 	}
 	if t := o.tree; t != nil && !o.forWorkspace && t.jobDir != "." && !slices.ContainsFunc(s.Entries, func(entry bundle.Entry) bool {
-		return entry.Name == t.jobDir || entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/")
+		return entry.Name == t.jobDir || (entry.Type == bundle.Symlink && strings.HasPrefix(t.jobDir, entry.Name+"/"))
 	}) {
 		return usageError("the build cannot run in %q, because that directory is missing, empty or ignored by git: run it from %q", t.jobDir, filepath.Join(t.top, path.Dir(t.jobDir)))
 	}

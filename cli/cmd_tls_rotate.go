@@ -125,7 +125,7 @@ func certificatesInUse(ca *mtls.Authority, nodes []nodeDir) (files []string) {
 		isRenewed := slices.ContainsFunc(nodes, func(o nodeDir) bool {
 			return mtls.NodeName(o.cert) == mtls.NodeName(n.cert) && o.cert.CheckSignatureFrom(ca.Cert) == nil
 		})
-		if n.isInside || n.isWritten && !isRenewed {
+		if n.isInside || (n.isWritten && !isRenewed) {
 			files = append(files, filepath.Join(n.path, nodeFile))
 		}
 	}

@@ -123,7 +123,7 @@ func findNodeDirs(caDir string) (nodes []nodeDir, err error) {
 			continue
 		}
 		n := nodeDir{path: path, cert: chain[0], isInside: i < inside, hasOwnCAs: history.wroteCAFile(filepath.Join(path, caFile))}
-		n.isWritten = history.hasIssued(n.cert) && (n.isInside && filepath.Base(path) == mtls.NodeName(n.cert) ||
+		n.isWritten = history.hasIssued(n.cert) && ((n.isInside && filepath.Base(path) == mtls.NodeName(n.cert)) ||
 			slices.Contains(outs, outDir{realPath(caDir), realPath(path)}))
 		if n.isInside || history.hasIssued(n.cert) { // otherwise it has been given to another cluster
 			nodes = append(nodes, n)
@@ -217,7 +217,7 @@ func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
 	if old, err := smallfile.Read(to); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	if info, err := os.Lstat(to); !isOwn || err == nil && !info.Mode().IsRegular() {
+	if info, err := os.Lstat(to); !isOwn || (err == nil && !info.Mode().IsRegular()) {
 		e.printStatus("warning: %s differs from %s, and was left alone because weir did not write it: update it before you copy it to a node", to, from)
 		return nil
 	}

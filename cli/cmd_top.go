@@ -20,7 +20,7 @@ func newTop(e *env) *cobra.Command {
 		Example: "  weir top --pool linux\n  weir top --interval 10s | tee load.txt",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			if o.Interval < 0 || o.Interval > 0 && o.Interval < 100*time.Millisecond {
+			if o.Interval < 0 || (o.Interval > 0 && o.Interval < 100*time.Millisecond) {
 				return usageError("--interval %v: at least 100ms", o.Interval)
 			}
 			return e.withClient(func(cl *client.Client) error {

@@ -21,7 +21,7 @@ const sessionKeyName = "web-session.key"
 func webEnvironment(environ []string, hasConfig bool) []string {
 	return slices.DeleteFunc(environ, func(line string) bool {
 		name, _, _ := strings.Cut(line, "=")
-		return name == "WEIR_CONFIG" || !hasConfig && (name == "WEIR_LISTEN" || name == "WEIR_CONNECT")
+		return name == "WEIR_CONFIG" || (!hasConfig && (name == "WEIR_LISTEN" || name == "WEIR_CONNECT"))
 	})
 }
 

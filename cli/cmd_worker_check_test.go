@@ -72,7 +72,8 @@ func TestWorkerCheckLooksAtTheJobUser(t *testing.T) {
 	testenv.NeedRoot(t)
 	for user, want := range map[string]string{"root": "jobs may not run as root", "nosuchuser": `look up job user "nosuchuser"`} {
 		_, out, _ := run(t, "worker", "check", "command", "--state-dir", t.TempDir(), "--job-user", user)
-		if out = strings.Join(strings.Fields(out), " "); !strings.Contains(out, "--teams would not work here") || !strings.Contains(out, want) {
+		out = strings.Join(strings.Fields(out), " ")
+		if !strings.Contains(out, "--teams would not work here") || !strings.Contains(out, want) {
 			t.Errorf("--job-user %s: %s", user, out)
 		}
 	}

@@ -23,7 +23,7 @@ func TestDocumentedCommands(t *testing.T) {
 	found := 0
 	err := filepath.WalkDir("..", func(path string, entry fs.DirEntry, err error) error {
 		document := strings.HasSuffix(path, ".md")
-		if err != nil || entry.IsDir() || !document && !strings.HasPrefix(path, "../examples/") {
+		if err != nil || entry.IsDir() || (!document && !strings.HasPrefix(path, "../examples/")) {
 			return err
 		}
 		text, err := os.ReadFile(path)

@@ -72,7 +72,8 @@ func (e *env) cancelOnSignal(ctx context.Context, cl *client.Client, id uint64, 
 	go func() { // ends with the call, which stop ends
 		defer close(asked)
 		_, err := cl.Jobs().Cancel(ctx, &pb.CancelRequest{Id: id, Reason: cancelReason})
-		if cancelled = err == nil; !cancelled && ctx.Err() == nil {
+		cancelled = err == nil
+		if !cancelled && ctx.Err() == nil {
 			e.printStatus("cancel job %d: %s", id, errorMessage(err))
 		}
 	}()

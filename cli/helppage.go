@@ -145,7 +145,7 @@ func printHelp(w io.Writer, c *cobra.Command, width int) {
 
 func printCommands(w io.Writer, c *cobra.Command, title, group string, width int) {
 	for _, sub := range slices.SortedStableFunc(slices.Values(c.Commands()), compareHelpPositions) {
-		if sub.GroupID != group || !sub.IsAvailableCommand() && sub.Name() != "help" {
+		if sub.GroupID != group || (!sub.IsAvailableCommand() && sub.Name() != "help") {
 			continue
 		}
 		if title != "" {

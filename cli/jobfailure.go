@@ -79,7 +79,8 @@ func (e *env) readExcerpt(ctx context.Context, cl *client.Client, j *pb.Job) (fa
 	defer cancel()
 	var finder failure.Finder
 	err := cl.Tail(ctx, req, func(d *pb.LogData) error {
-		if _, _ = finder.Write(d.Data); finder.IsDone() {
+		_, _ = finder.Write(d.Data)
+		if finder.IsDone() {
 			return errEnoughRead
 		}
 		return nil
@@ -107,7 +108,8 @@ func showReport(t *ui.Table, r *failure.Report) {
 		t.Line("\n%d of %s failed:", r.Failed, ui.Count(r.Tests, "test", "tests"))
 	}
 	for _, test := range r.First {
-		if t.Line("  %s", test.Name); test.Message != "" {
+		t.Line("  %s", test.Name)
+		if test.Message != "" {
 			t.Line("    %s", ui.Clip(test.Message, 76))
 		}
 	}

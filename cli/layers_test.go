@@ -33,7 +33,7 @@ func TestImportsPointDown(t *testing.T) {
 	for line := range strings.Lines(string(out)) {
 		path, imports, _ := strings.Cut(strings.TrimSpace(line), " ")
 		folder, ok := folderOf(path)
-		if !ok || folder != "internal" && strings.HasSuffix(path, "test") { // a test's cluster has workers too
+		if !ok || (folder != "internal" && strings.HasSuffix(path, "test")) { // a test's cluster has workers too
 			continue
 		}
 		seen++

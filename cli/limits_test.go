@@ -65,7 +65,8 @@ func TestLimitsAreDocumented(t *testing.T) {
 	section, settings, _ := strings.Cut(document(t, "../docs/reference/limits.md"), "\n## Settings of a pool\n")
 	for _, r := range rows {
 		row := fmt.Sprintf("| %s | %s | %s |", r[0], r[1], r[2])
-		if row = strings.ReplaceAll(row, "|  |", "| |"); !strings.Contains(section, row+"\n") {
+		row = strings.ReplaceAll(row, "|  |", "| |")
+		if !strings.Contains(section, row+"\n") {
 			t.Errorf("the table of limits lacks\n%s", row)
 		}
 	}

@@ -29,7 +29,8 @@ func seekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, l
 				start = d.Offset
 			}
 			req.Attempt = max(req.Attempt, d.Attempt) // a new attempt may begin meanwhile
-			if block = append(block, d.Data[:min(int64(len(d.Data)), n-int64(len(block)))]...); int64(len(block)) == n {
+			block = append(block, d.Data[:min(int64(len(d.Data)), n-int64(len(block)))]...)
+			if int64(len(block)) == n {
 				return errEnoughRead
 			}
 			return nil
@@ -42,18 +43,21 @@ func seekLastLines(ctx context.Context, tail tailFunc, req *pb.ReadLogRequest, l
 	if err := read(-firstBlock, firstBlock); err != nil {
 		return err
 	}
-	if req.Offset = start + int64(len(block)); lines == 0 {
+	req.Offset = start + int64(len(block))
+	if lines == 0 {
 		return nil
 	}
 	block = bytes.TrimSuffix(block, []byte("\n")) // it ends the last line, and begins none
 	for size := int64(firstBlock); ; size = min(2*size, largestBlock) {
 		for i := bytes.LastIndexByte(block, '\n'); i >= 0; i = bytes.LastIndexByte(block[:i], '\n') {
-			if lines--; lines == 0 {
+			lines--
+			if lines == 0 {
 				req.Offset = start + int64(i) + 1
 				return nil
 			}
 		}
-		if req.Offset = start; start == 0 {
+		req.Offset = start
+		if start == 0 {
 			return nil
 		}
 		if err := read(max(start-size, 0), min(size, start)); err != nil || len(block) == 0 {
@@ -92,10 +96,12 @@ func (s *timestamper) writeData(d *pb.LogData) error {
 		at, hasTime := writtenAt(offset)
 		offset += int64(len(line))
 		if !s.midLine {
-			if line = bytes.TrimLeft(line, "\r"); len(line) == 0 { // these move no cursor
+			line = bytes.TrimLeft(line, "\r")
+			if len(line) == 0 { // these move no cursor
 				continue
 			}
-			if s.stamp, s.erased = s.stamp[:0], false; hasTime {
+			s.stamp, s.erased = s.stamp[:0], false
+			if hasTime {
 				s.stamp = at.UTC().AppendFormat(s.stamp, logTimeLayout)
 			} else if !s.warned {
 				s.warned = true

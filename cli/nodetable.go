@@ -121,7 +121,8 @@ func adviseWithoutQuorum(all *pb.StatusOfNodes) []string {
 		if m.Suffrage != "voter" {
 			continue
 		}
-		if voters++; facts.Statuses[m.NodeId] == nil {
+		voters++
+		if facts.Statuses[m.NodeId] == nil {
 			missing = append(missing, m.Name)
 		}
 	}

@@ -45,7 +45,8 @@ func readLogStart(ctx context.Context, cl *client.Client, j *pb.Job) (start []by
 		return nil
 	}
 	_ = cl.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: lastAttempt(j).GetNumber()}, func(d *pb.LogData) error {
-		if start = append(start, d.Data...); len(start) >= maxBytes {
+		start = append(start, d.Data...)
+		if len(start) >= maxBytes {
 			return errors.New("read enough")
 		}
 		return nil

@@ -54,7 +54,8 @@ func (e *env) endProgress() {
 func (p *progressLine) setText(to io.Writer, text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.text = text; p.timer == nil {
+	p.text = text
+	if p.timer == nil {
 		p.to, p.begun, p.timer = to, time.Now(), time.AfterFunc(progressInterval, p.drawText)
 	}
 }

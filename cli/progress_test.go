@@ -18,7 +18,7 @@ func TestProgressMakesRoomForMessages(t *testing.T) {
 	e.endProgress()
 	e.progress.drawText() // as a timer that has just fired would
 	got := screen.String()
-	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") || !strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r") {
+	if !strings.HasPrefix(got, "\rweir: waiting [") || !strings.Contains(got, " \rweir: news\n") || (!strings.HasSuffix(got, "\n") && !strings.HasSuffix(got, " \r")) {
 		t.Errorf("the screen got %q", got)
 	}
 }

@@ -90,7 +90,8 @@ func findSharedRows(commands []*cobra.Command) map[string]flagRow {
 	uses, shared := map[flagRow]int{}, map[string]flagRow{}
 	for _, c := range commands {
 		for _, row := range listFlagRows(c) {
-			if uses[row]++; uses[row] >= minSharingCommands && uses[row] > uses[shared[row.name]] {
+			uses[row]++
+			if uses[row] >= minSharingCommands && uses[row] > uses[shared[row.name]] {
 				shared[row.name] = row
 			}
 		}

@@ -149,7 +149,7 @@ func isNull(n *yaml.Node) bool { return n.Kind == yaml.ScalarNode && n.ShortTag(
 // hasContent reports whether an item of a list is neither null nor the empty string.
 func hasContent(item *yaml.Node) bool {
 	item = cmp.Or(item.Alias, item)
-	return item.Kind != yaml.ScalarNode || !isNull(item) && item.Value != ""
+	return item.Kind != yaml.ScalarNode || (!isNull(item) && item.Value != "")
 }
 
 // offWhenEmpty are the flags whose default an empty string switches off. YAML takes a key with
@@ -170,7 +170,8 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 	}
 	items := []*yaml.Node{cmp.Or(value.Alias, value)}
 	if items[0].Kind == yaml.SequenceNode {
-		if items = items[0].Content; len(items) == 0 || isRepeatable(f.Value) && !slices.ContainsFunc(items, hasContent) {
+		items = items[0].Content
+		if len(items) == 0 || (isRepeatable(f.Value) && !slices.ContainsFunc(items, hasContent)) {
 			return clearList(f)
 		}
 	}
@@ -179,7 +180,7 @@ func setFromFile(fs *pflag.FlagSet, name string, value *yaml.Node) error {
 		if item.Kind != yaml.ScalarNode {
 			return fmt.Errorf("key %q needs a value or a list of values; put a value in quotes if it contains \": \"", name)
 		}
-		if isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name)) || item.Value == "" && len(items) > 1 && isRepeatable(f.Value) {
+		if (isNull(item) && (item.Value != "" || !slices.Contains(offWhenEmpty, name))) || (item.Value == "" && len(items) > 1 && isRepeatable(f.Value)) {
 			continue
 		}
 		if err := checkQuotedPath(name, item); err != nil {

@@ -115,7 +115,7 @@ func TestEveryPrintedStateIsAccepted(t *testing.T) {
 	}
 	for _, state := range states {
 		req := &pb.ListJobsRequest{}
-		if err := selectState(req, state); err != nil || len(req.States)+len(req.Outcomes) == 0 && !req.Unrunnable {
+		if err := selectState(req, state); err != nil || (len(req.States)+len(req.Outcomes) == 0 && !req.Unrunnable) {
 			t.Errorf("--state %q: %v, %v", state, req, err)
 		}
 	}

@@ -39,7 +39,8 @@ func init() {
 	if info, ok := debug.ReadBuildInfo(); ok && commit == "" {
 		version, commit, date = versionFromBuildInfo(info, tagged)
 	}
-	if Commit, Date = commit, date; Version == "dev" {
+	Commit, Date = commit, date
+	if Version == "dev" {
 		Version = version
 	}
 }

@@ -63,7 +63,7 @@ func explainBackslash(err error, text string) error {
 func checkQuotedPath(key string, value *yaml.Node) error {
 	isFreeText := key == "env" || key == "service-env" || key == "service-arg"
 	if value.Style&yaml.DoubleQuotedStyle != 0 && !isFreeText &&
-		(escapedDrive.MatchString(value.Value) || runtime.GOOS == "windows" && escapedChar.MatchString(value.Value)) {
+		(escapedDrive.MatchString(value.Value) || (runtime.GOOS == "windows" && escapedChar.MatchString(value.Value))) {
 		return fmt.Errorf("key %q has a control character in %q; %s", key, value.Value, quotingAdvice)
 	}
 	return nil

@@ -30,7 +30,8 @@ func TestSecurityPageNamesItsTests(t *testing.T) {
 		case strings.HasSuffix(line, "| test |\n"):
 			inTable = true
 		case inTable && !strings.HasPrefix(line, "|---"):
-			if promises++; !namedTest.MatchString(line) {
+			promises++
+			if !namedTest.MatchString(line) {
 				t.Errorf("no test is named for: %s", line)
 			}
 			continue
@@ -45,7 +46,7 @@ func TestSecurityPageNamesItsTests(t *testing.T) {
 	sources := readTestSources(t)
 	for _, named := range namedTest.FindAllStringSubmatch(string(text), -1) {
 		source, exists := sources[named[1]]
-		if !exists || named[2] != "" && !strings.Contains(source, `"`+named[2]+`"`) {
+		if !exists || (named[2] != "" && !strings.Contains(source, `"`+named[2]+`"`)) {
 			t.Errorf("the pages name %s, which does not exist", named[0])
 		}
 	}

@@ -17,7 +17,7 @@ func TestAboutIsValidated(t *testing.T) {
 		{Link: "javascript://x/%0aalert(1)"}: false, {Link: "//example.org"}: false, {Link: "https:///a"}: false,
 		{Link: "https://me:hush@example.org"}: false, {Link: "https://example.org/a b"}: false,
 	} {
-		if err := fsm.ValidateAbout(about); (err == nil) != valid || err != nil && strings.Contains(err.Error(), "hush") {
+		if err := fsm.ValidateAbout(about); (err == nil) != valid || (err != nil && strings.Contains(err.Error(), "hush")) {
 			t.Errorf("%q %q %q: %v", about.Name, about.Ref, about.Link, err)
 		}
 	}

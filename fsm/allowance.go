@@ -121,7 +121,7 @@ func (c *Client) validateAllowances() error {
 		return err
 	}
 	for i, p := range c.Pools {
-		if i > 0 && c.Pools[i-1].Pool >= p.Pool || p.Allowance == (Allowance{}) {
+		if (i > 0 && c.Pools[i-1].Pool >= p.Pool) || p.Allowance == (Allowance{}) {
 			return fmt.Errorf("pool %s is repeated, out of order or has no settings of its own", quote(p.Pool))
 		}
 		if p.Rate != 0 {

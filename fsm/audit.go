@@ -20,7 +20,7 @@ import (
 // draftAuditEntry prepares the audit entry for a command, before the command is applied. It returns
 // nil for commands that are not audited.
 func (s *State) draftAuditEntry(c *pb.Command) *pb.Change {
-	if c.GetActor() == nil || s.level < AuditLevel && c.GetSetFeatureLevel().GetLevel() < AuditLevel {
+	if c.GetActor() == nil || (s.level < AuditLevel && c.GetSetFeatureLevel().GetLevel() < AuditLevel) {
 		return nil
 	}
 	d := s.describeChange(c)
@@ -130,7 +130,7 @@ func (s *State) describeJobChange(c *pb.Command) *pb.Change {
 	switch op := c.GetOp().(type) {
 	case *pb.Command_CancelJob:
 		j, ok := s.jobs.get(JobID(op.CancelJob.GetJob()))
-		if !ok || by != nil && by.Client == j.Client {
+		if !ok || (by != nil && by.Client == j.Client) {
 			return nil
 		}
 		return &pb.Change{Action: "job.cancel", Pool: j.Pool, Target: j.ID.String(), Detail: joinWords("client="+j.Client, op.CancelJob.GetReason())}

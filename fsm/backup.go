@@ -45,7 +45,8 @@ func (s *State) stageSnapshot(c *pb.StageSnapshot) Result {
 		*u = *s.upload
 	}
 	part := &pb.StagedPart{Data: c.GetData(), Packed: c.GetPacked()}
-	if u.bytes += len(part.Data) + len(part.Packed); u.bytes > MaxUpload || len(part.Data) > logpack.MaxBytes {
+	u.bytes += len(part.Data) + len(part.Packed)
+	if u.bytes > MaxUpload || len(part.Data) > logpack.MaxBytes {
 		return refuse(Full, "restore a snapshot: its state has more than %d bytes", MaxUpload)
 	}
 	u.at, u.parts = s.now, append(slices.Clip(u.parts), part)
@@ -193,7 +194,7 @@ func (s *State) inheritFrom(old *State, isOwnSnapshot bool) {
 func (s *State) keepAudit(old *State) {
 	last, _ := s.changes.get(s.lastChange)
 	same, known := old.changes.get(s.lastChange)
-	if s.lastChange == 0 || known && proto.Equal(last, same) {
+	if s.lastChange == 0 || (known && proto.Equal(last, same)) {
 		s.changes, s.lastChange = old.changes, old.lastChange
 	}
 }

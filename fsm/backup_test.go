@@ -76,7 +76,7 @@ seeds:
 			if err != nil {
 				t.Fatal(err)
 			}
-			if j.Running() || old.State != j.State && !old.Running() {
+			if j.Running() || (old.State != j.State && !old.Running()) {
 				t.Errorf("seed %d: job %d was %v and is %v", seed, j.ID, old.State, j.State)
 			}
 			if a := j.Last(); old.Running() && (a.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_WORKER_LOST || !strings.Contains(a.Outcome.GetMessage(), "restored from a snapshot")) {
@@ -209,7 +209,8 @@ func TestLastBackup(t *testing.T) {
 			t.Errorf("%s: %s; the last backup is %v", c.what, got, s.LastBackup())
 		}
 	}
-	if s = restore(t, snapshot(t, s)); s.LastBackup().GetSavedMs() != 9000 || s.LastBackup().GetTo() != "/backups" {
+	s = restore(t, snapshot(t, s))
+	if s.LastBackup().GetSavedMs() != 9000 || s.LastBackup().GetTo() != "/backups" {
 		t.Errorf("after a restart the last backup is %v", s.LastBackup())
 	}
 	for _, c := range append([]*pb.Command{{Op: &pb.Command_SetFeatureLevel{SetFeatureLevel: &pb.SetFeatureLevel{Level: fsm.BackupLevel}}}}, restoreCommands(empty, 1)...) {
@@ -253,7 +254,8 @@ func TestSkippedJobIDs(t *testing.T) {
 		for _, c := range step.commands {
 			fsmtest.Apply(t, s, c)
 		}
-		if s = restore(t, snapshot(t, s)); s.LastJob() != last+step.skipped || s.Submitted() != uint64(last) {
+		s = restore(t, snapshot(t, s))
+		if s.LastJob() != last+step.skipped || s.Submitted() != uint64(last) {
 			t.Errorf("after %d jobs and %s, the last id is %d and %d jobs count", last, step.what, s.LastJob(), s.Submitted())
 		}
 		if _, err := s.Job(last + 1); err == nil || !strings.Contains(err.Error(), "lost in a restore") {

@@ -163,7 +163,8 @@ func (b *builder) addHint(h *Hint) error {
 		return fmt.Errorf("%s: lease %d was never given", what, h.Lease)
 	}
 	p, _ := b.s.pools.get(h.Pool)
-	if p.Hints++; p.Hints > MaxHints {
+	p.Hints++
+	if p.Hints > MaxHints {
 		return fmt.Errorf("pool %s has more than %d hints", p.Name, MaxHints)
 	}
 	return validateTimes(what, h.Used)
@@ -207,7 +208,7 @@ func (b *builder) addCost(c *Cost) error {
 	switch {
 	case !ok:
 		return fmt.Errorf("%s: no such pool", what)
-	case (c.Client == "") == (c.Hint == "") || c.Plain && c.Client == "":
+	case (c.Client == "") == (c.Hint == "") || (c.Plain && c.Client == ""):
 		return fmt.Errorf("%s: it must belong to either a client or a hint", what)
 	case ValidateHint(c.Hint) != nil:
 		return fmt.Errorf("%s: not a hint", what)
@@ -222,7 +223,8 @@ func (b *builder) addCost(c *Cost) error {
 	c.Pool = p.Name
 	b.s.costs.load(c)
 	b.s.costsByUse.set(c)
-	if p.Costs++; p.Costs > MaxCosts {
+	p.Costs++
+	if p.Costs > MaxCosts {
 		return fmt.Errorf("pool %s has more than %d costs", p.Name, MaxCosts)
 	}
 	return validateTimes(what, c.Cached, c.Uncached, c.Used)

@@ -122,7 +122,7 @@ func (j *Job) validateAttempts(s *State) error {
 		if i > 0 && (a.No != j.Attempts[i-1].No+1 || a.Lease <= j.Attempts[i-1].Lease) {
 			return fmt.Errorf("attempt %d is out of order", a.No)
 		}
-		if a.Held && (a.Outcome == nil || j.Concurrency == "") || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
+		if (a.Held && (a.Outcome == nil || j.Concurrency == "")) || (a.RenewalTimeout != 0) != (j.Concurrency != "") {
 			return fmt.Errorf("attempt %d has a renewal timeout or holds a concurrency key, which does not match the job", a.No)
 		}
 		if a.Reservation != nil && !a.Reservation.isValidFor(j) {

@@ -331,7 +331,7 @@ func (b *builder) addBundle(m *pb.Bundle) error {
 	}
 	record := newBundle(m)
 	_, sameKey := b.s.bundlesByKey.get(record)
-	if last, _, ok := b.s.bundles.m.Max(); sameKey || ok && last >= m.Id {
+	if last, _, ok := b.s.bundles.m.Max(); sameKey || (ok && last >= m.Id) {
 		return misplacedError("bundle " + m.Id)
 	}
 	b.s.linkBundle(record)

@@ -56,7 +56,8 @@ func (s *bundleState) wantBundles(ids ...string) {
 	for b := range s.Bundles("") {
 		got = append(got, b.Id)
 	}
-	if slices.Sort(ids); !slices.Equal(got, ids) {
+	slices.Sort(ids)
+	if !slices.Equal(got, ids) {
 		s.t.Fatalf("the bundles are %v, want %v", got, ids)
 	}
 }

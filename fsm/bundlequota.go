@@ -113,7 +113,7 @@ func (s *State) findRoom(b, unfinished *Bundle, budget int64) (evicted []*Bundle
 // replaced caches, then the least recently used.
 func (s *State) evictableBundles() (evictable []*Bundle) {
 	for b := range s.bundlesByExpiry.all() {
-		if b.Kind == cacheKind && b.Committed || b.Submitted || b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace {
+		if (b.Kind == cacheKind && b.Committed) || b.Submitted || (b.Kind != artifactsKind && s.now-b.UsedMs >= transferGrace) {
 			evictable = append(evictable, b)
 		}
 	}

@@ -20,7 +20,8 @@ func (s *State) addClientJob(client string, id JobID) {
 
 func (s *State) dropClientJob(client string, id JobID) {
 	c := s.clientJobsEntry(client, id)
-	if c.bits &^= 1 << (id % 64); c.bits == 0 {
+	c.bits &^= 1 << (id % 64)
+	if c.bits == 0 {
 		s.byClient.del(c)
 		return
 	}

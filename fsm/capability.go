@@ -153,7 +153,7 @@ func (c *Capability) isValidAdmin() bool {
 
 // survivesRestore reports whether the capability is kept even if a restored snapshot lacks it.
 func (c *Capability) survivesRestore() bool {
-	return c.isValidAdmin() || c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0
+	return c.isValidAdmin() || (c.Kind == pb.CapabilityKind_CAPABILITY_BACKUP && c.Revoked == 0)
 }
 
 func (s *State) linkCapability(cp *Capability) {

@@ -207,7 +207,7 @@ func ValidateRetryExits(exits []int32) error {
 		return fmt.Errorf("%d exit codes to retry after; the limit is %d", len(exits), MaxRetryExits)
 	}
 	for i, code := range exits {
-		if code < 1 || code > 255 || i > 0 && exits[i-1] >= code {
+		if code < 1 || code > 255 || (i > 0 && exits[i-1] >= code) {
 			return fmt.Errorf("exit code %d to retry after is repeated, out of order or outside 1 to 255", code)
 		}
 	}
@@ -217,7 +217,7 @@ func ValidateRetryExits(exits []int32) error {
 // validateRecipient only limits the length. Clients check that it is an age recipient.
 func validateRecipient(text string) error {
 	rest, ok := strings.CutPrefix(text, "age1")
-	if text == "" || ok && rest != "" && len(text) <= 128 && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz0123456789") == "" {
+	if text == "" || (ok && rest != "" && len(text) <= 128 && strings.Trim(rest, "abcdefghijklmnopqrstuvwxyz0123456789") == "") {
 		return nil
 	}
 	return fmt.Errorf("recipient %s for secrets is malformed: an age recipient starts with age1", quote(text))
@@ -267,12 +267,12 @@ func digestOf(what string, sum []byte) (d Digest, err error) {
 }
 
 func isLetterOrDigit(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 func disallowedRunes(extra string) func(rune) bool {
 	return func(r rune) bool {
-		return r >= utf8.RuneSelf || !isLetterOrDigit(byte(r)) && !strings.ContainsRune(extra, r)
+		return r >= utf8.RuneSelf || (!isLetterOrDigit(byte(r)) && !strings.ContainsRune(extra, r))
 	}
 }
 
@@ -291,7 +291,8 @@ func quote(s string) string {
 
 // clipText shortens text to at most limit bytes of valid UTF-8.
 func clipText(s string, limit int) string {
-	if s = strings.ToValidUTF8(s, "\uFFFD"); len(s) <= limit {
+	s = strings.ToValidUTF8(s, "\uFFFD")
+	if len(s) <= limit {
 		return s
 	}
 	const mark = "..."

@@ -22,7 +22,8 @@ func (s *State) submitJob(c *pb.SubmitJob) Result {
 	if r != nil {
 		return Result{Refusal: r}
 	}
-	if j.Files, r = s.findJobFiles(c); r != nil {
+	j.Files, r = s.findJobFiles(c)
+	if r != nil {
 		return Result{Refusal: r}
 	}
 	s.acceptJob(j, p, client, c.GetSlidingHour())

@@ -23,7 +23,7 @@ const MaxLayers = 32
 
 func validateLayers(c *pb.SubmitJob) error {
 	layers := c.GetMoreLayers()
-	if len(layers) > 0 && c.GetUpload() == "" || len(layers) >= MaxLayers || slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
+	if (len(layers) > 0 && c.GetUpload() == "") || len(layers) >= MaxLayers || slices.ContainsFunc(layers, func(digest string) bool { return !isHex(digest, 64) }) {
 		return fmt.Errorf("the layers of an uploaded directory must be the digests of at most %d uploads", MaxLayers)
 	}
 	return nil
@@ -60,10 +60,12 @@ func (s *State) findJobFiles(c *pb.SubmitJob) (*JobFiles, *Refusal) {
 	}
 	files := new(JobFiles)
 	var r *Refusal
-	if files.Source, r = s.findUpload(c, c.GetUpload()); r != nil {
+	files.Source, r = s.findUpload(c, c.GetUpload())
+	if r != nil {
 		return nil, r
 	}
-	if files.Details, r = s.findUpload(c, c.GetUploadDetails()); r != nil {
+	files.Details, r = s.findUpload(c, c.GetUploadDetails())
+	if r != nil {
 		return nil, r
 	}
 	for _, digest := range c.GetMoreLayers() {
@@ -160,7 +162,8 @@ func (s *State) findUser(b *Bundle) (JobID, bool) {
 func (s *State) countPins(j *Job, delta int) {
 	for _, id := range j.Needs() {
 		n, _ := s.pins.get(id)
-		if n += delta; n > 0 {
+		n += delta
+		if n > 0 {
 			s.pins.set(id, n)
 		} else {
 			s.pins.del(id)
@@ -169,7 +172,7 @@ func (s *State) countPins(j *Job, delta int) {
 		case !ok: // the builder adds bundles after jobs
 		case b.Kind == sourceKind:
 			s.replaceBundle(b, func(m *pb.Bundle) {
-				m.UsedMs, m.Submitted = s.now, m.Submitted || delta > 0 && s.level >= SpentUploadLevel
+				m.UsedMs, m.Submitted = s.now, m.Submitted || (delta > 0 && s.level >= SpentUploadLevel)
 			})
 		default:
 			s.updateExpiry(b)
@@ -215,7 +218,8 @@ func (s *State) GrantFiles(j *Job) *pb.GrantFiles {
 	if j.Files != nil {
 		m.Source, m.UploadDetails, m.MoreLayers, m.Inputs = j.Files.Source, j.Files.Details, j.Files.Layers, j.Files.Inputs
 	}
-	if m.ReadScope = s.ReadScope(j); m.ReadScope != "" {
+	m.ReadScope = s.ReadScope(j)
+	if m.ReadScope != "" {
 		m.ReadClearedAtLease = uint64(s.clearedAt(j.Pool, m.ReadScope))
 	}
 	if s.cleared.len() > 0 {

@@ -33,7 +33,8 @@ func (s *State) pauseWorkers(c *pb.PauseWorkers) Result {
 	for _, name := range names {
 		w, _ := s.lookupWorker(p.Name, name)
 		next := *w
-		if next.Pause = s.nextPause(w.Pause, c.GetResume(), c.GetReason()); next.Pause == w.Pause {
+		next.Pause = s.nextPause(w.Pause, c.GetResume(), c.GetReason())
+		if next.Pause == w.Pause {
 			continue
 		}
 		repeat = false
@@ -71,7 +72,8 @@ func (s *State) pausePool(c *pb.PausePool) Result {
 		return Result{Refusal: noPool(c.GetName())}
 	}
 	p := *old
-	if p.Pause = s.nextPause(old.Pause, c.GetResume(), c.GetReason()); p.Pause == old.Pause {
+	p.Pause = s.nextPause(old.Pause, c.GetResume(), c.GetReason())
+	if p.Pause == old.Pause {
 		return Result{Repeat: true}
 	}
 	s.setPool(&p)

@@ -63,7 +63,8 @@ type script struct {
 func (r *script) runBlock(input string) string {
 	var out strings.Builder
 	for line := range strings.SplitSeq(input, "\n") {
-		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		text, err := r.runLine(line)

@@ -42,7 +42,7 @@ const maxUndoRecordBundles = 10_000
 // UndoNeedsBundle reports whether nodes must keep the pieces of a bundle even if the state does not know it.
 // A restore below UndoBundlesLevel has left no records, and so may need any.
 func (s *State) UndoNeedsBundle(id string) bool {
-	return s.KeepsDisplacedLogs() && len(s.undo) == 0 || slices.ContainsFunc(s.undo, func(r *pb.UndoRecord) bool {
+	return (s.KeepsDisplacedLogs() && len(s.undo) == 0) || slices.ContainsFunc(s.undo, func(r *pb.UndoRecord) bool {
 		_, isListed := slices.BinarySearch(r.Bundles, id)
 		return isListed
 	})
@@ -51,7 +51,7 @@ func (s *State) UndoNeedsBundle(id string) bool {
 // recordUndoBundles lists the bundles of the state that s replaces, after those of earlier restores.
 func (s *State) recordUndoBundles(old *State) {
 	s.undo = slices.Clone(old.undo)
-	if old.level < UndoBundlesLevel || old.KeepsDisplacedLogs() && len(old.undo) == 0 {
+	if old.level < UndoBundlesLevel || (old.KeepsDisplacedLogs() && len(old.undo) == 0) {
 		return
 	}
 	record := &pb.UndoRecord{UntilMs: s.keepLogsUntil}

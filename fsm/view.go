@@ -139,7 +139,8 @@ func (s *State) InBackoff(pool string) iter.Seq[*Job] {
 			if j.Pool != pool {
 				continue
 			}
-			if left--; !yield(j) {
+			left--
+			if !yield(j) {
 				return
 			}
 		}

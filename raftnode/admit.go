@@ -52,12 +52,12 @@ func (n *Node) admitNew(ctx context.Context, members []Member, p Peer) error {
 // hasNameOrAddressOf reports whether another member has p's name or address. If p was verified to be at the
 // address, the other member has left it, as when two nodes swap addresses.
 func (n *Node) hasNameOrAddressOf(other, p Peer) bool {
-	isVerified := n.addresses.hasFound(p) || p == n.self && !n.isAlive(other.ID)
+	isVerified := n.addresses.hasFound(p) || (p == n.self && !n.isAlive(other.ID))
 	other = n.addresses.withCurrentAddress(other)
 	if other.ID == n.self.ID {
 		other.Address = n.self.Address
 	}
-	return other.Name == p.Name || other.Address == p.Address && !isVerified
+	return other.Name == p.Name || (other.Address == p.Address && !isVerified)
 }
 
 // ErrNoVote is Config.MayVote's answer for a member that is to serve without a vote.

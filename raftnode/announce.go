@@ -116,7 +116,8 @@ func (n *Node) announceUntilVoter(ctx context.Context) {
 		if noVote {
 			break
 		}
-		if n.setBoot(report); report != "" && said.shouldLog(withoutNumbers(report)) {
+		n.setBoot(report)
+		if report != "" && said.shouldLog(withoutNumbers(report)) {
 			n.log.Info("asking to join the cluster", "report", report)
 		}
 		select {
@@ -140,7 +141,7 @@ func (n *Node) mustAnnounce() (must, known bool) {
 	for _, s := range configuredServers(n.raft.Load()) {
 		if s.ID == raft.ServerID(n.self.ID) {
 			seeks := !byHand && (len(n.config.Join) > 0 || n.gossip.Load() != nil)
-			return s.Address != identity.RaftAddress(n.self) || s.Suffrage != raft.Voter && seeks, true
+			return s.Address != identity.RaftAddress(n.self) || (s.Suffrage != raft.Voter && seeks), true
 		}
 	}
 	return !n.hasState && !byHand, n.hasState || !byHand

@@ -109,7 +109,8 @@ func TestLeadershipGoesToANodeThatTakesIt(t *testing.T) {
 	leader := c.leader()
 	var candidates []Member
 	eventually(t, "two candidates", func() error {
-		if candidates = leader.node.transferCandidates(); len(candidates) != 2 {
+		candidates = leader.node.transferCandidates()
+		if len(candidates) != 2 {
 			return fmt.Errorf("%v", candidates)
 		}
 		return nil

@@ -80,7 +80,8 @@ func (n *Node) bootstrapOrJoin(ctx context.Context) error {
 			}
 		}
 		report := describeWait(d.waits, answers)
-		if n.setBoot(report); report != "" && said.shouldLog(withoutNumbers(report)) {
+		n.setBoot(report)
+		if report != "" && said.shouldLog(withoutNumbers(report)) {
 			n.log.Info("waiting for a cluster", "report", report)
 		}
 		select {

@@ -171,7 +171,7 @@ func (n *Node) HasApplied(index uint64) bool {
 		if errors.Is(err, raft.ErrLogNotFound) {
 			return true // it came with a snapshot
 		}
-		if err != nil || l.Type != raft.LogNoop && l.Type != raft.LogBarrier { // the machine does not see these
+		if err != nil || (l.Type != raft.LogNoop && l.Type != raft.LogBarrier) { // the machine does not see these
 			return false
 		}
 	}

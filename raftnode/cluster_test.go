@@ -73,7 +73,8 @@ type tallySnapshot []string
 func (s tallySnapshot) WriteTo(w io.Writer) (total int64, err error) {
 	for _, c := range s {
 		n, err := w.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(c))), c...))
-		if total += int64(n); err != nil {
+		total += int64(n)
+		if err != nil {
 			return total, err
 		}
 	}

@@ -59,7 +59,8 @@ func (n *Node) offerLeadership(ctx context.Context, r *raft.Raft) (first error) 
 		if err == nil || r.State() != raft.Leader { // the member tried before has won after all
 			return nil
 		}
-		if first = cmp.Or(first, err); ctx.Err() != nil {
+		first = cmp.Or(first, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

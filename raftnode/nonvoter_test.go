@@ -121,7 +121,8 @@ func TestConfirmedCountsLaterQuestions(t *testing.T) {
 	leader := c.leader()
 	var begun time.Time
 	eventually(t, "a moment that no answer confirms", func() error { // a heartbeat may come in between
-		if begun = time.Now(); leader.node.hasQuorumSince(begun) {
+		begun = time.Now()
+		if leader.node.hasQuorumSince(begun) {
 			return errors.New("confirmed by answers to earlier questions")
 		}
 		return nil

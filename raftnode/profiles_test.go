@@ -25,7 +25,7 @@ func mixedCluster(t *testing.T, nodes int, profile map[string]Profile) *testClus
 
 func (n *testNode) checkWarning(want string) error {
 	s := n.node.Status()
-	if want == "" && s.Warning == "" || want != "" && strings.Contains(s.Warning, want) {
+	if (want == "" && s.Warning == "") || (want != "" && strings.Contains(s.Warning, want)) {
 		return nil
 	}
 	return fmt.Errorf("%s warns %q, want %q", n.name, s.Warning, want)

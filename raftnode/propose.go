@@ -215,7 +215,8 @@ func (p *proposer) commitBatches(ctx context.Context, r *raft.Raft, inFlight cha
 			return
 		}
 		e := entryInFlight{begun: time.Now()}
-		if e.batch, more = p.takeBatch(); len(e.commands) > 0 && r.State() == raft.Leader {
+		e.batch, more = p.takeBatch()
+		if len(e.commands) > 0 && r.State() == raft.Leader {
 			p.metrics.batch.Observe(float64(len(e.commands)))
 			e.apply = r.ApplyLog(raft.Log{Data: encodeEntry(e.batch)}, p.timeout)
 		}

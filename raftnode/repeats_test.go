@@ -66,7 +66,8 @@ func TestRaftLoggerDropsRepeats(t *testing.T) {
 			t.Errorf("%d lines, want 100 and one for each peer", n)
 		}
 		<-time.After(10 * time.Second) // in the bubble's own time
-		if l.Error("failed to heartbeat to", "peer", "n2"); log.lines.Load() != 103 {
+		l.Error("failed to heartbeat to", "peer", "n2")
+		if log.lines.Load() != 103 {
 			t.Error("a failure that lasts is not logged again")
 		}
 	})

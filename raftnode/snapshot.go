@@ -138,7 +138,8 @@ type pacer struct {
 // throttleBytes counts n bytes, and waits after each portion.
 func (p *pacer) throttleBytes(n, portion int64) error {
 	p.done += n
-	if p.owed += n; p.owed < portion {
+	p.owed += n
+	if p.owed < portion {
 		return nil
 	}
 	p.owed = 0

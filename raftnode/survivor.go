@@ -130,7 +130,8 @@ func (s *Survivor) replayLog(state *replica, members *raft.Configuration) error 
 			s.lastElection = index
 		case raft.LogCommand:
 			state.Apply(&l)
-			if inFlight = append(inFlight, index); len(inFlight) > maxEntriesInFlight {
+			inFlight = append(inFlight, index)
+			if len(inFlight) > maxEntriesInFlight {
 				s.Committed = inFlight[0] // the leader proposes the next one only after that
 				inFlight = append(inFlight[:0], inFlight[1:]...)
 			}

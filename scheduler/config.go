@@ -171,7 +171,7 @@ func (c *Config) gossipKey() string {
 		return ""
 	}
 	file := filepath.Join(c.TLSDir, gossipFile)
-	if _, err := os.Stat(file); err != nil || c.GossipKeyFile != "" || len(c.Join) == 0 && c.BootstrapExpect == 0 {
+	if _, err := os.Stat(file); err != nil || c.GossipKeyFile != "" || (len(c.Join) == 0 && c.BootstrapExpect == 0) {
 		return c.GossipKeyFile
 	}
 	return file
@@ -227,7 +227,7 @@ func (c *Config) checkCertificate(cert, inUse *x509.Certificate) error {
 		return fmt.Errorf("the certificate in --tls-dir is for node %q, but this is node %q: copy this node's own files there", name, mtls.NodeName(inUse))
 	}
 	// A node on its own can be reached under another name, which its certificate has.
-	needsHost := len(c.Join) > 0 || c.BootstrapExpect > 1 || inUse != nil && c.checkCertifiedHost(inUse) == nil
+	needsHost := len(c.Join) > 0 || c.BootstrapExpect > 1 || (inUse != nil && c.checkCertifiedHost(inUse) == nil)
 	if !needsHost {
 		return c.checkName(cert)
 	}

@@ -115,7 +115,7 @@ func TestCertificateIsForTheAdvertisedHost(t *testing.T) {
 		if err := cfg.Validate(); (err == nil) != c.starts {
 			t.Errorf("start with --advertise %s --join %v: %v", c.advertise, c.join, err)
 		}
-		if err := cfg.Check(); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if err := cfg.Check(); (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("check --advertise %s --join %v: %v, want %q", c.advertise, c.join, err, c.says)
 		}
 	}

@@ -45,7 +45,7 @@ func (s *Server) serveWorkerPage(w http.ResponseWriter, r *http.Request) {
 const pageBytes = 16 << 20
 
 func pageStatus(err error) int {
-	if refusal, ok := errors.AsType[*fsm.Refusal](err); ok && refusal.Kind == fsm.NotFound || status.Code(err) == codes.NotFound {
+	if refusal, ok := errors.AsType[*fsm.Refusal](err); (ok && refusal.Kind == fsm.NotFound) || status.Code(err) == codes.NotFound {
 		return http.StatusNotFound
 	}
 	return http.StatusServiceUnavailable

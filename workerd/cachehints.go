@@ -26,7 +26,7 @@ func (w *Worker) openCacheHints(executors map[string]executor.Executor) error {
 	var err error
 	w.cacheHints, err = cachehints.Open(filepath.Join(w.cfg.StateDir, cacheHintsFile), func(kind, name string) bool {
 		k, ok := cachers[kind]
-		return w.files.HasCache(name) || ok && k.HasCache(name)
+		return w.files.HasCache(name) || (ok && k.HasCache(name))
 	})
 	if _, newer := errors.AsType[*dataformat.NewerError](err); newer {
 		return err

@@ -245,7 +245,7 @@ func isWithin(path, dir string) bool {
 func isLoopback(addr string) bool {
 	host, _, err := net.SplitHostPort(addr)
 	ip := net.ParseIP(host)
-	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+	return err == nil && (host == "localhost" || (ip != nil && ip.IsLoopback()))
 }
 
 // AllSlots returns the number of slots, including the extra ones.

@@ -70,7 +70,8 @@ func TestChangeOfNumbersIsNotLogged(t *testing.T) {
 		told, why string
 		lines     int
 	}{{"", "9 MiB free", 1}, {"9 MiB free", "8 MiB free", 1}, {"8 MiB free", "9 inodes free", 2}, {"9 inodes free", "", 3}} {
-		if w.logReady(c.told, c.why); strings.Count(said.String(), "\n") != c.lines {
+		w.logReady(c.told, c.why)
+		if strings.Count(said.String(), "\n") != c.lines {
 			t.Errorf("after %q: want %d lines, have\n%s", c.why, c.lines, said.String())
 		}
 	}

@@ -148,7 +148,7 @@ func (h host) prepareTask(a *attempt) (executor.Task, executor.Executor, error) 
 
 // smallerLimit returns the smaller of two limits, where 0 means no limit.
 func smallerLimit(a, b int64) int64 {
-	if a <= 0 || b > 0 && b < a {
+	if a <= 0 || (b > 0 && b < a) {
 		return b
 	}
 	return a

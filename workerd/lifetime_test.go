@@ -93,16 +93,19 @@ func TestIdleTimeStartsAtAdmission(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w.drain, w.retire = newSignal(), newSignal() // only the bubble's channels let its clock advance
 		go w.retireWhenIdle(t.Context())
-		if time.Sleep(time.Hour); w.retire.isRaised() {
+		time.Sleep(time.Hour)
+		if w.retire.isRaised() {
 			t.Fatal("a worker that no leader has admitted counts as idle")
 		}
 		if err := (host{w}).Welcome(b.Welcome); err != nil {
 			t.Fatal(err)
 		}
-		if time.Sleep(59 * time.Second); w.retire.isRaised() {
+		time.Sleep(59 * time.Second)
+		if w.retire.isRaised() {
 			t.Error("the time before its admission counts")
 		}
-		if time.Sleep(5 * time.Second); !w.retire.isRaised() {
+		time.Sleep(5 * time.Second)
+		if !w.retire.isRaised() {
 			t.Error("it is not idle a minute after its admission")
 		}
 	})

@@ -70,7 +70,7 @@ func checkPage(name, where string) error {
 		return err
 	}
 	host := u.Hostname()
-	if ip := net.ParseIP(host); u.Scheme != "http" || u.User != nil || host != "localhost" && (ip == nil || !ip.IsLoopback()) {
+	if ip := net.ParseIP(host); u.Scheme != "http" || u.User != nil || (host != "localhost" && (ip == nil || !ip.IsLoopback())) {
 		return errors.New("the URL must be http and on this machine's loopback, such as " + DefaultHostPage)
 	}
 	return nil

@@ -146,7 +146,7 @@ func (s step) checkRetries(variables func(retries int) []string, failure ...stri
 		if t.follows && job != jobs[i-1] && strings.Contains(s.script, "--cancel-on-disconnect") && isCancelled(jobs[i-1]) {
 			t.follows = false // a busy machine took too long to retry
 		}
-		if slices.Contains(jobs, job) != t.follows || t.follows && job != jobs[i-1] {
+		if slices.Contains(jobs, job) != t.follows || (t.follows && job != jobs[i-1]) {
 			return fmt.Errorf("%s with %q got job %s after the jobs %v; it should follow the last one: %v", s.name, t.build, job, jobs, t.follows)
 		}
 		jobs = append(jobs, job)

@@ -78,7 +78,8 @@ func (g *Generator) NextWithBundles(s *fsm.State) *pb.Command {
 		return DeleteArtifacts(fsm.JobID(b.Job))
 	case b.Committed && b.Kind == pb.BundleKind_BUNDLE_SOURCE:
 		return Submit(b.Client, b.Pool, "", func(c *pb.SubmitJob) {
-			if c.Upload = b.Digest; len(bundles)%2 == 0 {
+			c.Upload = b.Digest
+			if len(bundles)%2 == 0 {
 				c.UploadDetails = bundles[0].Digest
 			} else if len(bundles)%3 == 0 {
 				c.MoreLayers = []string{bundles[0].Digest, b.Digest}

@@ -45,7 +45,8 @@ func NewGenerator(seed uint64) *Generator {
 // Next makes a command to be applied to s, which is not changed.
 func (g *Generator) Next(s *fsm.State) *pb.Command {
 	late := g.epoch
-	if g.epoch = s.TimeEpoch(); g.epoch != late { // the first command was on its way
+	g.epoch = s.TimeEpoch()
+	if g.epoch != late { // the first command was on its way
 		g.now = s.Now()
 		c := At(s.Now()+5000, g.pickCommand()(s))
 		c.TimeEpoch = late
@@ -79,7 +80,8 @@ func (g *Generator) setTime(s *fsm.State) *pb.Command {
 func (g *Generator) pickCommand() func(*fsm.State) *pb.Command {
 	n := g.r.IntN(g.total)
 	for _, m := range g.commands {
-		if n -= m.weight; n < 0 {
+		n -= m.weight
+		if n < 0 {
 			return m.make
 		}
 	}
@@ -238,7 +240,8 @@ func (g *Generator) grantLease(s *fsm.State) *pb.Command {
 		if first == 0 {
 			first = j.ID
 		}
-		if id = j.ID; g.oneIn(3) {
+		id = j.ID
+		if g.oneIn(3) {
 			break
 		}
 	}

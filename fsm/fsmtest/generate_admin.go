@@ -145,7 +145,8 @@ func (g *Generator) forgetHints(s *fsm.State) *pb.Command {
 func (g *Generator) freeConcurrencyKey(s *fsm.State) *pb.Command {
 	lease, _ := g.pickLease(s)
 	for _, a := range s.Holds() {
-		if lease = a.Lease; !g.oneIn(3) {
+		lease = a.Lease
+		if !g.oneIn(3) {
 			break
 		}
 	}

@@ -35,7 +35,7 @@ var sizePattern = lazyregexp.New(`^(\+?\d{1,30}(?:\.\d{1,30})?|\.\d{1,30})\s*(?:
 // for M, G, T and P. A number alone is bytes. A fraction, as in 1.5GiB, is rounded down to bytes.
 func (s *Size) Set(text string) error {
 	m := sizePattern.FindStringSubmatch(strings.ToLower(strings.TrimSpace(text)))
-	if m == nil || m[2] == "" && strings.Contains(m[1], ".") {
+	if m == nil || (m[2] == "" && strings.Contains(m[1], ".")) {
 		return fmt.Errorf("%q is not a size such as 500MiB, 1.5GiB or 20GB", text)
 	}
 	base := big.NewRat(1024, 1)

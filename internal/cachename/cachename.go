@@ -20,7 +20,7 @@ func Matches(name, text string) bool {
 	fromPath := fields[len(fields)-1]
 	text = strings.TrimPrefix(strings.TrimSuffix(text, "/"), "./")
 	inHome, isInHome := strings.CutPrefix(text, "~/")
-	return beginsCacheName(fromPath, text) || beginsCacheName(fromPath, "./"+text) || isInHome && beginsCacheName(fromPath, "/root/"+inHome)
+	return beginsCacheName(fromPath, text) || beginsCacheName(fromPath, "./"+text) || (isInHome && beginsCacheName(fromPath, "/root/"+inHome))
 }
 
 func beginsCacheName(name, beginning string) bool {

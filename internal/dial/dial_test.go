@@ -131,7 +131,7 @@ func TestProxy(t *testing.T) {
 			t.Fatal(err)
 		}
 		err = dialWithin(Dialer{Proxy: u}, c.timeout, address)
-		if (err == nil) != (c.want == "") || err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "s3cret")) {
+		if (err == nil) != (c.want == "") || (err != nil && (!strings.Contains(err.Error(), c.want) || strings.Contains(err.Error(), "s3cret"))) {
 			t.Errorf("%s: %v, want %q", c.proxy, err, c.want)
 		}
 	}

@@ -67,7 +67,8 @@ func OwnLookups() (release func()) {
 func dropOwner() []*lookup {
 	mu.Lock()
 	defer mu.Unlock()
-	if owners--; owners > 0 {
+	owners--
+	if owners > 0 {
 		return nil
 	}
 	maps.DeleteFunc(names, func(_ string, n *hostState) bool { return n.ips == nil }) // the next owner waits for a first answer again

@@ -46,7 +46,8 @@ func loadAWSConfig() (awsConfig, error) {
 		switch {
 		case strings.HasPrefix(line, "["):
 			name, _, _ := strings.Cut(line[1:], "]")
-			if section, parent = strings.Join(strings.Fields(name), " "), ""; section == "default" {
+			section, parent = strings.Join(strings.Fields(name), " "), ""
+			if section == "default" {
 				section = "profile default"
 			}
 		case !assigns || line[0] == '#' || line[0] == ';':
@@ -84,7 +85,8 @@ func (c awsConfig) roleKeys() (*credentials.Credentials, error) {
 	switch {
 	case os.Getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "":
 		transport.Proxy = http.ProxyFromEnvironment
-		if role.Endpoint = c.serviceEndpoint("sts"); role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
+		role.Endpoint = c.serviceEndpoint("sts")
+		if role.Endpoint != "" && !strings.HasPrefix(role.Endpoint, "https://") {
 			return nil, errors.New("--s3-role: the STS endpoint in the AWS settings must begin with https://")
 		}
 	case os.Getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != "", os.Getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI") != "":

@@ -47,7 +47,8 @@ func Open(place string, o Options) (*Place, error) {
 	if err := s3utils.CheckValidBucketName(bucket); err != nil {
 		return nil, fmt.Errorf("%s: %w: use s3://BUCKET/PREFIX", place, err)
 	}
-	if prefix = strings.Trim(prefix, "/"); prefix != "" {
+	prefix = strings.Trim(prefix, "/")
+	if prefix != "" {
 		prefix += "/"
 	}
 	config, err := loadAWSConfig()

@@ -7,7 +7,8 @@ import "strings"
 func Join(argv []string) string {
 	words := make([]string, len(argv))
 	for i, a := range argv {
-		if words[i] = a; a == "" || strings.ContainsFunc(a, needsQuoting) {
+		words[i] = a
+		if a == "" || strings.ContainsFunc(a, needsQuoting) {
 			words[i] = "'" + strings.ReplaceAll(a, "'", `'\''`) + "'"
 		}
 	}
@@ -16,5 +17,5 @@ func Join(argv []string) string {
 
 // needsQuoting reports whether a character needs quotes in a shell.
 func needsQuoting(r rune) bool {
-	return !(r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' || strings.ContainsRune("_-+=:,./@%^", r))
+	return !((r >= 'a' && r <= 'z') || (r >= 'A' && r <= 'Z') || (r >= '0' && r <= '9') || strings.ContainsRune("_-+=:,./@%^", r))
 }

@@ -15,7 +15,7 @@ import (
 // backUpFile gives the old file or link of a change a second name in the backup directory, or else copies it there.
 func (w *Writer) backUpFile(c *Change) (err error) {
 	oldType := TypeOf(c.Old.Mode)
-	if c.NoCopy || c.Old == (Stat{}) || oldType != Regular && oldType != Symlink {
+	if c.NoCopy || c.Old == (Stat{}) || (oldType != Regular && oldType != Symlink) {
 		return nil
 	}
 	if w.backupDir == "" {

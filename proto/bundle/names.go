@@ -56,7 +56,7 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 	seen := map[string]*Entry{}
 	for i := range u.entries {
 		e := &u.entries[i]
-		if !u.selected[i] || len(bad.Names) > 0 && tree.IsWithin(e.Name, bad.Names[len(bad.Names)-1]) {
+		if !u.selected[i] || (len(bad.Names) > 0 && tree.IsWithin(e.Name, bad.Names[len(bad.Names)-1])) {
 			continue
 		}
 		_, base := splitName(e.Name)
@@ -67,7 +67,8 @@ func (u *unpacker) findBadNames(fold func(string) string) error {
 		case twin == nil:
 			seen[folded] = e
 		case twin.Type != Dir || e.Type != Dir:
-			if bad.Names = append(bad.Names, e.Name); len(bad.Names) == 1 {
+			bad.Names = append(bad.Names, e.Name)
+			if len(bad.Names) == 1 {
 				bad.Twin = twin.Name
 			}
 		}

@@ -235,7 +235,7 @@ func (p *packer) writeFromDisk(ctx context.Context, e *Entry) error {
 }
 
 func (p *packer) allowsSize(earlier, now int64) bool {
-	return now == earlier || now > earlier && p.options.Grown != nil
+	return now == earlier || (now > earlier && p.options.Grown != nil)
 }
 
 // beginsWith reports whether the first bytes of a file have a digest.

@@ -42,7 +42,8 @@ func CheckPattern(text string) error {
 	}
 	alternatives := 1
 	for _, group := range strings.Split(glob, "{")[1:] {
-		if alternatives *= strings.Count(group, ",") + 1; alternatives > maxAlternatives {
+		alternatives *= strings.Count(group, ",") + 1
+		if alternatives > maxAlternatives {
 			return fmt.Errorf("pattern %q has too many alternatives: split it into several patterns", text)
 		}
 	}

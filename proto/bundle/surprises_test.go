@@ -62,7 +62,8 @@ echo same > same; echo old | tee private script was-file > late; chmod 600 priva
 	check(t, err)
 	newest, asked := time.Unix(1e9, 0), map[string]int{}
 	result, err := openPacked(t, packed).Unpack(t.Context(), root, UnpackOptions{KeepLocal: true, NewestTime: newest, Skip: func(name string) string {
-		if asked[name]++; name == "was-file" || name == "late" && asked[name] > 1 {
+		asked[name]++
+		if name == "was-file" || (name == "late" && asked[name] > 1) {
 			return "edited"
 		}
 		return ""

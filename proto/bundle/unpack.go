@@ -213,7 +213,7 @@ func (u *unpacker) planFiles(everything bool) (indexes, plan []int, bytes int64)
 		}
 	}
 	for i := range u.entries {
-		if e := &u.entries[i]; everything || u.selected[i] && e.Type == File || u.standIns[i] != "" {
+		if e := &u.entries[i]; everything || (u.selected[i] && e.Type == File) || u.standIns[i] != "" {
 			indexes = append(indexes, i)
 			plan = u.reader.planRange(plan, e.offset, u.reader.entryEnd(u.entries, i))
 			bytes += e.contentBytes()

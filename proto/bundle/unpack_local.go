@@ -161,7 +161,7 @@ func digestFile(dir *os.Root, base string) (tree.Digest, error) {
 func (u *unpacker) noteReplacedLink(dir *os.Root, name string, kind Type) {
 	_, base := splitName(name)
 	target, err := dir.Readlink(base)
-	if err == nil && (kind != Symlink || u.leadsToDir(name) && !hasEqualContent(dir, base, u.tempName)) {
+	if err == nil && (kind != Symlink || (u.leadsToDir(name) && !hasEqualContent(dir, base, u.tempName))) {
 		u.addNote("replaced %q, which was a link to %q", name, target)
 	}
 }

@@ -53,7 +53,8 @@ func (c *Client) UploadBundle(ctx context.Context, req *pb.BeginUploadRequest, p
 		if err != nil {
 			return nil, err
 		}
-		if missing = reply.GetMissing(); len(missing) == 0 {
+		missing = reply.GetMissing()
+		if len(missing) == 0 {
 			return reply.GetBundle(), nil
 		}
 	}

@@ -140,7 +140,7 @@ func TestPiecesGoToTheBucketOrThroughANode(t *testing.T) {
 			return weir
 		}
 		m.makeArtifacts(t, connect(m.worker))(connect(m.ci))
-		if trusts && (requests.Load() < 4 || notices.Load() != 0) || !trusts && notices.Load() != 2 {
+		if (trusts && (requests.Load() < 4 || notices.Load() != 0)) || (!trusts && notices.Load() != 2) {
 			t.Errorf("bucket trusted: %v; %d direct requests, %d notices of a relay", trusts, requests.Load(), notices.Load())
 		}
 	}

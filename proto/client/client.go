@@ -145,11 +145,11 @@ func (c *Client) invokeWithRetries(ctx context.Context, method string, args, rep
 		late := status.Code(err) == codes.DeadlineExceeded
 		// A node that knows the deadline may report that it has passed before this client notices
 		// it.
-		over := late && (t.ctx.Err() != nil || !repeat && Reason(err) == "")
-		if err == nil || !over && !isRetryable(repeat, err) {
+		over := late && (t.ctx.Err() != nil || (!repeat && Reason(err) == ""))
+		if err == nil || (!over && !isRetryable(repeat, err)) {
 			return err
 		}
-		if repeat && t.last != nil && (over || t.isNearDeadline() && Reason(t.last) == reason.StoreBroken) {
+		if repeat && t.last != nil && (over || (t.isNearDeadline() && Reason(t.last) == reason.StoreBroken)) {
 			err = t.last // it says more than that the time is over
 		}
 		if over || !t.pauseForRetry(err) {

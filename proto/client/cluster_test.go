@@ -70,8 +70,8 @@ func TestBuildsThroughAPipe(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, f := range families {
-		if m := f.Metric[0]; f.GetName() == "weir_client_build_seconds" && m.Histogram.GetSampleCount() != all ||
-			f.GetName() != "weir_client_build_seconds" && m.Gauge.GetValue() != 0 {
+		if m := f.Metric[0]; (f.GetName() == "weir_client_build_seconds" && m.Histogram.GetSampleCount() != all) ||
+			(f.GetName() != "weir_client_build_seconds" && m.Gauge.GetValue() != 0) {
 			t.Errorf("%s at the end: %v", f.GetName(), m)
 		}
 	}

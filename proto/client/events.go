@@ -21,7 +21,8 @@ func (c *Client) Events(ctx context.Context, req *pb.WatchEventsRequest, each fu
 		if err == nil {
 			return nil
 		}
-		if forgetful++; Reason(err) != reason.Expired || forgetful >= len(c.pool.nodes) {
+		forgetful++
+		if Reason(err) != reason.Expired || forgetful >= len(c.pool.nodes) {
 			return fmt.Errorf("watch events: %w", err)
 		}
 	}

@@ -42,7 +42,8 @@ func TestUploadDirOutlivesEachNode(t *testing.T) {
 		req.Spec.Caches = []string{"~/.cache"}
 		crash, last := sync.OnceFunc(n.Crash), int64(0)
 		err := weir.UploadDir(t.Context(), req, dir, client.UploadOptions{Sending: func(bytes, total int64) {
-			if last = total - bytes; bytes > 4<<20 {
+			last = total - bytes
+			if bytes > 4<<20 {
 				crash()
 			}
 		}})

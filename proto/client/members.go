@@ -69,7 +69,8 @@ func (m *members) readyNode(ctx context.Context) (*node, error) {
 	if err == nil {
 		return m.selectNode(n, false), nil
 	}
-	if n = connectAny(ctx, m.memberNodes()); n == nil {
+	n = connectAny(ctx, m.memberNodes())
+	if n == nil {
 		return nil, err
 	}
 	m.notices.reportRetry("no address in the capability answers; using another node of the cluster (`weir cap refresh` updates a capability)")

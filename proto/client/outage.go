@@ -28,7 +28,8 @@ type outage struct {
 func (o *outage) addWatchers(lookouts int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.lookouts += lookouts; o.lookouts == 0 {
+	o.lookouts += lookouts
+	if o.lookouts == 0 {
 		o.since, o.told = time.Time{}, false
 	}
 }
@@ -146,5 +147,5 @@ func (c *Client) noteRecovery() {
 
 // hasRecentLeader reports whether a node has heard from its leader recently.
 func hasRecentLeader(s *pb.NodeStatus) bool {
-	return s.State == "leader" || s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderChangeTimeout.Milliseconds()
+	return s.State == "leader" || (s.LeaderName != "" && s.LastContactMs >= 0 && s.LastContactMs < leaderChangeTimeout.Milliseconds())
 }

@@ -69,7 +69,8 @@ func TestFollowersAreToldOfALostQuorumOnce(t *testing.T) {
 			},
 		}
 		cl := newMemoryCluster(t, node).client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
-			if lines.add(line); strings.Contains(line, "The nodes say") {
+			lines.add(line)
+			if strings.Contains(line, "The nodes say") {
 				toldAfter = time.Since(lost)
 			}
 		}})
@@ -120,7 +121,8 @@ func TestUnreachableLeaderCountsAsLeader(t *testing.T) {
 	asked, lives := make(chan struct{}, 100), 0
 	node := &fakeNode{
 		readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
-			if lives++; lives == 1 {
+			lives++
+			if lives == 1 {
 				return noLeader
 			}
 			for range 3 { // by then the client has also asked because of the first time
@@ -156,7 +158,8 @@ func TestFollowingBeginsInAnOutage(t *testing.T) {
 	defer cancel()
 	var lines told
 	cl := c.client(t, Options{RetryFor: time.Minute, Notice: func(line string) {
-		if lines.add(line); strings.Contains(line, "The nodes say") {
+		lines.add(line)
+		if strings.Contains(line, "The nodes say") {
 			cancel()
 		}
 	}})

@@ -33,7 +33,8 @@ func (s *silence) noteStream(open bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.opened = (time.Time{}); open {
+	s.opened = (time.Time{})
+	if open {
 		s.opened = time.Now()
 	}
 }

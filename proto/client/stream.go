@@ -80,7 +80,7 @@ func (s *stream) RecvMsg(m any) error {
 	if why := s.gone.Load(); why != nil {
 		err = status.Errorf(codes.Unavailable, "node at %s %s", s.node.addr, why)
 	}
-	if canTryOtherNode(err) || s.method == pb.JobService_WatchEvents_FullMethodName && Reason(err) == reason.Expired {
+	if canTryOtherNode(err) || (s.method == pb.JobService_WatchEvents_FullMethodName && Reason(err) == reason.Expired) {
 		s.client.pool.deprioritizeNode(s.node)
 	}
 	return err

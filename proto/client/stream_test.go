@@ -80,7 +80,8 @@ func TestRetryForCountsFromTheFailure(t *testing.T) {
 	lives := 0
 	quiet := &fakeNode{
 		readLog: func(r *pb.ReadLogRequest, s pb.JobService_ReadLogServer) error {
-			switch lives++; lives {
+			lives++
+			switch lives {
 			case 1:
 				return noLeader
 			case 2:

@@ -77,7 +77,8 @@ func (c *cursor) drainStream(recv func() (*pb.LogData, error), alive func(), o *
 		if err != nil {
 			return err
 		}
-		if c.lease = cmp.Or(c.lease, d.Lease); d.Lease != 0 && d.Lease != c.lease {
+		c.lease = cmp.Or(c.lease, d.Lease)
+		if d.Lease != 0 && d.Lease != c.lease {
 			return &callerError{errReplaced}
 		}
 		if d.Note != "" { // the node only reports a pause

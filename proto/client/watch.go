@@ -85,7 +85,7 @@ func (c *Client) streamWithRetries(ctx context.Context, method string, prompt bo
 			return err
 		}
 		c.notices.outage.suspectNoLeader(leaderChangeTimeout)
-		if progress || !prompt && time.Since(began) > servedThreshold {
+		if progress || (!prompt && time.Since(began) > servedThreshold) {
 			t.stop()
 			t = c.tryFor(ctx, c.retryFor-c.notices.outage.suspectedDuration())
 		}

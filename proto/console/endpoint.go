@@ -191,7 +191,8 @@ func (e *Endpoint) NextFrame() (*pb.ConsoleFrame, error) {
 	e.inbox[0], e.inbox = nil, e.inbox[1:]
 	e.inboxBytes -= frameCost(f)
 	e.consumed++
-	if e.unackedBytes += frameCost(f); e.unackedBytes >= ackBytes {
+	e.unackedBytes += frameCost(f)
+	if e.unackedBytes >= ackBytes {
 		e.unackedBytes, e.acksDue = 0, e.acksDue+1
 		e.hasMessage.Broadcast()
 	}
@@ -241,7 +242,8 @@ func (e *Endpoint) acceptMessage(m *pb.ConsoleMessage) error {
 		e.inbox = append(e.inbox, f)
 		e.inboxBytes += frameCost(f)
 		e.hasFrame.Broadcast()
-		if e.hasEnd = f.GetEnd() != nil; e.hasEnd {
+		e.hasEnd = f.GetEnd() != nil
+		if e.hasEnd {
 			e.hasMessage.Broadcast()
 		}
 	}

@@ -93,7 +93,7 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 	}
 	size := 0
 	for _, f := range e.kept[m.Offset-e.firstKept:] {
-		if !x.pacer.hasRoomAfter(0) || size > 0 && size+frameCost(f) > messageBytes {
+		if !x.pacer.hasRoomAfter(0) || (size > 0 && size+frameCost(f) > messageBytes) {
 			break
 		}
 		m.Frames = append(m.Frames, f)
@@ -112,7 +112,7 @@ func (e *Endpoint) awaitMessage(x *exchange) *pb.ConsoleMessage {
 
 func (e *Endpoint) hasNews(x *exchange) bool {
 	hasFrames := max(x.nextFrame, e.firstKept) < e.firstKept+uint64(len(e.kept))
-	if hasFrames && x.pacer.hasRoomAfter(0) || x.pacer.isProbeDue() || x.answeredProbe != x.receivedProbe {
+	if (hasFrames && x.pacer.hasRoomAfter(0)) || x.pacer.isProbeDue() || x.answeredProbe != x.receivedProbe {
 		return true
 	}
 	return !x.hasSent || x.acksSent != e.acksDue || x.toldEnd != e.hasEnd || x.control != e.control

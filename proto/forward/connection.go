@@ -197,7 +197,8 @@ func (c *connection) copyToSocket() bool {
 		if !c.writeToSocket(buffer[:n]) {
 			return false
 		}
-		if written += n; written >= window/4 {
+		written += n
+		if written >= window/4 {
 			c.mu.Lock()
 			c.uncredited -= written
 			c.mu.Unlock()
@@ -214,7 +215,7 @@ func (c *connection) awaitInput(buffer []byte) (int, error) {
 	for c.inbox.Len() == 0 && !c.hasEnd && !c.isReset && !c.isClosed {
 		c.hasInput.Wait()
 	}
-	if c.isClosed || c.inbox.Len() == 0 && !c.hasEnd {
+	if c.isClosed || (c.inbox.Len() == 0 && !c.hasEnd) {
 		return 0, net.ErrClosed
 	}
 	return c.inbox.Read(buffer)

@@ -94,7 +94,7 @@ func (f *fixture) connect() (user, server *net.TCPConn) {
 func (f *fixture) expectReset(c net.Conn, before string) {
 	f.Helper()
 	got, err := io.ReadAll(c)
-	if timeout, ok := errors.AsType[net.Error](err); err == nil || ok && timeout.Timeout() || !strings.HasPrefix(before, string(got)) {
+	if timeout, ok := errors.AsType[net.Error](err); err == nil || (ok && timeout.Timeout()) || !strings.HasPrefix(before, string(got)) {
 		f.Errorf("read %q and %v, want %q and a reset", got, err, before)
 	}
 }
@@ -129,7 +129,8 @@ func fillConnection(c net.Conn) (written int) {
 	for chunk := make([]byte, 64<<10); written < 1<<30; {
 		_ = c.SetWriteDeadline(time.Now().Add(100 * time.Millisecond))
 		n, err := c.Write(chunk)
-		if written += n; err != nil {
+		written += n
+		if err != nil {
 			break
 		}
 	}

@@ -17,7 +17,7 @@ func TestFeaturesAWorkerMayAnnounce(t *testing.T) {
 		"too long": {[]string{"command", Custom(strings.Repeat("k", 64))}, "71 bytes, want 1 to 70"},
 		"no name":  {[]string{""}, "0 bytes"},
 	} {
-		if err := Check(c.kinds); (err == nil) != (c.says == "") || err != nil && !strings.Contains(err.Error(), c.says) {
+		if err := Check(c.kinds); (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: %v, want %q", what, err, c.says)
 		}
 	}

@@ -18,7 +18,7 @@ func TakesInput(spec *pb.JobSpec) bool { return spec.GetSealed() == nil || spec.
 
 // TakesGuests reports whether a job's client may start a second process in it.
 func TakesGuests(spec *pb.JobSpec) bool {
-	return spec.GetAllowShell() || spec.GetStreams() && TakesInput(spec)
+	return spec.GetAllowShell() || (spec.GetStreams() && TakesInput(spec))
 }
 
 // TakesEdits reports whether a job's client may change the files of its workspace while it runs. Edits are input.

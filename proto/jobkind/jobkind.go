@@ -62,7 +62,8 @@ func OfBytes(spec []byte) string {
 			}
 			return name
 		}
-		if n = protowire.ConsumeFieldValue(field, wire, spec); n < 0 {
+		n = protowire.ConsumeFieldValue(field, wire, spec)
+		if n < 0 {
 			return ""
 		}
 		spec = spec[n:]
@@ -102,7 +103,8 @@ func lastFieldValue(message []byte, field protowire.Number) (found []byte) {
 			return nil
 		}
 		message = message[n:]
-		if n = protowire.ConsumeFieldValue(number, wire, message); n < 0 {
+		n = protowire.ConsumeFieldValue(number, wire, message)
+		if n < 0 {
 			return nil
 		}
 		if number == field {

@@ -16,7 +16,8 @@ func TestSecretsAreSupportedUnlessMissing(t *testing.T) {
 		if !Supported(hello).Has(Secrets) {
 			t.Errorf("%v takes no secrets", hello)
 		}
-		if hello.Missing = []*pb.MissingFeature{{Name: "secrets"}}; Supported(hello).Has(Secrets) {
+		hello.Missing = []*pb.MissingFeature{{Name: "secrets"}}
+		if Supported(hello).Has(Secrets) {
 			t.Errorf("%v takes secrets", hello)
 		}
 	}

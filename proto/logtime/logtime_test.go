@@ -62,7 +62,7 @@ func TestLongBuildKeepsSilencesAndSections(t *testing.T) {
 		}
 		for _, w := range writes {
 			at, _ := marks.At(w.offset)
-			if off := w.at.Sub(at); off < 0 || off > now.Sub(began)/300 || w.exact && off != 0 {
+			if off := w.at.Sub(at); off < 0 || off > now.Sub(began)/300 || (w.exact && off != 0) {
 				t.Fatalf("%s: the time of %+v is wrong by %v", name, w, off)
 			}
 		}

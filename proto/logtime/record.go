@@ -24,7 +24,8 @@ func coarserStep(step int64) int64 { return step + step/4 }
 func (m Marks) dropCloseMarks(step int64) Marks {
 	kept, sections := make(Marks, 0, len(m)), 0
 	for i, mark := range m {
-		if mark.section = mark.section && sections < maxSections; mark.section {
+		mark.section = mark.section && sections < maxSections
+		if mark.section {
 			sections++
 		}
 		if i == 0 || mark.section || mark.Ms-kept[len(kept)-1].Ms >= step {
@@ -65,7 +66,8 @@ func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
 		if offset <= last.Offset || mark.Ms-last.Ms < sectionStep {
 			return false
 		}
-		if mark.section = r.sections < maxSections && mayBeginSection(data); mark.section {
+		mark.section = r.sections < maxSections && mayBeginSection(data)
+		if mark.section {
 			r.sections++
 		} else if mark.Ms-last.Ms < r.step {
 			return false
@@ -73,7 +75,7 @@ func (r *Recorder) Record(offset int64, data []byte, now time.Time) bool {
 	}
 	r.marks = append(r.marks, mark)
 	r.size += len(appendMark(nil, last, mark))
-	for r.size > MaxBytes || r.size > fineBytes && r.step < 900 {
+	for r.size > MaxBytes || (r.size > fineBytes && r.step < 900) {
 		r.step = coarserStep(r.step)
 		r.marks = r.marks.dropCloseMarks(r.step)
 		r.size = len(r.marks.Encode())

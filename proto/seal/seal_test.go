@@ -86,7 +86,7 @@ func TestOpenRefuses(t *testing.T) {
 			changed := proto.CloneOf(spec)
 			c.change(changed)
 			got, err := seal.Open(c.keys, c.pool, changed, changed.Sealed.Box)
-			if err == nil || len(got) != 0 || c.want != nil && !errors.Is(err, c.want) {
+			if err == nil || len(got) != 0 || (c.want != nil && !errors.Is(err, c.want)) {
 				t.Errorf("opened %d secrets, %v; want %v", len(got), err, c.want)
 			}
 		})

@@ -64,7 +64,7 @@ func TestDamagedFiles(t *testing.T) {
 		damaged[i] ^= 0x10
 		for what, data := range map[string][]byte{"cut off": cut, "damaged": damaged} {
 			_, err := Inspect(bytes.NewReader(data))
-			if i < len(magic) && (err == nil || !strings.Contains(err.Error(), "not a snapshot file")) || i >= len(magic) && !errors.Is(err, ErrDamaged) {
+			if (i < len(magic) && (err == nil || !strings.Contains(err.Error(), "not a snapshot file"))) || (i >= len(magic) && !errors.Is(err, ErrDamaged)) {
 				t.Fatalf("%s at byte %d of %d: %v", what, i, len(file), err)
 			}
 		}

@@ -55,7 +55,8 @@ func (c *Cluster) killBetween(half func(*fsm.State) bool, hash []byte, call func
 	var once sync.Once
 	leader.Faults.Fail(func() error { // before each write
 		made := false
-		if store.View(func(st *fsm.State) { made = half(st) }); !made {
+		store.View(func(st *fsm.State) { made = half(st) })
+		if !made {
 			return nil
 		}
 		once.Do(func() { close(between) })

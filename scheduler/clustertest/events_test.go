@@ -100,7 +100,7 @@ func TestEventsSurviveFailover(t *testing.T) {
 		if e.Kind == "job-ended" {
 			ended[e.Job]++
 		}
-		if i > 0 && (e.Index < heard[i-1].Index || e.Index == heard[i-1].Index && e.Position <= heard[i-1].Position) {
+		if i > 0 && (e.Index < heard[i-1].Index || (e.Index == heard[i-1].Index && e.Position <= heard[i-1].Position)) {
 			t.Fatalf("%s came after %s", eventPosition(e), eventPosition(heard[i-1]))
 		}
 	}

@@ -27,7 +27,8 @@ import (
 func (c *fileCluster) sendSigned(with capability.Capability, ref *pb.PieceRef, body []byte) (status int, answer []byte) {
 	c.t.Helper()
 	for range 5 {
-		if status, answer = c.sendSignedOnce(with, ref, body); status != http.StatusConflict {
+		status, answer = c.sendSignedOnce(with, ref, body)
+		if status != http.StatusConflict {
 			break
 		}
 	}
@@ -66,7 +67,8 @@ func TestFilesInABucket(t *testing.T) {
 	}
 	buckets := map[string]string{}
 	options := Options{SweepEvery: 50 * time.Millisecond, Change: func(c *scheduler.Config) {
-		if Steady(c); buckets[c.Name] != "" {
+		Steady(c)
+		if buckets[c.Name] != "" {
 			c.FilesBucket, c.S3.Endpoint = buckets[c.Name], endpoint
 		}
 	}}

@@ -225,7 +225,8 @@ func TestSubmitStream(t *testing.T) {
 			open := map[uint64]*pb.SubmitRequest{}
 			for i := range uint64(jobs) {
 				req := submit("p", fmt.Sprint(name, i), "ok", "1")
-				if req.Seq = i + 1; i%100 == 0 {
+				req.Seq = i + 1
+				if i%100 == 0 {
 					req.Pool = "nowhere"
 				}
 				open[req.Seq] = req
@@ -243,7 +244,8 @@ func TestSubmitStream(t *testing.T) {
 					made[r.Job] = r.Seq
 					return
 				}
-				if refused++; r.Error.Kind != reason.NotFound || r.Seq%100 != 1 {
+				refused++
+				if r.Error.Kind != reason.NotFound || r.Seq%100 != 1 {
 					t.Errorf("reply %v", r)
 				}
 			}
@@ -340,7 +342,8 @@ func TestPagesOfJobs(t *testing.T) {
 		for _, j := range page.Jobs {
 			ids = append(ids, fsm.JobID(j.Id))
 		}
-		if before = page.NextBefore; before == 0 {
+		before = page.NextBefore
+		if before == 0 {
 			break
 		}
 	}

@@ -50,7 +50,8 @@ func TestCallsOutliveASilentLeader(t *testing.T) {
 		g.Go(func() error {
 			begun := time.Now()
 			err := call(ctx)
-			if t.Logf("%s took %v", name, time.Since(begun).Round(time.Millisecond)); err != nil {
+			t.Logf("%s took %v", name, time.Since(begun).Round(time.Millisecond))
+			if err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
 			return nil

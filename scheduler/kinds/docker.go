@@ -90,7 +90,8 @@ func BuildArgs(texts []string, lookup func(name string) (string, bool)) (args []
 // from an unset variable in a script, is none.
 func splitFirst(values []string) (first string, more []string) {
 	for _, v := range values {
-		switch v = strings.TrimSpace(v); {
+		v = strings.TrimSpace(v)
+		switch {
 		case first == "":
 			first = v
 		case v != "" && v != first && !slices.Contains(more, v):
@@ -153,7 +154,7 @@ func checkDocker(s *pb.JobSpec) error {
 		return err
 	}
 	switch t := d.Target; {
-	case t != "" && !reference.MatchString(t) || len(t) > maxReference:
+	case (t != "" && !reference.MatchString(t)) || len(t) > maxReference:
 		return fmt.Errorf("target %s: want the name of a stage of the Dockerfile", Quote(t))
 	case len(d.Dir) > MaxDir || escapesDir(d.Dir):
 		return fmt.Errorf("build context %s: give its path relative to the checkout, without '..', at most %d bytes", Quote(d.Dir), MaxDir)

@@ -65,7 +65,7 @@ func TestCheckFiles(t *testing.T) {
 	} {
 		for kind := range strings.FieldsSeq(c.kinds) {
 			c.files.Kind = specs[kind].Kind
-			if err := Check(c.files); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+			if err := Check(c.files); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 				t.Errorf("%v: %v, want %q", c.files, err, c.want)
 			}
 		}

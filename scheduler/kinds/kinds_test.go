@@ -82,7 +82,7 @@ func TestCheck(t *testing.T) {
 		"no kind":  {custom(""), "kind of job has no name"},
 		"bad kind": {custom("a/b"), "is not allowed"},
 	} {
-		if err := Check(c.spec); (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if err := Check(c.spec); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: %v, want %q", name, err, c.want)
 		}
 	}

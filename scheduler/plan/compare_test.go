@@ -84,7 +84,7 @@ func (w *poolAndModel) checkSameDecisions(when string) {
 		w.t.Fatalf("%s: the pool has %d queued, the model %d", when, got, want)
 	}
 	for _, j := range w.model.jobs {
-		if in := w.pool.jobs[j.ID]; in.place != j.place || in.worker != nil && in.worker.name != j.worker.Name {
+		if in := w.pool.jobs[j.ID]; in.place != j.place || (in.worker != nil && in.worker.name != j.worker.Name) {
 			w.t.Fatalf("%s: job %d is in place %d of the pool, %d of the model", when, j.ID, in.place, j.place)
 		}
 		if got := w.pool.jobs[j.ID].blocksOthers; got != j.isPromoted {

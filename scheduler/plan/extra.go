@@ -60,7 +60,7 @@ func (p *Pool) fillExtraSlot() bool {
 		if len(free) == 0 {
 			break
 		}
-		if !j.mayTakeExtraSlot() || best != nil && extraTurnLess(best, j) {
+		if !j.mayTakeExtraSlot() || (best != nil && extraTurnLess(best, j)) {
 			continue
 		}
 		if w := p.findExtraSlot(j, free); w != nil {

@@ -223,7 +223,8 @@ func WorkersOf(s *fsm.State, pool, hint string, most int) (names []string) {
 		return nil
 	}
 	for w := range s.HintWorkers(pool, hint) {
-		if names = append(names, w.Worker); len(names) == most {
+		names = append(names, w.Worker)
+		if len(names) == most {
 			break
 		}
 	}

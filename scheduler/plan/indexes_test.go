@@ -38,7 +38,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 		}
 	}
 	for _, w := range p.workers {
-		if _, in := p.gatherers.Get(w); in != (w.claim != nil) || w.claim != nil && w.claim.worker != w {
+		if _, in := p.gatherers.Get(w); in != (w.claim != nil) || (w.claim != nil && w.claim.worker != w) {
 			t.Errorf("worker %s gathers slots for %v, and is among those that do: %v", w.name, w.claim, in)
 		}
 	}
@@ -57,7 +57,7 @@ func checkIndexes(t *testing.T, p *Pool) {
 		if able != c.free {
 			t.Errorf("class %q has %d free slots, counted as %d", c.key, able, c.free)
 		}
-		if c.waiting.Len() > 0 && (c.idleReady.Len() > 0 || c.idlePartial.Len() > 0 && p.policy.WideAfter == 0) {
+		if c.waiting.Len() > 0 && (c.idleReady.Len() > 0 || (c.idlePartial.Len() > 0 && p.policy.WideAfter == 0)) {
 			t.Errorf("class %q has waiting jobs and idle workers", c.key)
 		}
 	}

@@ -36,7 +36,7 @@ func keyLess(a, b *job) bool {
 // firstJob returns the first job of a lane, admitted or not.
 func (l *lane) firstJob() *job {
 	admitted, blocked := minItem(l.admitted), minItem(l.blocked)
-	if admitted == nil || blocked != nil && l.blocked.Less(blocked, admitted) {
+	if admitted == nil || (blocked != nil && l.blocked.Less(blocked, admitted)) {
 		return blocked
 	}
 	return admitted
@@ -101,7 +101,7 @@ func (p *Pool) nextKeyLane(key *limit) (next *lane) {
 // isStalled reports whether the jobs of a key's lane could not start even if it were their turn.
 func (p *Pool) isStalled(l *lane) bool {
 	client, ok := p.clients[l.client]
-	return !l.class.isRunnable || ok && client.free() == 0
+	return !l.class.isRunnable || (ok && client.free() == 0)
 }
 
 // rebalanceKeys finds the next job of each key again, after lanes have stalled or ceased to.

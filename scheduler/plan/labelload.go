@@ -73,7 +73,7 @@ func (loadRule) takeTurn(w *worker, j *job) *job {
 				continue
 			}
 			load := q.head.usage.loadFor(j.class)
-			if load < least || load == least && best != j && turnLess(q.head, best) {
+			if load < least || (load == least && best != j && turnLess(q.head, best)) {
 				best, least = q.head, load
 			}
 		}

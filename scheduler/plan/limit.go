@@ -365,7 +365,8 @@ func (p *Pool) readmitJobs() {
 	for _, j := range all {
 		p.admitFrom(j, 0)
 	}
-	if p.paused = paused; !paused {
+	p.paused = paused
+	if !paused {
 		p.balanceAllLanes()
 		for _, w := range p.workersByTurn() {
 			p.requeueWorker(w)

@@ -28,7 +28,7 @@ func (r loadRule) passedOverSince(j *job) int64 {
 
 // passesClaim ignores loads. They change all the time, and the wide job would never get its slots.
 func (loadRule) passesClaim(j, claim *job) bool {
-	return j.urgent && !claim.urgent || j.class.interactive && j.outranks(claim)
+	return (j.urgent && !claim.urgent) || (j.class.interactive && j.outranks(claim))
 }
 
 func (r loadRule) nextCandidate(w *worker) *job {

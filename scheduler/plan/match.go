@@ -104,7 +104,7 @@ func (p *Pool) firstInBacklog(w *worker, wanted func(*job) bool) (best *job) {
 // goes first, if it could start as well.
 func (p *Pool) firstReserved(w *worker) *job {
 	own := minItem(w.reserved)
-	if own != nil && (p.isParked(w, own) || own.slotsOn(w) > w.freeSlots() && !p.mayGather(own)) {
+	if own != nil && (p.isParked(w, own) || (own.slotsOn(w) > w.freeSlots() && !p.mayGather(own))) {
 		own = firstMatching(w.reserved, func(j *job) bool { return j.slotsOn(w) <= w.freeSlots() && !p.isParked(w, j) })
 	}
 	if own == nil || w.prioritized.Len() == 0 {

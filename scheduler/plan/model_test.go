@@ -113,7 +113,7 @@ func newModelJob(j Job) *modelJob { return &modelJob{Job: j, stateFairStart: j.F
 func (m *model) fits(w *modelWorker, n Need) bool { return m.couldRun(w, n) && !m.avoids(w, n) }
 
 func (m *model) couldRun(w *modelWorker, n Need) bool {
-	if n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind) || !w.Features.Has(n.Features) {
+	if (n.Kind != "" && len(w.Kinds) > 0 && !slices.Contains(w.Kinds, n.Kind)) || !w.Features.Has(n.Features) {
 		return false
 	}
 	for _, l := range n.Labels {
@@ -187,7 +187,7 @@ func (m *model) preferredWorker(j *modelJob) (best *modelWorker) {
 			}
 			continue
 		}
-		if load := m.workload(w); load <= m.costs.Uncached && (best == nil || load < least || load == least && w.Name > best.Name) {
+		if load := m.workload(w); load <= m.costs.Uncached && (best == nil || load < least || (load == least && w.Name > best.Name)) {
 			best, least = w, load
 		}
 	}
@@ -283,7 +283,7 @@ func (m *model) nextCandidate(w *modelWorker) *modelJob {
 	var own *modelJob
 	if len(queue) > 0 {
 		own = queue[0]
-		if m.isParked(w, own) || own.Need.slotsNeeded() > free && !m.mayGather(own) {
+		if m.isParked(w, own) || (own.Need.slotsNeeded() > free && !m.mayGather(own)) {
 			own = firstMatchingInModel(queue, func(j *modelJob) bool { return j.Need.slotsNeeded() <= free && !m.isParked(w, j) })
 		}
 	}

@@ -96,7 +96,7 @@ func (m *model) move(j *modelJob, fairStart int64) {
 // tradedBy returns the job that the state moves when it applies the grant of j, or nil.
 func (m *model) tradedBy(j *modelJob) *modelJob {
 	for _, o := range append(m.jobsWhere(func(*modelJob) bool { return true }), m.onWay[j.tookFrom]) {
-		if o != nil && o.ID == j.tookFrom && (o.stateFairStart < j.stateFairStart || o.stateFairStart == j.stateFairStart && o.ID < j.ID) {
+		if o != nil && o.ID == j.tookFrom && (o.stateFairStart < j.stateFairStart || (o.stateFairStart == j.stateFairStart && o.ID < j.ID)) {
 			return o
 		}
 	}

@@ -141,7 +141,7 @@ func (m *model) expectedRunTime(w *modelWorker, j *modelJob) int64 {
 func (m *model) offerToGatherer(j *modelJob) {
 	var taker *modelWorker
 	for _, w := range m.workers {
-		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || !m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w) {
+		if w.claim == nil || m.free(w) < j.Need.slotsNeeded() || !m.fits(w, j.Need) || (!m.passesClaim(j, w.claim) && m.expectedRunTime(w, j) > m.backfillWindow(w)) {
 			continue
 		}
 		if taker == nil || jobOrder(taker.claim, w.claim) < 0 {
@@ -165,7 +165,7 @@ func (m *model) advance(now int64) {
 			gatherers = append(gatherers, w)
 		}
 	}
-	if now-m.searched < searchInterval || !m.canSteal() && !passed && len(gatherers) == 0 {
+	if now-m.searched < searchInterval || (!m.canSteal() && !passed && len(gatherers) == 0) {
 		return
 	}
 	m.startStealSearch()

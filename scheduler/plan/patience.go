@@ -31,7 +31,7 @@ func (p Policy) limitsCacheWaits() bool { return p.Learn && p.Steal }
 // endsWait reports whether a job's wait for its cache has an end. Without stealing, and with OCluster's
 // rule and fixed estimates, operators have asked for OCluster's decisions. OCluster has no workspaces.
 func (p *Pool) endsWait(j *job) bool {
-	return p.policy.Steal && (p.policy.Learn || p.policy.ByLoad) || p.history.Costs(j.client, j.hint).IsWorkspace
+	return (p.policy.Steal && (p.policy.Learn || p.policy.ByLoad)) || p.history.Costs(j.client, j.hint).IsWorkspace
 }
 
 // patience returns how long a job is left to a busy worker with its cache while another is idle.
@@ -136,7 +136,7 @@ func (p *Pool) beginCacheWait(j *job) {
 // mayWaitFor reports whether a job may be reserved for the worker with its cache. Once its wait has
 // ended, that worker must be able to start it at once.
 func (p *Pool) mayWaitFor(w *worker, j *job) bool {
-	if !p.endsWait(j) || w.idle && w.idleFree >= j.slotsOn(w) {
+	if !p.endsWait(j) || (w.idle && w.idleFree >= j.slotsOn(w)) {
 		return true
 	}
 	p.beginCacheWait(j)

@@ -247,11 +247,11 @@ func (p *Pool) NeedsTick() bool {
 	if len(p.returning) > 0 && p.queued > 0 {
 		return true
 	}
-	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || p.idleFree > 0 && p.cacheWaits.Len() > 0 || len(p.absent) > 0 && len(p.keys) > 0
+	return p.needsSearch() || p.hasPausedHolds() || len(p.interactive) > 0 || (p.idleFree > 0 && p.cacheWaits.Len() > 0) || (len(p.absent) > 0 && len(p.keys) > 0)
 }
 
 func (p *Pool) needsSearch() bool {
-	return p.canSteal() || !p.paused && p.wide.Len()+p.gatherers.Len() > 0
+	return p.canSteal() || (!p.paused && p.wide.Len()+p.gatherers.Len() > 0)
 }
 
 func (p *Pool) canSteal() bool {

@@ -125,7 +125,7 @@ func (p *Pool) leastLoadedWithCache(hint string, c *class, lost []string, most i
 	}
 	scanned := 0
 	p.workersByLoad().Scan(func(w *worker) bool {
-		if best != nil && !loadLess(w, best) || scanned == maxLoadScan {
+		if (best != nil && !loadLess(w, best)) || scanned == maxLoadScan {
 			return false
 		}
 		if p.history.Has(hint, w.name) {

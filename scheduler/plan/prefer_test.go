@@ -35,7 +35,7 @@ func TestPreferFindsLeastLoadedOfMany(t *testing.T) {
 		var want *worker
 		for _, name := range hints["h"] {
 			w := p.workers[name]
-			if w.isActive() && w.workload <= most && (want == nil || w.workload < want.workload || w.workload == want.workload && w.name > want.name) {
+			if w.isActive() && w.workload <= most && (want == nil || w.workload < want.workload || (w.workload == want.workload && w.name > want.name)) {
 				want = w
 			}
 		}

@@ -43,7 +43,8 @@ func TestRequestsInRandomHistories(t *testing.T) {
 				}
 				o.processEvents(o.random.IntN(3) == 0)
 				o.checkReservations()
-				if checkLargestWorkers(t, o.pool); t.Failed() {
+				checkLargestWorkers(t, o.pool)
+				if t.Failed() {
 					return
 				}
 			}

@@ -37,7 +37,8 @@ func runScript(t *testing.T, path string) {
 	for block := range strings.SplitSeq(strings.TrimSpace(string(text)), "\n\n") {
 		commands, want, _ := strings.Cut(block, "\n----")
 		got := s.runBlock(commands)
-		if want = strings.TrimPrefix(want, "\n"); want != got && !*update {
+		want = strings.TrimPrefix(want, "\n")
+		if want != got && !*update {
 			t.Errorf("%s\n%s\n---- want\n%s\n---- got\n%s", path, commands, want, got)
 		}
 		if got != "" {
@@ -101,7 +102,8 @@ func newScript(t *testing.T) *script {
 func (s *script) runBlock(commands string) string {
 	var out []string
 	for line := range strings.SplitSeq(commands, "\n") {
-		if line = strings.TrimSpace(line); line == "" || strings.HasPrefix(line, "#") {
+		line = strings.TrimSpace(line)
+		if line == "" || strings.HasPrefix(line, "#") {
 			continue
 		}
 		if printed := s.command(parseArgs(line)); printed != "" {

@@ -21,7 +21,8 @@ func TestPlannerAgreesWithState(t *testing.T) {
 			o := newSimLeader(t, seed)
 			for range 300 {
 				o.step()
-				if o.processEvents(o.random.IntN(3) == 0); t.Failed() {
+				o.processEvents(o.random.IntN(3) == 0)
+				if t.Failed() {
 					return
 				}
 			}
@@ -327,7 +328,8 @@ func (o *simLeader) drain() {
 			return fsmtest.Finish(j.Lease, fsmtest.Holder(simPool, j.Worker()), pb.OutcomeKind_OUTCOME_SUCCEEDED)
 		})
 		o.freeKeys()
-		if o.processEvents(true); o.t.Failed() {
+		o.processEvents(true)
+		if o.t.Failed() {
 			return
 		}
 	}

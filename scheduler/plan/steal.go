@@ -73,7 +73,8 @@ func (p *Pool) nextUrgentCandidate(c *class) (stealer *worker, candidate *job) {
 // there at the next search.
 func (p *Pool) nextStealCandidate(c *class) (stealer *worker, candidate *job) {
 	if j := p.firstOverdue(c); j != nil {
-		if stealer = p.findStealer(j.worker, j); stealer != nil {
+		stealer = p.findStealer(j.worker, j)
+		if stealer != nil {
 			return stealer, j
 		}
 	}

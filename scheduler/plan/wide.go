@@ -168,7 +168,7 @@ func (p *Pool) findBackfill(w *worker) (best *job) {
 // mayBackfill reports whether a job may run in a gathering worker's window. Estimates say nothing about a
 // command, and a person should not wait beside idle slots, so any window will do for it.
 func (p *Pool) mayBackfill(w *worker, j *job, window int64) bool {
-	return j.class.interactive && window > 0 || p.expectedRunTime(w, j) <= window
+	return (j.class.interactive && window > 0) || p.expectedRunTime(w, j) <= window
 }
 
 // backfillWindow returns how long a gathering worker may run other jobs; 0: not at all. An overdue

@@ -143,7 +143,8 @@ func (p *Pool) SetMaxJobs(name string, maxJobs *uint32) {
 }
 
 func (w *worker) setMaxJobs(maxJobs *uint32) {
-	if w.hasMaxJobs = maxJobs != nil; w.hasMaxJobs {
+	w.hasMaxJobs = maxJobs != nil
+	if w.hasMaxJobs {
 		w.maxJobs = int(*maxJobs)
 	}
 }

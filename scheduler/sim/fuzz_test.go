@@ -52,7 +52,8 @@ func FuzzHistory(f *testing.F) {
 	f.Fuzz(func(t *testing.T, choices []byte) {
 		at, jobs := 0, 0
 		pick := func(from ...string) string {
-			if at++; at > len(choices) {
+			at++
+			if at > len(choices) {
 				return from[0]
 			}
 			return from[int(choices[at-1])%len(from)]
@@ -127,7 +128,8 @@ func isBriefScript(text string) bool {
 	for line := range strings.Lines(text) {
 		if words := strings.Fields(line); len(words) > 1 && words[0] == "advance" {
 			by, _ := time.ParseDuration(words[1])
-			if all += min(by, 24*time.Hour); all > 24*time.Hour-1 {
+			all += min(by, 24*time.Hour)
+			if all > 24*time.Hour-1 {
 				return false
 			}
 		}

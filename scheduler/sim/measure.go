@@ -92,18 +92,21 @@ func (m *Measured) computeTotals() {
 	m.Utilisation = float64(m.busyDuringArrivals.Milliseconds()) / (m.slots * float64(m.until-originMs))
 	sum, squares, n := 0.0, 0.0, 0.0
 	for _, f := range m.Clients {
-		if f.summariseWaits(); f.Jobs > 0 {
+		f.summariseWaits()
+		if f.Jobs > 0 {
 			speed := f.speed / float64(f.Jobs)
 			sum, squares, n = sum+speed, squares+speed*speed, n+1
 		}
 	}
-	if m.All.summariseWaits(); n > 0 {
+	m.All.summariseWaits()
+	if n > 0 {
 		m.Fairness = sum * sum / (n * squares)
 	}
 }
 
 func (f *ClientFigures) summariseWaits() {
-	if f.Jobs = len(f.waits); f.Jobs == 0 {
+	f.Jobs = len(f.waits)
+	if f.Jobs == 0 {
 		return
 	}
 	slices.Sort(f.waits)

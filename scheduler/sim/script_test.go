@@ -46,7 +46,8 @@ func runFile(t *testing.T, path string) {
 			t.Fatalf("after\n%s\nthe state is not sound: %v", lines, err)
 		}
 		got := strings.Join(printed, "\n")
-		if want = strings.TrimPrefix(want, "\n"); want != got && !*update {
+		want = strings.TrimPrefix(want, "\n")
+		if want != got && !*update {
 			t.Errorf("%s\n---- want\n%s\n---- got\n%s", lines, want, got)
 		}
 		if got != "" {

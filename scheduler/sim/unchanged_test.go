@@ -59,7 +59,7 @@ func takeRandomStep(c *Cluster, random *rand.Rand) error {
 	w := c.findWorker(name)
 	job, _ := c.state.Job(c.state.LastJob() - fsm.JobID(random.IntN(6)))
 	switch n := random.IntN(100); {
-	case w == nil || !w.connected && n < 50:
+	case w == nil || (!w.connected && n < 50):
 		return c.Connect(name, uint32(1+no%3), nil)
 	case n < 2:
 		return c.Leave(name)

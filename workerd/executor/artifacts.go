@@ -121,7 +121,8 @@ func (c *collection) storeArtifacts(ctx context.Context, o *pb.Outcome) (*pb.Out
 			notes = shortenNotes(c.artifacts.Notes, maxOutcomeNotes)
 		}
 		c.err = c.artifacts.Upload(ctx, c)
-		if c.isStored = c.err == nil; c.artifacts.Bundle != "" {
+		c.isStored = c.err == nil
+		if c.artifacts.Bundle != "" {
 			o.ArtifactsBundle = new(c.artifacts.Bundle)
 		}
 		c.err = cmp.Or(c.err, c.artifacts.Refusal)

@@ -26,12 +26,14 @@ func (w *batchedWriter) Write(p []byte) (int, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.held)+len(p) > batchBytes {
-		if w.writeHeld(); w.err != nil {
+		w.writeHeld()
+		if w.err != nil {
 			return 0, w.err
 		}
 		return w.to.Write(p)
 	}
-	if w.held = append(w.held, p...); w.timer == nil {
+	w.held = append(w.held, p...)
+	if w.timer == nil {
 		w.timer = time.AfterFunc(batchDelay, func() { _ = w.Flush() }) // the next call returns its error
 	}
 	return len(p), w.err

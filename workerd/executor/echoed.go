@@ -39,7 +39,8 @@ func (e echoed) Run(ctx context.Context, t Task, out io.Writer) (*pb.Outcome, er
 		return addMask(io.MultiWriter(log, to))
 	}
 	echoing := user
-	if echoing.Stdout = echo(user.Stdout); user.Stderr != nil {
+	echoing.Stdout = echo(user.Stdout)
+	if user.Stderr != nil {
 		echoing.Stderr = echo(user.Stderr)
 	}
 	echoing.Notice = func(line string) { user.ShowNotice(mask.String(line, secrets...)) }

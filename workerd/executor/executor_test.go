@@ -64,7 +64,8 @@ type fullDisk struct{ left int }
 var errFull = errors.New("disk full")
 
 func (d *fullDisk) Write(p []byte) (int, error) {
-	if d.left--; d.left < 0 {
+	d.left--
+	if d.left < 0 {
 		return 0, errFull
 	}
 	return len(p), nil

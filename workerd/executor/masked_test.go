@@ -43,7 +43,7 @@ func TestStandardMasksSecrets(t *testing.T) {
 		if strings.Contains(outcome.String(), "hunter") {
 			t.Errorf("outcome %v", outcome)
 		}
-		if !errors.Is(err, c.err) || err != nil && strings.Contains(err.Error(), "hunter") {
+		if !errors.Is(err, c.err) || (err != nil && strings.Contains(err.Error(), "hunter")) {
 			t.Errorf("error %v", err)
 		}
 	}

@@ -56,7 +56,7 @@ func TestUIDsOfOthersAreRefused(t *testing.T) {
 	for r, want := range map[UIDRange]string{
 		{990, 1000}: "id 1000 to ann", {2000, 2010}: "id 2000 to staff", {165535, 165540}: "id 165535 to ann", {1001, 1999}: "", {165536, 165540}: "",
 	} {
-		if err := r.checkUnused(etc); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := r.checkUnused(etc); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%v: %v, want %q", r, err, want)
 		}
 	}
@@ -88,7 +88,7 @@ func TestOnlyWorkingProtectionsAreChosen(t *testing.T) {
 				on = append(on, p.Name)
 			}
 		}
-		if strings.Join(on, " ") != c.on || !strings.Contains(log.String(), c.warning) || c.warning == "" && log.Len() > 0 {
+		if strings.Join(on, " ") != c.on || !strings.Contains(log.String(), c.warning) || (c.warning == "" && log.Len() > 0) {
 			t.Errorf("%+v: on: %q; log: %s", c, on, log.String())
 		}
 	}

@@ -110,7 +110,7 @@ func (l *leader) applyMessage(up *pb.LogUp, first bool) (*pb.LogDown, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	defer l.changed.Broadcast()
-	if first != (up.Hello != nil) || first && len(up.Offers)+len(up.Chunks) > 0 {
+	if first != (up.Hello != nil) || (first && len(up.Offers)+len(up.Chunks) > 0) {
 		return nil, fmt.Errorf("a stream begins with hello alone (first: %v): %v", first, up)
 	}
 	if first {

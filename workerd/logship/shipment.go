@@ -182,7 +182,8 @@ func (p *logState) canVouch(end spool.End) bool {
 
 // readChunk fills the chunk with the log's bytes at its offset.
 func (s *shipment) readChunk(p *logState, c *pb.LogChunk) (n int64, err error) {
-	if n = min(p.log.Size()-c.Offset, ChunkBytes); n <= 0 {
+	n = min(p.log.Size()-c.Offset, ChunkBytes)
+	if n <= 0 {
 		return 0, nil
 	}
 	data := s.page[:]
@@ -197,7 +198,8 @@ func (s *shipment) readChunk(p *logState, c *pb.LogChunk) (n int64, err error) {
 	if c.Offset == p.crcBytes {
 		p.crc, p.crcBytes = crc32.Update(p.crc, castagnoli, data), p.crcBytes+int64(got)
 	}
-	if c.Packed = logpack.Pack(data); c.Packed == nil {
+	c.Packed = logpack.Pack(data)
+	if c.Packed == nil {
 		c.Data = data
 		if n >= logpack.MinBytes {
 			c.Data = bytes.Clone(data)

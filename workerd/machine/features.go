@@ -41,7 +41,8 @@ func (k *checker) findMissingFeatures(ctx context.Context, parts []Part) executo
 		missing.Add(jobkind.ConcurrencyKey, k.runner.Mode.CheckComplete())
 	}
 	area, err := secretdir.Open(k.scratch)
-	if missing.Add(jobkind.Secrets, err); err == nil {
+	missing.Add(jobkind.Secrets, err)
+	if err == nil {
 		area.Close()
 	}
 	if runtime.GOOS != "linux" {

@@ -191,7 +191,7 @@ func TestCheckWithUnwritableStateDir(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, p := range r.Parts {
-		if p.Name == "disk" && (p.OK || !strings.Contains(p.Fix, "--state-dir")) || p.Name == "processes" && !p.OK {
+		if (p.Name == "disk" && (p.OK || !strings.Contains(p.Fix, "--state-dir"))) || (p.Name == "processes" && !p.OK) {
 			t.Errorf("%+v", p)
 		}
 	}

@@ -100,7 +100,7 @@ func dialTLS(ctx context.Context, d dial.Dialer, addr string, pins []mtls.Pin, t
 
 func isTimeout(err error) bool {
 	var timeout net.Error
-	return errors.Is(err, context.DeadlineExceeded) || errors.As(err, &timeout) && timeout.Timeout()
+	return errors.Is(err, context.DeadlineExceeded) || (errors.As(err, &timeout) && timeout.Timeout())
 }
 
 // Close closes the connection at once. It skips TLS close_notify, which takes seconds if the peer is

@@ -141,12 +141,12 @@ func (r *route) recordBusy(s dialTarget) {
 // isUnreachable reports whether the leader seems alive but unreachable from this worker. A leader that
 // has just died refuses connections, and other nodes soon stop redirecting to it.
 func (m dialFailures) isUnreachable(now time.Time) bool {
-	return m.timedOut || m.count > 1 && now.Sub(m.first) > 4*shortDialTimeout
+	return m.timedOut || (m.count > 1 && now.Sub(m.first) > 4*shortDialTimeout)
 }
 
 // recordRedirect records a node's answer. leader is empty if the node knows none.
 func (r *route) recordRedirect(s dialTarget, leader string, now time.Time) {
-	if leader == "" || leader == s.addr || s.relay && leader == s.leader {
+	if leader == "" || leader == s.addr || (s.relay && leader == s.leader) {
 		r.advanceAddress()
 		return
 	}

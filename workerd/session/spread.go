@@ -28,7 +28,8 @@ func (c *reconnectSpread) recordBusy() { c.widenWindow(maxBusyWindow) }
 // recordTimeout records that a node did not answer in time, perhaps because many workers are
 // connecting. A worker that has just started can only infer that from several timeouts in a row.
 func (c *reconnectSpread) recordTimeout() {
-	if c.timeouts++; c.window > 0 || c.ttl == 0 && c.timeouts >= 3 {
+	c.timeouts++
+	if c.window > 0 || (c.ttl == 0 && c.timeouts >= 3) {
 		c.widenWindow(maxExtraTimeout)
 	}
 }

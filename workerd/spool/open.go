@@ -57,7 +57,7 @@ func Open(dir string, budget int64) (*Spool, error) {
 // checkVersion refuses a spool written by a later release. Version 1 has no version file.
 func checkVersion(path string) error {
 	b, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrNotExist) || err == nil && len(b) == 0 {
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && len(b) == 0) {
 		return nil
 	}
 	if err != nil {

@@ -42,7 +42,8 @@ func (l *Log) Marks() logtime.Marks {
 // the next one or a sync, so the shortest jobs need no second file.
 func (l *Log) recordTime(p []byte) {
 	if l.times.recorder.Record(l.size, p, time.Now()) {
-		if l.times.unsaved = true; l.size > 0 {
+		l.times.unsaved = true
+		if l.size > 0 {
 			l.saveTimes()
 		}
 	}
@@ -102,7 +103,8 @@ func readTimes(path string) logtime.Marks {
 		return nil
 	}
 	size, sum := binary.LittleEndian.Uint32(data), binary.LittleEndian.Uint32(data[4:])
-	if data = data[timesHeader:]; int64(size) > int64(len(data)) || crc32.Checksum(data[:size], castagnoli) != sum {
+	data = data[timesHeader:]
+	if int64(size) > int64(len(data)) || crc32.Checksum(data[:size], castagnoli) != sum {
 		return nil
 	}
 	marks, _ := logtime.Decode(data[:size])

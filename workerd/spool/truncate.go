@@ -42,7 +42,8 @@ func (l *Log) truncate(why error) error {
 
 // saveLastWrite remembers the latest write to a log that was cut off; mu is held.
 func (c *truncation) saveLastWrite(p []byte) {
-	if p = bytes.TrimLeft(p, "\n"); len(p) > 0 {
+	p = bytes.TrimLeft(p, "\n")
+	if len(p) > 0 {
 		c.last = append(c.last[:0], p[:min(len(p), maxLastLine)]...)
 	}
 }

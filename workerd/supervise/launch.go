@@ -30,7 +30,8 @@ func launchCommand(c startOrder, files []int, hasOwnSession bool) (pid int, outp
 		}
 		defer terminal.Close()
 		all[0], all[1], all[2] = terminal.Fd(), terminal.Fd(), terminal.Fd()
-		if attr.Setctty = hasOwnSession; !hasOwnSession {
+		attr.Setctty = hasOwnSession
+		if !hasOwnSession {
 			attr.Foreground, attr.Ctty = true, int(terminal.Fd())
 			if err := unix.IoctlSetInt(attr.Ctty, unix.TIOCSCTTY, 0); err != nil {
 				return 0, nil, fmt.Errorf("take the terminal: %w", err)

@@ -49,7 +49,7 @@ func quoteForCmd(program string, args []string) string {
 	}
 	words := slices.Clone(args[at+1:])
 	for i, word := range words {
-		if len(words) > 1 && (word == "" || strings.ContainsAny(word, " \t") && !strings.Contains(word, `"`)) {
+		if len(words) > 1 && (word == "" || (strings.ContainsAny(word, " \t") && !strings.Contains(word, `"`))) {
 			words[i] = `"` + word + `"`
 		}
 	}
@@ -65,7 +65,8 @@ func quoteForBatch(words []string) string {
 	escape := strings.NewReplacer(`"`, `""`, `%`, `%%cd:~,%`)
 	quoted := make([]string, len(words))
 	for i, word := range words {
-		if quoted[i] = word; !plainWord.MatchString(word) {
+		quoted[i] = word
+		if !plainWord.MatchString(word) {
 			quoted[i] = `"` + escape.Replace(word) + `"`
 		}
 	}
@@ -100,7 +101,7 @@ func (c Command) adviseOnMissingProgram() string {
 		return "; Windows has none, and weir exec needs it for an absolute path into your tree: give a relative one"
 	case slices.Contains(cmdBuiltins, strings.ToLower(name)):
 		return "; it is built into cmd.exe: put cmd /c before it"
-	case strings.ContainsAny(name, "&|<>") || hasSpace && (!strings.ContainsAny(firstWord, `/\:`) || c.findProgram(firstWord, []string{""}) != ""):
+	case strings.ContainsAny(name, "&|<>") || (hasSpace && (!strings.ContainsAny(firstWord, `/\:`) || c.findProgram(firstWord, []string{""}) != "")):
 		return "; to run a command line, put cmd /c before it"
 	case !isPath && strings.Contains(strings.ToUpper(lookUpEnv(c.Env, "PATH")), "%PATH%"):
 		return "; --env PATH replaces the whole path, and %PATH% in it is not expanded"

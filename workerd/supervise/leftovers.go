@@ -78,7 +78,7 @@ func (r *relay) interruptLeftovers(master *os.File) (hasEnded bool) {
 	// This fails once master is closed, and closing waits for it. So kill cannot hit the supervisor's next command.
 	_ = controlFile(master, func(fd int) error {
 		foreground, err := unix.IoctlGetInt(fd, unix.TIOCGPGRP)
-		hasEnded = r.awaitsLeftovers.Load() || err == nil && foreground == 0
+		hasEnded = r.awaitsLeftovers.Load() || (err == nil && foreground == 0)
 		if hasEnded && !r.isInterrupted.Swap(true) {
 			r.kill()
 		}

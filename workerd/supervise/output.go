@@ -42,7 +42,8 @@ func (r *relay) copyOutput(from *os.File, out io.Writer) {
 	for left := -1; left != 0 && (failed == nil || !r.hasEnded()); {
 		n, err := from.Read(buf)
 		if n > 0 && failed == nil {
-			if _, failed = out.Write(buf[:n]); failed != nil {
+			_, failed = out.Write(buf[:n])
+			if failed != nil {
 				r.failAndKill(failed)
 			}
 		}

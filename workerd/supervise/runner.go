@@ -39,7 +39,8 @@ func New(ctx context.Context) (*Runner, error) {
 	var lesser error
 	for _, mode := range listModes() {
 		r := &Runner{Mode: mode, FallbackReason: lesser}
-		if lesser = r.probeMode(ctx); lesser == nil {
+		lesser = r.probeMode(ctx)
+		if lesser == nil {
 			return r, nil
 		}
 		r.Close()

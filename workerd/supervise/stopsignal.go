@@ -38,7 +38,7 @@ func (s *Streams) PassSignal(cause error, grace time.Duration, to SignalTarget) 
 		return grace
 	}
 	signal := stop.StopSignal()
-	if signal == 0 || s.Terminal != nil && signal != syscall.SIGHUP {
+	if signal == 0 || (s.Terminal != nil && signal != syscall.SIGHUP) {
 		return grace
 	}
 	end := time.Now().Add(grace)

@@ -164,7 +164,7 @@ var mainCalled atomic.Bool
 // lookUpEnv returns the last value of a variable in env.
 func lookUpEnv(env []string, name string) (value string) {
 	for _, kv := range env {
-		if k, v, _ := strings.Cut(kv, "="); k == name || runtime.GOOS == "windows" && strings.EqualFold(k, name) {
+		if k, v, _ := strings.Cut(kv, "="); k == name || (runtime.GOOS == "windows" && strings.EqualFold(k, name)) {
 			value = v
 		}
 	}

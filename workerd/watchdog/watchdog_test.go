@@ -213,7 +213,8 @@ func TestReleaseDisarmsTheDeadline(t *testing.T) {
 		}
 	}
 	defer w.Release(1)
-	if w.Release(0); w.lastSent != late {
+	w.Release(0)
+	if w.lastSent != late {
 		t.Errorf("the watchdog's deadline is %v, want %v", w.lastSent, late)
 	}
 }

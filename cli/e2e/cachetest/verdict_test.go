@@ -98,7 +98,7 @@ func (h *history) checkUnits(j *job, log string) {
 	kept, got := h.kept[id], h.tool.findCompiledUnits(log)
 	start := h.findCertainStart(kept, j)
 	kept.last, kept.seenBy[j.ranOn] = j, true
-	kept.isSaved = j.isOrdinary() && (len(got) > 0 || kept.isSaved && start != "")
+	kept.isSaved = j.isOrdinary() && (len(got) > 0 || (kept.isSaved && start != ""))
 	if !j.isOrdinary() {
 		return
 	}
@@ -129,7 +129,7 @@ func (h *history) findCertainStart(kept *keptDirectory, j *job) string {
 	switch {
 	case last == nil || !last.isOrdinary() || !j.isOrdinary():
 		return ""
-	case j.isUpload && (h.findUploadBefore(j) != last || last.input != 0 && j.input == 0):
+	case j.isUpload && (h.findUploadBefore(j) != last || (last.input != 0 && j.input == 0)):
 		return "" // an unchanged file may be newer than a changed one, and an upload keeps that order
 	case j.ranOn == last.ranOn:
 		return onSameWorker

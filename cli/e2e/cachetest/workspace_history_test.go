@@ -211,14 +211,17 @@ func (d *desk) compareCommand(script string) {
 	summary := func(cmd *exec.Cmd, output []byte) string {
 		return fmt.Sprintf("exit code %d, %s, %q", cmd.ProcessState.ExitCode(), printedResult.Find(output), regexp.MustCompile(`(?m)^status:.*`).FindAll(output, -1))
 	}
-	if d.results++; summary(remote, got) != summary(local, want) {
+	d.results++
+	if summary(remote, got) != summary(local, want) {
 		d.t.Fatalf("remotely:\n%s\n%s\nlocally:\n%s\n%s", summary(remote, got), got, summary(local, want), want)
 	}
 	if ours, theirs := d.readSources(&d.remote), d.readSources(&d.twin); !maps.Equal(ours, theirs) {
 		d.t.Fatalf("the working tree has %q\nits twin has %q\n%s", ours, theirs, got)
 	}
-	if d.isInStep = d.isInStep && !coldLine.Match(got); d.isInStep {
-		if d.unitCounts++; !slices.Equal(d.tool.findCompiledUnits(string(got)), d.tool.findCompiledUnits(string(want))) {
+	d.isInStep = d.isInStep && !coldLine.Match(got)
+	if d.isInStep {
+		d.unitCounts++
+		if !slices.Equal(d.tool.findCompiledUnits(string(got)), d.tool.findCompiledUnits(string(want))) {
 			d.t.Fatalf("other units were compiled remotely:\n%s\nthan locally:\n%s", got, want)
 		}
 	}

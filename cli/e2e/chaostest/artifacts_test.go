@@ -92,7 +92,7 @@ func (v *verdict) checkArtifacts(j *pb.Job) {
 	v.load.mu.Lock()
 	f := v.load.files[j.Id]
 	v.load.mu.Unlock()
-	if f == nil || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED && j.Artifacts == nil {
+	if f == nil || (j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED && j.Artifacts == nil) {
 		return
 	}
 	v.artifactsCompared++

@@ -122,7 +122,8 @@ func (l *load) recordCall(job uint64, c call) {
 	c.returned = time.Now()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.calls[job] = append(l.calls[job], c); c.op == submitted {
+	l.calls[job] = append(l.calls[job], c)
+	if c.op == submitted {
 		l.jobs = append(l.jobs, job)
 	}
 }

@@ -86,7 +86,7 @@ func (v *verdict) checkStreams() {
 		switch {
 		case starts[fmt.Sprint(s.job)] > 1:
 			v.recordViolation(streamRepeated, "job %d: %v", s.job, attempts)
-		case !s.isPrefix || s.err == nil && !s.isWhole:
+		case !s.isPrefix || (s.err == nil && !s.isWhole):
 			v.recordViolation(streamDamaged, "%+v", s)
 		case s.err != nil && !slices.ContainsFunc(attempts, v.workerDied):
 			v.recordViolation(streamBroken, "job %d: %v: %v", s.job, s.err, attempts)

@@ -171,7 +171,7 @@ func (w *world) fail(format string, args ...any) {
 	w.t.Errorf(format, args...)
 }
 
-func (w *world) shouldAbort() bool { return w.failures.Load() >= 50 || isShortRun() && w.t.Failed() }
+func (w *world) shouldAbort() bool { return w.failures.Load() >= 50 || (isShortRun() && w.t.Failed()) }
 
 func (w *world) runShell(format string, args ...any) {
 	w.t.Helper()

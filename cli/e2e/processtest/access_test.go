@@ -154,7 +154,7 @@ func testExpiredCertificate(w *world) {
 		"--listen", address, "--http-listen", "", "--bootstrap-expect", "1"}
 	var server *command
 	var end time.Time
-	for left := 3 * time.Second; server == nil || server.hasExited() && left < testTimeout; left *= 3 { // a crowded machine needs longer to start a node
+	for left := 3 * time.Second; server == nil || (server.hasExited() && left < testTimeout); left *= 3 { // a crowded machine needs longer to start a node
 		end = time.Now().Add(left)
 		pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "old", Hosts: []string{"127.0.0.1"}, NotBefore: end.Add(-time.Hour), Valid: time.Hour})
 		w.must(err)

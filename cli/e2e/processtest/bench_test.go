@@ -45,7 +45,7 @@ func TestEveryBenchSection(t *testing.T) {
 				t.Errorf("nothing was measured:\n%s", out)
 			}
 			for _, f := range figures {
-				if f.Want == "a working cluster" || f.Name == "leases lost" && f.Value > 0 || f.Name == "wan, 50ms: commit" && f.Value < 0.05 {
+				if f.Want == "a working cluster" || (f.Name == "leases lost" && f.Value > 0) || (f.Name == "wan, 50ms: commit" && f.Value < 0.05) {
 					t.Errorf("want a working cluster, no lost lease, and commits that take a round trip: %+v", f)
 				}
 			}

@@ -208,7 +208,7 @@ func (p *leakCheck) runCustomJob() {
 	p.must(os.WriteFile(payload, []byte("holds"), 0o600))
 	job := p.startWeir(p.ci, deploy...)
 	p.waitUntil("the job to hold its secret", func() bool {
-		return job.out.has("\nholds ***\n***\n") && len(findProcesses("sleep\x00100002")) > 0 || job.hasExited()
+		return (job.out.has("\nholds ***\n***\n") && len(findProcesses("sleep\x00100002")) > 0) || job.hasExited()
 	})
 	dir := regexp.MustCompile(`(?m)^in (/.*)$`).FindStringSubmatch(job.out.String())
 	if dir == nil {
@@ -244,7 +244,7 @@ func (p *leakCheck) runHeldJob(program, says string, argv ...string) {
 	p.t.Helper()
 	job := p.startWeir(p.ci, argv...)
 	p.waitUntil("the job to use its secret", func() bool {
-		return job.out.has(says) && len(findProcesses(strings.ReplaceAll(program, " ", "\x00"))) > 0 || job.hasExited()
+		return (job.out.has(says) && len(findProcesses(strings.ReplaceAll(program, " ", "\x00"))) > 0) || job.hasExited()
 	})
 	p.searchWhileRunning(program)
 	job.signal(syscall.SIGINT)

@@ -206,7 +206,7 @@ func (w *world) waitForExplanation(job uint64, parts ...string) {
 func (w *world) ok(capFile string, args ...string) string {
 	w.t.Helper()
 	a := w.repeatWhile(capFile, args, func(a answer) bool {
-		return w.countRepeat(args, a, foundNoLeader(args, a) || a.code == 3 && repeatable.MatchString(strings.Join(args, " ")))
+		return w.countRepeat(args, a, foundNoLeader(args, a) || (a.code == 3 && repeatable.MatchString(strings.Join(args, " "))))
 	})
 	if a.code != 0 {
 		w.t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(args, " "), a.code, a.out, a.err)

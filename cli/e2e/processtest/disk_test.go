@@ -171,7 +171,8 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 			unknown[req] = b
 			// Elections also refuse submits, but only briefly. A cluster that never reports its full disks fails the
 			// test.
-			if full = strings.Contains(err.Error(), "no space left on device"); !full && len(unknown) > 20 {
+			full = strings.Contains(err.Error(), "no space left on device")
+			if !full && len(unknown) > 20 {
 				w.t.Fatalf("submits of %d bytes fail, but not for full disks: %v", size, err)
 			}
 		}

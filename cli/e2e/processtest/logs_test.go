@@ -77,7 +77,7 @@ func (r *reader) check(line string) {
 			return
 		}
 	}
-	if r.lines == 0 && strings.HasPrefix(line, "Building on ") || line == "Job succeeded" {
+	if (r.lines == 0 && strings.HasPrefix(line, "Building on ")) || line == "Job succeeded" {
 		return
 	}
 	r.err = fmt.Errorf("after %d lines: %q", r.lines, line)

@@ -105,7 +105,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	} {
 		keys, s := w.keysIn(c.capFile), spec(c.recipient)
 		_, err := seal.Open(keys, "keys", s, s.Sealed.Box)
-		if opens := err == nil; opens != c.opens || err != nil && !errors.Is(err, seal.ErrNoKey) {
+		if opens := err == nil; opens != c.opens || (err != nil && !errors.Is(err, seal.ErrNoKey)) {
 			t.Errorf("%s the rotation: opened %t: %v", who, opens, err)
 		}
 		s.Sealed.Key = keys[0].ID() // as if a node had lied to it

@@ -121,7 +121,7 @@ func (l *load) submit(ctx context.Context, cl *client.Client, name string) error
 			return fmt.Errorf("follow job %d: %w", id, err)
 		}
 		want := b.log(j.Attempts[len(j.Attempts)-1].Worker)
-		if saw := log.String(); len(j.Attempts) == 1 && saw != want || !strings.HasSuffix(saw, want) || !strings.HasPrefix(saw, "Building on ") {
+		if saw := log.String(); (len(j.Attempts) == 1 && saw != want) || !strings.HasSuffix(saw, want) || !strings.HasPrefix(saw, "Building on ") {
 			l.w.t.Errorf("whoever followed job %d (%d attempts) saw %d bytes that are not its log, or do not end with it", id, len(j.Attempts), log.Len())
 		}
 		l.mu.Lock()

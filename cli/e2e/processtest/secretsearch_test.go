@@ -141,7 +141,8 @@ func (h *secretSearch) searchNewProcesses(seen map[string]int) (commands []strin
 	defer dir.Close()
 	names, _ := dir.Readdirnames(-1) // those that there are
 	for _, pid := range names {
-		if seen[pid]++; seen[pid] > 10 || strings.Trim(pid, "0123456789") != "" {
+		seen[pid]++
+		if seen[pid] > 10 || strings.Trim(pid, "0123456789") != "" {
 			continue
 		}
 		command, err := os.ReadFile("/proc/" + pid + "/cmdline")

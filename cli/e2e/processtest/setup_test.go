@@ -36,7 +36,8 @@ func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 	}
 	worker := startWeir("worker --connect mine/worker.cap --name w1 --allow-command --min-free 0 --metrics-listen= --one-job", flags...)
 	a := plan.wait()
-	if w.checkSucceeded(a); !strings.Contains(a.err, "succeeded on worker w1") || !strings.Contains(a.out, "The cluster works") {
+	w.checkSucceeded(a)
+	if !strings.Contains(a.err, "succeeded on worker w1") || !strings.Contains(a.out, "The cluster works") {
 		t.Errorf("it said: %s%s", a.out, a.err)
 	}
 	w.checkSucceeded(worker.wait())

@@ -73,7 +73,8 @@ func (n *network) passConnection(user net.Conn, to string) {
 		return
 	}
 	n.mu.Lock()
-	if n.open = append(n.open, user, node); n.isDown {
+	n.open = append(n.open, user, node)
+	if n.isDown {
 		node.Close()
 	}
 	n.mu.Unlock()
@@ -123,7 +124,8 @@ func (o *checkedOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	want := make([]byte, len(p))
-	if _, _ = o.source.Read(want); !bytes.Equal(p, want) {
+	_, _ = o.source.Read(want)
+	if !bytes.Equal(p, want) {
 		return 0, fmt.Errorf("the output differs from the input after byte %d", o.got)
 	}
 	o.got += int64(len(p))

@@ -114,7 +114,8 @@ func testForwardThroughFailover(w *world) {
 	}
 	w.cancelJob(job)
 	w.expectReset(connections[0])
-	if awaitExitCode(command); strings.Count(output.String(), sharedNetworkWarning) != 1 || strings.Contains(output.String(), "no port") {
+	awaitExitCode(command)
+	if strings.Count(output.String(), sharedNetworkWarning) != 1 || strings.Contains(output.String(), "no port") {
 		w.Errorf("the command has printed %q", output)
 	}
 }

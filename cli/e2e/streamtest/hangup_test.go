@@ -39,7 +39,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 			end.do(w, shell)
 			awaitExitCode(shell.cmd)
 			next := w.runScript(`weir exec -- sh -c 'cat ~/warm'`)
-			if !strings.Contains(next.err, fmt.Sprintf("weir job download %d DIR", job)) || end.keepsWorkspace && next.out != end.name+"\n" {
+			if !strings.Contains(next.err, fmt.Sprintf("weir job download %d DIR", job)) || (end.keepsWorkspace && next.out != end.name+"\n") {
 				w.Errorf("the next command: %+v", next)
 			}
 			w.expect(fmt.Sprintf(`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`, job), result{out: end.name + "\n"})

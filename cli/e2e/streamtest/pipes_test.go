@@ -41,7 +41,7 @@ func testLikeLocalCommand(w *world) {
 		`RUN sh -c 'kill -SEGV $$' 2>/dev/null; echo $?`,
 	} {
 		local := w.runScript(strings.ReplaceAll(script, "RUN", ""))
-		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.out != local.out || got.code != local.code || got.err != local.err && !strings.Contains(script, "SEGV") {
+		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.out != local.out || got.code != local.code || (got.err != local.err && !strings.Contains(script, "SEGV")) {
 			w.Errorf("%s\nremote %+v\n local %+v", script, got, local)
 		}
 	}
@@ -107,7 +107,7 @@ func testSignals(w *world) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP} {
 		c, output := w.startSleeper(fmt.Sprintf(`trap 'echo last words; exit' %d`, s))
 		w.must(c.Process.Signal(s))
-		if code := awaitExitCode(c); code != 128+int(s) || s != syscall.SIGHUP && !strings.HasSuffix(output.String(), "up\nlast words\n") {
+		if code := awaitExitCode(c); code != 128+int(s) || (s != syscall.SIGHUP && !strings.HasSuffix(output.String(), "up\nlast words\n")) {
 			w.Errorf("%v: exit code %d after %q", s, code, output)
 		}
 		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)

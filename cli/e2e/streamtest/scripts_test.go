@@ -20,7 +20,8 @@ func TestCallingScripts(t *testing.T) {
 			w.must(c.Start())
 			w.waitUntil("the command to start", func() bool { return strings.Contains(output.String(), "up") })
 			w.must(syscall.Kill(-c.Process.Pid, syscall.SIGINT))
-			if awaitExitCode(c); output.String() != "up\n" {
+			awaitExitCode(c)
+			if output.String() != "up\n" {
 				w.Errorf("the script has printed %q", output)
 			}
 		},

@@ -191,7 +191,7 @@ func (w *world) runScript(script string) result { return w.run(w.command("bash",
 // expect runs a script, which must exit with a code and print exactly out. Its errors must contain err, or be empty with it.
 func (w *world) expect(script string, want result) {
 	w.Helper()
-	if got := w.runScript(script); got.code != want.code || got.out != want.out || !strings.Contains(got.err, want.err) || want.err == "" && got.err != "" {
+	if got := w.runScript(script); got.code != want.code || got.out != want.out || !strings.Contains(got.err, want.err) || (want.err == "" && got.err != "") {
 		w.Errorf("%s\n got %+v\nwant %+v", script, got, want)
 	}
 }

@@ -209,7 +209,7 @@ func (e *editor) renameName(from, to string) {
 	for name, n := range maps.Clone(e.files) {
 		if tree.IsWithin(name, from) {
 			delete(e.files, name)
-			n.isVague = n.isVague || e.isCommand && !e.sent[name].hasSameContent(n)
+			n.isVague = n.isVague || (e.isCommand && !e.sent[name].hasSameContent(n))
 			e.files[to+name[len(from):]] = n
 		}
 	}

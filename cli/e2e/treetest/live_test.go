@@ -198,7 +198,7 @@ func (c *liveCommand) checkName(name string, users node, before, after files) {
 // hasObstacle reports whether the workspace differs from what has arrived above a name, or below it.
 func (c *liveCommand) hasObstacle(name string, real files) bool {
 	for other, n := range real {
-		if tree.IsWithin(other, name) && (!n.hasSameContent(c.arrived[other]) || c.sent[other].kind == tree.Absent || c.isWarned[other] && other != name) {
+		if tree.IsWithin(other, name) && (!n.hasSameContent(c.arrived[other]) || c.sent[other].kind == tree.Absent || (c.isWarned[other] && other != name)) {
 			return true
 		}
 	}

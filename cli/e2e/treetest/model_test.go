@@ -60,7 +60,7 @@ func (h *history) expectFiles(sent files, said notes, real files) files {
 		default:
 			n.latest = h.now
 			n.isVague = old.isVague && n.hasSameContent(old)
-			hasOldArrival = hasOldArrival || n.kind == tree.Regular && n.time < h.lastCommandAt && h.hasExisted[name]
+			hasOldArrival = hasOldArrival || (n.kind == tree.Regular && n.time < h.lastCommandAt && h.hasExisted[name])
 			delete(h.refused, name)
 		}
 		next[name] = n
@@ -101,7 +101,7 @@ func (h *history) wasDirIgnored(dir string) bool {
 // isRevealed reports whether the user's rules have just stopped ignoring an output that the user has had.
 func (h *history) isRevealed(name string, sent files) bool {
 	isDir := h.local[name].isDir()
-	belongs := !h.user.isIgnored(name, isDir) || h.isTracked[name] || isDir && sent[name].isDir()
+	belongs := !h.user.isIgnored(name, isDir) || h.isTracked[name] || (isDir && sent[name].isDir())
 	return h.isHidden[name] && belongs && h.local.isIgnored(name, isDir)
 }
 
@@ -154,7 +154,7 @@ func (h *history) staysAsOutput(name string, sent files, said notes, real files)
 		return !h.shared[name].isFile() && real[name].isFile() && real.isIgnored(name, false) && !h.isTracked[name]
 	case h.shared[name].isFile() && h.cameBack[name].isFile():
 		hasItsTime := layers.IsTimeOfWriteBack(h.user[name].time, h.cameBack[name].time)
-		isAsItCame := h.user[name].kind == tree.Regular && hasItsTime || h.user[name].kind == tree.Symlink
+		isAsItCame := (h.user[name].kind == tree.Regular && hasItsTime) || h.user[name].kind == tree.Symlink
 		if isAsItCame && real[name].isFile() && !real.isIgnored(name, false) { // by a rule that only the user has
 			h.refused[name] = node{}
 		}

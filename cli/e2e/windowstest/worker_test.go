@@ -87,7 +87,8 @@ func testBuildOverLeaderDeath(w *world) {
 	leader.Process.Kill()
 	w.write("built", "")
 	job, log := w.await(id, succeeded)
-	if w.checkContains(log, "waiting", "built"); len(job.Attempts) != 1 || strings.Contains(log, "is warm") {
+	w.checkContains(log, "waiting", "built")
+	if len(job.Attempts) != 1 || strings.Contains(log, "is warm") {
 		w.Errorf("attempts: %v\n%s", job.Attempts, log)
 	}
 	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, leader)))
@@ -121,10 +122,12 @@ func testEnvironment(w *world) {
 		w.Errorf("two jobs share Visual Studio's servers: %q", endpoints)
 	}
 	job, log := w.await(w.submit("--label", "os=windows", "--env", "temp=mine", "--", "cmd", "/c", "echo [%TEMP%] [%USERPROFILE%] [%WEIR_POOL%] & exit 300"), failed)
-	if w.checkContains(log, "[mine]", `\home] [win]`); job.Outcome.ExitCode != 300 {
+	w.checkContains(log, "[mine]", `\home] [win]`)
+	if job.Outcome.ExitCode != 300 {
 		w.Errorf("outcome: %v", job.Outcome)
 	}
-	if job, _ = w.await(w.submit("--", "cmd", "/c", "exit -1073741819"), failed); job.Outcome.ExitCode != -1073741819 {
+	job, _ = w.await(w.submit("--", "cmd", "/c", "exit -1073741819"), failed)
+	if job.Outcome.ExitCode != -1073741819 {
 		w.Errorf("outcome: %v", job.Outcome)
 	}
 	w.checkContains(job.Outcome.Message, "0xC0000005")
@@ -177,7 +180,8 @@ func testMissingFeatures(w *world) {
 		w.weir("job", "cancel", id)
 	}
 	code, out := w.runWindows("worker", "check", "--state-dir", "check")
-	if w.checkContains(out, "job object", "command jobs can run", "no jobs with concurrency keys", "no jobs with secrets", "no jobs with --cpu"); code != 0 {
+	w.checkContains(out, "job object", "command jobs can run", "no jobs with concurrency keys", "no jobs with secrets", "no jobs with --cpu")
+	if code != 0 {
 		w.Errorf("exit code %d", code)
 	}
 }
@@ -196,7 +200,8 @@ func testRefusals(w *world) {
 		"another worker is using": {"--work-dir", "state é-work"},
 	} {
 		code, out := w.runWindows(append([]string{"worker", "--connect", "worker.cap", "--state-dir", "other", "--allow-command"}, flags...)...)
-		if w.checkContains(out, why); code == 0 {
+		w.checkContains(out, why)
+		if code == 0 {
 			w.Errorf("%q: exit code 0", flags)
 		}
 	}
@@ -218,7 +223,8 @@ func testService(w *world) {
 	w.Cleanup(func() { w.write("drained", ""); w.runWindows("worker", "service", "remove") })
 	w.waitUntil("the service starts", func() bool { // Wine's service manager times out now and then
 		code, out := w.runWindows("worker", "service", "install", "--config", "worker.yaml")
-		if w.Log(out); code == 2 {
+		w.Log(out)
+		if code == 2 {
 			w.FailNow()
 		}
 		return code == 0

@@ -94,7 +94,8 @@ func (a *Agent) retryDelay() time.Duration { return min(a.Interval/10, time.Minu
 func (a *Agent) recordResult(err error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.lastError = ""; err != nil {
+	a.lastError = ""
+	if err != nil {
 		a.lastError = err.Error()
 		a.Metrics.failures.Inc()
 	}

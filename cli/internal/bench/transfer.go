@@ -248,7 +248,8 @@ func (c *filesCluster) runClient(ctx context.Context, args ...string) (run clien
 	took := time.Since(began)
 	stop()
 	sampler.Wait()
-	if run.output, run.took = out.String(), took; err != nil {
+	run.output, run.took = out.String(), took
+	if err != nil {
 		err = fmt.Errorf("weir %s: %w: %s", strings.Join(args, " "), err, &said)
 	}
 	return run, err

@@ -59,7 +59,7 @@ func (c *candidate) addLine(l Line) {
 	if len(c.lines) > 0 && c.rule.skip != nil && c.rule.skip.MatchString(l.Text) {
 		return
 	}
-	if len(c.lines) == 0 || len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text) { // there is always a title
+	if len(c.lines) == 0 || (len(c.lines) < maxLines && !libraryFrame.MatchString(l.Text)) { // there is always a title
 		c.lines = append(c.lines, l)
 	}
 	if c.file == "" && c.rule.place != nil {
@@ -106,7 +106,8 @@ func (c *candidate) excerpt() Excerpt {
 	if c.goTest != nil {
 		e = c.goTest.excerpt()
 	}
-	if e.dir = c.dir; c.rule == nil || c.rule.inGoTest {
+	e.dir = c.dir
+	if c.rule == nil || c.rule.inGoTest {
 		e.goPackage, e.goDir = c.goPackage, c.goDir
 	}
 	return e

@@ -30,7 +30,8 @@ func (f *Finder) followCTest(line rawLine) {
 			c.addNextLine(f, rawLine{line.number, m[2]})
 		}
 	} else if m := ctestResult.FindSubmatch(line.text); m != nil && string(m[1]) == c.ctestNumber {
-		if c.proven, c.closed = true, true; len(m[2]) > 0 {
+		c.proven, c.closed = true, true
+		if len(m[2]) > 0 {
 			f.best = nil
 		}
 	}

@@ -114,7 +114,8 @@ func (f *Finder) addLine(text []byte) {
 		event, isEvent = parseGoEvent(text)
 	}
 	if isEvent {
-		if text = []byte(event.Output); f.best == nil || !f.best.proven {
+		text = []byte(event.Output)
+		if f.best == nil || !f.best.proven {
 			f.considerCandidate(f.goEvents.addEvent(f.number, event))
 		}
 	}
@@ -123,7 +124,7 @@ func (f *Finder) addLine(text []byte) {
 		text = term.Text(text)
 	}
 	line := rawLine{f.number, bytes.TrimRight(text, " \t")}
-	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) || isClosingLine(line.text) || !f.started && IsOpeningLine(line.text) {
+	if len(line.text) == 0 || f.isAboutProcesses(line.text) || f.services.isHiding(line.text) || isClosingLine(line.text) || (!f.started && IsOpeningLine(line.text)) {
 		return
 	}
 	f.started = f.started || !IsWorkersLine(line.text)
@@ -137,7 +138,7 @@ func (f *Finder) addLine(text []byte) {
 
 // isAboutProcesses reports whether the next line belongs to a list of processes, whose arguments may look like errors.
 func (f *Finder) isAboutProcesses(text []byte) bool {
-	f.inProcesses = string(text) == "Processes that were still running:" || f.inProcesses && listedProcess.Match(text)
+	f.inProcesses = string(text) == "Processes that were still running:" || (f.inProcesses && listedProcess.Match(text))
 	return f.inProcesses
 }
 
@@ -240,7 +241,7 @@ func IsWorkersLine(text []byte) bool {
 func isClosingLine(text []byte) bool {
 	return hasAnyPrefix(text, "Job succeeded", "Job failed", "Job cancelled", "Job stopped", "Time: waiting ", "Artifacts: ", "Caches: ",
 		"Stored the artifacts: ", "No artifacts were stored", "Waiting for the cluster to store ", "The job's directory ") ||
-		hasAnyPrefix(text, "Cache ") && cacheLine.Match(text)
+		(hasAnyPrefix(text, "Cache ") && cacheLine.Match(text))
 }
 
 var cacheLine = re(`^Cache \S+: \S`)

@@ -62,7 +62,8 @@ func (g *goEvents) addEvent(number int, e goEvent) *candidate {
 
 func (g *goEvents) addOutput(f *Finder, number int, e goEvent) {
 	continuesLine := f.inSplitLine
-	if f.inSplitLine = len(e.Output) >= minSplitBytes && !strings.HasSuffix(e.Output, "\n"); continuesLine {
+	f.inSplitLine = len(e.Output) >= minSplitBytes && !strings.HasSuffix(e.Output, "\n")
+	if continuesLine {
 		return // an excerpt shows only the start of a line
 	}
 	g.bytes -= f.goTests.bytes
@@ -70,7 +71,8 @@ func (g *goEvents) addOutput(f *Finder, number int, e goEvent) {
 	f.number = number - 1
 	f.addLine([]byte(e.Output))
 	if g.bytes+f.goTests.bytes > maxGoOutput {
-		if f.goTests.dropOutputs(); g.bytes+f.goTests.bytes > maxGoOutput {
+		f.goTests.dropOutputs()
+		if g.bytes+f.goTests.bytes > maxGoOutput {
 			f.goTests = goTests{}
 		}
 	}

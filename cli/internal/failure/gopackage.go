@@ -32,7 +32,8 @@ func (f *Finder) beginPackageFailure(line rawLine) *candidate {
 		if goBoundary.Match(before.text) {
 			break
 		}
-		if c.lines = append(c.lines, before.copyToLine()); c.anchor == line.number && !goEnding.Match(before.text) {
+		c.lines = append(c.lines, before.copyToLine())
+		if c.anchor == line.number && !goEnding.Match(before.text) {
 			c.anchor = before.number
 			c.file, c.fileLine = findPlace(goMessage, string(before.text))
 		}

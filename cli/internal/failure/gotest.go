@@ -54,7 +54,8 @@ func (o *testOutput) addLine(line rawLine) {
 	case o.anchor != 0 && len(o.assertion) < assertionLines:
 		o.assertion = append(o.assertion, kept)
 	default:
-		if o.last = append(o.last, kept); len(o.last) > trailingLines {
+		o.last = append(o.last, kept)
+		if len(o.last) > trailingLines {
 			o.bytes -= len(o.last[0].Text) + goEntryBytes
 			o.last = slices.Delete(o.last, 0, 1)
 		}
@@ -73,7 +74,8 @@ func (g *goTests) isRunning() bool { return len(g.outputs) > 0 }
 
 // parseResult parses a line such as "--- FAIL: TestName (0.01s)".
 func parseResult(text []byte) (name string, failed, ok bool) {
-	if text = bytes.TrimLeft(text, " "); !hasAnyPrefix(text, "--- FAIL: ", "--- PASS: ", "--- SKIP: ") {
+	text = bytes.TrimLeft(text, " ")
+	if !hasAnyPrefix(text, "--- FAIL: ", "--- PASS: ", "--- SKIP: ") {
 		return "", false, false
 	}
 	name, _, _ = strings.Cut(string(text[len("--- FAIL: "):]), " ")
@@ -112,7 +114,8 @@ func (g *goTests) addLine(line rawLine) *candidate {
 }
 
 func (g *goTests) selectTest(name string) {
-	if g.current = g.outputs[name]; g.current != nil || name == "" {
+	g.current = g.outputs[name]
+	if g.current != nil || name == "" {
 		return
 	}
 	if g.outputs == nil {
@@ -129,7 +132,8 @@ func (g *goTests) takeOutput(name string) *testOutput {
 		return new(testOutput)
 	}
 	delete(g.outputs, name)
-	if g.bytes -= o.bytes; g.current == o {
+	g.bytes -= o.bytes
+	if g.current == o {
 		g.current = nil
 	}
 	return o
@@ -161,7 +165,8 @@ type goFailure struct {
 }
 
 func (f *goFailure) addTest(result rawLine, output *testOutput) {
-	if f.current = nil; len(f.results) < maxGoFailures {
+	f.current = nil
+	if len(f.results) < maxGoFailures {
 		f.results, f.outputs, f.current = append(f.results, result.copyToLine()), append(f.outputs, output), output
 	}
 }

@@ -48,7 +48,8 @@ func (f *Finder) followSummary(line rawLine) {
 	case hasAnyPrefix(line.text, "=== FAIL: "):
 		f.addSummaryTitle(line)
 	case hasAnyPrefix(line.text, "FAIL\t") && s.hasBest && s.failedPackage == nil:
-		if s.failedPackage = f.beginPackageFailure(line); s.failedPackage != nil {
+		s.failedPackage = f.beginPackageFailure(line)
+		if s.failedPackage != nil {
 			s.failedPackage.noteGoPackage(line.text)
 		}
 	case hasAnyPrefix(line.text, "DONE "):
@@ -67,7 +68,7 @@ func (f *Finder) addSummaryTitle(line rawLine) {
 	if f.best.isBare { // as in the format standard-quiet
 		f.considerCandidate(beginSummaryFailure(line))
 	}
-	s.hasBest = s.hasBest || f.best.goTest != nil && f.best.goTest.name == c.goTest.name
+	s.hasBest = s.hasBest || (f.best.goTest != nil && f.best.goTest.name == c.goTest.name)
 	if rerun := findNumber(gotestsumRerun.FindSubmatch(line.text)); rerun > s.rerun {
 		s.rerun, s.failedRerun = rerun, c
 	}

@@ -51,7 +51,8 @@ func ReadReports(ctx context.Context, artifacts *bundle.Reader) (*Report, error)
 		if e.Type == bundle.Dir || e.Type == bundle.Symlink || !strings.HasSuffix(strings.ToLower(e.Name), ".xml") {
 			continue
 		}
-		if opened++; opened > maxReports || budget <= 0 {
+		opened++
+		if opened > maxReports || budget <= 0 {
 			unopened++
 			continue
 		}
@@ -107,10 +108,12 @@ func (r *Report) addFile(file io.Reader) error {
 		}
 		switch t := token.(type) {
 		case xml.StartElement:
-			if isReport = isReport || isSuite(t.Name.Local); !isReport {
+			isReport = isReport || isSuite(t.Name.Local)
+			if !isReport {
 				return nil
 			}
-			if open = append(open, t.Name.Local); len(open) > maxDepth {
+			open = append(open, t.Name.Local)
+			if len(open) > maxDepth {
 				return errors.New("its elements are nested too deeply")
 			}
 			if isSuite(t.Name.Local) {
@@ -148,10 +151,12 @@ func isSuiteError(open []string) bool {
 }
 
 func (r *Report) addTest(c testCase) {
-	if r.Tests++; !c.failed || c.skipped {
+	r.Tests++
+	if !c.failed || c.skipped {
 		return
 	}
-	if r.Failed++; len(r.First) < maxFailedTests {
+	r.Failed++
+	if len(r.First) < maxFailedTests {
 		r.First = append(r.First, FailedTest{cleanText(c.name), c.explainFailure()})
 	}
 }

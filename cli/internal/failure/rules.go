@@ -155,10 +155,10 @@ func (f *Finder) beginCandidate(line rawLine) *candidate {
 	text := bytes.TrimLeft(line.text, " ")
 	hasColon := bytes.IndexByte(text, ':') >= 0 // as all lines have that the rules with hints match
 	for _, r := range rules {
-		if r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix)) || r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint))) {
+		if (r.prefix != "" && (r.prefix[0] != text[0] || !hasAnyPrefix(text, r.prefix))) || (r.hint != "" && (!hasColon || !bytes.Contains(text, []byte(r.hint)))) {
 			continue
 		}
-		if r.pytest && !f.inTests || !r.start.Match(line.text) || harmless.Match(line.text) {
+		if (r.pytest && !f.inTests) || !r.start.Match(line.text) || harmless.Match(line.text) {
 			continue
 		}
 		if c := r.startCandidate(f, line); c != nil {

@@ -18,14 +18,15 @@ func (s *serviceLines) isHiding(text []byte) bool {
 	if s.prefix != "" && hasAnyPrefix(text, s.prefix) {
 		return true
 	}
-	if s.prefix = ""; !hasAnyPrefix(text, "[service ") {
+	s.prefix = ""
+	if !hasAnyPrefix(text, "[service ") {
 		s.hasBuildOutput = s.hasBuildOutput || s.areReady
 		return false
 	}
 	s.areReady = s.areReady || readyService.Match(text)
 	m := serviceOutput.FindSubmatch(text)
 	hasOutlivedJob := m != nil && len(m[2]) > 0
-	if hasOutlivedJob || m != nil && s.hasBuildOutput {
+	if hasOutlivedJob || (m != nil && s.hasBuildOutput) {
 		s.prefix = string(m[1]) + " |"
 	}
 	return hasOutlivedJob

@@ -47,7 +47,8 @@ func (c *testCase) addElement(e xml.StartElement, suites []string) {
 		}
 		*c = testCase{name: name, status: attribute(e, "status")}
 	case "failure", "error":
-		if c.failed = true; c.message == "" && attribute(e, "message") != "Failed" { // Go's tools and CTest say no more there
+		c.failed = true
+		if c.message == "" && attribute(e, "message") != "Failed" { // Go's tools and CTest say no more there
 			c.message = strings.TrimSpace(attribute(e, "message"))
 		}
 		if kind := attribute(e, "type"); c.message == "" && kind == "test timeout" { // cargo-nextest

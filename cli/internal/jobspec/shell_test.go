@@ -32,7 +32,7 @@ func TestOfferShellOnlyWhereItWorks(t *testing.T) {
 		pool := &pb.Pool{Effective: &pb.PoolConfig{Terminals: pb.Switch_SWITCH_ON}}
 		c.change(job, pool.Effective)
 		offer := OfferShell(job, now, func() (*pb.Pool, error) { return pool, nil })
-		if (offer == nil) != (c.want == "") || offer != nil && (offer.Command != "weir shell 42" || !strings.Contains(offer.What, c.want)) {
+		if (offer == nil) != (c.want == "") || (offer != nil && (offer.Command != "weir shell 42" || !strings.Contains(offer.What, c.want))) {
 			t.Errorf("%s: offer %v, want %q", name, offer, c.want)
 		}
 	}

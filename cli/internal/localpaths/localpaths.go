@@ -114,7 +114,7 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 		}
 		at += next
 		after, isWhole := bytes.CutPrefix(w.text[at:], remote)
-		isUndecided := !isEnd && (isWhole && !utf8.FullRune(after) || bytes.HasPrefix(remote, w.text[at:]))
+		isUndecided := !isEnd && ((isWhole && !utf8.FullRune(after)) || bytes.HasPrefix(remote, w.text[at:]))
 		if isWhole && w.options.SparesPrompts && bytes.IndexByte(after, '\n') < 0 {
 			if isEnd || len(after) > maxLineBytes {
 				continue
@@ -122,7 +122,7 @@ func (w *Writer) findPath(isEnd bool) (at int, isPath bool) {
 			isUndecided = true
 		}
 		first, _ := utf8.DecodeRune(after)
-		if (isUndecided || isWhole && !isInName(first)) && canPrecedePath(w.text[max(at-contextBytes, 0):at]) {
+		if (isUndecided || (isWhole && !isInName(first))) && canPrecedePath(w.text[max(at-contextBytes, 0):at]) {
 			return at, !isUndecided
 		}
 	}
@@ -134,7 +134,7 @@ var pathIntro = lazyregexp.New(`(\x1b\[[0-9;]*[A-Za-z]|\x1b\(B|(^|\s)-[A-Za-z]|f
 // canPrecedePath reports whether an absolute path can begin after the text. In /usr/src, /src does not.
 func canPrecedePath(text []byte) bool {
 	last, _ := utf8.DecodeLastRune(text)
-	return !isInName(last) && !bytes.ContainsRune([]byte(`/\})*`), last) || pathIntro.Match(text)
+	return (!isInName(last) && !bytes.ContainsRune([]byte(`/\})*`), last)) || pathIntro.Match(text)
 }
 
 func isInName(r rune) bool {

@@ -34,7 +34,9 @@ func (p *Plan) RemoveWorker(pool, name string) {
 
 // AddWorker notes a worker, in place of an earlier one with its name in the pool or with its destination.
 func (p *Plan) AddWorker(w PlannedWorker) {
-	isReplaced := func(old PlannedWorker) bool { return old.Login == w.Login || old.Pool == w.Pool && old.Name == w.Name }
+	isReplaced := func(old PlannedWorker) bool {
+		return old.Login == w.Login || (old.Pool == w.Pool && old.Name == w.Name)
+	}
 	at := slices.IndexFunc(p.Workers, isReplaced)
 	if at < 0 {
 		at = len(p.Workers)

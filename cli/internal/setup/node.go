@@ -141,7 +141,7 @@ func (m Machine) checkNodeKeys(f NodeFile) (hasOwnKeys bool, err error) {
 		if have[name], err = m.readIfExists(tlsDir + "/" + name); err != nil {
 			return false, err
 		}
-		differs = differs || have[name] != nil && string(have[name]) != f.TLS[name]
+		differs = differs || (have[name] != nil && string(have[name]) != f.TLS[name])
 	}
 	certs := parseCertificates(have[certFile])
 	switch {

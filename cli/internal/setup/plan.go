@@ -175,7 +175,8 @@ func (p *Plan) FindOrAddNode(text string) (n Node, isNew bool, err error) {
 		return slices.ContainsFunc(nodes, func(old Node) bool { return strings.EqualFold(old.Name, name) })
 	}
 	if i := slices.IndexFunc(nodes, hasAddress); i >= 0 {
-		if n = nodes[i]; !slices.Contains(p.Others, n) {
+		n = nodes[i]
+		if !slices.Contains(p.Others, n) {
 			return n, false, nil
 		}
 		p.Others = slices.DeleteFunc(p.Others, hasAddress)

@@ -26,7 +26,7 @@ func must[T any](v T, err error) T {
 
 func wantError(t *testing.T, err error, says string) {
 	t.Helper()
-	if says == "" && err != nil || says != "" && (err == nil || !strings.Contains(err.Error(), says)) {
+	if (says == "" && err != nil) || (says != "" && (err == nil || !strings.Contains(err.Error(), says))) {
 		t.Errorf("got %v, want %q", err, says)
 	}
 }
@@ -213,7 +213,8 @@ func TestFirstNodesOnlyJoinOnceTheClusterHasGrown(t *testing.T) {
 		var warning error
 		edited.Notify = func(format string, args ...any) { warning = fmt.Errorf(format, args...) }
 		err := edited.UpdateJoin(f)
-		if wantError(t, errors.Join(err, warning), "remove bootstrap-expect"); (err != nil) != (first == 1) {
+		wantError(t, errors.Join(err, warning), "remove bootstrap-expect")
+		if (err != nil) != (first == 1) {
 			t.Errorf("with %d first nodes, an edited configuration gives %v", first, err)
 		}
 	}

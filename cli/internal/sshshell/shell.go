@@ -132,7 +132,8 @@ for parent in /var/tmp /tmp /usr/local /var/lib; do
 	dir=$(mktemp -d "$parent/weir-setup.XXXXXXXXXX") && cd "$dir" && echo $$ >shell-pid && echo : >probe && chmod 700 probe && ./probe && break
 	cd /; rm -rf "$dir"; dir=
 done; echo "` + s.marker + ` $dir"; }`)
-	if s.Dir = reply; err == nil && reply == "" {
+	s.Dir = reply
+	if err == nil && reply == "" {
 		err = fmt.Errorf("found no directory in which root can write and run a program:\n%s", said)
 	}
 	return err

@@ -49,7 +49,8 @@ func (s *sampler) sampleQueues(ctx context.Context, next *Sample) error {
 		}
 		next.Queue[p.Name] = view
 		for _, q := range view.Queue {
-			if next.Waiting[q.Job] = s.last.Waiting[q.Job]; next.Waiting[q.Job] == nil {
+			next.Waiting[q.Job] = s.last.Waiting[q.Job]
+			if next.Waiting[q.Job] == nil {
 				unknown = append(unknown, q.Job)
 			}
 		}

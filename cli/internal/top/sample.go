@@ -90,7 +90,8 @@ func (s *sampler) sampleWorkers(ctx context.Context, next *Sample) (err error) {
 		r, err = s.cluster.Admin().ListWorkers(ctx, &pb.ListWorkersRequest{Pool: s.pool})
 		next.Workers, s.ownJobsOnly = r.GetWorkers(), client.Reason(err) == reason.Denied
 	}
-	if next.OwnJobsOnly = s.ownJobsOnly; !s.ownJobsOnly {
+	next.OwnJobsOnly = s.ownJobsOnly
+	if !s.ownJobsOnly {
 		return err
 	}
 	if s.pool != "" { // the capability may be for other pools

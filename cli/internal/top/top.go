@@ -34,7 +34,7 @@ func Live(ctx context.Context, cluster Cluster, o Options, in io.Reader, out io.
 	_, err := p.Run()
 	cancel()
 	parts.Wait()
-	if errors.Is(err, tea.ErrInterrupted) || errors.Is(err, tea.ErrProgramKilled) && ctx.Err() != nil {
+	if errors.Is(err, tea.ErrInterrupted) || (errors.Is(err, tea.ErrProgramKilled) && ctx.Err() != nil) {
 		return nil
 	}
 	return err

@@ -48,7 +48,7 @@ func (s *Screen) noteModes(p []byte) {
 		switch n := len(s.sequence); {
 		case b == '\x1b':
 			s.sequence = append(s.sequence[:0], b)
-		case n < len(modePrefix) && b == modePrefix[n], n >= len(modePrefix) && n < maxSequenceBytes && (b == ';' || '0' <= b && b <= '9'):
+		case n < len(modePrefix) && b == modePrefix[n], n >= len(modePrefix) && n < maxSequenceBytes && (b == ';' || ('0' <= b && b <= '9')):
 			s.sequence = append(s.sequence, b)
 		case n >= len(modePrefix) && (b == 'h' || b == 'l'):
 			for mode := range strings.SplitSeq(string(s.sequence[len(modePrefix):]), ";") {

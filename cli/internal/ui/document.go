@@ -84,7 +84,7 @@ func isAlwaysPresent(f protoreflect.FieldDescriptor) bool {
 		return f.ContainingOneof() == nil
 	}
 	_, isMoment := timestampFields[f.Name()]
-	return f.IsList() || !isMoment && !optionalNumberMessages[f.ContainingMessage().Name()] && !omittedAtZero[f.Name()]
+	return f.IsList() || (!isMoment && !optionalNumberMessages[f.ContainingMessage().Name()] && !omittedAtZero[f.Name()])
 }
 
 // isSuccessOutcome reports whether a message is the outcome of a successful build. An exit code of

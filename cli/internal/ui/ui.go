@@ -98,7 +98,8 @@ func (t *Table) Due(ms int64) string {
 
 // Short renders a duration in two units at most: 3.2s, 4m10s, 2h05m, 3d04h.
 func Short(d time.Duration) string {
-	switch d = max(d, 0); {
+	d = max(d, 0)
+	switch {
 	case d < 10*time.Second:
 		return fmt.Sprintf("%.1fs", d.Seconds())
 	case d < time.Minute:

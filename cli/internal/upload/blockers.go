@@ -89,6 +89,6 @@ func (w *writeBack) selectBlockers(files []*stagedFile) []*tree.Change {
 // canClearWay reports whether nothing is left of a file's blockers once some names are gone.
 func (w *writeBack) canClearWay(f *stagedFile, mayGo map[string]bool) bool {
 	return !slices.ContainsFunc(f.blockers, func(c *tree.Change) bool {
-		return !mayGo[c.Name] || c.Old.Mode.IsDir() && w.hasOtherFiles(c.Name, mayGo)
+		return !mayGo[c.Name] || (c.Old.Mode.IsDir() && w.hasOtherFiles(c.Name, mayGo))
 	})
 }

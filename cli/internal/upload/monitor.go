@@ -128,7 +128,7 @@ func (m *monitor) collectNews(ctx context.Context, isThorough bool) (*news, erro
 		err = m.pollTimes(&n)
 	}
 	// git's index and rules decide which files belong.
-	n.needsListing = n.needsListing || n.hasGitChanged || isThorough && m.mayIncludeUnwatched()
+	n.needsListing = n.needsListing || n.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
 	return &n, err
 }
 
@@ -141,7 +141,7 @@ func (m *monitor) restoreNews(n *news) {
 func (m *monitor) mayIncludeUnwatched() bool {
 	return slices.ContainsFunc(m.view.options.Include, func(pattern string) bool {
 		dir := path.Dir(pattern)
-		return pattern[0] != '!' && (strings.Contains(pattern, "**") || dir != "." && tree.Find(m.view.files, dir) == nil)
+		return pattern[0] != '!' && (strings.Contains(pattern, "**") || (dir != "." && tree.Find(m.view.files, dir) == nil))
 	})
 }
 

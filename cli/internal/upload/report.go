@@ -77,7 +77,7 @@ func makeReport(top string, entries []bundle.Entry) ([]byte, error) {
 			continue
 		}
 		stat, err := disk.Stat(name)
-		isAsWritten := stat.Mode.IsRegular() && layers.IsTimeOfWriteBack(stat.Modified, f.At) || tree.TypeOf(stat.Mode) == tree.Symlink
+		isAsWritten := (stat.Mode.IsRegular() && layers.IsTimeOfWriteBack(stat.Modified, f.At)) || tree.TypeOf(stat.Mode) == tree.Symlink
 		if err == nil && isAsWritten {
 			isIgnored[name] = true
 		} else if err == nil && stat.Mode.IsRegular() {

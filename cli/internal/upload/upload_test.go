@@ -169,11 +169,13 @@ func TestUploadIsAsLargeAsTheChange(t *testing.T) {
 		testenv.Must(t, os.Chtimes(filepath.Join(dir, "199"), time.Time{}, time.Unix(int64(step), 0)))
 		store.sent = 0
 		r, err := Send(t.Context(), store, Options{Dir: dir, NeedsStableID: true})
-		if testenv.Must(t, err); step > 0 && store.sent > 50_000 {
+		testenv.Must(t, err)
+		if step > 0 && store.sent > 50_000 {
 			t.Errorf("step %d has sent %d bytes", step, store.sent)
 		}
 		whole, err := Send(t.Context(), store, Options{Dir: dir, Place: fmt.Sprint(step)})
-		if testenv.Must(t, err); r.ID != whole.Layers.Files[0] {
+		testenv.Must(t, err)
+		if r.ID != whole.Layers.Files[0] {
 			t.Errorf("step %d: the id depends on the layers", step)
 		}
 	}

@@ -92,7 +92,7 @@ func (l *listing) dateChanges(since time.Time) time.Time {
 		if isWritten && (old != nil || !isTimeOfDeleted[f.Time]) {
 			noteTime(time.Unix(0, f.Time))
 		}
-		if old == nil || f == nil || f.Type != tree.Regular && !isUnchanged(old, f) {
+		if old == nil || f == nil || (f.Type != tree.Regular && !isUnchanged(old, f)) {
 			dirs[path.Dir(cmp.Or(old, f).Name)] = true
 		}
 	}
@@ -200,7 +200,7 @@ func (v *view) hasPlaceForFile(name string) bool {
 		return f.Type == tree.Regular
 	}
 	parent := tree.Find(v.files, path.Dir(name))
-	return bundle.IsSafeName(name) && (path.Dir(name) == "." || parent != nil && parent.Type == tree.Directory)
+	return bundle.IsSafeName(name) && (path.Dir(name) == "." || (parent != nil && parent.Type == tree.Directory))
 }
 
 func (v *view) statName(name string) (fs.FileInfo, error) {

@@ -29,7 +29,8 @@ func TestEachPoolAndImageCountsItsOwnCommands(t *testing.T) {
 	} {
 		w := FindWorkspace(top)
 		request, isAnother, err := w.BeginCommand(t.Context(), "p"+c.pool, c.container)
-		if testenv.Must(t, err); request.Command != c.command || request.WrittenBack != c.command-1 || isAnother != c.isAnother {
+		testenv.Must(t, err)
+		if request.Command != c.command || request.WrittenBack != c.command-1 || isAnother != c.isAnother {
 			t.Errorf("step %d: got %v and %v, want %+v", i, request, isAnother, c)
 		}
 		if c.isUndone {

@@ -68,7 +68,8 @@ func (v *visitor) crawl(who string, change ...func(*http.Request)) map[string]st
 			continue
 		}
 		code, to, text := v.request(path, nil, change...)
-		if pages[path] = text; code >= http.StatusBadRequest || strings.HasPrefix(to, "/sign-in") {
+		pages[path] = text
+		if code >= http.StatusBadRequest || strings.HasPrefix(to, "/sign-in") {
 			v.w.t.Errorf("%s is shown a link to %s, which gives %d %s", who, path, code, to)
 		}
 		for _, link := range links.FindAllStringSubmatch(text, -1) { // a redirect has one too

@@ -122,7 +122,8 @@ func (s *Server) listArtifacts(ctx context.Context, cl *client.Client, job uint6
 		return nil, fmt.Errorf("%w: the artifacts of job %d end before page %d", errNoPage, job, page)
 	}
 	list.First = (page-1)*perPage + 1
-	if list.Last = list.First + len(list.Rows) - 1; list.Last < list.Total {
+	list.Last = list.First + len(list.Rows) - 1
+	if list.Last < list.Total {
 		list.Next = page + 1
 	}
 	return list, nil

@@ -70,7 +70,7 @@ func surveyNodes(ctx context.Context, cl *client.Client) ([]nodeRow, error) {
 func hasLeader(rows []nodeRow) bool {
 	return slices.ContainsFunc(rows, func(n nodeRow) bool {
 		s := n.Status
-		return s.GetState() == "leader" || s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < maxLeaderSilence.Milliseconds()
+		return s.GetState() == "leader" || (s.GetLeaderName() != "" && s.LastContactMs >= 0 && s.LastContactMs < maxLeaderSilence.Milliseconds())
 	})
 }
 
@@ -117,7 +117,7 @@ func nodeProblems(rows []nodeRow) (all []string) {
 func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	var best *pb.NodeStatus // the leader, or else the node with the longest log
 	for _, r := range reports {
-		if s := r.Status; s != nil && (best == nil || best.State != "leader" && (s.State == "leader" || s.LastIndex > best.LastIndex)) {
+		if s := r.Status; s != nil && (best == nil || (best.State != "leader" && (s.State == "leader" || s.LastIndex > best.LastIndex))) {
 			best = s
 		}
 	}
@@ -125,7 +125,7 @@ func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 	for _, m := range best.GetMembers() {
 		row := nodeRow{Member: m}
 		for _, r := range reports {
-			if r.Status.GetNodeId() == m.NodeId || r.Status == nil && r.Address == m.Address {
+			if r.Status.GetNodeId() == m.NodeId || (r.Status == nil && r.Address == m.Address) {
 				found[r.Address] = true
 				row.applyReport(r)
 			}
@@ -147,7 +147,8 @@ func nodeRows(reports []client.NodeReport) (rows []nodeRow) {
 }
 
 func (n *nodeRow) applyReport(r client.NodeReport) {
-	if n.Status = r.Status; r.Err != nil {
+	n.Status = r.Status
+	if r.Err != nil {
 		n.Err = client.Brief(r.Err)
 	}
 }

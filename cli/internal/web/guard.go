@@ -77,7 +77,7 @@ func (s *Server) isValidHost(r *http.Request) bool {
 	}
 	host := hostName(r.Host)
 	byAddress := isLoopback(r.Host) || net.ParseIP(host) != nil
-	return strings.EqualFold(host, s.origin.Hostname()) || byAddress && s.sessions.isProxy(remoteAddr(r)) ||
+	return strings.EqualFold(host, s.origin.Hostname()) || (byAddress && s.sessions.isProxy(remoteAddr(r))) ||
 		r.URL.Path == "/healthz" || r.URL.Path == "//healthz" || r.URL.Path == s.root+"/healthz"
 }
 
@@ -131,7 +131,7 @@ func hostName(hostport string) string { return (&url.URL{Host: hostport}).Hostna
 func isLoopback(hostport string) bool {
 	host := hostName(hostport)
 	ip := net.ParseIP(host)
-	return strings.EqualFold(host, "localhost") || ip != nil && ip.IsLoopback()
+	return strings.EqualFold(host, "localhost") || (ip != nil && ip.IsLoopback())
 }
 
 // sanitizeHost truncates an untrusted Host header and replaces its unprintable characters.

@@ -91,7 +91,8 @@ func newHistory(root string, jobs []*pb.Job, current uint64) *history {
 	}
 	top := roundUpScale(longest)
 	h.Top, h.Half, h.Succeeded = formatTick(top), formatTick(top/2), len(successes)
-	if slices.Sort(successes); len(successes) > 0 {
+	slices.Sort(successes)
+	if len(successes) > 0 {
 		h.Median = ui.Short(successes[len(successes)/2])
 	}
 	for _, j := range slices.Backward(jobs) {

@@ -117,8 +117,10 @@ func (s *Server) jobPage(r *http.Request, v *viewer) (*page, error) {
 			command += fmt.Sprintf(" --attempt %d", d.Chosen.Number)
 		}
 		errorLine := 0
-		if d.Failure = s.findFailure(r.Context(), v, j, d.Chosen); d.Failure != nil {
-			if errorLine = d.Failure.Line; d.Failure.Searching {
+		d.Failure = s.findFailure(r.Context(), v, j, d.Chosen)
+		if d.Failure != nil {
+			errorLine = d.Failure.Line
+			if d.Failure.Searching {
 				live = 1000
 			}
 		}

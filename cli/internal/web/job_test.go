@@ -172,7 +172,8 @@ func testStreams(w *world, v *visitor, ci capability.Capability) {
 		reply, err := v.http.Do(r)
 		w.must(err)
 		defer reply.Body.Close()
-		if last = reply.Body; reply.StatusCode != http.StatusOK {
+		last = reply.Body
+		if reply.StatusCode != http.StatusOK {
 			w.t.Fatalf("stream %d: %s", i+1, reply.Status)
 		}
 	}

@@ -115,7 +115,8 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 		if err != nil {
 			return nil, err
 		}
-		if d.Found = foundText(len(found), more); len(found) > 0 {
+		d.Found = foundText(len(found), more)
+		if len(found) > 0 {
 			from = max(found[0]-3, 1)
 		}
 	} else if errorLine > 0 {
@@ -123,7 +124,8 @@ func (s *Server) initialLines(r *http.Request, v *viewer, j *pb.Job, a *pb.Attem
 	}
 	var err error
 	d.Lines, err = log.Lines(r.Context(), from, pageLines)
-	if d.Before = from - 1; len(d.Lines) > 0 {
+	d.Before = from - 1
+	if len(d.Lines) > 0 {
 		if last := d.Lines[len(d.Lines)-1].Number; last < state.Lines {
 			d.After = last + 1
 		}
@@ -232,7 +234,8 @@ func renderLines(ctx context.Context, log *logview.Log, state logview.State, kno
 	}
 	// A partial line may have been added to the log since state was taken.
 	lines = lines[:min(len(lines), max(state.Lines-from+1, 0))]
-	if next = from + len(lines); state.Open && next > state.Lines {
+	next = from + len(lines)
+	if state.Open && next > state.Lines {
 		next = state.Lines
 	}
 	out := linesJSON{Lines: make([]lineJSON, len(lines)), Total: state.Lines, Bytes: state.Bytes, Done: state.Complete, Why: state.Why, Steps: log.Steps(known), LastAt: state.LastAt}
@@ -334,10 +337,12 @@ func (s *Server) sendLines(ctx context.Context, v *viewer, log *logview.Log, nex
 				return err
 			}
 			behind = after < state.Lines && after > next
-			if next = after; behind { // the lines did not fit in one event
+			next = after
+			if behind { // the lines did not fit in one event
 				continue
 			}
-			if sent, why = state.Bytes, state.Why; state.Complete {
+			sent, why = state.Bytes, state.Why
+			if state.Complete {
 				return send("event: end\ndata: \n\n")
 			}
 		}

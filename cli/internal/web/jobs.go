@@ -95,7 +95,8 @@ func (s *Server) jobsPage(r *http.Request, v *viewer) (*page, error) {
 	if q.Before == 0 {
 		p.RefreshMs, data.History = 3000, s.readHistory(r.Context(), v, q.withCommonName(list.Jobs), 0)
 	}
-	if q.Before = list.NextBefore; q.Before != 0 {
+	q.Before = list.NextBefore
+	if q.Before != 0 {
 		data.Next = q.path()
 	}
 	return p, nil
@@ -162,7 +163,8 @@ func (q jobsQuery) hasPartialRepo() bool {
 // findJobs sends a request that listRequest made.
 func (q jobsQuery) findJobs(ctx context.Context, cl *client.Client, req *pb.ListJobsRequest, stale bool) (*pb.ListJobsReply, error) {
 	req = proto.CloneOf(req)
-	if req.Stale = stale; !q.hasPartialRepo() {
+	req.Stale = stale
+	if !q.hasPartialRepo() {
 		return findJobs(ctx, cl, req)
 	}
 	req.Search, req.Repository = req.Search+" "+q.Repo, ""

@@ -85,7 +85,8 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	g, asking := errgroup.WithContext(ctx)
 	g.Go(func() error {
 		r, err := cl.Admin().ListWorkers(asking, &pb.ListWorkersRequest{Stale: stale})
-		if workers = r.GetWorkers(); client.Reason(err) == reason.Denied {
+		workers = r.GetWorkers()
+		if client.Reason(err) == reason.Denied {
 			d.OwnOnly, err = true, nil
 		}
 		return err
@@ -117,7 +118,7 @@ func readOverview(ctx context.Context, cl *client.Client, stale bool) (*overview
 	}
 	for _, l := range []*jobList{&d.Running, &d.Waiting} { // the counts were read a moment earlier
 		l.Total = max(l.Total, int64(len(l.Rows)))
-		l.More = l.More || !d.OwnOnly && l.Total > int64(len(l.Rows))
+		l.More = l.More || (!d.OwnOnly && l.Total > int64(len(l.Rows)))
 	}
 	err := d.addPoolProblems(ctx, cl, pools)
 	d.addWorkerProblems(workers)

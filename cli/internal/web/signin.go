@@ -84,7 +84,8 @@ func (s *Server) signIn(w http.ResponseWriter, r *http.Request) {
 		_, err = listPools(r.Context(), a) // it may have been revoked since it was verified
 	}
 	if err != nil {
-		if d.Error = (*viewer)(nil).describeError(err); errors.Is(err, errLargeForm) {
+		d.Error = (*viewer)(nil).describeError(err)
+		if errors.Is(err, errLargeForm) {
 			d.Error = "That is too long for a capability. Paste only the line that begins with weir://."
 		}
 		code, _ := classifyError(err)

@@ -37,7 +37,8 @@ type stepData struct {
 func describeSteps(steps []logview.Step, lastAt int64) []stepData {
 	all := make([]stepData, len(steps))
 	for i, s := range slices.Backward(steps) {
-		if all[i].Step = s; s.At != 0 && lastAt != 0 {
+		all[i].Step = s
+		if s.At != 0 && lastAt != 0 {
 			all[i].Took = formatElapsed(s.At, lastAt)
 		}
 		lastAt = s.At

@@ -43,7 +43,8 @@ func (s *streamLimiter) acquireStream(a streamQuota) (leave func(), err error) {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.total--
-		if s.open[a.key]--; s.open[a.key] == 0 {
+		s.open[a.key]--
+		if s.open[a.key] == 0 {
 			delete(s.open, a.key)
 		}
 	}, nil

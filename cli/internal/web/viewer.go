@@ -48,7 +48,7 @@ func (v *viewer) CanSubmit() bool {
 func (v *viewer) describeError(err error) string {
 	code, title := classifyError(err)
 	why := client.Reason(err)
-	if v != nil && !v.JobsOnly || code < http.StatusInternalServerError && (why == "" || why == reason.NotFound) {
+	if (v != nil && !v.JobsOnly) || (code < http.StatusInternalServerError && (why == "" || why == reason.NotFound)) {
 		return strings.TrimPrefix(client.Message(err), errBadRequest.Error()+"\n")
 	}
 	return title + "."

@@ -82,7 +82,7 @@ func New(o Options) (*Server, error) {
 	s := &Server{options: o, logs: logview.New(logMemory), listBudget: newMemoryBudget(listMemory), downloadBudget: newMemoryBudget(downloadMemory)}
 	if o.BaseURL != "" {
 		u, err := url.Parse(o.BaseURL)
-		if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
+		if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" {
 			return nil, fmt.Errorf("base URL %q: want one like https://ci.example.org/weir", o.BaseURL)
 		}
 		s.origin, s.root = u, strings.TrimRight(u.Path, "/")
@@ -194,7 +194,7 @@ func isJobRoute(pattern string) bool {
 func (s *Server) viewerHandler(serve serveFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		v, err := s.sessions.identifyViewer(r)
-		if err == nil && (v == nil || v.JobsOnly && !isJobRoute(r.Pattern)) {
+		if err == nil && (v == nil || (v.JobsOnly && !isJobRoute(r.Pattern))) {
 			s.askToSignIn(w, r)
 			return
 		}
@@ -285,7 +285,8 @@ func classifyError(err error) (code int, title string) {
 func (s *Server) renderPage(w http.ResponseWriter, r *http.Request, v *viewer, code int, p *page) error {
 	p.Root, p.Assets, p.Viewer = s.root, s.assetsHash, v
 	p.Stale = v != nil && code == http.StatusOK && p.view != "cluster" && p.view != "events" && v.leaderless.Load() // these two pages query the nodes directly
-	if p.Path = s.root + r.URL.RequestURI(); r.Header.Get(liveHeader) == "" {
+	p.Path = s.root + r.URL.RequestURI()
+	if r.Header.Get(liveHeader) == "" {
 		p.Notice = cmp.Or(p.Notice, s.sessions.popFlash(v))
 	}
 	var out bytes.Buffer

@@ -97,7 +97,8 @@ func (s *Server) workerPage(r *http.Request, v *viewer) (*page, error) {
 func readWorker(ctx context.Context, cl *client.Client, pool, name string) (*workerData, error) {
 	d := &workerData{AllJobs: jobsQuery{Pool: pool, Worker: name}.path()}
 	past, err := findJobs(ctx, cl, &pb.ListJobsRequest{Pool: pool, Worker: name, States: stateFilters["settled"], Limit: pastJobsShown})
-	if d.Past = past.GetJobs(); client.Refused(err) { // as a node of an older release does
+	d.Past = past.GetJobs()
+	if client.Refused(err) { // as a node of an older release does
 		d.PastErr = client.Message(err)
 	} else if err != nil {
 		return nil, err
@@ -125,7 +126,8 @@ func changeWorker(ctx context.Context, v *viewer, r *http.Request) (to, notice s
 	case "pause", "unpause":
 		resume := r.PostFormValue("do") == "unpause"
 		_, err = v.client.Admin().PauseWorkers(ctx, &pb.PauseWorkersRequest{Pool: pool, Names: []string{name}, Resume: resume, Reason: why})
-		if notice = "Worker " + name + " gets no new jobs. It is drained when its running jobs have finished."; resume {
+		notice = "Worker " + name + " gets no new jobs. It is drained when its running jobs have finished."
+		if resume {
 			notice = "Worker " + name + " gets jobs again."
 		}
 		return to, notice, err

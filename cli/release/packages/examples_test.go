@@ -61,7 +61,8 @@ func checkJobExamples(own, worker *machine) {
 			for line := range strings.Lines(block) {
 				if i%2 == 1 && regexp.MustCompile(`^weir (run|submit|job) `).MatchString(line) {
 					own.run(prefix + "built=$(cat ../built 2>/dev/null || :)\n" + jobNumber.ReplaceAllString(line, " $$built"))
-					if count++; strings.Contains(line, "--artifact") {
+					count++
+					if strings.Contains(line, "--artifact") {
 						own.run(prefix + "rm out/bin/app out/junit.xml; weir jobs --limit 1 | awk 'NR == 2 { print $1 }' >../built")
 					}
 				}

@@ -133,7 +133,8 @@ func (c *oldCluster) checkLoad() {
 			c.t.Errorf("job %s is %s after %d attempts", job.ID, job.State, len(job.Attempts))
 		}
 	}
-	if c.t.Logf("%d jobs have run", len(list.Jobs)); len(list.Jobs) < 5 {
+	c.t.Logf("%d jobs have run", len(list.Jobs))
+	if len(list.Jobs) < 5 {
 		c.t.Error("that is no load")
 	}
 }

@@ -72,7 +72,7 @@ func (m *Model) tradePlaces(j *fsm.Job, with uint64) {
 	if o.Priority == j.Priority && (o.GoesFirst || !j.GoesFirst) {
 		return
 	}
-	if o.FairStart > j.FairStart || o.FairStart == j.FairStart && o.ID > j.ID {
+	if o.FairStart > j.FairStart || (o.FairStart == j.FairStart && o.ID > j.ID) {
 		return
 	}
 	o.FairStart, j.FairStart = j.FairStart, o.FairStart

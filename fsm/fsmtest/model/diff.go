@@ -115,7 +115,8 @@ func (m *Model) diffPages(s *fsm.State) error {
 		var got []*fsm.Job
 		for page, next := s.Jobs(f); ; page, next = s.Jobs(f) {
 			got = append(got, page...)
-			if f.Before = next; next == 0 {
+			f.Before = next
+			if next == 0 {
 				break
 			}
 		}

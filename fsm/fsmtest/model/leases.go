@@ -87,7 +87,8 @@ func (m *Model) endAttempt(j *fsm.Job, a *fsm.Attempt, out *pb.Outcome) {
 
 func (m *Model) retryOrFinish(j *fsm.Job, out *pb.Outcome) {
 	limits := m.poolLimits(j.Pool)
-	if j.Failures++; j.Failures < limits.Attempts {
+	j.Failures++
+	if j.Failures < limits.Attempts {
 		wait := float64(limits.BackoffMs)
 		for range j.Failures - 1 {
 			wait *= 2

@@ -71,7 +71,8 @@ func (m *Model) setTime(c *pb.SetTime) fsm.Result {
 			m.ends[j.ID] -= by
 		}
 		past(&j.Submitted, &j.Settled)
-		if j.FairStart -= by; j.State == backoff {
+		j.FairStart -= by
+		if j.State == backoff {
 			j.NotBefore -= by
 		}
 		for i := range j.Attempts {

@@ -59,7 +59,8 @@ func (f *Fake) setLocked(key string, data []byte) {
 	if f.objects == nil {
 		f.objects = map[string][]byte{}
 	}
-	if f.objects[key] = data; data == nil {
+	f.objects[key] = data
+	if data == nil {
 		delete(f.objects, key)
 	}
 }
@@ -119,7 +120,8 @@ func (f *Fake) putLocked(w http.ResponseWriter, header http.Header, key string, 
 	case isConditional && f.objects[key] != nil:
 		writeError(w, http.StatusPreconditionFailed, "PreconditionFailed")
 	default:
-		if f.setLocked(key, body); source != "" {
+		f.setLocked(key, body)
+		if source != "" {
 			fmt.Fprint(w, "<CopyObjectResult/>")
 		}
 	}

@@ -39,7 +39,7 @@ func TestReportOfRealRuns(t *testing.T) {
 			if got := out.String(); !strings.Contains(got, c.want) || strings.Contains(got, "hidden") {
 				t.Errorf("want %q in:\n%s", c.want, got)
 			}
-			if (err == nil) != (c.ending == "") || err != nil && !strings.HasSuffix(err.Error(), c.ending) {
+			if (err == nil) != (c.ending == "") || (err != nil && !strings.HasSuffix(err.Error(), c.ending)) {
 				t.Errorf("got error %v, want one that ends with %q", err, c.ending)
 			}
 		})

@@ -35,7 +35,7 @@ func (c coverage) recordEvent(e event) {
 	name, _, _ := strings.Cut(e.Test, "/")
 	run := c[e.Package][name]
 	// A package without test files is "skipped" too.
-	run.isPartial = run.isPartial || e.Action == "skip" && name != "" || strings.HasSuffix(e.Output, testenv.ShrunkMark+"\n")
+	run.isPartial = run.isPartial || (e.Action == "skip" && name != "") || strings.HasSuffix(e.Output, testenv.ShrunkMark+"\n")
 	run.seconds = max(run.seconds, e.Elapsed)
 	c[e.Package][name] = run
 }

@@ -19,7 +19,7 @@ type Pos struct{ Line, Column int }
 
 // Before reports whether p comes before q.
 func (p Pos) Before(q Pos) bool {
-	return p.Line < q.Line || p.Line == q.Line && p.Column < q.Column
+	return p.Line < q.Line || (p.Line == q.Line && p.Column < q.Column)
 }
 
 // Node is an atom or a list.

@@ -76,5 +76,5 @@ func continuesOnNextLine(line string) bool {
 		return false // a comment would include the next line
 	}
 	return strings.HasSuffix(line, "&&") || strings.HasSuffix(line, "|") ||
-		strings.HasSuffix(line, ";") && !strings.HasSuffix(line, ";;")
+		(strings.HasSuffix(line, ";") && !strings.HasSuffix(line, ";;"))
 }

@@ -131,7 +131,7 @@ func TestNearestWord(t *testing.T) {
 	for _, c := range []struct {
 		word, want string
 	}{{"rnu", "run"}, {"coppy", "copy"}, {"RUN", "run"}, {"wrokdir", "workdir"}, {"x", ""}, {strings.Repeat("run", 100), ""}} {
-		if got, ok := nearestWord(c.word, operations); got != c.want && ok || ok != (c.want != "") {
+		if got, ok := nearestWord(c.word, operations); (got != c.want && ok) || ok != (c.want != "") {
 			t.Errorf("%s: %q, %v, want %q", c.word, got, ok, c.want)
 		}
 	}

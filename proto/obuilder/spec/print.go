@@ -125,7 +125,7 @@ func (p *printer) writeNode(n sexp.Node, level int) {
 		return
 	}
 	word := headAtom(n)
-	apart := level == 1 && (word == "run" || word == "copy" && p.column+utf8.RuneCountInString(oneLine(n)) > maxWidth)
+	apart := level == 1 && (word == "run" || (word == "copy" && p.column+utf8.RuneCountInString(oneLine(n)) > maxWidth))
 	p.write("(")
 	start := p.column
 	for i, item := range n.Items {

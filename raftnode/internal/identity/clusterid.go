@@ -74,7 +74,7 @@ type LogEnd struct{ Term, Index uint64 }
 
 // After compares two logs as Raft does in an election.
 func (e LogEnd) After(other LogEnd) bool {
-	return e.Term > other.Term || e.Term == other.Term && e.Index > other.Index
+	return e.Term > other.Term || (e.Term == other.Term && e.Index > other.Index)
 }
 
 func (e LogEnd) String() string { return fmt.Sprintf("entry %d in term %d", e.Index, e.Term) }

@@ -137,7 +137,7 @@ func (f *foreignBolt) rootPage(bucket []byte) []byte {
 // copyPage copies the keys and buckets below a page.
 func (f *foreignBolt) copyPage(to *bbolt.Bucket, page []byte, depth int) error {
 	flags, count := f.order.Uint16(page[8:]), int(f.order.Uint16(page[10:]))
-	if flags != branchPageFlag && flags != leafPageFlag || depth > maxTreeDepth {
+	if (flags != branchPageFlag && flags != leafPageFlag) || depth > maxTreeDepth {
 		return errors.New("it has a damaged page")
 	}
 	for i := range count {

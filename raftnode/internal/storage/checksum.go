@@ -54,7 +54,8 @@ func (s checkedLog) GetLog(index uint64, l *raft.Log) error {
 		return nil
 	}
 	sum := binary.BigEndian.Uint32(l.Extensions[n:])
-	if l.Extensions = l.Extensions[:n]; n == 0 {
+	l.Extensions = l.Extensions[:n]
+	if n == 0 {
 		l.Extensions = nil
 	}
 	if l.Index != index || sum != entryChecksum(l, l.Extensions) {

@@ -176,7 +176,7 @@ func TestTornWritesInWALAreNoDamage(t *testing.T) {
 				written := n.last
 				n = startNode(t, crashed)
 				last, err := n.store.Log().LastIndex()
-				if err != nil || last != acknowledged && last != written {
+				if err != nil || (last != acknowledged && last != written) {
 					t.Fatalf("the log ends at entry %d, want %d or %d: %v", last, acknowledged, written, err)
 				}
 				n.last = last

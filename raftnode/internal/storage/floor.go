@@ -58,7 +58,7 @@ func checkFloor(path string, last, snapshot, floor uint64) error {
 // in one term.
 func checkTerm(stable stableStore, path string) error {
 	term, err := stable.GetUint64(termKey)
-	if err == nil && term == 0 || errors.Is(err, errKeyNotFound) {
+	if (err == nil && term == 0) || errors.Is(err, errKeyNotFound) {
 		err = errors.New("it has no term, but the log has entries")
 	}
 	if err != nil {
@@ -78,7 +78,7 @@ func checkLogExists(file string, floor uint64) error {
 
 func isMissingOrEmpty(file string) bool {
 	info, err := os.Stat(file)
-	return errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0
+	return errors.Is(err, os.ErrNotExist) || (err == nil && info.Size() == 0)
 }
 
 // recordAppend is called when the entries up to last are on the disk.

@@ -113,7 +113,7 @@ func (g *guardedLog) DeleteRange(first, last uint64) error {
 			return err
 		}
 	}
-	if g.monotonic || prefix && last >= end { // of an empty log, there is nothing to append to
+	if g.monotonic || (prefix && last >= end) { // of an empty log, there is nothing to append to
 		return g.deleteRange(first, last)
 	}
 	for last-first >= deleteChunk {
@@ -259,7 +259,8 @@ func (g *guardedLog) reopenStore() error {
 
 // setFailed records a failed attempt and waits before the next one.
 func (g *guardedLog) setFailed(w *write, err error) {
-	if g.failed++; g.failed == 1 {
+	g.failed++
+	if g.failed == 1 {
 		g.backoff = newBackoff()
 	}
 	if g.health.markFailing("log store", err.Error()) {

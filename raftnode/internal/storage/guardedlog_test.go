@@ -77,7 +77,8 @@ func TestFailedAppendIsTriedAgainOnAReopenedStore(t *testing.T) {
 		g, faults := newGuard(t, store, &testLeadership{})
 		failures := 5
 		faults.Fail(func() error {
-			if failures--; failures >= 0 {
+			failures--
+			if failures >= 0 {
 				return syscall.EIO
 			}
 			return nil

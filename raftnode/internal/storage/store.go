@@ -107,7 +107,8 @@ func (s *Store) checkStores() error {
 	if err != nil {
 		return err
 	}
-	if s.HasState = last > 0 || snapshot > 0; s.HasState {
+	s.HasState = last > 0 || snapshot > 0
+	if s.HasState {
 		if err := checkTerm(s.stable.store, stable); err != nil {
 			return err
 		}

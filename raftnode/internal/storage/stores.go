@@ -142,7 +142,7 @@ func checkBolt(path string) (err error) {
 		return ExplainStore("open store", path, err)
 	}
 	info, err := os.Stat(path)
-	if errors.Is(err, os.ErrNotExist) || err == nil && info.Size() == 0 {
+	if errors.Is(err, os.ErrNotExist) || (err == nil && info.Size() == 0) {
 		return nil
 	}
 	if err != nil {

@@ -34,7 +34,7 @@ func TestHandshakeFloodDoesNotBlockOthers(t *testing.T) {
 			if err == nil {
 				conn.Close()
 			}
-			if refused := i == 2 && offer[0] != mtls.ProtoRaft; !refused && err != nil || refused && !mtls.Busy(err) {
+			if refused := i == 2 && offer[0] != mtls.ProtoRaft; (!refused && err != nil) || (refused && !mtls.Busy(err)) {
 				t.Errorf("handshake %d with %v: %v", i+1, offer, err)
 			}
 		}

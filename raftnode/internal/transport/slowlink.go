@@ -19,7 +19,8 @@ const maxAppend = 1 << 20
 func truncateAppend(r *raft.AppendEntriesRequest) {
 	size := 0
 	for i, l := range r.Entries {
-		if size += len(l.Data); size >= maxAppend {
+		size += len(l.Data)
+		if size >= maxAppend {
 			r.Entries = r.Entries[:i+1]
 			return
 		}

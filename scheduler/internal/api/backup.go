@@ -50,7 +50,8 @@ func (b backups) Save(req *pb.SaveSnapshotRequest, stream grpc.ServerStreamingSe
 		ClusterId: node.ClusterID().Origin(), Node: s.Name, SavedMs: s.Store.Now(), Term: node.Status().Term, Version: s.Version,
 	}
 	state := s.Store.Copy(func() { header.Index = node.Applied() })
-	if header.FeatureLevel = state.FeatureLevel(); header.Index == 0 {
+	header.FeatureLevel = state.FeatureLevel()
+	if header.Index == 0 {
 		return &fsm.Refusal{Kind: fsm.Refused, Message: fmt.Sprintf("node %s is empty: there is nothing to save", s.Name)}
 	}
 	out := bufio.NewWriterSize(pieces{stream}, backupPiece)

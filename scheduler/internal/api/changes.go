@@ -36,7 +36,8 @@ func (s *Server) ListChanges(ctx context.Context, req *pb.ListChangesRequest) (*
 			if c.AtMs < req.SinceMs || !id.SeesChange(c.Pool) {
 				continue
 			}
-			if size += proto.Size(c); len(reply.Changes) == limit || size > maxPageBytes {
+			size += proto.Size(c)
+			if len(reply.Changes) == limit || size > maxPageBytes {
 				if !req.Last {
 					reply.NextAfter = reply.Changes[len(reply.Changes)-1].Number
 				}

@@ -56,7 +56,7 @@ func (s *Server) admitAttach(ctx context.Context, r *pb.AttachRequest) (*fsm.Job
 	if job.Lease == 0 || job.Lease != fsm.LeaseID(r.Lease) {
 		return nil, &fsm.Refusal{Kind: fsm.Fenced, Message: fmt.Sprintf("job %d is no longer running there", job.ID)}
 	}
-	if r.Resume || r.Guest == nil && spec.Terminal == nil { // the worker resumes only what has begun here
+	if r.Resume || (r.Guest == nil && spec.Terminal == nil) { // the worker resumes only what has begun here
 		return job, nil
 	}
 	if err := s.checkTerminalsAllowed(job.Pool); err != nil {

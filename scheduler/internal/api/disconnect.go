@@ -188,7 +188,8 @@ func endsWithClient(spec []byte) bool {
 			set, _ := protowire.ConsumeVarint(spec)
 			return set != 0
 		}
-		if n = protowire.ConsumeFieldValue(number, kind, spec); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, spec)
+		if n < 0 {
 			return false
 		}
 		spec = spec[n:]

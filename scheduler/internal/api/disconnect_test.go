@@ -17,7 +17,8 @@ func TestAbsences(t *testing.T) {
 			t.Helper()
 			<-time.After(d)
 			over, _ := a.collectExpired(func(id fsm.JobID) bool { return here[id] })
-			if slices.Sort(over); !slices.Equal(over, want) {
+			slices.Sort(over)
+			if !slices.Equal(over, want) {
 				t.Errorf("jobs %v end, want %v", over, want)
 			}
 		}

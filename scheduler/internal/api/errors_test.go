@@ -72,7 +72,7 @@ func TestEveryReasonHasACode(t *testing.T) {
 	found := 0
 	ast.Inspect(file, func(n ast.Node) bool {
 		spec, ok := n.(*ast.ValueSpec)
-		if !ok || len(spec.Values) != 1 || spec.Names[0].Name == "Domain" || len(spec.Names[0].Name) > 4 && spec.Names[0].Name[:4] == "Meta" {
+		if !ok || len(spec.Values) != 1 || spec.Names[0].Name == "Domain" || (len(spec.Names[0].Name) > 4 && spec.Names[0].Name[:4] == "Meta") {
 			return true
 		}
 		value, err := strconv.Unquote(spec.Values[0].(*ast.BasicLit).Value)

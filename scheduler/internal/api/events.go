@@ -146,7 +146,7 @@ func goneRefusal(err error) error {
 
 func (r *eventReader) wantsEvent(e *state.Past) bool {
 	name, ok := eventNames[e.Kind]
-	if !ok || r.pool != "" && e.Pool != r.pool || len(r.kinds) > 0 && !slices.Contains(r.kinds, name) {
+	if !ok || (r.pool != "" && e.Pool != r.pool) || (len(r.kinds) > 0 && !slices.Contains(r.kinds, name)) {
 		return false
 	}
 	return r.maySee(e)

@@ -164,7 +164,7 @@ func (f *Forwarder) outgoingContext(ctx context.Context) context.Context {
 // broken connection has changed nothing if the call is harmless or was never sent.
 func fromLeader(err error, harmless bool) error {
 	s := status.Convert(err)
-	if reasonFor(err) != "" || s.Code() != codes.Unavailable && s.Code() != codes.DeadlineExceeded {
+	if reasonFor(err) != "" || (s.Code() != codes.Unavailable && s.Code() != codes.DeadlineExceeded) {
 		return err
 	}
 	if harmless {

@@ -24,7 +24,7 @@ func extraFilterOf(req *pb.ListJobsRequest) func(*fsm.Job) bool {
 	isRepository := func(url []byte) bool { return string(url) == req.Repository }
 	isOnWorker := func(a fsm.Attempt) bool { return a.Worker == req.Worker }
 	return func(j *fsm.Job) bool {
-		return (len(req.Outcomes) == 0 || j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind)) &&
+		return (len(req.Outcomes) == 0 || (j.Outcome != nil && slices.Contains(req.Outcomes, j.Outcome.Kind))) &&
 			strings.HasPrefix(j.RequestKey, req.RequestKeyPrefix) &&
 			(req.Name == "" || req.Name == j.About.GetName()) &&
 			(req.Ref == "" || req.Ref == j.About.GetRef()) &&

@@ -96,7 +96,8 @@ func (s *Server) ListJobs(ctx context.Context, req *pb.ListJobsRequest) (*pb.Lis
 			shown.RequestKey = job.RequestKey
 		}
 		reply.Jobs = append(reply.Jobs, shown)
-		if size += proto.Size(shown); size > maxPageBytes {
+		size += proto.Size(shown)
+		if size > maxPageBytes {
 			reply.NextBefore = shown.Id
 			break
 		}

@@ -43,7 +43,8 @@ func (p fieldPath) visitValues(message []byte, f func([]byte)) {
 			return
 		}
 		message = message[n:]
-		if n = protowire.ConsumeFieldValue(number, kind, message); n < 0 {
+		n = protowire.ConsumeFieldValue(number, kind, message)
+		if n < 0 {
 			return
 		}
 		if number == p[0] && kind == protowire.BytesType {

@@ -75,7 +75,8 @@ func TestScanPagesMissAndRepeatNoJob(t *testing.T) {
 			for _, j := range page {
 				got = append(got, j.ID)
 			}
-			if f.Before = next; next == 0 {
+			f.Before = next
+			if next == 0 {
 				break
 			}
 		}
@@ -118,7 +119,8 @@ func BenchmarkSearch(b *testing.B) {
 	view := stateWithJobs(b, 100_000)
 	for b.Loop() {
 		for f := (fsm.Filter{}); ; {
-			if _, f.Before = scanJobs(view, f, extraFilterOf(&pb.ListJobsRequest{Search: "acme deadbeef"})); f.Before == 0 {
+			_, f.Before = scanJobs(view, f, extraFilterOf(&pb.ListJobsRequest{Search: "acme deadbeef"}))
+			if f.Before == 0 {
 				break
 			}
 		}

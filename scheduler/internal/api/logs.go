@@ -14,7 +14,7 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 	ctx := stream.Context()
 	id := auth.From(ctx)
 	job, refusal := s.localJob(req.Job)
-	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || !req.Stale && (!isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job))) {
+	if id.Kind != auth.Node && (id.Kind == auth.Unverified || job == nil || (!req.Stale && (!isAttemptFixed(job, req.Attempt) || !s.isVisible(id, job)))) {
 		name := pb.JobService_ReadLog_FullMethodName
 		to, err := s.Forwarder.awaitLeader(ctx)
 		if err != nil {
@@ -55,5 +55,5 @@ func (s *Server) ReadLog(req *pb.ReadLogRequest, stream grpc.ServerStreamingServ
 // meant, however far the node lags behind. A finished job gets no further attempts.
 func isAttemptFixed(j *fsm.Job, attempt uint32) bool {
 	_, known := j.Attempt(fsm.AttemptNo(attempt))
-	return known && attempt != 0 || j.State == pb.JobState_JOB_STATE_SETTLED
+	return (known && attempt != 0) || j.State == pb.JobState_JOB_STATE_SETTLED
 }

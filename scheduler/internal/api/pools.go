@@ -276,7 +276,7 @@ func (s *Server) addLive(p *pb.Pool) {
 	}
 	workers := s.Leader.Workers(p.Name)
 	areAllAway := len(workers) > 0 && !slices.ContainsFunc(workers, (*pb.Worker).GetConnected) // as just after an election
-	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || areAllAway && s.hasLevel(jobkind.Layers.Level())
+	p.TakesLayers = s.Leader.AllSupport(p.Name, jobkind.Layers) || (areAllAway && s.hasLevel(jobkind.Layers.Level()))
 	p.TakesEdits = s.hasLevel(jobkind.LiveEdits.Level()) && (areAllAway || s.Leader.AllSupport(p.Name, jobkind.LiveEdits))
 	ready := map[string]bool{}
 	for _, w := range workers {

@@ -68,7 +68,8 @@ func (s *Server) isFromEarlierTry(err error, token []byte, find func(*fsm.State)
 	begun := false
 	s.Store.View(func(st *fsm.State) {
 		var created int64
-		if created, begun = find(st); !begun {
+		created, begun = find(st)
+		if !begun {
 			return
 		}
 		for cp := range st.Capabilities() {

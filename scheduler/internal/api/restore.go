@@ -112,7 +112,8 @@ func (r *restore) replaceState(ctx context.Context, h *pb.SnapshotFile) error {
 		r.Store.View(func(st *fsm.State) { skip, level = st.JobsToSkipAfter(ageMs) })
 	}
 	undoable := false
-	if r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel }); undoable {
+	r.Store.View(func(st *fsm.State) { undoable = st.FeatureLevel() >= fsm.UndoLevel })
+	if undoable {
 		level = fsm.UndoLevel
 	}
 	_, err := r.proposeAsCaller(ctx, &pb.Command{MinLevel: max(fsm.BackupLevel, level), Op: &pb.Command_RestoreSnapshot{RestoreSnapshot: &pb.RestoreSnapshot{

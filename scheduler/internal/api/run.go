@@ -32,7 +32,8 @@ func (w *watches) followEvents(ctx context.Context, sub *state.Subscription) {
 			return
 		}
 		var lost bool
-		if events, lost = sub.Take(events); lost {
+		events, lost = sub.Take(events)
+		if lost {
 			w.handleLostEvents()
 		}
 		w.dispatchEvents(events)

@@ -25,7 +25,7 @@ func (s *Server) ShareJobs(ctx context.Context, req *pb.ShareJobsRequest) (*pb.S
 	}
 	reply := &pb.ShareJobsReply{}
 	for _, e := range result.Events {
-		if e.Kind == fsm.CancelRequested || e.Kind == fsm.JobSettled && e.Outcome == pb.OutcomeKind_OUTCOME_CANCELLED {
+		if e.Kind == fsm.CancelRequested || (e.Kind == fsm.JobSettled && e.Outcome == pb.OutcomeKind_OUTCOME_CANCELLED) {
 			reply.Cancelled = append(reply.Cancelled, uint64(e.Job))
 		}
 	}
@@ -45,7 +45,7 @@ func (s *Server) findSharedUse(id auth.Identity, req *pb.SubmitRequest) (_ *pb.S
 			err = addSharedSource(use, st, id, req)
 		}
 	})
-	if err != nil || use.SourceOf == "" && len(use.InputsOf) == 0 {
+	if err != nil || (use.SourceOf == "" && len(use.InputsOf) == 0) {
 		return nil, err
 	}
 	return use, nil

@@ -49,7 +49,8 @@ func (c *streamLimit) acquireSlot(address string) bool {
 func (c *streamLimit) releaseSlot(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.open[address]--; c.open[address] == 0 {
+	c.open[address]--
+	if c.open[address] == 0 {
 		delete(c.open, address)
 	}
 }

@@ -146,7 +146,8 @@ func submitLevel(spec *pb.JobSpec) uint32 {
 func digestOf(spec *pb.JobSpec, marshalled []byte) (sum [sha256.Size]byte, err error) {
 	if spec.Sealed != nil || spec.Layers != nil {
 		bare := proto.CloneOf(spec)
-		if bare.Layers = nil; spec.Sealed != nil {
+		bare.Layers = nil
+		if spec.Sealed != nil {
 			bare.Sealed = &pb.SealedSecrets{Ids: spec.Sealed.Ids}
 		}
 		if marshalled, err = marshal.Marshal(bare); err != nil {

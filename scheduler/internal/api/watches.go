@@ -107,7 +107,8 @@ func (w *watches) setWaiting(watch *jobWatch, pool string, waiting bool) {
 	if watch.pool != "" {
 		removeFromSet(w.waiting, watch.pool, watch)
 	}
-	if watch.pool = pool; pool != "" {
+	watch.pool = pool
+	if pool != "" {
 		addToSet(w.waiting, pool, watch)
 		wakeWaiter(w.some)
 	}

@@ -12,7 +12,7 @@ import (
 // SeesChange reports whether the caller may see the audit's entries on a pool or, with an empty
 // name, on the whole cluster.
 func (id Identity) SeesChange(pool string) bool {
-	return pool == "" && len(id.Pools) == 0 || pool != "" && id.InPool(pool)
+	return (pool == "" && len(id.Pools) == 0) || (pool != "" && id.InPool(pool))
 }
 
 // MayUsePool refuses a pool that the capability is not for.

@@ -51,7 +51,7 @@ func (g *Guard) Audit(ctx context.Context, req any, info *grpc.UnaryServerInfo, 
 		g.auditRefusal(id, info.FullMethod, err)
 		return reply, err
 	}
-	if !methodRules[info.FullMethod].change || err == nil && isJoinPending(reply) {
+	if !methodRules[info.FullMethod].change || (err == nil && isJoinPending(reply)) {
 		return reply, err
 	}
 	args := []any{"who", id.Name(), "remote", id.Remote, "method", info.FullMethod, "target", formatTarget(req)}

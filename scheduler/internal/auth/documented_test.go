@@ -107,7 +107,8 @@ func TestManualHasWhoMayDoWhat(t *testing.T) {
 		t.Errorf("the table has %d rows, want %d", rows, len(accessRows))
 	}
 	for method, may := range auth.Table() {
-		if may &^= auth.Node; may != told[method] {
+		may &^= auth.Node
+		if may != told[method] {
 			t.Errorf("%s is for %v; the manual says %v", method, may, told[method])
 		}
 	}

@@ -164,7 +164,8 @@ func (g *Guard) notReadySuffix() string {
 func (g *Guard) findCapability(token string) (c *fsm.Capability, first fsm.JobID, known, empty bool) {
 	hash := sha256.Sum256([]byte(token))
 	g.State.View(func(s *fsm.State) {
-		if c, known = s.CapabilityByHash(hash[:]); known {
+		c, known = s.CapabilityByHash(hash[:])
+		if known {
 			if client, ok := s.Client(c.Client); ok {
 				first = client.FirstJob
 			}
@@ -283,7 +284,7 @@ func Forwarded(ctx context.Context) bool {
 // the id that it had before; nodes that were not part of the recovery are refused.
 func (g *Guard) checkSameCluster(ctx context.Context, caller Identity) error {
 	theirs, ours := firstMetadata(ctx, reason.MetaClusterID), g.Cluster()
-	if theirs == "" || ours == "" || theirs == ours || caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin() {
+	if theirs == "" || ours == "" || theirs == ours || (caller.Node == "" && theirs == raftnode.ClusterID(ours).Origin()) {
 		return nil
 	}
 	if firstMetadata(ctx, reason.MetaAuthorization) != "" { // not a node of another cluster

@@ -133,7 +133,8 @@ func TestFollowerWaitsForANewCapability(t *testing.T) {
 		})
 		synctest.Wait()
 		f.state.grantToken(t, token, &pb.Capability{Kind: pb.CapabilityKind_CAPABILITY_READ})
-		if confirmed.Wait(); err != nil {
+		confirmed.Wait()
+		if err != nil {
 			t.Error(err)
 		}
 	})

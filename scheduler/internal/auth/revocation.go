@@ -28,7 +28,8 @@ func (g *Guard) Run(ctx context.Context, store *state.Store, onRevoked func(capa
 			return nil
 		}
 		var lost bool
-		if events, lost = sub.Take(events); lost {
+		events, lost = sub.Take(events)
+		if lost {
 			g.EndRevokedStreams()
 		}
 		for _, e := range events {

@@ -41,7 +41,7 @@ func isAside(k store.Key) bool { return k.Attempt&asideFlag != 0 }
 func IsKeptForUndo(st *fsm.State, k store.Key) bool {
 	_, err := st.Job(fsm.JobID(k.Job))
 	refusal, isUnknown := errors.AsType[*fsm.Refusal](err)
-	return st.KeepsDisplacedLogs() && (isAside(k) || isUnknown && refusal.Kind == fsm.Expired)
+	return st.KeepsDisplacedLogs() && (isAside(k) || (isUnknown && refusal.Kind == fsm.Expired))
 }
 
 // dropForeignLogs removes, once for each restore from a backup, the logs whose keys the restored state
@@ -52,7 +52,8 @@ func (s *Service) dropForeignLogs(complete bool) {
 	defer s.restores.Unlock()
 	epoch, keep := s.restoreState()
 	known := s.epoch
-	if s.epoch = epoch; epoch == known || !complete {
+	s.epoch = epoch
+	if epoch == known || !complete {
 		return
 	}
 	s.guard.guarded.replace(nil) // this restore may have undone the one that displaced them
@@ -122,7 +123,8 @@ func (s *Service) setAside(keys []store.Key, epoch uint64) {
 	for len(keys) > 0 {
 		s.guard.guarded.replace(keys)
 		moved, err := s.moveLogsAside(keys[:min(len(keys), max(refillLogs, len(keys)/10))], epoch)
-		if keys = keys[moved:]; err != nil {
+		keys = keys[moved:]
+		if err != nil {
 			s.Logger.Warn("cannot move the build logs that a restore displaces; keeping them and trying again", "logs", len(keys), "error", err)
 			break
 		}

@@ -46,7 +46,7 @@ func TestPackedOnce(t *testing.T) {
 					if err != nil || got != c.text {
 						t.Errorf("%s, packed %v: %d bytes of %d, %v", n.id, packs, len(got), len(c.text), err)
 					}
-					if packs && wire > len(c.text)/c.share || !packs && wire != len(c.text) {
+					if (packs && wire > len(c.text)/c.share) || (!packs && wire != len(c.text)) {
 						t.Errorf("%s, packed %v: %d bytes on the wire for %d", n.id, packs, wire, len(c.text))
 					}
 				}

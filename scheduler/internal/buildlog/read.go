@@ -294,7 +294,7 @@ func (r *reader) waitToRetry(ctx context.Context, cause error) error {
 	if r.unservedSince.IsZero() {
 		r.unservedSince = time.Now()
 	}
-	if waited := time.Since(r.unservedSince); waited > followWait || !r.follow && waited > readWait {
+	if waited := time.Since(r.unservedSince); waited > followWait || (!r.follow && waited > readWait) {
 		return cause
 	}
 	if time.Since(r.unservedSince) > time.Second {

@@ -251,7 +251,8 @@ func TestReadFromTheHolderThatIsLeft(t *testing.T) {
 	log := c.awaitCompleteLog(id)
 	n4, got := c.start("n4", t.TempDir()), ""
 	err := n4.Read(t.Context(), readRequest(id), func(d *pb.LogData) error {
-		if got += string(d.Data); len(got) > 300_000 {
+		got += string(d.Data)
+		if len(got) > 300_000 {
 			if n := c.findRunningNode(log.Holders[0]); n != nil {
 				c.kill(n)
 			}

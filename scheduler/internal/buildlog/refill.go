@@ -104,7 +104,8 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		}
 		// A node that misses one question is not down. If this one were ready now, that one might be
 		// replaced next, with the only copies.
-		if silentRounds++; !silent {
+		silentRounds++
+		if !silent {
 			silentRounds = 0
 		}
 		now := Missing{Counted: !silent || hadAll || silentRounds >= refillTries, Logs: len(gaps), Away: away}
@@ -128,7 +129,7 @@ func (s *Service) refillMissingLogs(ctx context.Context) error {
 		if copied > 0 {
 			wait = refillPause
 		}
-		hadAll = hadAll || !silent && copied == len(gaps)
+		hadAll = hadAll || (!silent && copied == len(gaps))
 		if err := retry.Sleep(ctx, wait); err != nil {
 			return err
 		}
@@ -161,12 +162,13 @@ func (s *Service) findGaps(ctx context.Context) (found []gap, away int, silent b
 		answers := s.queryLogStatuses(ctx, others, keys)
 		nonvoters, askNonvoters := s.otherNonvoters(ctx, others, keys)
 		for i, g := range some {
-			if g.from = findSources(g.log, s.statLog(g.key).Size, i, answers); len(g.from) >= quorum {
+			g.from = findSources(g.log, s.statLog(g.key).Size, i, answers)
+			if len(g.from) >= quorum {
 				continue
 			}
 			if len(g.from) == 0 && g.log != nil {
 				g.from = findSources(g.log, 0, i, askNonvoters())
-				silent = silent || len(g.from) == 0 && len(askNonvoters()) < len(nonvoters)
+				silent = silent || (len(g.from) == 0 && len(askNonvoters()) < len(nonvoters))
 			}
 			if len(g.from) == 0 || g.log == nil { // any node may have more of an incomplete log
 				silent = silent || len(answers) < len(others)
@@ -192,7 +194,7 @@ func (s *Service) listMissingLogs(others []raftnode.NodeID, quorum int) (all []g
 	for j := range s.Store.Copy(nil).AllJobs() {
 		for i := range j.Attempts {
 			a := &j.Attempts[i]
-			if a.Outcome == nil && a.Log == nil || a.Log.GetExpired() || a.Log != nil && countHolders(a.Log, members) >= quorum {
+			if (a.Outcome == nil && a.Log == nil) || a.Log.GetExpired() || (a.Log != nil && countHolders(a.Log, members) >= quorum) {
 				continue // a running build's worker has all of its log
 			}
 			k := keyOf(j.ID, a.No)
@@ -245,7 +247,8 @@ func (s *Service) copyHere(ctx context.Context, gaps []gap, failures map[store.K
 				copied++
 			case errors.Is(err, store.ErrFull), ctx.Err() != nil:
 			default:
-				if failures[key]++; failures[key] == 1 {
+				failures[key]++
+				if failures[key] == 1 {
 					s.Logger.Warn("cannot copy a build log to this node; trying again", "job", key.Job, "attempt", key.Attempt, "error", err)
 				}
 			}

@@ -115,7 +115,8 @@ func (t *term) oldestLogs() (logs []completeLog) {
 	var jobs []*fsm.Job
 	t.Store.View(func(st *fsm.State) {
 		for j := range st.AllJobs() {
-			if jobs = append(jobs, j); len(jobs) == auditPage {
+			jobs = append(jobs, j)
+			if len(jobs) == auditPage {
 				return
 			}
 		}

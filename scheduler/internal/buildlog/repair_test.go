@@ -251,10 +251,12 @@ func TestSyncCoversOnlyEarlierBytes(t *testing.T) {
 	tm.unsynced = nil
 	tm.restartFlow(f, 0)
 	tm.markWhole(f, &endMarker{bytes: 3})
-	if tm.markDurable(batch); f.stage != whole {
+	tm.markDurable(batch)
+	if f.stage != whole {
 		t.Errorf("the stage is %v after a sync that began before", f.stage)
 	}
-	if tm.markDurable(tm.unsynced); f.stage != durable {
+	tm.markDurable(tm.unsynced)
+	if f.stage != durable {
 		t.Errorf("the stage is %v after its own sync", f.stage)
 	}
 }

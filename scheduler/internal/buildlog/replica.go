@@ -91,7 +91,7 @@ func (r *receiver) writePieces(pieces []*pb.LogReplica) error {
 		if err != nil {
 			return err
 		}
-		if sync || w.Err == nil && pieces[i].Sync {
+		if sync || (w.Err == nil && pieces[i].Sync) {
 			synced = append(synced, parts[i].Key)
 		}
 	}

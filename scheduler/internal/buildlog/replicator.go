@@ -213,7 +213,8 @@ func (r *replicator) readPiece(p piece) bool {
 	}
 	data := make([]byte, p.n)
 	got, err := r.t.Disk.ReadAt(key, data, p.out.Offset)
-	if p.out.Packed = logpack.Pack(data); p.out.Packed == nil {
+	p.out.Packed = logpack.Pack(data)
+	if p.out.Packed == nil {
 		p.out.Data = data
 	}
 	return err == nil && got == len(data)

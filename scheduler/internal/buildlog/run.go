@@ -64,7 +64,8 @@ func (s *Service) handleEvents(events []fsm.Event) {
 		return
 	}
 	keep := false // the state before a restore may still have these jobs; a later sweep drops the logs
-	if s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() }); !keep {
+	s.Store.View(func(st *fsm.State) { keep = st.KeepsDisplacedLogs() })
+	if !keep {
 		s.dropLogs(trimmed)
 	}
 }

@@ -64,7 +64,7 @@ func (t *trouble) recordResult(err error, now time.Time) (fresh bool, after time
 	if was == nil {
 		t.since = now
 	}
-	if t.open || !t.told.IsZero() && now.Sub(t.told) < warnInterval {
+	if t.open || (!t.told.IsZero() && now.Sub(t.told) < warnInterval) {
 		return false, 0
 	}
 	t.told, t.open = now, true

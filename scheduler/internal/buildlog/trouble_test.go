@@ -35,12 +35,14 @@ func TestFullLeaderYields(t *testing.T) {
 	heard, stop := context.WithTimeout(t.Context(), 20*time.Second)
 	told := ""
 	_ = n1.Read(heard, &pb.ReadLogRequest{Job: uint64(id.Job), Follow: true}, func(d *pb.LogData) error {
-		if told += d.Note + d.IncompleteWhy; told != "" {
+		told += d.Note + d.IncompleteWhy
+		if told != "" {
 			stop()
 		}
 		return nil
 	})
-	if stop(); !strings.Contains(told, "node n1 cannot store it") || !strings.Contains(told, "is full") {
+	stop()
+	if !strings.Contains(told, "node n1 cannot store it") || !strings.Contains(told, "is full") {
 		t.Errorf("who follows the log hears %q", told)
 	}
 	c.makeLeader("n2")
@@ -81,11 +83,13 @@ func TestTroubleYieldsOnceInAWhile(t *testing.T) {
 		t.Error("does not yield")
 	}
 	for d := 4 * time.Second; d < time.Minute; d += time.Second {
-		if fail(d); at(d) {
+		fail(d)
+		if at(d) {
 			t.Fatalf("yields again after %v", d)
 		}
 	}
-	if fail(64 * time.Second); !at(64 * time.Second) {
+	fail(64 * time.Second)
+	if !at(64 * time.Second) {
 		t.Error("does not yield a minute later")
 	}
 	if _, after := tr.recordResult(nil, now.Add(65*time.Second)); after != 65*time.Second || at(2*time.Minute) {

@@ -119,7 +119,8 @@ func (s *Service) probeBucket(ctx context.Context) {
 		} else if err == nil && failed {
 			s.Logger.Info("the bucket for files works again")
 		}
-		if failed = err != nil; retry.Sleep(ctx, max(interval, minProbeInterval)) != nil {
+		failed = err != nil
+		if retry.Sleep(ctx, max(interval, minProbeInterval)) != nil {
 			return
 		}
 	}
@@ -161,7 +162,7 @@ func (s *Service) ExplainJob(ctx context.Context, job *pb.Job) []string {
 	if s.IsLost(job.GetArtifacts().GetBundle()) {
 		return []string{"its artifacts are lost: run the job again"}
 	}
-	if s.bucket == nil || job.State == pb.JobState_JOB_STATE_SETTLED || len(spec.GetArtifacts())+len(spec.GetInputs()) == 0 && spec.GetUpload() == "" {
+	if s.bucket == nil || job.State == pb.JobState_JOB_STATE_SETTLED || (len(spec.GetArtifacts())+len(spec.GetInputs()) == 0 && spec.GetUpload() == "") {
 		return nil
 	}
 	text := s.BucketError()

@@ -14,7 +14,8 @@ func (s *Service) DeleteArtifacts(ctx context.Context, req *pb.DeleteArtifactsRe
 	var refused error
 	err := s.Store.Read(ctx, func(st *fsm.State) {
 		var j *fsm.Job
-		if j, refused = st.Job(fsm.JobID(req.Job)); refused != nil {
+		j, refused = st.Job(fsm.JobID(req.Job))
+		if refused != nil {
 			return
 		}
 		refused = c.MayDeleteArtifacts(st, j)

@@ -130,7 +130,7 @@ func (t *riskTally) addBundle(b *fsm.Bundle, holders [][]raftnode.NodeID, member
 		if has {
 			others--
 		}
-		isOnly = isOnly || others == 0 && (has || t.isAway)
+		isOnly = isOnly || (others == 0 && (has || t.isAway))
 		if others >= t.needed {
 			continue
 		}

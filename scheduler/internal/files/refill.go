@@ -75,7 +75,7 @@ func (s *Service) refillDisk(ctx context.Context) error {
 		}
 		// A node that misses one question is not down, and may be replaced as soon as this one is ready.
 		// This node's own full disk is no reason to be ready either.
-		found.isSettled = found.scarce+found.away == 0 || fruitless >= refillTries && (found.scarce == 0 || s.disk.recentFailure() == nil)
+		found.isSettled = found.scarce+found.away == 0 || (fruitless >= refillTries && (found.scarce == 0 || s.disk.recentFailure() == nil))
 		found.isStuck = len(gaps) > 0 && fruitless >= refillTries
 		s.noteShortfall(found)
 		switch {
@@ -112,7 +112,8 @@ func (s *Service) findLacking(ctx context.Context, st *fsm.State, found *shortfa
 		}
 		missing, err := s.disk.recallMissing(ctx, b)
 		hasAnswered = hasAnswered && err == nil
-		if missing = slices.DeleteFunc(missing, func(i uint32) bool { return s.disk.adoptPiece(ctx, pieceID{b, i}, former) }); len(missing) > 0 {
+		missing = slices.DeleteFunc(missing, func(i uint32) bool { return s.disk.adoptPiece(ctx, pieceID{b, i}, former) })
+		if len(missing) > 0 {
 			lacking[b] = missing
 		}
 	}
@@ -128,7 +129,8 @@ func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 		return nil, found
 	}
 	answers := s.surveyMembers(ctx, s.otherMembers())
-	if found.silent = answers.silentNames(); !hasAnswered {
+	found.silent = answers.silentNames()
+	if !hasAnswered {
 		found.silent = append(found.silent, s.Name)
 	}
 	_, majority := s.voters()
@@ -136,7 +138,8 @@ func (s *Service) findGaps(ctx context.Context) (gaps []gap, found shortfall) {
 		fewest := len(answers)
 		for _, i := range missing {
 			g := gap{pieceID: pieceID{b, i}, holders: answers.holders(pieceID{b, i}), urgency: plainGap}
-			if fewest = min(fewest, len(g.holders)); b.Kind == cacheKind {
+			fewest = min(fewest, len(g.holders))
+			if b.Kind == cacheKind {
 				g.urgency = cacheGap
 			} else if len(g.holders) < majority {
 				g.urgency = scarceGap

@@ -69,7 +69,7 @@ func (s *Service) recheckObjects(ctx context.Context) error {
 		for _, p := range s.health.listBadObjects() {
 			b, isKnown := s.Store.Copy(nil).Bundle(p.bundle.Id)
 			sum := sha256.New()
-			if !isKnown || !b.InBucket || s.bucket.downloadPiece(ctx, p, sum) == nil && bytes.Equal(sum.Sum(nil), p.record().Sha256) {
+			if !isKnown || !b.InBucket || (s.bucket.downloadPiece(ctx, p, sum) == nil && bytes.Equal(sum.Sum(nil), p.record().Sha256)) {
 				s.health.setBadObject(p, false)
 			}
 		}
@@ -79,7 +79,8 @@ func (s *Service) recheckObjects(ctx context.Context) error {
 func (h *health) setBadObject(p pieceID, isBad bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.badObjects[p.bundle.Id] = p; !isBad {
+	h.badObjects[p.bundle.Id] = p
+	if !isBad {
 		delete(h.badObjects, p.bundle.Id)
 	}
 }

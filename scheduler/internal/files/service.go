@@ -196,7 +196,7 @@ func (s *Service) awaitIndex(ctx context.Context, index uint64) error {
 // hasReason reports whether this node or another has refused something for a reason.
 func hasReason(err error, why string) bool {
 	r, ok := errors.AsType[*fsm.Refusal](err)
-	return ok && r.Kind == fsm.Kind(why) || client.Reason(err) == why
+	return (ok && r.Kind == fsm.Kind(why)) || client.Reason(err) == why
 }
 
 func refusal(kind, format string, args ...any) error {

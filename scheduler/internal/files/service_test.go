@@ -104,7 +104,8 @@ func TestScrubDropsDamagedPieces(t *testing.T) {
 	n.runInBackground(n.Run)
 	n.awaitWarning("are lost (2)")
 	for _, p := range []pieceID{good, partial} {
-		if n.scrubPiece(t.Context(), p); !n.hasFile(p) {
+		n.scrubPiece(t.Context(), p)
+		if !n.hasFile(p) {
 			t.Errorf("%s was dropped", n.disk.path(p))
 		}
 	}

@@ -61,7 +61,8 @@ func (s *slots) withdraw(r *slotRequest) {
 	select {
 	case <-r.granted:
 		s.used--
-		if s.usedBy[r.party]--; s.usedBy[r.party] == 0 {
+		s.usedBy[r.party]--
+		if s.usedBy[r.party] == 0 {
 			delete(s.usedBy, r.party)
 		}
 	default:

@@ -25,7 +25,8 @@ func (s *Service) MissingPieces(ctx context.Context, req *pb.MissingPiecesReques
 	}
 	reply, listed := &pb.MissingPiecesReply{}, 0
 	add := func(b *fsm.Bundle, missing []uint32) {
-		if listed += len(missing); len(missing) > 0 {
+		listed += len(missing)
+		if len(missing) > 0 {
 			reply.Bundles = append(reply.Bundles, &pb.MissingPieces{Bundle: b.Id, Pieces: missing})
 		}
 	}
@@ -125,7 +126,8 @@ func (s *Service) askMember(ctx context.Context, m raftnode.Member, req *pb.Miss
 		for _, b := range page.GetBundles() {
 			a.missing[b.Bundle] = b.Pieces
 		}
-		if after = page.GetNextAfter(); a.err != nil || after == "" {
+		after = page.GetNextAfter()
+		if a.err != nil || after == "" {
 			return a
 		}
 	}

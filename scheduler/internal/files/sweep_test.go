@@ -65,7 +65,8 @@ func TestSweepDeletesOnlyItsOwnObjects(t *testing.T) {
 	for range 2 {
 		testenv.Must(t, n.sweepBucket(t.Context(), &last))
 	}
-	if slices.Sort(want); !slices.Equal(n.fake.Keys(), want) {
+	slices.Sort(want)
+	if !slices.Equal(n.fake.Keys(), want) {
 		t.Errorf("the bucket has %q, want %q", n.fake.Keys(), want)
 	}
 }

@@ -141,7 +141,7 @@ func (t *term) explainRunning(j *fsm.Job) (why string, details []string) {
 		return why, details
 	}
 	m, ok := p.roster.workers[j.Worker()]
-	if !ok || m.session != nil && !m.session.silent.Load() {
+	if !ok || (m.session != nil && !m.session.silent.Load()) {
 		return why, details
 	}
 	return why, append(details, p.roster.explainDeadline(m, t.elapsed()))

@@ -12,7 +12,8 @@ func TestFeaturesKeepAJobFromOlderWorkers(t *testing.T) {
 	old := c.connect(workerHello("old", 4))
 	pulling := &pb.JobSpec{Pull: true}
 	worker, release := c.leader.Suggest("p", "ci", pulling, 0)
-	if release(false); worker != "" {
+	release(false)
+	if worker != "" {
 		t.Errorf("the job would start on %q with its submit", worker)
 	}
 	waits, plain := c.submit(pulling), c.submit(&pb.JobSpec{})

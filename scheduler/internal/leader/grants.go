@@ -174,7 +174,8 @@ func specLimits(spec []byte) (timeLimit, logLimit int64) {
 			return timeLimit, logLimit
 		}
 		spec = spec[n:]
-		if n = protowire.ConsumeFieldValue(field, kind, spec); n < 0 {
+		n = protowire.ConsumeFieldValue(field, kind, spec)
+		if n < 0 {
 			return timeLimit, logLimit
 		}
 		if kind == protowire.VarintType {

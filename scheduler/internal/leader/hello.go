@@ -84,7 +84,8 @@ func (t *term) attachSession(stream SessionStream, g registration) (*session, er
 	}
 	now := t.elapsed()
 	m := p.roster.getOrAdd(g.hello.Name, now, t.initialGrace(p, g.hello.Name))
-	if m.capability, m.revoked = g.caller.CapabilityID, false; t.isRevoked(m.capability) {
+	m.capability, m.revoked = g.caller.CapabilityID, false
+	if t.isRevoked(m.capability) {
 		t.revokeWorker(p, m)
 		return nil, capabilityRevoked(m.capability)
 	}

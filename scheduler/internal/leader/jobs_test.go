@@ -180,7 +180,7 @@ func TestExplain(t *testing.T) {
 	}
 	c.mustPropose(&pb.Command{Op: &pb.Command_UpdatePool{UpdatePool: &pb.UpdatePool{Name: "p", Config: &pb.PoolConfig{BackoffMs: 3_600_000, MaxBackoffMs: 3_600_000}}}})
 	w.finish(g.Lease, pb.OutcomeKind_OUTCOME_WORKER_ERROR)
-	if got := explain(id); !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 59m") && !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 1h") ||
+	if got := explain(id); (!strings.HasPrefix(got, "0: attempt 2 of 3 may start in 59m") && !strings.HasPrefix(got, "0: attempt 2 of 3 may start in 1h")) ||
 		!strings.Contains(got, "; attempt 1 on worker w ended: worker error") {
 		t.Error(got)
 	}

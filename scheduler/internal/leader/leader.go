@@ -186,7 +186,8 @@ func (l *Leader) AllSupport(pool string, features jobkind.Features) (all bool) {
 		if w.session == nil {
 			continue
 		}
-		if all = w.session.features.Has(features); !all {
+		all = w.session.features.Has(features)
+		if !all {
 			break
 		}
 	}

@@ -59,7 +59,8 @@ func (t *term) processBatch(b *batch) {
 	begun := time.Now()
 	b.results = t.results.takeAll(b.results)
 	var lost bool
-	if b.events, lost = t.events.Take(b.events); lost {
+	b.events, lost = t.events.Take(b.events)
+	if lost {
 		t.reloadState()
 	}
 	t.loadSubjects(b)

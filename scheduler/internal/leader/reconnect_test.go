@@ -20,7 +20,8 @@ func TestLeasesHoldWhileManyWorkersReconnect(t *testing.T) {
 		r.workers["0"].leases[1] = true
 		var c reconnectPacer
 		pools := map[string]*pool{"p": {roster: r}}
-		if c.updateWindow(pools, 0); c.window != want.window {
+		c.updateWindow(pools, 0)
+		if c.window != want.window {
 			t.Errorf("%d workers get a window of %v", workers, c.window)
 		}
 		var now time.Duration

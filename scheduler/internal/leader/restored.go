@@ -30,7 +30,8 @@ func (t *term) skipLostLeases(ctx context.Context, h *pb.WorkerHello) error {
 func (t *term) knowsLostLeases(h *pb.WorkerHello) (lost bool, err error) {
 	t.store.View(func(s *fsm.State) {
 		var r *fsm.Refusal
-		if lost, r = s.Lost(fsm.LeaseID(h.HighestLease)); r != nil {
+		lost, r = s.Lost(fsm.LeaseID(h.HighestLease))
+		if r != nil {
 			err = &fsm.Refusal{Kind: r.Kind, Message: r.Message + ": start the worker with a new --state-dir"}
 		}
 	})

@@ -199,7 +199,7 @@ func (r *roster) countSilentLeases(now time.Duration) (leases int, heard, many b
 		all += len(m.leases)
 		if r.isSilent(m, now) && !m.isExtended() {
 			leases += len(m.leases)
-			heard = heard || m.heardThisTerm && len(m.leases) > 0
+			heard = heard || (m.heardThisTerm && len(m.leases) > 0)
 		}
 	}
 	return leases, heard, leases >= 3 && leases*3 > all

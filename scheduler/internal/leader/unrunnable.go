@@ -30,7 +30,8 @@ func (l *Leader) inspectPlan(pool string, f func(*plan.Pool, []*fsm.Worker)) err
 	hasQueue := false
 	t.store.View(func(s *fsm.State) {
 		p, ok := s.Pool(pool)
-		if hasQueue = ok && p.Queued > 0; hasQueue {
+		hasQueue = ok && p.Queued > 0
+		if hasQueue {
 			workers = slices.Collect(s.Workers(pool))
 		}
 	})

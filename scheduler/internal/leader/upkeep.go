@@ -68,7 +68,7 @@ func (t *term) proposeTickIfDue() {
 	defer t.mu.Unlock()
 	t.store.View(func(s *fsm.State) { t.due, state = s.Due(), s.Now() })
 	now := t.store.Now()
-	if t.ticking || (t.due == 0 || t.due > now) && now-state < maxTickInterval.Milliseconds() {
+	if t.ticking || ((t.due == 0 || t.due > now) && now-state < maxTickInterval.Milliseconds()) {
 		return
 	}
 	t.ticking = true

@@ -37,7 +37,8 @@ func TestHistory(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got, at = append(got, found...), next; wait != nil {
+			got, at = append(got, found...), next
+			if wait != nil {
 				break
 			}
 		}

@@ -186,7 +186,8 @@ func (s *Store) WaitFor(ctx context.Context, cond func(*fsm.State) bool) error {
 	defer sub.Close()
 	for met := false; ; {
 		sub.Take(nil)
-		if s.View(func(st *fsm.State) { met = cond(st) }); met {
+		s.View(func(st *fsm.State) { met = cond(st) })
+		if met {
 			return nil
 		}
 		select {

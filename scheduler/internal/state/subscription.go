@@ -122,7 +122,8 @@ func (s *Subscription) queueEvents(events []fsm.Event) {
 		return
 	}
 	s.pending = append(s.pending, events)
-	if s.count += wanted; s.count > maxPending {
+	s.count += wanted
+	if s.count > maxPending {
 		s.pending, s.count, s.lost = nil, 0, true
 	}
 }

@@ -34,7 +34,7 @@ func TestPackRefusesLinkToFileOfAnotherUser(t *testing.T) {
 			t.Fatal(err)
 		}
 		_, err = bundle.Pack(t.Context(), root, selection, scratch, bundle.PackOptions{CheckFile: refuseOtherOwners(root)})
-		if isRefused != (err != nil) || isRefused && !strings.Contains(err.Error(), "another user") {
+		if isRefused != (err != nil) || (isRefused && !strings.Contains(err.Error(), "another user")) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

@@ -176,7 +176,8 @@ func TestSuspendedProcessWaitsLonger(t *testing.T) {
 		}
 		drop()
 		left := time.Now()
-		if <-f.cancelled; time.Since(left) != console.SuspendedLimit {
+		<-f.cancelled
+		if time.Since(left) != console.SuspendedLimit {
 			t.Errorf("cancelled after %v", time.Since(left))
 		}
 	})

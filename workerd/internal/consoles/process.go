@@ -183,7 +183,8 @@ func (p *process) hangUp(why string) {
 func (p *process) beginStop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if closeOnce(p.stopping); p.grace == nil && !p.isOver {
+	closeOnce(p.stopping)
+	if p.grace == nil && !p.isOver {
 		p.grace = time.AfterFunc(stopGrace, p.endpoint.StopWaiting)
 	}
 }

@@ -75,7 +75,7 @@ func OpenStore(dir string, limit int64, bin *trash.Bin, log hclog.Logger) (*Stor
 			continue
 		}
 		text, err := os.ReadFile(c.recordFile())
-		if err != nil || json.Unmarshal(text, &c.Record) != nil || c.Unsynced != "" && c.Unsynced != s.boot {
+		if err != nil || json.Unmarshal(text, &c.Record) != nil || (c.Unsynced != "" && c.Unsynced != s.boot) {
 			s.DiscardDir(c.Dir)
 			continue
 		}

@@ -19,7 +19,7 @@ func (s *Store) DiscardSurplus() {
 	s.DiscardCopies(s.RemoveIdle(func(c *Copy) bool {
 		rank, age := better[c.Key], time.Since(c.Used)
 		better[c.Key]++
-		return c.HasExpired() || rank >= maxCopies || age > Timeout || rank > 0 && age > spareTimeout
+		return c.HasExpired() || rank >= maxCopies || age > Timeout || (rank > 0 && age > spareTimeout)
 	})...)
 	if s.limit == 0 {
 		return

@@ -45,7 +45,7 @@ func Shortage(dir string, least int64) string {
 	switch {
 	case free < least:
 		return fmt.Sprintf("the disk of %s is nearly full: %d MiB free, at least %d MiB required", dir, free>>20, least>>20)
-	case disk.FreeInodes < inodes || least > 0 && disk.Inodes > 0 && disk.FreeInodes == 0:
+	case disk.FreeInodes < inodes || (least > 0 && disk.Inodes > 0 && disk.FreeInodes == 0):
 		return fmt.Sprintf("the disk of %s is nearly full: %d inodes free, at least %d required: remove files", dir, disk.FreeInodes, max(inodes, 1))
 	}
 	return ""

@@ -24,7 +24,7 @@ func TestShortOfInodes(t *testing.T) {
 		}
 		least := int64(st.Blocks) * st.Bsize / 1000 * 95 // for which 9 of 100 inodes are wanted, on a machine of any size
 		for i := range 99 {                              // one is the root
-			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || i > 90 && !strings.Contains(why, "inodes free, at least") {
+			if why := diskspace.Shortage(dir, least); (why != "") != (i > 90) || (i > 90 && !strings.Contains(why, "inodes free, at least")) {
 				t.Fatalf("with %d files: %q", i, why)
 			}
 			if err := os.WriteFile(filepath.Join(dir, strconv.Itoa(i)), nil, 0o600); err != nil {

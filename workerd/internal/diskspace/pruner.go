@@ -128,7 +128,7 @@ func (p *Pruner) waitForChange(ctx context.Context, running int) {
 	hasLeast := p.hasMinFree()
 	for again := time.Now().Add(repruneInterval); ctx.Err() == nil && time.Now().Before(again); {
 		_ = retry.Sleep(ctx, recheckInterval)
-		if short, _ := p.findShortage(); short == "" || p.Running() < running || !hasLeast && p.hasMinFree() {
+		if short, _ := p.findShortage(); short == "" || p.Running() < running || (!hasLeast && p.hasMinFree()) {
 			return
 		}
 	}

@@ -126,7 +126,7 @@ func TestMoveBackKeepsOrder(t *testing.T) {
 	moveBack, last := MoveBack(times, now), int64(0)
 	for _, old := range times {
 		moved := moveBack(old)
-		if moved <= last || moved > now-second || old == 5 && moved != old {
+		if moved <= last || moved > now-second || (old == 5 && moved != old) {
 			t.Errorf("%d became %d, after %d", old, moved, last)
 		}
 		last = moved
@@ -140,7 +140,8 @@ func TestTouchedSourceIsRenewedOnlyOnce(t *testing.T) {
 	}
 	caches := builtFrom(dateTree(t, builtFrom(root, s), "lock=1", "a=1"))
 	recorded, _ := caches[0].Record.findEntry(s.byName["a"].id)
-	if _, s = dateTree(t, caches, "lock=1", "a=1"); s.byName["a"].time != recorded.time || listNewer(s, caches[0]) != "" {
+	_, s = dateTree(t, caches, "lock=1", "a=1")
+	if s.byName["a"].time != recorded.time || listNewer(s, caches[0]) != "" {
 		t.Errorf("a has the time %d instead of %d; new: %q", s.byName["a"].time, recorded.time, listNewer(s, caches[0]))
 	}
 }

@@ -60,7 +60,7 @@ func (s *Sources) Record(root *os.Root) (_ Record, rewrites []int64) {
 
 func (f *source) findFate(root *os.Root, now tree.Stat) fate {
 	switch isIntact := isUntouched(f.stat, now); {
-	case isIntact && (f.lastFate == touched || f.lastFate == displaced && !f.isNew):
+	case isIntact && (f.lastFate == touched || (f.lastFate == displaced && !f.isNew)):
 		return displaced
 	case isIntact:
 		return untouched

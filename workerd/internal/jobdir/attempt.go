@@ -93,7 +93,7 @@ func (a *Area) runOnce(ctx context.Context, t executor.Task, out io.Writer, run 
 	if scanErr := t.Files.ScanWorkspace(end, out); scanErr != nil {
 		outcome, err = executor.BlameJob(nil, scanErr)
 	}
-	if attempt.hasStarted && err == nil || t.Files.IsRescuingChanges() {
+	if (attempt.hasStarted && err == nil) || t.Files.IsRescuingChanges() {
 		if foreign := attempt.tree.Foreign; foreign != nil {
 			foreign.HasFailed = hasFailed
 		}

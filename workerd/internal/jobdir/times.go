@@ -71,7 +71,7 @@ func (a *Attempt) dateSources(ctx context.Context, out io.Writer) error {
 
 // markStart notes when the program starts, if its artifacts could be mistaken for another job's files.
 func (a *Attempt) markStart(ctx context.Context) error {
-	if len(a.Task.Spec.GetArtifacts()) == 0 || !a.Task.WantsArtifacts() || a.caches == nil && !a.Task.Files.HasInputs() {
+	if len(a.Task.Spec.GetArtifacts()) == 0 || !a.Task.WantsArtifacts() || (a.caches == nil && !a.Task.Files.HasInputs()) {
 		return nil
 	}
 	now, err := filetimes.Now(a.tree.Root)

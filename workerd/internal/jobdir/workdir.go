@@ -100,7 +100,7 @@ func isAttempt(path string) bool {
 	}
 	foreign, err := attemptLayout.Foreign(path)
 	hasCheckout := isDir(filepath.Join(path, jobfiles.CheckoutName)) || isWorkspaceAttempt(path)
-	return err == nil && len(foreign) == 0 || hasCheckout && isDir(filepath.Join(path, "home"))
+	return (err == nil && len(foreign) == 0) || (hasCheckout && isDir(filepath.Join(path, "home")))
 }
 
 // isArea reports whether path is an Area with nothing but attempts.
@@ -115,7 +115,7 @@ func isArea(path string) bool {
 // isUsedArea reports whether path is an Area that a worker has certainly made. The mode alone does
 // not prove that: Docker gives it to its own directory.
 func isUsedArea(path string) bool {
-	return isArea(path) && hasTraverseOnlyMode(path) || hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt)
+	return (isArea(path) && hasTraverseOnlyMode(path)) || (hasAreaName(path) && isDir(path) && slices.ContainsFunc(listPaths(path), isAttempt))
 }
 
 // wasUsed reports whether a worker has used dir, as its mode or one of its entries proves, and

@@ -55,7 +55,7 @@ func TestWorkDirLosesOnlyAttempts(t *testing.T) {
 				must(t, os.Chmod(filepath.Join(dir, "docker"), traverseOnlyMode))
 			}
 			for range 2 {
-				if err := openWorkDir(dir); (err != nil) != c.refused || err != nil && !misconfig.Is(err) {
+				if err := openWorkDir(dir); (err != nil) != c.refused || (err != nil && !misconfig.Is(err)) {
 					t.Errorf("have %v, want refused: %t", err, c.refused)
 				}
 			}

@@ -126,7 +126,7 @@ func (x *Artifacts) Upload(ctx context.Context, log io.Writer) error {
 			return newFailure("the artifacts were not stored: %s", client.Message(err))
 		case !isOutage(err):
 			faults++
-			if faults == maxUploadFaults || client.Refused(err) && why != reason.Expired {
+			if faults == maxUploadFaults || (client.Refused(err) && why != reason.Expired) {
 				return fmt.Errorf("store the artifacts: %s", client.Message(err))
 			}
 		case !hasTold:

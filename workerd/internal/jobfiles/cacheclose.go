@@ -149,7 +149,7 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		return nil
 	}
 	lacksRecord := len(o.sources) == 0 && own.Command != ""
-	sharingCostsWork := isForeign && o.hasBuilt() || wasSlowed && (isForeign || lacksRecord)
+	sharingCostsWork := (isForeign && o.hasBuilt()) || (wasSlowed && (isForeign || lacksRecord))
 	canFork := hasOutputs && sources != nil && len(o.names) > 2 && own.Key.Name == o.usualName()
 	mustFork := sharingCostsWork && canFork
 	if mustFork {
@@ -157,8 +157,8 @@ func (c *Caches) updateRecord(o *openCache, sources filetimes.Record, rewrites [
 		o.isChanged = true
 	}
 	hasOthersOutputs := isForeign && hasOutputs && !mustFork // which need the record that they have
-	if o.hasBuilt() || sources != nil && !hasOthersOutputs {
-		o.isChanged = o.isChanged || len(o.sources) == 0 && hasOutputs // other workers need the record
+	if o.hasBuilt() || (sources != nil && !hasOthersOutputs) {
+		o.isChanged = o.isChanged || (len(o.sources) == 0 && hasOutputs) // other workers need the record
 		o.sources, own.Project, own.RewrittenBy = sources, a.describeBuild(c.place), ""
 		for _, at := range rewrites {
 			if first := own.Contents.FirstWrite; first != 0 && first < at && at <= own.Contents.NewestOutput {

@@ -73,7 +73,7 @@ func (a *Attempt) OpenCaches(ctx context.Context, place Place, log io.Writer) (*
 			a.cacheDirs = append(a.cacheDirs, p.path)
 		}
 		// A kept checkout still has its own. In a copy of one, outputs from other sources would pass for new.
-		if a.kept == nil && !a.hasKeptCopy || p.inCheckout == "" {
+		if (a.kept == nil && !a.hasKeptCopy) || p.inCheckout == "" {
 			paths = append(paths, p)
 		}
 	}

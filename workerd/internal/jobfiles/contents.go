@@ -51,7 +51,7 @@ func walkCache(dir string, p cachePath, visit func(dir tree.Dir, name string, st
 	}
 	deliberate := time.Now().Add(deliberateLead).UnixNano()
 	return tree.Walk(root, func(dir tree.Dir, name string, stat tree.Stat) error {
-		isInStore := store == "." || store != "" && isWithin(name, store)
+		isInStore := store == "." || (store != "" && isWithin(name, store))
 		if p.inCheckout != "" {
 			return visit(dir, name, stat, !isInStore && stat.Modified != emptyCacheTime.UnixNano())
 		}

@@ -102,7 +102,10 @@ func (a *Attempt) UnpackInputs(ctx context.Context, into Tree, owner *bundle.Own
 			}
 			if a.HasCaches() {
 				sources.Add(source)
-			} else if sources.Remove(source.Name); e.ModTime.Before(time.Now()) {
+				continue
+			}
+			sources.Remove(source.Name)
+			if e.ModTime.Before(time.Now()) {
 				newest = max(newest, source.Order)
 			}
 		}
@@ -168,7 +171,7 @@ func (a *Attempt) readAllNeeded(ctx context.Context, ids []string, what string, 
 				return newFailure("could not get %s: %s", what, client.Message(err))
 			case isOutage(err):
 				return &outage.Error{Service: "the cluster's file store", Err: errors.New(client.Message(err))}
-			case isFromCluster(err) && status.Code(err) != codes.DataLoss || isMachineFault(err):
+			case (isFromCluster(err) && status.Code(err) != codes.DataLoss) || isMachineFault(err):
 				return fmt.Errorf("download %s: %s", what, client.Message(err))
 			default:
 				return newFailure("could not unpack %s: %v", what, client.Message(err))

@@ -36,7 +36,7 @@ func (a *Attempt) removeForeign(from Tree, root *os.Root, s *bundle.Selection, h
 		switch {
 		case e.Type == bundle.Dir:
 		case e.Type == bundle.HardLink && !removed[e.Link]:
-		case e.Type == bundle.HardLink || from.Foreign.Caches.holdsName(name) && (hasFailed && isUnchanged(root, e.Name, started) || isOldReport()):
+		case e.Type == bundle.HardLink || (from.Foreign.Caches.holdsName(name) && ((hasFailed && isUnchanged(root, e.Name, started)) || isOldReport())):
 			cached, removed[e.Name] = append(cached, e.Name), true
 		case hasFailed && a.inputFiles[name] && isOldReport():
 			reports, removed[e.Name] = append(reports, e.Name), true

@@ -105,7 +105,7 @@ func (c *Caches) listOffers(ctx context.Context, o *openCache) (offers []offer) 
 		offers = append(offers, saved)
 	}
 	for _, other := range c.listReadable(ctx, o) {
-		if own == nil || other.lease > cmp.Or(own.ReadFrom, own.NewestLease()) && (other.bytes <= smallCacheBytes || time.Since(own.Made) > resaveInterval) {
+		if own == nil || (other.lease > cmp.Or(own.ReadFrom, own.NewestLease()) && (other.bytes <= smallCacheBytes || time.Since(own.Made) > resaveInterval)) {
 			offers = append(offers, other)
 		}
 	}

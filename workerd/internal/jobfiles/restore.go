@@ -91,7 +91,7 @@ func (a *Attempt) findFirstSaved(ctx context.Context, scope string, names []stri
 		return nil, nil
 	}
 	a.mu.Lock()
-	isHopeless := a.isUnreachable || isWarm && a.isSlow
+	isHopeless := a.isUnreachable || (isWarm && a.isSlow)
 	a.mu.Unlock()
 	if isHopeless {
 		return nil, errUnreachable

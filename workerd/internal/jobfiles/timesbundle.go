@@ -24,7 +24,7 @@ func (a *Attempt) unpackSingleBundle(ctx context.Context, dir string, sources *f
 		options.Digested = digests.addDigest
 	}
 	entries, err := a.unpackNeeded(ctx, a.grant.Files.Source, "the uploaded directory", Tree{Root: dir}, options, log)
-	if err != nil || !a.HasCaches() && len(details.TimeSteps) == 0 {
+	if err != nil || (!a.HasCaches() && len(details.TimeSteps) == 0) {
 		return err
 	}
 	a.project = details.Project

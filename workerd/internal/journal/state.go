@@ -33,7 +33,7 @@ func newState() *state {
 // belongs earlier in a lease's life is ignored.
 func (s *state) applyRecord(r record) {
 	s.highest = max(s.highest, r.lease)
-	if hasLease(s.settled, r.lease) && r.kind != kindFloor || hasLease(s.results, r.lease) && r.kind == kindSeen {
+	if (hasLease(s.settled, r.lease) && r.kind != kindFloor) || (hasLease(s.results, r.lease) && r.kind == kindSeen) {
 		return
 	}
 	switch r.kind {

@@ -56,7 +56,8 @@ func (w *Writer) addWithLines(v []byte) {
 	w.addValue(whole)
 	w.addValue(bytes.ReplaceAll(whole, []byte("\n"), []byte("\r\n"))) // as a terminal shows it
 	for line := range bytes.Lines(v) {
-		if line = bytes.TrimSpace(line); len(line) >= MinLine {
+		line = bytes.TrimSpace(line)
+		if len(line) >= MinLine {
 			w.addValue(line)
 		}
 	}

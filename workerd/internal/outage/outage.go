@@ -84,7 +84,8 @@ func (w Waiter) Do(ctx context.Context, log io.Writer, try func(context.Context)
 			return err
 		}
 		if dns, ok := errors.AsType[*net.DNSError](away); ok && dns.IsNotFound && !w.Known {
-			if unnamed++; unnamed == maxFailedLookups {
+			unnamed++
+			if unnamed == maxFailedLookups {
 				return &NoHostError{dns.Name}
 			}
 		}

@@ -65,7 +65,8 @@ func TestDoResetsLimitAfterLongTry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		err := Waiter{}.Do(t.Context(), io.Discard, func(context.Context) error {
-			if tries++; tries == 4 {
+			tries++
+			if tries == 4 {
 				return nil
 			}
 			if tries > 1 {

@@ -17,7 +17,7 @@ type Policy struct {
 
 // IsPrivate reports whether a job that asks for the named network gets a private one.
 func (p Policy) IsPrivate(asked string) bool {
-	return asked == spec.PrivateNetwork || asked == spec.HostNetwork && p.ReplacesHost
+	return asked == spec.PrivateNetwork || (asked == spec.HostNetwork && p.ReplacesHost)
 }
 
 // ReplacedNote is the line in the log of a job that does not get the host's network.

@@ -122,7 +122,7 @@ func listWorkerRanges() (ranges []netip.Prefix, err error) {
 	}
 	allTables := &netlink.Route{Table: unix.RT_TABLE_UNSPEC}
 	err = netlink.RouteListFilteredIter(netlink.FAMILY_V4, allTables, netlink.RT_FILTER_TABLE, func(route netlink.Route) bool {
-		if route.Table == unix.RT_TABLE_LOCAL || route.Scope == netlink.SCOPE_LINK && slices.Contains(bridges, route.LinkIndex) {
+		if route.Table == unix.RT_TABLE_LOCAL || (route.Scope == netlink.SCOPE_LINK && slices.Contains(bridges, route.LinkIndex)) {
 			if p, err := netip.ParsePrefix(route.Dst.String()); err == nil {
 				ranges = append(ranges, p)
 			}

@@ -77,7 +77,8 @@ func (t *Tail) Write(p []byte) (int, error) {
 	if excess := len(t.text) - maxTail; excess > 0 {
 		// Begin at a line if possible: the rest of one could hold a part of a secret, which is not masked.
 		_, rest, _ := bytes.Cut(t.text[excess-1:], []byte("\n"))
-		if t.text = t.text[excess:]; len(rest) > 0 {
+		t.text = t.text[excess:]
+		if len(rest) > 0 {
 			t.text = rest
 		}
 	}

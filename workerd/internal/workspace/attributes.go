@@ -43,15 +43,15 @@ func (c *converter) convertFile(name string) (content []byte, ok bool) {
 	if text == "" {
 		text = values["crlf"]
 	}
-	isText := text == "true" || text == "input" || text == "" && values["eol"] != ""
-	mayBeText := text == "auto" || text == "" && c.convertsAll
+	isText := text == "true" || text == "input" || (text == "" && values["eol"] != "")
+	mayBeText := text == "auto" || (text == "" && c.convertsAll)
 	hasID := values["ident"] == "true"
 	if !isText && !mayBeText && !hasID {
 		return nil, false
 	}
 	content, err := c.read(name)
 	withLF := bytes.ReplaceAll(content, []byte("\r\n"), []byte("\n"))
-	if isText || mayBeText && !bytes.ContainsAny(withLF, "\r\x00") {
+	if isText || (mayBeText && !bytes.ContainsAny(withLF, "\r\x00")) {
 		content = withLF
 	}
 	if hasID {

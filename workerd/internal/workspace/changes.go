@@ -77,11 +77,11 @@ func (u *Update) EndJob(root *os.Root, clockDir string) (*Changes, error) {
 		if name := cmp.Or(old, f).Name; tree.IsInGit(name) {
 			u.IsIndexStale = true
 			changes.HasMovedHead = changes.HasMovedHead || isMoveOfHead(root, u.files, name)
-			changes.HasLackedObject = changes.HasLackedObject || old == nil && isMarkOfLackedObject(name)
+			changes.HasLackedObject = changes.HasLackedObject || (old == nil && isMarkOfLackedObject(name))
 			commits.addChange(old, f)
 			continue
 		}
-		hasLostContent = hasLostContent || old != nil && old.Size > 0 && (f == nil || f.Size < old.Size)
+		hasLostContent = hasLostContent || (old != nil && old.Size > 0 && (f == nil || f.Size < old.Size))
 		u.Departed.noteDeparture(old, f)
 		if old != nil && (f == nil || f.Type != old.Type) {
 			changes.Removed = append(changes.Removed, old.Name)
@@ -170,7 +170,7 @@ func (r *Record) Refresh(root *os.Root) error {
 		if !isSame && isIgnoreFile(name) {
 			return fmt.Errorf("%s has changed, so outputs cannot be told from strays", name)
 		}
-		if !isSame || f.Type != tree.Directory && f.Stamp != old.Stamp {
+		if !isSame || (f.Type != tree.Directory && f.Stamp != old.Stamp) {
 			r.IsIndexStale = true
 		}
 	}

@@ -88,7 +88,7 @@ func (g gitChanges) addChange(old, f *tree.File) {
 		c.packs = append(c.packs, f)
 	case !strings.HasPrefix(name, "objects/"):
 		c.refs = append(c.refs, f)
-		c.isNew = c.isNew || old == nil && name == "HEAD"
+		c.isNew = c.isNew || (old == nil && name == "HEAD")
 	}
 }
 

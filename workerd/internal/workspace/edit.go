@@ -108,7 +108,7 @@ func (e *editor) isOnDisk(name string, f *tree.File) bool {
 	switch {
 	case err != nil || f == nil:
 		return tree.IsGone(err) && f == nil
-	case tree.TypeOf(stat.Mode) != f.Type || f.Type == tree.Regular && stat.Size != f.Size:
+	case tree.TypeOf(stat.Mode) != f.Type || (f.Type == tree.Regular && stat.Size != f.Size):
 		return false
 	case f.Type == tree.Directory || stat.Stamp() == f.Stamp:
 		return true
@@ -237,7 +237,7 @@ func (e *editor) hasParent(name string) bool {
 		return f.Type == tree.Directory
 	}
 	f := tree.Find(e.files, dir)
-	return dir == "." || f != nil && f.Type == tree.Directory
+	return dir == "." || (f != nil && f.Type == tree.Directory)
 }
 
 func (e *editor) replaceEntry(old, f *tree.File, t int64) error {

@@ -61,7 +61,7 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 	hasLeavers, mayRevealHidden := false, false
 	for _, f := range tree.Diff(last.files, upload.Files) {
 		hasLeavers = hasLeavers || f == nil
-		mayRevealHidden = mayRevealHidden || len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f)
+		mayRevealHidden = mayRevealHidden || (len(last.Hidden) > 0 && f != nil && decidesWhatBelongs(f))
 	}
 	if err := p.readReport(ctx, hasLeavers || mayRevealHidden); err != nil {
 		return nil, err
@@ -71,7 +71,7 @@ func makePlan(ctx context.Context, root *os.Root, last *Record, upload *layers.T
 		return nil, err
 	}
 	hasNewRules := slices.ContainsFunc(p.written, decidesWhatBelongs) || slices.ContainsFunc(leaving, decidesWhatBelongs)
-	if len(leaving) > 0 || hasNewRules && len(last.Hidden) > 0 {
+	if len(leaving) > 0 || (hasNewRules && len(last.Hidden) > 0) {
 		if err := p.openViews(ctx, readFromDisk(root)); err != nil {
 			return nil, err
 		}
@@ -329,13 +329,13 @@ func (p *planner) planRemoval(old *tree.File) {
 		p.clearedDirs = append(p.clearedDirs, old.Name)
 	}
 	sent := tree.Find(p.upload.Files, old.Name)
-	if old.Layer != noLayer || sent == nil || old.Type != tree.Directory && sent.Type != tree.Directory {
+	if old.Layer != noLayer || sent == nil || (old.Type != tree.Directory && sent.Type != tree.Directory) {
 		return
 	}
 	// A refused change cannot stay where the upload has a directory, or a file above it. Then it is lost.
 	for _, f := range slices.Concat([]tree.File{*old}, tree.Below(p.last.files, old.Name)) {
 		_, isRefused := p.refused[f.Name]
-		p.hasLostChanges = p.hasLostChanges || isRefused && f.Flags&byLastCommand != 0
+		p.hasLostChanges = p.hasLostChanges || (isRefused && f.Flags&byLastCommand != 0)
 	}
 }
 

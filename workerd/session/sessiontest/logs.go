@@ -43,7 +43,7 @@ func (l *Logs) applyMessage(up *pb.LogUp) (acks []*pb.LogAck) {
 			l.bytes[c.Lease] = append(l.bytes[c.Lease], chunkData(c)...)
 		}
 		size := int64(len(l.bytes[c.Lease]))
-		l.complete[c.Lease] = l.complete[c.Lease] || c.End != nil && c.End.Bytes == size
+		l.complete[c.Lease] = l.complete[c.Lease] || (c.End != nil && c.End.Bytes == size)
 		acks = append(acks, &pb.LogAck{Lease: c.Lease, Want: size, Sealed: l.complete[c.Lease]})
 	}
 	return acks

@@ -38,7 +38,7 @@ func TestCheckKind(t *testing.T) {
 	for kind, want := range map[string]string{
 		"docker": "", "obuilder": "", "custom:day10": "", "day10": "or custom:day10", "custom": "or custom:KIND", "custom:*": "list each custom kind",
 	} {
-		if err := CheckKind(kind); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := CheckKind(kind); (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {
 			t.Errorf("%s: %v, want %q", kind, err, want)
 		}
 	}

@@ -106,7 +106,8 @@ func (m *Message) setError(err error) {
 
 // chargeBudget deducts words from the read budget and reports whether the budget covered them.
 func (m *Message) chargeBudget(words int) bool {
-	if m.readBudget -= max(words, 1); m.readBudget < 0 {
+	m.readBudget -= max(words, 1)
+	if m.readBudget < 0 {
 		m.setError(errAmplification)
 	}
 	return m.readBudget >= 0
@@ -195,7 +196,8 @@ func (m *Message) followNearPointer(value uint64, segment, base, depth int) Poin
 		p.kind, p.data, p.pointers = kindStruct, int(uint16(value>>32))*wordSize, int(uint16(value>>48))
 		words = p.data/wordSize + p.pointers
 	case 1:
-		if words = m.readListShape(&p, int(value>>32)&7, int(value>>35)); words < 0 {
+		words = m.readListShape(&p, int(value>>32)&7, int(value>>35))
+		if words < 0 {
 			return Pointer{}
 		}
 	default:
@@ -238,7 +240,7 @@ func (m *Message) readListShape(p *Pointer, size, count int) int {
 		p.at += wordSize
 		p.count, p.data, p.pointers = int(uint32(tag)>>2), int(uint16(tag>>32))*wordSize, int(uint16(tag>>48))
 		each := p.data/wordSize + p.pointers
-		if tag&3 != 0 || p.count*each > count || each == 0 && !m.chargeBudget(p.count*wordSize) {
+		if tag&3 != 0 || p.count*each > count || (each == 0 && !m.chargeBudget(p.count*wordSize)) {
 			m.setError(errors.New("invalid list of structs"))
 			return -1
 		}

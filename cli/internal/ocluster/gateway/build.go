@@ -109,7 +109,8 @@ func (b *build) retain() {
 func (b *build) release(lost error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.holders--; b.holders > 0 {
+	b.holders--
+	if b.holders > 0 {
 		return
 	}
 	g := b.account.gateway
@@ -163,7 +164,8 @@ func (g *Gateway) takeOrphan(b *build) bool {
 	if i < 0 {
 		return false
 	}
-	if g.orphans[b.digest] = slices.Delete(g.orphans[b.digest], i, i+1); len(g.orphans[b.digest]) == 0 {
+	g.orphans[b.digest] = slices.Delete(g.orphans[b.digest], i, i+1)
+	if len(g.orphans[b.digest]) == 0 {
 		delete(g.orphans, b.digest)
 	}
 	return true

@@ -212,7 +212,8 @@ func (a *account) retain() *account {
 func (a *account) release() {
 	a.gateway.mu.Lock()
 	defer a.gateway.mu.Unlock()
-	if a.users--; a.users == 0 {
+	a.users--
+	if a.users == 0 {
 		delete(a.gateway.accounts, a.id)
 		if err := a.client.Close(); err != nil {
 			a.gateway.log.Warn("could not close a client of the cluster", "error", err)

@@ -31,7 +31,7 @@ var errBuildLost = errors.New("the build lost its worker")
 func (b *build) applyJobEvent(ctx context.Context, j *pb.Job) error {
 	if b.account.gateway.FailLostBuilds {
 		for i, a := range j.GetAttempts() {
-			if a.Outcome == nil || isFinished(j) && i == len(j.Attempts)-1 {
+			if a.Outcome == nil || (isFinished(j) && i == len(j.Attempts)-1) {
 				break
 			}
 			switch withheld, err := b.withholdOutput(ctx, a.Number); {

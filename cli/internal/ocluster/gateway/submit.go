@@ -112,7 +112,7 @@ func (a *account) submitWithRequestKey(ctx context.Context, d *jobRequest, of di
 		if err != nil {
 			return 0, err
 		}
-		if !isFinished(j) && !j.CancelRequested || j.SubmittedMs >= own {
+		if (!isFinished(j) && !j.CancelRequested) || j.SubmittedMs >= own {
 			return j.Id, nil
 		}
 	}

@@ -73,7 +73,7 @@ func openReadOnly(file string) (*sql.DB, error) {
 		return nil, err
 	}
 	how := "mode=ro"
-	if log, err := os.Stat(path + "-wal"); errors.Is(err, os.ErrNotExist) || err == nil && log.Size() == 0 {
+	if log, err := os.Stat(path + "-wal"); errors.Is(err, os.ErrNotExist) || (err == nil && log.Size() == 0) {
 		how = "immutable=1" // SQLite then writes no files beside it
 	}
 	return sql.Open("sqlite", (&url.URL{Scheme: "file", Path: path, RawQuery: how}).String())

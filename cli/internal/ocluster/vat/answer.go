@@ -112,7 +112,8 @@ func (c *Conn) handleCall(m *capnp.Message, s capnp.Struct) error {
 		c.deliverPipelined(on, p)
 		return nil
 	}
-	if c.pipelinedBytes += p.size; c.pipelinedBytes > maxPipelinedBytes {
+	c.pipelinedBytes += p.size
+	if c.pipelinedBytes > maxPipelinedBytes {
 		return fmt.Errorf("calls of %d bytes wait for the answers to others; the limit is %d", c.pipelinedBytes, maxPipelinedBytes)
 	}
 	a.dependsOn = on

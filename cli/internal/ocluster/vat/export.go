@@ -53,7 +53,8 @@ func (c *Conn) releaseExport(id, count uint32) error {
 	if h == nil || count > h.count {
 		return fmt.Errorf("the peer released more references to object %d than it held", id)
 	}
-	if h.count -= count; h.count == 0 {
+	h.count -= count
+	if h.count == 0 {
 		delete(c.exports, id)
 	}
 	c.releaseIfUnused(h)

@@ -60,7 +60,8 @@ func (c *Conn) releaseRef(r *Ref) {
 	}
 	r.released = true
 	i := c.imports[r.id]
-	if i.refs--; i.refs > 0 {
+	i.refs--
+	if i.refs > 0 {
 		return
 	}
 	delete(c.imports, r.id)

@@ -43,9 +43,10 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 	count = min(count, MaxLines)
 	style, number, spans, text := start.style, start.lines, 0, 0
 	err = g.forEachLine(ctx, start.offset, readAhead, func(line []byte, offset int64, cut bool) bool {
-		if number++; number >= from && number <= known.lineCount() {
+		number++
+		if number >= from && number <= known.lineCount() {
 			shown := g.renderLine(&known, number, line, style)
-			shown.Cut, shown.At = shown.Cut || cut && !shown.Hidden, known.timeAt(offset)/1000
+			shown.Cut, shown.At = shown.Cut || (cut && !shown.Hidden), known.timeAt(offset)/1000
 			lines = append(lines, shown)
 			spans += len(shown.Spans)
 			for _, s := range shown.Spans {
@@ -61,7 +62,7 @@ func (g *Log) Lines(ctx context.Context, from, count int) (lines []Line, err err
 func (g *Log) renderLine(known *index, number int, text []byte, style term.Style) Line {
 	step := known.stepAt(number)
 	text, hidden := g.shownText(number, text)
-	if hidden && step.Kind == "" || step.Kind == End {
+	if (hidden && step.Kind == "") || step.Kind == End {
 		return Line{Number: number, Hidden: true}
 	}
 	if hidden || step.untitled { // the step needs its heading
@@ -90,7 +91,8 @@ func (g *Log) LastLines(ctx context.Context, count int) (lines []Line, err error
 		if len(text) == 0 {
 			whole = d.Offset == 0
 		}
-		if text = append(text, d.Data...); len(text) >= endBytes {
+		text = append(text, d.Data...)
+		if len(text) >= endBytes {
 			return errStop
 		}
 		return nil
@@ -181,7 +183,8 @@ func (g *Log) Find(ctx context.Context, text string) (found []int, more bool, er
 		}
 		low = appendLower(low[:0], line)
 		if bytes.Contains(low, wanted) {
-			if more = len(found) == maxFound; more {
+			more = len(found) == maxFound
+			if more {
 				return false
 			}
 			found = append(found, number)

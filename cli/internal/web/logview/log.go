@@ -122,7 +122,8 @@ func (g *Log) followSource(ctx context.Context) {
 
 // setComplete records whether the log is complete. If so, its last block moves to the cache.
 func (g *Log) setComplete(complete bool) {
-	if g.complete = complete; complete && len(g.last) > 0 {
+	g.complete = complete
+	if complete && len(g.last) > 0 {
 		g.owner.cache.put(blockKey{g, g.index.size / blockSize}, g.last)
 		g.last = nil
 	}
@@ -217,7 +218,8 @@ func (g *Log) fetchBlocks(first, count int64) ([]byte, error) {
 			last = append(last, data[:part]...)
 			data = data[part:]
 			if len(last) == blockSize {
-				if keep(); n == first+count {
+				keep()
+				if n == first+count {
 					return errStop
 				}
 			}

@@ -90,7 +90,8 @@ func (g *Log) Release() {
 	l := g.owner
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if g.viewers--; g.viewers == 0 {
+	g.viewers--
+	if g.viewers == 0 {
 		g.idleTimer = time.AfterFunc(idleTimeout, g.retireIfIdle)
 	}
 }

@@ -58,7 +58,8 @@ func readOrCreateKey(file string) ([]byte, error) {
 			secret, err = smallfile.Read(file)
 		}
 	}
-	if secret = bytes.TrimSpace(secret); err == nil && len(secret) < minKeyBytes {
+	secret = bytes.TrimSpace(secret)
+	if err == nil && len(secret) < minKeyBytes {
 		err = ErrShortKey
 	}
 	return secret, err

@@ -23,7 +23,7 @@ func openKeeper(t *testing.T, file, site string) *Keeper {
 func TestCookieIsValidOnlyForItsKeySiteAndTime(t *testing.T) {
 	file, now := filepath.Join(t.TempDir(), "new", "key"), time.Now()
 	cookie := openKeeper(t, file, "a").Seal(SignIn{ID: "1", Secret: "token"}, now)
-	if info, err := os.Stat(file); err != nil || info.Mode().Perm() != 0o600 && runtime.GOOS != "windows" {
+	if info, err := os.Stat(file); err != nil || (info.Mode().Perm() != 0o600 && runtime.GOOS != "windows") {
 		t.Errorf("the key file: %v, %v", info, err)
 	}
 	k := openKeeper(t, file, "a")

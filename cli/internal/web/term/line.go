@@ -97,7 +97,7 @@ func (w *writer) putRune(r rune) {
 			}
 			w.setCell(' ')
 		}
-	case r < ' ' || r == 0x7f || r >= 0x80 && r < 0xa0:
+	case r < ' ' || r == 0x7f || (r >= 0x80 && r < 0xa0):
 	case reordersText(r):
 		w.setCell(unicode.ReplacementChar)
 	default:
@@ -108,7 +108,7 @@ func (w *writer) putRune(r rune) {
 // reordersText reports whether r changes the display order of other characters, which can disguise text. Line
 // and paragraph separators count too, because a line must stay one line.
 func reordersText(r rune) bool {
-	return r >= 0x202a && r <= 0x202e || r >= 0x2066 && r <= 0x2069 || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
+	return (r >= 0x202a && r <= 0x202e) || (r >= 0x2066 && r <= 0x2069) || r == 0x200e || r == 0x200f || r == 0x061c || r == 0x2028 || r == 0x2029
 }
 
 // Sanitize replaces the characters in untrusted text that could reorder or hide the rest.
@@ -183,7 +183,8 @@ func (w *writer) toSpans() (all []Span) {
 
 // Text returns the visible text of a line, without styles.
 func Text(line []byte) []byte {
-	if line = trimEnd(line); isPlainASCII(line) {
+	line = trimEnd(line)
+	if isPlainASCII(line) {
 		return slices.Clone(line)
 	}
 	var w writer

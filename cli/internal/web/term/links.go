@@ -33,7 +33,8 @@ func WithLinks(spans []Span) []Span {
 		}
 		var from, to int
 		spans, from = splitSpans(spans, m[0])
-		if spans, to = splitSpans(spans, m[0]+len(link)); to-from > maxURLSpans {
+		spans, to = splitSpans(spans, m[0]+len(link))
+		if to-from > maxURLSpans {
 			continue
 		}
 		for i := from; i < to; i++ {

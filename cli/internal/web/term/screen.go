@@ -58,7 +58,8 @@ func (s *Screen) Add(part []byte) {
 func mayMoveVertically(line []byte) bool {
 	for {
 		_, rest, found := bytes.Cut(line, []byte{escape})
-		if line = bytes.TrimLeft(rest, "[0123456789;"); !found || len(line) == 0 || line[0] != 'm' && line[0] != 'K' {
+		line = bytes.TrimLeft(rest, "[0123456789;")
+		if !found || len(line) == 0 || (line[0] != 'm' && line[0] != 'K') {
 			return found
 		}
 	}
@@ -100,7 +101,8 @@ func (s *Screen) applyMoves() {
 // eraseBelow removes the rows below the cursor, and its own unless that is to be kept.
 func (s *Screen) eraseBelow(keepOwn bool) {
 	first := len(s.rows) - s.above
-	if s.above = 0; keepOwn {
+	s.above = 0
+	if keepOwn {
 		first, s.above = first+1, 1
 	}
 	for _, line := range s.rows[first:] {
@@ -124,7 +126,8 @@ func (s *Screen) drawPiece(piece []byte) {
 		s.appendRow(s.number + 1)
 		s.placed, s.above = true, 1
 	}
-	if s.split = s.split || hasText; s.above == 0 {
+	s.split = s.split || hasText
+	if s.above == 0 {
 		return
 	}
 	if line := s.rows[len(s.rows)-s.above]; hasText {
@@ -180,7 +183,8 @@ func (s *Screen) setHidden(line int, hidden bool) {
 	for len(s.hidden) <= line/64 {
 		s.hidden = append(s.hidden, 0)
 	}
-	if s.hidden[line/64] &^= 1 << (line % 64); hidden {
+	s.hidden[line/64] &^= 1 << (line % 64)
+	if hidden {
 		s.hidden[line/64] |= 1 << (line % 64)
 	}
 	if old, ok := s.replacements[line]; ok {
@@ -196,7 +200,8 @@ func (s *Screen) setHidden(line int, hidden bool) {
 }
 
 func (s *Screen) replaceLine(line int, text []byte) {
-	if s.setHidden(line, false); s.replaced+len(text) > maxReplacement {
+	s.setHidden(line, false)
+	if s.replaced+len(text) > maxReplacement {
 		return
 	}
 	if s.replacements == nil {

@@ -73,7 +73,8 @@ func TestLinks(t *testing.T) {
 		var links []string
 		text := ""
 		for _, s := range WithLinks(spans) {
-			if text += s.Text; s.Link != "" {
+			text += s.Text
+			if s.Link != "" {
 				links = append(links, s.Link)
 			}
 		}

@@ -78,7 +78,8 @@ func FuzzLine(f *testing.F) {
 				t.Errorf("%q has bytes that are not UTF-8", s.Text)
 			}
 			for _, r := range s.Text {
-				if columns++; unicode.IsControl(r) || reordersText(r) {
+				columns++
+				if unicode.IsControl(r) || reordersText(r) {
 					t.Errorf("%q has %U", s.Text, r)
 				}
 			}

@@ -125,7 +125,7 @@ func (d *draft) Commit() error {
 func (d *draft) linkIfUnchanged(path string, before stamp) error {
 	file := filepath.Join(d.fs, path)
 	now, err := stampOf(file)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || err == nil && now != before {
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) || errors.Is(err, syscall.ELOOP) || (err == nil && now != before) {
 		return nil
 	}
 	if err != nil {

@@ -162,7 +162,7 @@ func (e *Engine) lastResolved(tag string) (id string, last result) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for other, x := range e.index.entries {
-		if x.hasTag(other, tag) && (id == "" || last.Outdated && !x.Outdated || last.Outdated == x.Outdated && x.resolvedAt().After(last.resolvedAt())) {
+		if x.hasTag(other, tag) && (id == "" || (last.Outdated && !x.Outdated) || (last.Outdated == x.Outdated && x.resolvedAt().After(last.resolvedAt()))) {
 			id, last = other, x.result
 		}
 	}
@@ -197,7 +197,8 @@ func (e *Engine) moveTag(tag, current string, at time.Time) error {
 	}
 	for _, id := range images {
 		x := e.index.entries[id]
-		if x.Outdated = id != current; !x.Outdated {
+		x.Outdated = id != current
+		if !x.Outdated {
 			x.Resolved = at
 		}
 		if err := e.index.rewriteResult(id); err != nil {

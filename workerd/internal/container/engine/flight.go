@@ -251,7 +251,8 @@ func (e *Engine) inspectFailedTree(f *flight, inspect func(dir string)) error {
 	}
 	e.mu.Lock()
 	tree = nil
-	if f.inspectors--; f.inspectors == 0 {
+	f.inspectors--
+	if f.inspectors == 0 {
 		tree, f.failedTree = f.failedTree, nil
 	}
 	e.mu.Unlock()

@@ -133,7 +133,7 @@ func FuzzLayers(f *testing.F) {
 		for _, l := range layers {
 			fits = fits && want.apply(l)
 		}
-		if got := treeIn(t, root); fits != (err == nil) || fits && !maps.Equal(got, want) {
+		if got := treeIn(t, root); fits != (err == nil) || (fits && !maps.Equal(got, want)) {
 			t.Errorf("%v\nthe tree is %q\nand should be %q, %v", layers, got, want, err)
 		}
 	})

@@ -171,7 +171,8 @@ func (k *keptDownload) Close() error {
 	}
 	defer k.release()
 	isComplete := errors.Join(k.writeErr, k.partial.Close()) == nil && k.offset == k.size && errors.Is(k.verifyDigest(), io.EOF)
-	if k.partial = nil; isComplete && os.Rename(k.file+partialSuffix, k.file) == nil {
+	k.partial = nil
+	if isComplete && os.Rename(k.file+partialSuffix, k.file) == nil {
 		_ = k.cache.removeOldest(func(_ fs.FileInfo, total int64) bool { return total > k.cache.limit })
 	} else {
 		_ = os.Remove(k.file + partialSuffix)

@@ -30,7 +30,7 @@ func ParseMirror(text string) (Mirror, error) {
 	}
 	registry, address, _ := strings.Cut(text, "=")
 	u, err := url.Parse(address)
-	if err != nil || registry == "" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || registry == "" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" || (u.Scheme != "http" && u.Scheme != "https") {
 		return Mirror{}, fmt.Errorf("registry mirror %q: write REGISTRY=URL, as in docker.io=https://mirror.example.org", text)
 	}
 	if registry == name.DefaultRegistry || registry == "registry-1.docker.io" {

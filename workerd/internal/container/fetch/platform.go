@@ -54,7 +54,7 @@ func bestForPlatform(all []v1.Descriptor) (best []v1.Descriptor) {
 	least := 0
 	for _, d := range all {
 		switch l := platformRank(d.Platform); {
-		case l == 0 || least > 0 && l > least:
+		case l == 0 || (least > 0 && l > least):
 		case l == least:
 			best = append(best, d)
 		default:

@@ -47,7 +47,7 @@ func (t redirectTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	first := r
 	for range maxRedirects {
 		answer, err := t.next.RoundTrip(r)
-		if err != nil || answer.StatusCode/100 != 3 || r.Method != http.MethodGet && r.Method != http.MethodHead {
+		if err != nil || answer.StatusCode/100 != 3 || (r.Method != http.MethodGet && r.Method != http.MethodHead) {
 			return answer, err
 		}
 		target, err := answer.Location()
@@ -82,7 +82,8 @@ func checkRedirect(next *http.Request, before []*http.Request) error {
 	if err != nil || host == before[0].URL.Hostname() {
 		return nil
 	}
-	if ip = ip.Unmap(); ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified() {
+	ip = ip.Unmap()
+	if ip.IsPrivate() || ip.IsLoopback() || ip.IsLinkLocalUnicast() || ip.IsUnspecified() {
 		return fmt.Errorf("the registry redirects to %s, which is an address of the worker's own network: %s", host, redirectAdvice)
 	}
 	return nil

@@ -72,7 +72,7 @@ func TestRedirectToPrivateAddressMustBeAllowed(t *testing.T) {
 				content, _ := layers[0].Compressed()
 				_, err = io.Copy(io.Discard, content) // this checks the digest
 			}
-			if (err == nil) != works || err != nil && (!strings.Contains(err.Error(), "--allow-redirect-to") || strings.Contains(err.Error(), "signature")) {
+			if (err == nil) != works || (err != nil && (!strings.Contains(err.Error(), "--allow-redirect-to") || strings.Contains(err.Error(), "signature"))) {
 				t.Errorf("%s with %q allowed: %v", redirected, allowed, err)
 			}
 		}

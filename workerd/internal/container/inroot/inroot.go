@@ -96,7 +96,8 @@ func Openat2(dir int, name string, how *unix.OpenHow) (fd int, err error) {
 
 // relativePath makes a path relative to the tree's root.
 func relativePath(name string) string {
-	if name = path.Clean("/" + name)[1:]; name != "" {
+	name = path.Clean("/" + name)[1:]
+	if name != "" {
 		return name
 	}
 	return "."

@@ -61,7 +61,8 @@ func (s *Store) Cache(scope, name string) (c *Cache, version int, layers []strin
 	place := cacheDirName(scope, name)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if c = s.caches[place]; c == nil {
+	c = s.caches[place]
+	if c == nil {
 		if c, err = s.openCache(place); err != nil {
 			return nil, 0, nil, fmt.Errorf("open cache %s: %w", name, err)
 		}

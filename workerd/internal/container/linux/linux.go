@@ -130,7 +130,8 @@ func openStore(kind, dir string, bin *trash.Bin) (_ container.Store, lesser, err
 	}
 	if kind != Copy {
 		var s *overlay.Store
-		if s, lesser = overlay.Open(dir); lesser == nil {
+		s, lesser = overlay.Open(dir)
+		if lesser == nil {
 			s.UseTrash(bin)
 			return s, nil, recordStoreKind(dir, Overlay)
 		}

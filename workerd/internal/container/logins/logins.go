@@ -161,7 +161,8 @@ func (s *Set) Resolve(of authn.Resource) (authn.Authenticator, error) {
 		if err != nil {
 			return nil, fmt.Errorf("look for credentials for %s: %w", key, err)
 		}
-		if c.ServerAddress = ""; c != (types.AuthConfig{}) {
+		c.ServerAddress = ""
+		if c != (types.AuthConfig{}) {
 			return authn.FromConfig(authn.AuthConfig{Username: c.Username, Password: c.Password, Auth: c.Auth,
 				IdentityToken: c.IdentityToken, RegistryToken: c.RegistryToken}), nil
 		}

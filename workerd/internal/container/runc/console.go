@@ -100,5 +100,5 @@ func (k *instance) leadsTerminalGroup(pid int) bool {
 	const parent, group, session, terminal = 1, 2, 3, 4
 	fields, own := readStatFields(pid), strconv.Itoa(pid)
 	return len(fields) > terminal && fields[terminal] != "0" &&
-		(fields[session] == own || fields[group] == own && fields[parent] == strconv.Itoa(k.firstProcess()))
+		(fields[session] == own || (fields[group] == own && fields[parent] == strconv.Itoa(k.firstProcess())))
 }

@@ -70,7 +70,7 @@ func (k *instance) runGuest(ctx context.Context, wanted supervise.Guest) (contai
 		if strings.Contains(failure.Text, "permission denied") {
 			failure.ExitCode = 126
 		}
-	} else if k.isStopping.Load() || (err != nil || !status.Ok() || status.HadLeftovers) && k.isEnding() {
+	} else if k.isStopping.Load() || ((err != nil || !status.Ok() || status.HadLeftovers) && k.isEnding()) {
 		err = supervise.ErrCommandEnded
 	}
 	return container.Exit{Code: exitCode(status)}, err

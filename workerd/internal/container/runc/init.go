@@ -79,7 +79,8 @@ func (k *instance) startAndWait(ctx context.Context, out io.Writer) (supervise.E
 	ended := make(chan struct{})
 	reading.Go(func() {
 		var hasLeftovers bool
-		if report, hasLeftovers = k.readReport(read); hasLeftovers {
+		report, hasLeftovers = k.readReport(read)
+		if hasLeftovers {
 			leftovers, isInterrupted = k.awaitLeftovers(ended)
 		}
 	})

@@ -104,7 +104,8 @@ func Open(ctx context.Context, c Config) (*Sandbox, error) {
 	c.Dir = dir
 	sum := sha256.Sum256([]byte(dir))
 	s := &Sandbox{cfg: c, runner: &supervise.Runner{Mode: supervise.Runtime}, groups: groups, home: home, prefix: "weir-" + hex.EncodeToString(sum[:4]) + "-"}
-	if s.gvisor = IsGVisor(c.Program); s.gvisor {
+	s.gvisor = IsGVisor(c.Program)
+	if s.gvisor {
 		s.cfg.Protections, s.cfg.FastSync = Protections{}, false
 		if s.gvisorFlags, err = findGVisorFlags(ctx, c.Program); err != nil {
 			return nil, fmt.Errorf("set up the container runtime: %w", err)

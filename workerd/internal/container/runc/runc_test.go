@@ -108,7 +108,7 @@ func TestNoSwap(t *testing.T) {
 	const show = "cd /sys/fs/cgroup; for f in memory/memory.memsw.limit_in_bytes memory.swap.max; do if [ -e $f ]; then cat $f; fi; done"
 	exit, err := s.Run(t.Context(), enginetest.BusyboxTree(t), container.Command{Argv: []string{"/bin/sh", "-c", show}, Dir: "/",
 		Options: container.Options{Limits: container.Limits{Memory: 32 << 20}}}, &out)
-	if err != nil || exit.Code != 0 || out.String() != "" && out.String() != "33554432\n" && out.String() != "0\n" {
+	if err != nil || exit.Code != 0 || (out.String() != "" && out.String() != "33554432\n" && out.String() != "0\n") {
 		t.Errorf("%+v, %v, %q", exit, err, out.String())
 	}
 }

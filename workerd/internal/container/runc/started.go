@@ -95,5 +95,5 @@ func (k *instance) hasCommandInGVisor(ctx context.Context) bool {
 	if outage.RunWithin(ctx, outage.AnswerTimeout, c) != nil || json.Unmarshal(out.Bytes(), &pids) != nil {
 		return false
 	}
-	return len(pids) > 1 || len(pids) == 1 && !pidone.Available()
+	return len(pids) > 1 || (len(pids) == 1 && !pidone.Available())
 }

@@ -112,7 +112,7 @@ func (c *Cluster) OpenBundle(_ context.Context, req *pb.FindBundleRequest) (*bun
 		return nil, nil, err
 	}
 	for _, b := range slices.Backward(c.bundles) {
-		if b.Id == req.GetId() || b.CacheName != "" && b.CacheName == req.GetCacheName() && b.CacheScope == req.CacheScope {
+		if b.Id == req.GetId() || (b.CacheName != "" && b.CacheName == req.GetCacheName() && b.CacheScope == req.CacheScope) {
 			reader, err := b.newReader()
 			return reader, b.Bundle, err
 		}

@@ -79,7 +79,8 @@ func New(c Config) (*Executor, error) {
 	e := &Executor{area: area, runner: c.Runner, grace: cmp.Or(c.Grace, supervise.DefaultGrace), networks: c.Networks, isolation: c.Isolation,
 		uids: newUIDPool(c.Isolation.UIDs), whyNoSecrets: c.WhyNoSecrets, whyNoTerminals: supervise.CheckTerminals(),
 		paths: c.Paths, engineSockets: listEngineSockets(uid)}
-	if e.canLinkForeignFiles = findLinkHazard(c, "/proc/sys/fs/protected_hardlinks"); e.canLinkForeignFiles {
+	e.canLinkForeignFiles = findLinkHazard(c, "/proc/sys/fs/protected_hardlinks")
+	if e.canLinkForeignFiles {
 		e.area.Log.Warn("this worker gets no jobs with --artifact or --cache, since they could read root's files through hard links: set the sysctl fs.protected_hardlinks to 1")
 	}
 	if e.limiter, err = openLimiter(area.WorkDir, c.Limits, e.area.Log); err != nil {

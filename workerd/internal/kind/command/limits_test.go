@@ -45,7 +45,8 @@ func TestLimits(t *testing.T) {
 		if o.GetSignal() != "SIGKILL" {
 			t.Errorf("%v", o)
 		}
-		if o, log = run(t, e, within("x=$(head -c 50000000 /dev/zero | tr '\\0' x); echo ${#x}", &pb.Limits{MemoryBytes: 1 << 40, Pids: 1 << 20})); log != "50000000\n" {
+		o, log = run(t, e, within("x=$(head -c 50000000 /dev/zero | tr '\\0' x); echo ${#x}", &pb.Limits{MemoryBytes: 1 << 40, Pids: 1 << 20}))
+		if log != "50000000\n" {
 			t.Errorf("%v, %q", o, log)
 		}
 		for _, version := range []string{"", "/*"} { // 2, 1

@@ -47,7 +47,8 @@ func TestSecretsAreFilesInMemory(t *testing.T) {
 		if want := "b\ntoken\ntmpfs\n700\n400\n8\n***\n***\n"; !strings.Contains(log, want) || strings.Contains(log, "hunter2") {
 			t.Errorf("log %q, want %q in it", log, want)
 		}
-		if log = run(`echo "secrets=${WEIR_SECRETS-none}"`, nil); !strings.Contains(log, "secrets=none\n") {
+		log = run(`echo "secrets=${WEIR_SECRETS-none}"`, nil)
+		if !strings.Contains(log, "secrets=none\n") {
 			t.Errorf("a job without secrets: %q", log)
 		}
 		if r.Mode.HasNamespaces() {

@@ -167,7 +167,8 @@ func (k Kind) checkGuests(t *testing.T) {
 	job := k.startScript(NewUser(t, false), describeSelf+"; read line")
 	job.Await("described\n")
 	twin := NewUser(t, false).Join(job, "/bin/sh", "-c", describeSelf+"; echo e >&2; exit 4")
-	if twin.WantExit(4); twin.Stdout.String() != job.Stdout.String() || twin.Stderr.String() != job.Stderr.String()+"e\n" {
+	twin.WantExit(4)
+	if twin.Stdout.String() != job.Stdout.String() || twin.Stderr.String() != job.Stderr.String()+"e\n" {
 		t.Errorf("the job has\n%s%s\nand its guest\n%s%s", &job.Stdout, &job.Stderr, &twin.Stdout, &twin.Stderr)
 	}
 	NewUser(t, false).Join(job, "no-such-program").WantExit(127)
@@ -233,7 +234,8 @@ func (k Kind) runAsJobAndGuest(t *testing.T, hasTerminal bool, script string, ch
 
 func (k Kind) checkLeftovers(t *testing.T) {
 	k.runAsJobAndGuest(t, false, afterExit+`echo late) & /bin/sleep 1000 & exit 3`, func(u *User, notices *screen) {
-		if u.WantExit(3); u.Stdout.String() != "late\n" || !strings.Contains(notices.String(), `had ended: "sleep"`) {
+		u.WantExit(3)
+		if u.Stdout.String() != "late\n" || !strings.Contains(notices.String(), `had ended: "sleep"`) {
 			t.Errorf("output %q, notices %q", &u.Stdout, notices)
 		}
 	})
@@ -253,7 +255,8 @@ func (k Kind) checkLeftoverWithSlowReader(t *testing.T, hasTerminal bool) {
 		users = append(users, newUser().Join(k.startScript(NewUser(t, false), "read line"), "/bin/sh", "-c", script))
 	}
 	for i, u := range users {
-		if u.WantExit(0); len(u.Stdout.String()) != size {
+		u.WantExit(0)
+		if len(u.Stdout.String()) != size {
 			t.Errorf("process %d: %d bytes of output, want %d", i+1, len(u.Stdout.String()), size)
 		}
 	}

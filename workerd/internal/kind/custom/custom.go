@@ -51,7 +51,7 @@ func (k Kind) Check() error {
 		return misconfig.Errorf("custom kind %s: %w: install the program, or correct --custom", k.Name, err)
 	case err != nil:
 		return fmt.Errorf("custom kind %s: %w", k.Name, err)
-	case info.IsDir() || info.Mode()&0o111 == 0 && runtime.GOOS != "windows":
+	case info.IsDir() || (info.Mode()&0o111 == 0 && runtime.GOOS != "windows"):
 		return misconfig.Errorf("custom kind %s: %s is not executable: run chmod +x on it", k.Name, k.Program)
 	}
 	if err := k.User.CheckAccess(k.Program); err != nil {

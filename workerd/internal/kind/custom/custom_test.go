@@ -122,7 +122,7 @@ func TestParseKind(t *testing.T) {
 		if err == nil {
 			err = kind.Check()
 		}
-		if says == "" && err != nil || says != "" && (err == nil || !strings.Contains(err.Error(), says)) {
+		if (says == "" && err != nil) || (says != "" && (err == nil || !strings.Contains(err.Error(), says))) {
 			t.Errorf("%s: %v, want %q", text, err, says)
 		}
 	}

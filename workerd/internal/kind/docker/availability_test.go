@@ -79,7 +79,8 @@ func TestRetryOfABuildThatEndsAfterTheEngineIsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		err := e.retryTransient(t.Context(), io.Discard, func() error {
-			if tries++; tries > 1 {
+			tries++
+			if tries > 1 {
 				return &jobfault.Failure{ExitCode: 3}
 			}
 			for _, engine.err = range []error{errors.New("away"), nil} {
@@ -105,12 +106,13 @@ func testUnresolvableHost(t *testing.T, comesBack bool) {
 	e := &Executor{available: availability{engine: &stubEngine{}}}
 	tries := 0
 	err := e.retryTransient(t.Context(), io.Discard, func() error {
-		if tries++; comesBack && tries == 3 {
+		tries++
+		if comesBack && tries == 3 {
 			return nil
 		}
 		return classifyError("dial tcp: lookup nowhere.example: no such host", "https://nowhere.example/added") // the worker only pings registries
 	})
-	if _, failed := errors.AsType[*jobfault.Failure](err); failed == comesBack || !failed && err != nil {
+	if _, failed := errors.AsType[*jobfault.Failure](err); failed == comesBack || (!failed && err != nil) {
 		t.Errorf("after %d tries: %v", tries, err)
 	}
 }
@@ -124,7 +126,8 @@ func TestRetryWaitsForUnresolvableKnownRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tries := 0
 		err := e.retryTransient(t.Context(), io.Discard, func() error {
-			if tries++; tries > hostTries {
+			tries++
+			if tries > hostTries {
 				return nil
 			}
 			return classifyError("dial tcp: lookup registry.example: no such host", image)

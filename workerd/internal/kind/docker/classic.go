@@ -255,7 +255,7 @@ func (s *dockerfileScan) checkStep(name string, args []string, rest string) stri
 	switch {
 	case s.hasHeredoc(args):
 		return "a heredoc"
-	case name == "ADD" && (gitAddress.MatchString(rest) || s.gitVariable && strings.Contains(rest, "$")):
+	case name == "ADD" && (gitAddress.MatchString(rest) || (s.gitVariable && strings.Contains(rest, "$"))):
 		return "ADD with a git repository"
 	case name == "RUN" && s.mayWriteVolume(rest):
 		return "RUN after VOLUME"
@@ -267,7 +267,7 @@ func (s *dockerfileScan) hasHeredoc(args []string) bool {
 	for i, arg := range args {
 		m := heredocWord.FindStringSubmatch(arg)
 		// Followed by a space, << may also be a shift. It is a heredoc only if the terminating line exists.
-		if m != nil && (m[1] != "" || i+1 < len(args) && s.lines[strings.Trim(args[i+1], `"'\`)]) {
+		if m != nil && (m[1] != "" || (i+1 < len(args) && s.lines[strings.Trim(args[i+1], `"'\`)])) {
 			return true
 		}
 	}

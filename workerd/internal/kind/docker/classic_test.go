@@ -46,7 +46,7 @@ func TestClassicBuilderGetsOnlyWhatItUnderstands(t *testing.T) {
 		from + "VOLUME /data\nRUN true\n" + from + "RUN touch /data":      "",
 	} {
 		got := findDockerfileNeed(text, []*pb.EnvVar{{Name: "TARGETVARIANT", Value: "v7"}}, false)
-		if !strings.Contains(got, want) || want == "" && got != "" {
+		if !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("%q: got %q, want %q", text, got, want)
 		}
 	}

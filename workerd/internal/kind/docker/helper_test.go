@@ -228,7 +228,7 @@ func (s *flakyRegistry) isAuthorized(r *http.Request) bool {
 	if s.refused != "" && strings.Contains(r.URL.Path, s.refused) {
 		return false
 	}
-	return s.user == "" || !asks || user == s.user && pass == s.pass
+	return s.user == "" || !asks || (user == s.user && pass == s.pass)
 }
 
 // denyPaths denies all requests with a text in their paths.

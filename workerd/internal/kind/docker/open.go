@@ -69,8 +69,8 @@ func Open(ctx context.Context, c EngineConfig) (e Engine, what string, err error
 	if err == nil {
 		err = refuseLimits(c.Limits)
 	}
-	if errors.Is(err, exec.ErrNotFound) && buildkitErr != nil && !misconfig.Is(buildkitErr) ||
-		errors.Is(buildkitErr, exec.ErrNotFound) && err != nil && !misconfig.Is(err) {
+	if (errors.Is(err, exec.ErrNotFound) && buildkitErr != nil && !misconfig.Is(buildkitErr)) ||
+		(errors.Is(buildkitErr, exec.ErrNotFound) && err != nil && !misconfig.Is(err)) {
 		return nil, "", fmt.Errorf("%v\n%v", buildkitErr, err) // a restart can help: the installed engine may still start
 	}
 	if err != nil {

@@ -206,7 +206,8 @@ func (n *outputParser) writeStepOutput(l stepOutput) error {
 
 func (n *outputParser) newStep(digest string, inputs []string, name string) *stepState {
 	s := &stepState{digest: digest, inputs: inputs, name: name}
-	if s.push = name == exportStep && n.pushes; s.push {
+	s.push = name == exportStep && n.pushes
+	if s.push {
 		s.name = "Pushing " + strings.Join(jobkind.Pushes(n.request.Job), ", ")
 	}
 	if s.push || isCacheImport(name) {
@@ -370,7 +371,7 @@ func (n *outputParser) writeUnderHeading(s *stepState, text []byte) error {
 	if len(text) == 0 {
 		return nil
 	}
-	if s != n.current || s != nil && !s.nameLogged {
+	if s != n.current || (s != nil && !s.nameLogged) {
 		if err := n.switchToStep(s); err != nil {
 			return err
 		}

@@ -25,7 +25,7 @@ func logRunningSteps(ctx context.Context, out io.Writer, steps ...string) {
 // listUnfinishedSteps returns the steps that have started, and have not succeeded.
 func (n *outputParser) listUnfinishedSteps() (names []string) {
 	for _, s := range n.steps {
-		if s.hasStarted && (!s.completed || s.errorText != "" && !isCacheImport(s.name)) {
+		if s.hasStarted && (!s.completed || (s.errorText != "" && !isCacheImport(s.name))) {
 			names = append(names, s.name)
 		}
 	}

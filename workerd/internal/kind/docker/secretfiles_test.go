@@ -42,11 +42,13 @@ func testSecrets(b *fixture) {
 		b.Errorf("a step with a secret: %v\n%s", o, said)
 	}
 	job.Push = b.registry.host + "/app/private/web:v1" // refuses everybody but the robot
-	if o, said = run(map[string][]byte{"token": []byte(token)}); o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "--secret docker-config:FILE") {
+	o, said = run(map[string][]byte{"token": []byte(token)})
+	if o.Kind != pb.OutcomeKind_OUTCOME_FAILED || !strings.Contains(o.Message, "--secret docker-config:FILE") {
 		b.Errorf("a push without credentials: %v\n%s", o, said)
 	}
 	stored := `{"credsStore":"desktop","auths":{"other.example.org":{"username":"robot","password":"hunter2-elsewhere"}}}`
-	if o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: []byte(stored)}); !strings.Contains(o.Message, `credential store "desktop"`) {
+	o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: []byte(stored)})
+	if !strings.Contains(o.Message, `credential store "desktop"`) {
 		b.Errorf("a push with credentials in a store: %v\n%s", o, said)
 	}
 	o, said = run(map[string][]byte{"token": []byte(token), logins.Secret: config})

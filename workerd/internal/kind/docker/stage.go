@@ -90,7 +90,7 @@ func extractStage(file, dir string, isWanted func(name string) bool) error {
 	defer root.Close()
 	var dirs []*tar.Header
 	err = readArchive(file, func(h *tar.Header, content io.Reader) error {
-		if h.Name == "" || !isWanted(h.Name) && !linked[h.Name] {
+		if h.Name == "" || (!isWanted(h.Name) && !linked[h.Name]) {
 			return nil
 		}
 		if h.Typeflag == tar.TypeDir {

@@ -50,7 +50,8 @@ func (l *stepLogs) saveLog(key, sources string, log []byte) error {
 	if err := fsutil.ReplaceFile(file, content); err != nil {
 		return fmt.Errorf("keep a step's log: %w", err)
 	}
-	if l.size += int64(len(content)); l.size > l.limit {
+	l.size += int64(len(content))
+	if l.size > l.limit {
 		return l.pruneOldest()
 	}
 	return nil

@@ -109,7 +109,7 @@ func (b *fixture) checkNothingLeft() {
 	b.Helper()
 	for _, dir := range []string{"store/work", "sandbox/state", "sandbox/bundles"} {
 		left, err := os.ReadDir(filepath.Join(b.root, dir))
-		if err != nil && !errors.Is(err, os.ErrNotExist) || len(left) != 0 {
+		if (err != nil && !errors.Is(err, os.ErrNotExist)) || len(left) != 0 {
 			b.Errorf("left in %s: %v, %v", dir, left, err)
 		}
 	}

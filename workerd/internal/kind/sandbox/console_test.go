@@ -50,7 +50,8 @@ func TestConsoleInGVisor(t *testing.T) {
 	guest.WantExit(3)
 	job.Type("typed")
 	job.CloseInput()
-	if job.WantExit(0); job.Stdout.String() != "ready\ntyped" || job.Stderr.String() != "e\n" {
+	job.WantExit(0)
+	if job.Stdout.String() != "ready\ntyped" || job.Stderr.String() != "e\n" {
 		t.Errorf("output %q, errors %q", &job.Stdout, &job.Stderr)
 	}
 	t.Run("signal for the children of a guest", kind.CheckGuestChildSignal)
@@ -71,7 +72,8 @@ func TestConsoleOfAScriptWithoutAnInterpreter(t *testing.T) {
 	u := consoletest.NewUser(t, false)
 	u.Console.Stdin = strings.NewReader("all input")
 	u.Console.Started = func(string) { b.addToCheckouts("script", "cat\n") }
-	if u.Start(b.executor, task).WantExit(0); u.Stdout.String() != "all input" {
+	u.Start(b.executor, task).WantExit(0)
+	if u.Stdout.String() != "all input" {
 		t.Errorf("output %q", &u.Stdout)
 	}
 }

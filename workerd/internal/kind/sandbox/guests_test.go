@@ -28,7 +28,8 @@ func TestGuestOfAnIsolatedContainerHasItsPrivateNetwork(t *testing.T) {
 		job := consoletest.NewUser(t, false).Start(b.executor, task)
 		job.Await("served\n")
 		guest := consoletest.NewUser(t, false).Join(job, "sh", "-c", "id -G; wget -qO- http://web/page")
-		if guest.WantExit(0); guest.Stdout.String() != "998 101\nserved\n" {
+		guest.WantExit(0)
+		if guest.Stdout.String() != "998 101\nserved\n" {
 			t.Errorf("output %q", &guest.Stdout)
 		}
 		job.CloseInput()

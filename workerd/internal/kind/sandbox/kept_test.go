@@ -17,7 +17,8 @@ func TestKeptCheckoutIsForTheSameContainer(t *testing.T) {
 	w := new(files.Cluster).NewWorker(t, b.executor, t.TempDir())
 	job := func(user, text string, reopens uint64) *pb.JobSpec {
 		spec := &pb.JobSpec{Kind: &pb.JobSpec_Sandbox{Sandbox: shell(text)}, Caches: []string{"build", "/cache"}, KeepFailedMs: 60_000}
-		if spec.GetSandbox().User = user; reopens != 0 {
+		spec.GetSandbox().User = user
+		if reopens != 0 {
 			spec.Reopens, spec.KeptOn, spec.KeepFailedMs = reopens, "w", 0
 		}
 		return spec

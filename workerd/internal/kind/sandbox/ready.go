@@ -33,7 +33,8 @@ func (s *surroundings) probeService(v *service) {
 		}
 	}
 	for _, port := range v.ports {
-		if v.awaited.Store(port); !s.probePort(v, port) {
+		v.awaited.Store(port)
+		if !s.probePort(v, port) {
 			return
 		}
 	}
@@ -45,7 +46,7 @@ type doubtfulAnswer struct{ first time.Time }
 
 // hasHeld reports whether the answer counts now. At the timeout, it does at once.
 func (a *doubtfulAnswer) hasHeld(isLate bool, isThere func() bool) bool {
-	if isLate || !a.first.IsZero() && time.Since(a.first) >= setupServerWait {
+	if isLate || (!a.first.IsZero() && time.Since(a.first) >= setupServerWait) {
 		return isThere()
 	}
 	if a.first.IsZero() && isThere() {

@@ -65,7 +65,7 @@ func newFixtureIn(t *testing.T, dir string, limits container.Limits) *fixture {
 			t.Error(err)
 		}
 		for _, left := range []string{"work", "engine/store/work", "engine/sandbox/state", "engine/sandbox/bundles"} {
-			if entries, err := os.ReadDir(filepath.Join(b.dir, left)); err != nil && !os.IsNotExist(err) || len(entries) != 0 {
+			if entries, err := os.ReadDir(filepath.Join(b.dir, left)); (err != nil && !os.IsNotExist(err)) || len(entries) != 0 {
 				t.Errorf("left in %s: %v, %v", left, entries, err)
 			}
 		}

@@ -59,7 +59,8 @@ func (c *serviceCopier) copyEntry(ctx context.Context, source, target string) er
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	if c.entries++; c.entries > maxServiceEntries {
+	c.entries++
+	if c.entries > maxServiceEntries {
 		return jobfault.Failed("--service-file names more than %d files: name fewer", maxServiceEntries)
 	}
 	info, err := c.from.Stat(source)

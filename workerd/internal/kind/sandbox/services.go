@@ -202,7 +202,8 @@ func (s *surroundings) runService(containers Engine, r engine.ImageRequest, want
 	command := container.Command{Argv: wanted.GetArgs(), Env: bypassProxy(env, s.names), Options: r.Options, OnStart: func(listProcesses func() []int) {
 		once.Do(func() { v.listProcesses = listProcesses; close(v.started) })
 	}}
-	if v.image, v.ports = c.Name, wanted.GetPorts(); len(v.ports) == 0 {
+	v.image, v.ports = c.Name, wanted.GetPorts()
+	if len(v.ports) == 0 {
 		v.ports, err = listExposedPorts(entry)
 	}
 	if err = cmp.Or(err, s.checkPortsAreFree(v), applyEntry(c.Root(), entry, &command)); err != nil {

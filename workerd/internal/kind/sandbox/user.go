@@ -39,7 +39,8 @@ func prepareUser(tree, text string) (account, error) {
 	if !ok {
 		return user, jobfault.Failed("--user %s: the image's /etc/passwd or /etc/group has no such name: give numbers, such as 1000:1000", text)
 	}
-	if user.home = path.Join("/", user.home); user.home == "/" && user.UID == 0 {
+	user.home = path.Join("/", user.home)
+	if user.home == "/" && user.UID == 0 {
 		user.home = "/root"
 	} else if user.home == "/" {
 		user.home = "/home/" + strconv.Itoa(int(user.UID))

@@ -99,11 +99,13 @@ func (s *Source) readAccess(ctx context.Context, environ []string) error {
 // chooseSSH takes the operator's command or program, or else ssh. Options that the operator has
 // given win, because ssh uses the first value of each.
 func (a *access) chooseSSH(command, program, home string) {
-	if command = strings.TrimSpace(command); command == "" && program != "" {
+	command = strings.TrimSpace(command)
+	if command == "" && program != "" {
 		command = quoteForShell(program)
 	}
 	a.ssh = cmp.Or(command, "ssh")
-	if a.openSSH = filepath.Base(strings.Trim(strings.Fields(a.ssh)[0], `'"`)) == "ssh"; a.openSSH {
+	a.openSSH = filepath.Base(strings.Trim(strings.Fields(a.ssh)[0], `'"`)) == "ssh"
+	if a.openSSH {
 		a.ssh += sshOptions
 	}
 	// The operator's command may refer to the home. Git and git-lfs must not get it: they would read .netrc.
@@ -126,7 +128,7 @@ func (s *Source) listConfiguration(ctx context.Context, environ []string) string
 
 func lookUpVariable(environ []string, name string) string {
 	for _, variable := range slices.Backward(environ) {
-		if key, value, _ := strings.Cut(variable, "="); key == name || runtime.GOOS == "windows" && strings.EqualFold(key, name) {
+		if key, value, _ := strings.Cut(variable, "="); key == name || (runtime.GOOS == "windows" && strings.EqualFold(key, name)) {
 			return value
 		}
 	}

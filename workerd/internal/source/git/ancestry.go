@@ -120,7 +120,8 @@ func (c *clone) createReplacement(ctx context.Context, commit, gitDir string) (h
 	defer input.Close()
 	said, ok, err := c.runGit(ctx, command{dir: c.dir, stdin: input, env: []string{"GIT_DIR=" + gitDir},
 		args: []string{"hash-object", "-w", "-t", "commit", "--literally", "--stdin"}})
-	if hash = strings.TrimSpace(said); err == nil && (!ok || !isHash(hash)) {
+	hash = strings.TrimSpace(said)
+	if err == nil && (!ok || !isHash(hash)) {
 		err = fmt.Errorf("replace commit %s: %s", commit, errorLine(said))
 	}
 	return hash, err

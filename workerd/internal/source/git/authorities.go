@@ -27,7 +27,8 @@ func (s *Source) bundleAuthorities(places []string) (string, error) {
 			if block.Type != "CERTIFICATE" && block.Type != "TRUSTED CERTIFICATE" {
 				continue // such as a private key
 			}
-			if found = true; !seen[string(block.Bytes)] {
+			found = true
+			if !seen[string(block.Bytes)] {
 				seen[string(block.Bytes)] = true
 				bundle.Write(pem.EncodeToMemory(block))
 			}

@@ -23,7 +23,8 @@ func TestCredentialsPerHost(t *testing.T) {
 	given := ""
 	ask := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		user, pass, ok := req.BasicAuth()
-		if given = user + ":" + pass; !ok || given != "robot:"+password {
+		given = user + ":" + pass
+		if !ok || given != "robot:"+password {
 			w.Header().Set("WWW-Authenticate", "Basic")
 			http.Error(w, "who are you?", http.StatusUnauthorized)
 			return
@@ -85,7 +86,7 @@ func TestCredentialsAreReadAsGitReadsThem(t *testing.T) {
 		git.Env, git.Stdin = []string{"PATH=" + os.Getenv("PATH"), "GIT_CONFIG_NOSYSTEM=1", "GIT_TERMINAL_PROMPT=0"}, strings.NewReader("url=https://example.org\n")
 		found := git.Run() == nil
 		err := checkCredentials(file, hclog.NewNullLogger())
-		if found != (err == nil) || err != nil && (!strings.Contains(err.Error(), "line 1") || strings.Contains(err.Error(), "sesame")) {
+		if found != (err == nil) || (err != nil && (!strings.Contains(err.Error(), "line 1") || strings.Contains(err.Error(), "sesame"))) {
 			t.Errorf("%q: git finds the login: %v; the worker says: %v", text, found, err)
 		}
 	}

@@ -112,7 +112,8 @@ func (d *checkoutBuilder) buildSubmodule(ctx context.Context, parent Request, m 
 }
 
 func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Request, m submodule, dir string, depth int) error {
-	if d.modules++; d.modules > maxModules || depth > maxDepth {
+	d.modules++
+	if d.modules > maxModules || depth > maxDepth {
 		return newFailure("at most %d submodules can be checked out, nested at most %d deep", maxModules, maxDepth)
 	}
 	gitDir, err := m.gitDir(dir)
@@ -123,7 +124,7 @@ func (d *checkoutBuilder) checkAndBuildSubmodule(ctx context.Context, parent Req
 	if err != nil {
 		return err
 	}
-	bare := parent.Bare || m.shallow && len(m.commits) == 1 // a merge with history compares the commits in theirs
+	bare := parent.Bare || (m.shallow && len(m.commits) == 1) // a merge with history compares the commits in theirs
 	if len(m.commits) > 1 && !d.version.isAtLeast(submoduleReplaceVersion) {
 		bare = false
 	}

@@ -42,7 +42,8 @@ func (c *clone) fetchCommits(ctx context.Context, r Request, refs []string) erro
 // notCommitError explains why a hash is not a commit.
 func (c *clone) notCommitError(ctx context.Context, hash string) error {
 	kind, there, err := c.runInClone(ctx, "cat-file", "-t", hash)
-	switch kind = strings.TrimSpace(kind); {
+	kind = strings.TrimSpace(kind)
+	switch {
 	case err != nil:
 		return err
 	case there && kind == "tag":

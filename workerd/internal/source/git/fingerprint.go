@@ -90,7 +90,8 @@ func (t *treeReader) readSource(ctx context.Context, r Request, list *treeList, 
 	}
 	for _, m := range modules {
 		url, err := m.resolveURL(r.URL)
-		if t.modules++; err != nil || t.modules > maxModules || depth >= maxDepth {
+		t.modules++
+		if err != nil || t.modules > maxModules || depth >= maxDepth {
 			return errIncomplete
 		}
 		err = t.readSource(ctx, Request{URL: url, Commits: m.commits, Bare: true, Client: r.Client, login: r.login}, nil, depth+1)
@@ -156,7 +157,8 @@ func (l *treeList) Write(p []byte) (int, error) {
 			}
 		}
 	}
-	if l.rest = slices.Delete(l.rest, 0, end); len(l.rest) > maxEntryBytes {
+	l.rest = slices.Delete(l.rest, 0, end)
+	if len(l.rest) > maxEntryBytes {
 		return 0, newFailure("the repository has a path of more than %d bytes", maxEntryBytes)
 	}
 	return len(p), nil

@@ -152,7 +152,8 @@ const transientStatus = `(408|429|50[0234]|52\d)`
 func (c *clone) diagnoseLFS(said string, trace *os.File) error {
 	var reasons []string
 	for line := range strings.Lines(signedQuery.ReplaceAllString(said, "$1")) {
-		if line = strings.TrimSpace(line); line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
+		line = strings.TrimSpace(line)
+		if line != "" && !strings.HasPrefix(line, "fetch: ") && !slices.Contains(reasons, line) {
 			reasons = append(reasons, line)
 		}
 	}

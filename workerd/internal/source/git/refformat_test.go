@@ -25,7 +25,8 @@ func (b *fixture) useGit3Defaults(t *testing.T) {
 	dir := filepath.Dir(b.work)
 	script := fmt.Sprintf("#!/bin/sh\nGIT_DEFAULT_REF_FORMAT=reftable GIT_DEFAULT_HASH=sha256 GIT_GRAFT_FILE=none exec '%s' -c safe.bareRepository=explicit \"$@\"\n", git)
 	write := exec.Command("sh", "-c", `printf %s "$1" >git && chmod 755 git`, "sh", script) // no child of the test inherits the open file
-	if write.Dir = dir; write.Run() != nil {
+	write.Dir = dir
+	if write.Run() != nil {
 		t.Fatal("cannot write the script")
 	}
 	b.path = dir + ":" + b.path

@@ -74,7 +74,7 @@ func (l *refList) addLine(line string) {
 		return
 	}
 	hash, name, _ := strings.Cut(strings.Replace(line, "\t", " ", 1), " ")
-	if !isHash(hash) || !strings.HasPrefix(name, tagPrefix) && !strings.HasPrefix(name, branchPrefix) {
+	if !isHash(hash) || (!strings.HasPrefix(name, tagPrefix) && !strings.HasPrefix(name, branchPrefix)) {
 		l.others++
 		return
 	}

@@ -37,7 +37,7 @@ func (s *Source) chooseRights(r Request) (_ rights, owner string) {
 	switch {
 	case r.Client.Credentials != nil && (r.login == nil || isSameServer(r.login.url, r.URL)):
 		return jobRights, fmt.Sprintf("\njob %q", r.Client.Scope)
-	case s.clients == nil || r.Client.Name != "" && slices.Contains(s.clients, r.Client.Name):
+	case s.clients == nil || (r.Client.Name != "" && slices.Contains(s.clients, r.Client.Name)):
 		return workerRights, ""
 	}
 	return noRights, "\nanonymous"
@@ -118,7 +118,7 @@ func (c *clone) guardPublicMark(cmd *command) error {
 // isPublic reports whether everything in the clone was fetched without credentials.
 func (c *clone) isPublic() bool {
 	_, err := os.Stat(filepath.Join(c.bare, publicMark))
-	return c.rights == noRights || c.rights == workerRights && err == nil
+	return c.rights == noRights || (c.rights == workerRights && err == nil)
 }
 
 // confirmAccess asks the server whether the job may read a clone that is not public: credentials are
@@ -127,7 +127,7 @@ func (c *clone) isPublic() bool {
 func (c *clone) confirmAccess(ctx context.Context, r Request) error {
 	mayBePublic := c.rights == workerRights && !usesSSH(c.url) && !c.access.certificate && !c.recall().needsLogin
 	answered := r.Tags || c.admitted // for tags, listServerRefs has asked
-	if c.isPublic() || answered && !mayBePublic {
+	if c.isPublic() || (answered && !mayBePublic) {
 		return nil
 	}
 	list := c.listCommand(io.Discard, []string{"--heads"})

@@ -119,7 +119,8 @@ func TestJobCredentialsOpenNothingForOtherJobs(t *testing.T) {
 
 	wantFile(t, b.wantAdmitted(t, ann, public.url, outer), "lib/README", "private\n")
 	fetches := s.fetches.Load()
-	if b.wantAdmitted(t, ann, private.url, commit); s.fetches.Load() != fetches {
+	b.wantAdmitted(t, ann, private.url, commit)
+	if s.fetches.Load() != fetches {
 		t.Error("the client's clone was not used again")
 	}
 	b.wantAdmitted(t, ann, private.url, commit, first)
@@ -159,7 +160,8 @@ func TestJobCredentialsOpenLFS(t *testing.T) {
 
 	leaked := other.requireLogin("")
 	commit = r.commitAndPush(".lfsconfig", "[lfs]\n\turl = "+other.URL+"/lfs\n", "a.bin", l.pointer("larger", true))
-	if b.wantRefused(t, ann, "Git LFS", r.url, commit); leaked.Load() > 0 {
+	b.wantRefused(t, ann, "Git LFS", r.url, commit)
+	if leaked.Load() > 0 {
 		t.Error("the server in .lfsconfig got the job's credentials")
 	}
 	wantNowhere(t, sesame, b.dir, b.work)

@@ -26,7 +26,8 @@ func (c *clone) listServerRefs(ctx context.Context, r Request) (err error) {
 		if head, err = c.traceDefaultBranch(ctx); err != nil {
 			return err
 		}
-		if options = append(options, "--heads"); head == "" {
+		options = append(options, "--heads")
+		if head == "" {
 			options = []string{"--symref"}
 		}
 	}

@@ -83,7 +83,8 @@ func TestShallowFetchSkipsHistory(t *testing.T) {
 	dir, _ = b.mustCheckout(t, r.url, last)
 	wantFile(t, dir, "number", "29")
 	next := sent.Swap(0)
-	if b.mustCheckout(t, r.url, before); sent.Load() > names {
+	b.mustCheckout(t, r.url, before)
+	if sent.Load() > names {
 		t.Errorf("%d bytes for a commit that was fetched before", sent.Load())
 	}
 
@@ -98,7 +99,8 @@ func TestShallowFetchSkipsHistory(t *testing.T) {
 		t.Errorf("a commit alone took %d bytes, the next one %d, the whole history %d", alone, next, whole)
 	}
 	b.bare = true
-	if b.mustCheckout(t, r.url, before); sent.Load() > names {
+	b.mustCheckout(t, r.url, before)
+	if sent.Load() > names {
 		t.Errorf("%d bytes for a commit that the whole clone has", sent.Load())
 	}
 }

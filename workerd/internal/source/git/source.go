@@ -136,7 +136,9 @@ const minGitVersion = "2.32"
 type gitVersion struct{ major, minor int }
 
 // isAtLeast reports whether the version is 2.minor or later.
-func (v gitVersion) isAtLeast(minor int) bool { return v.major > 2 || v.major == 2 && v.minor >= minor }
+func (v gitVersion) isAtLeast(minor int) bool {
+	return v.major > 2 || (v.major == 2 && v.minor >= minor)
+}
 
 func (s *Source) checkVersion(ctx context.Context) error {
 	said, ok, err := s.runGitWithin(ctx, "git", outage.AnswerTimeout, command{dir: supervise.RootDir(), args: []string{"version"}})

@@ -72,7 +72,8 @@ func (c *clone) watchServer(ctx context.Context, trace *os.File, server, downloa
 		}
 		if silence := time.Since(lastSign); silence >= limit {
 			err := fmt.Errorf("it sent nothing for %v", silence.Round(time.Second))
-			if c.stalls++; c.stalls == maxStalls {
+			c.stalls++
+			if c.stalls == maxStalls {
 				return fmt.Errorf("%s accepts requests, but %w", server, err)
 			}
 			return &outage.Error{Service: server, Err: err}

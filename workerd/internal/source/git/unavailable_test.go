@@ -144,7 +144,7 @@ func TestProbeSSH(t *testing.T) {
 	for address, answers := range map[string]bool{greets: true, silent: false} {
 		c := b.cloneOf(Request{URL: "ssh://git@" + address + "/project.git", Commits: []string{strings.Repeat("a", 40)}}, io.Discard)
 		err := c.probeServer(t.Context())
-		if away, ok := errors.AsType[*outage.Error](err); ok == answers || ok && away.Service != "git server "+address || !ok && err != nil {
+		if away, ok := errors.AsType[*outage.Error](err); ok == answers || (ok && away.Service != "git server "+address) || (!ok && err != nil) {
 			t.Errorf("%s: %v", address, err)
 		}
 	}

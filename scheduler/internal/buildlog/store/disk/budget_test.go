@@ -238,7 +238,8 @@ type countdown struct {
 func endsAfter(n int) context.Context { return &countdown{context.Background(), n} }
 
 func (c *countdown) Err() error {
-	if c.left--; c.left < 0 {
+	c.left--
+	if c.left < 0 {
 		return context.Canceled
 	}
 	return nil

@@ -53,7 +53,7 @@ func (s *Store) compactionCandidates() []*segment {
 	slices.SortStableFunc(segs, func(a, b *segment) int { return cmp.Compare(dead(b), dead(a)) })
 	excess := u.DiskBytes - u.BudgetBytes
 	return slices.DeleteFunc(segs, func(g *segment) bool {
-		worth := dead(g) >= g.size/2 || excess > 0 && dead(g) >= g.size/10
+		worth := dead(g) >= g.size/2 || (excess > 0 && dead(g) >= g.size/10)
 		if worth {
 			excess -= dead(g)
 		}

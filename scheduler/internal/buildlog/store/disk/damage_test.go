@@ -80,7 +80,7 @@ func TestDamageInTheMiddle(t *testing.T) {
 				if _, err := s.ReadAt(k, p, 0); err != nil || !bytes.Equal(p, text[:2100]) {
 					t.Errorf("before the damage: %v", err)
 				}
-				if n, err := s.ReadAt(k, p, 2800); err != nil && n != 1700 || !bytes.Equal(p[:1700], text[2800:]) {
+				if n, err := s.ReadAt(k, p, 2800); (err != nil && n != 1700) || !bytes.Equal(p[:1700], text[2800:]) {
 					t.Errorf("behind the damage: %d, %v", n, err)
 				}
 			}

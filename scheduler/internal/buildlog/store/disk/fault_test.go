@@ -84,7 +84,8 @@ func TestFullFileSystem(t *testing.T) {
 	var full error
 	for job := uint64(0); full == nil; job++ {
 		k, text := logstoretest.Key(job), logstoretest.Text(logstoretest.Key(job), 3000)
-		if _, full = s.Append(k, 0, text); full == nil {
+		_, full = s.Append(k, 0, text)
+		if full == nil {
 			kept[k] = text
 		}
 	}

@@ -63,7 +63,8 @@ func (s *Store) nextBatch(pieces []store.Piece, written []store.Written) *batch 
 		p := put{Piece: &pieces[i], Written: &written[i]}
 		_, again := seen[p.Key]
 		p.size, p.Err = p.Len()
-		if size += max(len(p.Data), len(p.Packed)); again || i > 0 && size > maxBatchBytes {
+		size += max(len(p.Data), len(p.Packed))
+		if again || (i > 0 && size > maxBatchBytes) {
 			break
 		}
 		seen[p.Key] = struct{}{}
@@ -131,7 +132,7 @@ func (b *batch) prepareFrames(p *put) {
 	end := p.Written.End
 	fresh := p.Offset + p.size - end
 	switch {
-	case p.Err != nil || p.Offset >= 0 && p.Offset <= end && fresh <= 0:
+	case p.Err != nil || (p.Offset >= 0 && p.Offset <= end && fresh <= 0):
 		return
 	case p.Offset < 0 || end+fresh > maxLogBytes:
 		p.Err = errOffset

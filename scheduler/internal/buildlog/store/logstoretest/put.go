@@ -178,7 +178,7 @@ func testVoucher(t *testing.T, m Maker) {
 				s = m.Open(t, dir)
 			}
 			err := put(n, c.second, cut-c.again, len(text), digest)
-			if complete := c.trusted || digest == right; (err == nil) != complete || !complete && !errors.Is(err, store.ErrMismatch) {
+			if complete := c.trusted || digest == right; (err == nil) != complete || (!complete && !errors.Is(err, store.ErrMismatch)) {
 				t.Errorf("%s, digest %v: %v", c.what, digest, err)
 			}
 			Want(t, s, Key(n), text)

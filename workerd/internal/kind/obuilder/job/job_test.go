@@ -113,7 +113,7 @@ func TestOutcomes(t *testing.T) {
 			if o.GetKind() != c.kind || !strings.Contains(o.GetMessage(), c.says) || (o.GetOutput() != "") != (c.kind == pb.OutcomeKind_OUTCOME_SUCCEEDED) {
 				t.Errorf("%v", o)
 			}
-			if (left == "") != (name == "bad spec") || o.GetOutput() != "" && o.GetOutput() != left { // the other jobs leave at least the base
+			if (left == "") != (name == "bad spec") || (o.GetOutput() != "" && o.GetOutput() != left) { // the other jobs leave at least the base
 				t.Errorf("%q is left of %v", left, o)
 			}
 		})
