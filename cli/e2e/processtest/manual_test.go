@@ -96,7 +96,7 @@ func (r *runbook) allReady() {
 	r.untilMembers(strings.Join(names, " "))
 }
 
-// runReadOnlyCommands runs the commands of docs/operate/status.md, docs/operate/stale-reads.md and docs/operate/alerts.md that change nothing.
+// runReadOnlyCommands runs the commands of docs/operate/status.md, docs/operate/sizing.md and docs/operate/alerts.md that change nothing.
 func (r *runbook) runReadOnlyCommands() {
 	r.run("weir status", "CERT ENDS")
 	monitor := r.startCommand("weir monitor -f")
