@@ -104,7 +104,7 @@ func (r *Remote) DeleteNodeData() (said string, err error) {
 		sshshell.Quote(cmp.Or(settings["data-dir"].Value, nodeDataDir)), sshshell.Quote(cmp.Or(settings["tls-dir"].Value, tlsDir))) + deleteFunctions + deleteNodeData)
 }
 
-// deleteWorkerData deletes what docs/reference/configuration.md lets a worker delete, and its own files, in
+// deleteWorkerData deletes what docs/configuration.md lets a worker delete, and its own files, in
 // directories that have weir's mark.
 const deleteWorkerData = `if [ -f "$work/.weir-owned" ]; then
 	for area in "$work/docker" "$work/obuilder" "$work/sandbox" "$work"; do

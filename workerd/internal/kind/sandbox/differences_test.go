@@ -59,8 +59,8 @@ func TestManualListsTheDifferences(t *testing.T) {
 	for _, d := range differences {
 		want += fmt.Sprintf("| `%s` | %s | %s |\n", strings.ReplaceAll(d.probes, " ", "`, `"), strings.Join(d.places, ", "), d.reason)
 	}
-	manual, err := os.ReadFile("../../../../docs/reference/containers.md")
+	manual, err := os.ReadFile("../../../../docs/containers.md")
 	if err != nil || !strings.Contains(string(manual), "\n\n"+want+"\n") {
-		t.Errorf("docs/reference/containers.md (%v) does not have this table:\n%s", err, want)
+		t.Errorf("docs/containers.md (%v) does not have this table:\n%s", err, want)
 	}
 }
