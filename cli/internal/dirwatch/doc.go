@@ -2,5 +2,5 @@
 // channel, it can be asked for all that has happened up to now. It never misses a change silently: it refuses
 // file systems that other machines change, and says when the system has dropped events.
 //
-// Only Linux has it. See docs/design/edits.md.
+// Only Linux has it. See docs/design/workspaces.md.
 package dirwatch

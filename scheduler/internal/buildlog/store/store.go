@@ -7,7 +7,7 @@
 // A store does not replicate logs and knows only the numbers of jobs. Its one decision
 // is which logs to remove when they exceed the node's budget.
 //
-// The design is described in docs/design/buildlog-store.md.
+// The design is described in docs/design/buildlog.md.
 package store
 
 import (

@@ -7,5 +7,5 @@
 //
 // The store locks its directory, so only one process can use it at a time.
 //
-// The design is described in docs/design/buildlog-store.md.
+// The design is described in docs/design/buildlog.md.
 package disk
