@@ -21,7 +21,8 @@ const (
 	sampleCostRatio       = 100
 )
 
-// residentNoise is how much of a process's resident memory may be programs and libraries.
+// residentNoise is how much of a process's resident memory may be programs and libraries. The kernel's peak of
+// a command's first process also includes the supervisor's size from before exec.
 const residentNoise = 64 << 20
 
 // memorySampler finds the peak of a command's memory. The kernel's own peaks would not do: that of a cgroup
@@ -54,6 +55,9 @@ func sampleMemory(supervisor int, group string) (stop func(largestResident int64
 		sampling.Wait()
 		if largestResident > residentNoise && s.mapped < residentNoise { // it shows a peak between two samples
 			return max(s.peak, largestResident-s.mapped)
+		}
+		if s.peak < residentNoise { // the samples may have missed many times as much
+			return 0
 		}
 		return s.peak
 	}

@@ -149,6 +149,7 @@ func TestMemoryAndTimeAreMeasured(t *testing.T) {
 		least, most int64
 	}{
 		"for a moment":    {script(cgrouptest.Touch(200)), 190, 260},
+		"too small":       {script(cgrouptest.Touch(40) + "; " + cgrouptest.Hold(5, samples)), 0, 0},
 		"two processes":   {script(cgrouptest.Hold(100, "("+cgrouptest.Hold(100, samples)+")")), 200, 260},
 		"in a cgroup":     {withMemory(512, cgrouptest.Hold(100, "("+cgrouptest.Hold(100, samples)+")")), 200, 260},
 		"files":           {script(cgrouptest.FillPageCache(300)), 0, 30},
