@@ -1,8 +1,10 @@
 package raftnode
 
 import (
+	"flag"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -10,15 +12,15 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
+var seed = flag.Uint64("seed", 1, "decides the random faults")
+
 // Three nodes under random cuts, deaths, stalls and store errors, with commands
 // proposed all the while: in the end every acknowledged command is there, once,
 // in the same order everywhere.
 func TestAcknowledgedEntriesApplyExactlyOnce(t *testing.T) {
 	testenv.Slow(t, "takes seconds")
 	withEachStore(t, func(t *testing.T, tune func(*Config)) {
-		seed := uint64(time.Now().UnixNano())
-		t.Logf("seed %d", seed)
-		rng := rand.New(rand.NewPCG(seed, 0))
+		rng := rand.New(rand.NewPCG(*seed, 0))
 		c := newTestCluster(t, 3, func(c *Config) { tune(c); c.TrailingLogs = 50; c.SnapshotEntries = 200; c.ProposeTimeout = time.Second })
 		c.startAll()
 		c.leader()
@@ -50,14 +52,23 @@ func (c *testCluster) injectFault(n *testNode, rng *rand.Rand) {
 		<-lasts
 		n.faults.Resume()
 	case 2:
-		n.faults.Fail(func() error {
-			if rand.IntN(2) == 0 {
-				return syscall.EIO
-			}
-			return nil
-		})
+		n.faults.Fail(failAtRandom(0.5))
 		<-lasts
 		n.faults.Fail(nil)
 	}
 	<-time.After(time.Duration(rng.IntN(300)) * time.Millisecond)
+}
+
+// failAtRandom returns a fault that fails a share of all writes.
+func failAtRandom(share float64) func() error {
+	var mu sync.Mutex
+	rng := rand.New(rand.NewPCG(*seed, 1))
+	return func() error {
+		mu.Lock()
+		defer mu.Unlock()
+		if rng.Float64() < share {
+			return syscall.EIO
+		}
+		return nil
+	}
 }

@@ -3,7 +3,6 @@ package raftnode
 import (
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"syscall"
@@ -146,12 +145,7 @@ func TestFollowerWithStoreErrorsCatchesUp(t *testing.T) {
 		leader := c.leader()
 		follower := c.followers(leader)[0]
 		stop := c.keepProposing()
-		follower.faults.Fail(func() error {
-			if rand.IntN(3) > 0 {
-				return syscall.EIO
-			}
-			return nil
-		})
+		follower.faults.Fail(failAtRandom(2.0 / 3))
 		for i := range 30 {
 			c.propose(fmt.Sprintf("during%d", i))
 		}

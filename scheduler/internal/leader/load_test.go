@@ -19,6 +19,7 @@ type instantWorker struct {
 	c     *cluster
 	hello *pb.WorkerHello
 	flaky bool // breaks its session now and then
+	seed  uint64
 
 	mu       sync.Mutex
 	highest  uint64
@@ -28,7 +29,7 @@ type instantWorker struct {
 }
 
 func (r *instantWorker) run(ctx context.Context) {
-	for ctx.Err() == nil {
+	for session := uint64(0); ctx.Err() == nil; session++ {
 		h := &pb.WorkerHello{
 			Pool: r.hello.Pool, Name: r.hello.Name, InstanceKey: r.hello.InstanceKey, Slots: r.hello.Slots,
 			BootId: r.hello.BootId, Status: r.hello.Status,
@@ -38,7 +39,7 @@ func (r *instantWorker) run(ctx context.Context) {
 		for lease := range r.unacked {
 			h.Running = append(h.Running, &pb.RunningAttempt{Lease: lease})
 		}
-		s := &instantWorkerStream{instantWorker: r, up: make(chan *pb.WorkerMessage, 1<<12)}
+		s := &instantWorkerStream{instantWorker: r, up: make(chan *pb.WorkerMessage, 1<<12), random: rand.New(rand.NewPCG(r.seed, session))}
 		s.ctx, s.cancel = context.WithCancel(ctx)
 		for lease := range r.unacked {
 			s.up <- finishedMessage(lease)
@@ -62,12 +63,13 @@ type instantWorkerStream struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	up     chan *pb.WorkerMessage
+	random *rand.Rand
 }
 
 func (s *instantWorkerStream) Context() context.Context { return s.ctx }
 
 func (s *instantWorkerStream) Recv() (*pb.WorkerMessage, error) {
-	if s.flaky && rand.IntN(300) == 0 {
+	if s.flaky && s.random.IntN(300) == 0 {
 		s.cancel()
 	}
 	select {
@@ -114,7 +116,7 @@ func (s *instantWorkerStream) Send(m *pb.NodeMessage) error {
 func (c *cluster) startInstantWorkers(ctx context.Context, n int, slots uint32, restful bool) (all []*instantWorker, ended *sync.WaitGroup) {
 	ended = &sync.WaitGroup{}
 	for i := range n {
-		r := &instantWorker{c: c, hello: workerHello(fmt.Sprint("w", i), slots), flaky: restful, unacked: map[uint64]bool{}, started: map[uint64]bool{}}
+		r := &instantWorker{c: c, hello: workerHello(fmt.Sprint("w", i), slots), flaky: restful, seed: uint64(i), unacked: map[uint64]bool{}, started: map[uint64]bool{}}
 		all = append(all, r)
 		ended.Go(func() { r.run(ctx) })
 	}

@@ -76,9 +76,10 @@ func testBytes(t *testing.T, m Maker) {
 	Put(t, s, Key(2), big)
 	Want(t, s, Key(2), big)
 	Want(t, s, k, text)
+	random := rand.New(rand.NewPCG(1, 0))
 	for range 200 {
-		off := rand.IntN(len(text))
-		p := make([]byte, rand.IntN(len(text)-off)+1)
+		off := random.IntN(len(text))
+		p := make([]byte, random.IntN(len(text)-off)+1)
 		n, err := s.ReadAt(k, p, int64(off))
 		if err != nil || n != len(p) || !bytes.Equal(p, text[off:off+n]) {
 			t.Fatalf("read %d at %d: %d bytes, %v", len(p), off, n, err)
