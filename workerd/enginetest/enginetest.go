@@ -67,15 +67,19 @@ func Busybox(t testing.TB) v1.Image {
 // ServeBusybox runs a registry with the image library/busybox, and returns its address.
 func ServeBusybox(t testing.TB) (host string) {
 	t.Helper()
-	s := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
+	return ServeImages(t, map[string]v1.Image{"library/busybox": Busybox(t)})
+}
+
+// ServeImages runs a registry with images by their names, and returns its address.
+func ServeImages(t testing.TB, images map[string]v1.Image, options ...registry.Option) (host string) {
+	t.Helper()
+	s := httptest.NewServer(registry.New(append(options, registry.Logger(log.New(io.Discard, "", 0)))...))
 	t.Cleanup(s.Close)
-	host = strings.TrimPrefix(s.URL, "http://")
-	ref, err := name.ParseReference(host+"/library/busybox", name.Insecure)
-	if err == nil {
-		err = remote.Write(ref, Busybox(t))
-	}
-	if err != nil {
-		t.Fatal(err)
+	host = s.Listener.Addr().String()
+	for path, image := range images {
+		ref, err := name.ParseReference(host+"/"+path, name.Insecure)
+		testenv.Must(t, err)
+		testenv.Must(t, remote.Write(ref, image))
 	}
 	return host
 }

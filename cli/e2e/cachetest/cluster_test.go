@@ -4,8 +4,6 @@ package cachetest
 
 import (
 	"fmt"
-	"io"
-	"net/http/cgi"
 	"net/http/httptest"
 	"os"
 	"os/exec"
@@ -15,12 +13,12 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // setting is what stays the same throughout a history.
 type setting struct {
-	program     string // weir
 	tool        tool
 	jobs        int
 	registry    string // "": all jobs run on the host
@@ -29,9 +27,9 @@ type setting struct {
 
 // cluster is a node, two workers and a git server.
 type cluster struct {
+	weirtest.Fixture
 	setting
 	t       *testing.T
-	local   *local.Cluster
 	workers [2]*worker
 	started int // workers, with those that were replaced
 
@@ -47,12 +45,9 @@ type worker struct {
 
 func startCluster(t *testing.T, s setting) *cluster {
 	t.Helper()
-	nodes, err := local.Start(t.Context(), local.Config{Dir: makePublicDir(t), Binary: s.program, Nodes: 1})
-	testenv.Must(t, err)
-	t.Cleanup(func() { testenv.Must(t, nodes.Close()) })
-	c := &cluster{setting: s, t: t, local: nodes, commits: map[revision]string{}}
-	c.runWeir("admin", "pool", "create", "p", "--worker-cap", c.path("worker.cap"), "--lease-ttl", "2m")
-	c.runWeir("admin", "client", "add", "ci", "--file", c.path("ci.cap"))
+	c := &cluster{Fixture: weirtest.Start(t, local.Config{Nodes: 1}), setting: s, t: t, commits: map[revision]string{}}
+	c.RunAsAdmin("pool", "create", "p", "--worker-cap", "worker.cap", "--lease-ttl", "2m")
+	c.RunAsAdmin("client", "add", "ci", "--file", "ci.cap")
 	for i := range c.workers {
 		c.startWorker(i, s.sharesPaths)
 	}
@@ -60,31 +55,21 @@ func startCluster(t *testing.T, s setting) *cluster {
 	return c
 }
 
-func (c *cluster) path(name ...string) string {
-	return filepath.Join(c.local.Dir, filepath.Join(name...))
-}
-
-// weirCommand returns a command of the user "admin" or "ci".
-func (c *cluster) weirCommand(user string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(c.t.Context(), c.program, args...)
-	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+c.path(user+".cap"), "WEIR_POOL=p", "XDG_CACHE_HOME="+c.path("user-cache"))
+// clientCommand returns a weir command of the client ci.
+func (c *cluster) clientCommand(args ...string) *exec.Cmd {
+	cmd := c.WeirCommand(c.Path("ci.cap"), args...)
+	cmd.Env = append(cmd.Env, "WEIR_POOL=p")
 	return cmd
 }
 
-func (c *cluster) runWeir(user string, args ...string) string {
+func (c *cluster) runWeir(args ...string) string {
 	c.t.Helper()
-	return c.mustRun(c.weirCommand(user, args...))
+	return c.mustRun(c.clientCommand(args...))
 }
 
 func (c *cluster) mustRun(cmd *exec.Cmd) string {
 	c.t.Helper()
-	var errorOutput strings.Builder
-	cmd.Stderr = &errorOutput
-	out, err := cmd.Output()
-	if err != nil {
-		c.t.Fatalf("%s: %v\n%s%s", cmd, err, out, &errorOutput)
-	}
-	return strings.TrimSpace(string(out))
+	return strings.TrimSpace(weirtest.MustRun(c.t, cmd))
 }
 
 // startWorker starts a worker that has never seen the project. With atCommonPath, it mounts its work
@@ -92,27 +77,22 @@ func (c *cluster) mustRun(cmd *exec.Cmd) string {
 func (c *cluster) startWorker(i int, atCommonPath bool) {
 	c.t.Helper()
 	c.started++
-	name, ownDir := fmt.Sprint("w", c.started), c.path(fmt.Sprint("work-", i))
+	name, ownDir := fmt.Sprint("w", c.started), c.Path(fmt.Sprint("work-", i))
 	testenv.Must(c.t, os.Mkdir(ownDir, 0o711))
 	var startedBy []string
 	workDir := ownDir
 	if c.sharesPaths {
 		if atCommonPath {
-			workDir = c.path("work")
+			workDir = c.Path("work")
 			testenv.Must(c.t, os.MkdirAll(workDir, 0o711))
 		}
 		startedBy = []string{"unshare", "--mount", "sh", "-c", `mount --bind "$0" "$1" && shift && exec "$@"`, ownDir, workDir}
 	}
-	flags := []string{"--pool", "p", "--slots", "2", "--label", "name=" + name, "--work-dir", workDir, "--allow-command"}
-	if os.Geteuid() == 0 {
-		flags = append(flags, "--job-user", "nobody")
-	}
+	flags := []string{"--pool", "p", "--slots", "2", "--label", "name=" + name, "--work-dir", workDir}
 	if c.registry != "" {
 		flags = append(flags, "--allow-sandbox")
 	}
-	p, err := c.local.StartWorkerBy(startedBy, name, c.path("worker.cap"), flags...)
-	testenv.Must(c.t, err)
-	c.workers[i] = &worker{p, ownDir}
+	c.workers[i] = &worker{c.StartHostWorker(startedBy, name, c.Path("worker.cap"), flags...), ownDir}
 }
 
 // replaceWorker lets a worker save its caches and exit, and starts a new one in its place.
@@ -122,7 +102,7 @@ func (c *cluster) replaceWorker(i int, atCommonPath bool) {
 	testenv.Must(c.t, old.Signal(syscall.SIGTERM))
 	testenv.WaitUntil(c.t, old.Name+" to exit", old.hasExited)
 	testenv.Must(c.t, os.RemoveAll(old.ownDir))
-	testenv.Must(c.t, os.RemoveAll(filepath.Join(c.local.WorkerDir(old.Name), "state")))
+	testenv.Must(c.t, os.RemoveAll(filepath.Join(c.WorkerDir(old.Name), "state")))
 	c.startWorker(i, atCommonPath)
 }
 
@@ -137,26 +117,19 @@ func isClosed(done <-chan struct{}) bool {
 	}
 }
 
-var gitVariables = []string{"GIT_CONFIG_GLOBAL=" + os.DevNull, "GIT_CONFIG_NOSYSTEM=1"}
-
 func (c *cluster) serveRepository() {
 	c.t.Helper()
-	c.repository.dir = c.path("repository")
+	c.repository.dir = c.Path("repository")
 	testenv.Must(c.t, os.Mkdir(c.repository.dir, 0o755))
 	c.runGit("init", "--quiet")
-	git, err := exec.LookPath("git")
-	testenv.Must(c.t, err)
-	server := httptest.NewServer(&cgi.Handler{Path: git, Args: []string{"http-backend"}, Stderr: io.Discard,
-		Env: append([]string{"GIT_PROJECT_ROOT=" + c.repository.dir, "GIT_HTTP_EXPORT_ALL=1"}, gitVariables...)})
+	server := httptest.NewServer(weirtest.GitHandler(c.t, c.repository.dir))
 	c.t.Cleanup(server.Close)
 	c.gitURL = server.URL + "/.git"
 }
 
 func (c *cluster) runGit(args ...string) string {
 	c.t.Helper()
-	cmd := exec.Command("git", append([]string{"-c", "user.name=weir", "-c", "user.email=weir@localhost", "-c", "gc.auto=0"}, args...)...)
-	cmd.Dir, cmd.Env = c.repository.dir, append(os.Environ(), gitVariables...)
-	return c.mustRun(cmd)
+	return weirtest.RunGit(c.t, c.repository.dir, args...)
 }
 
 // commitRevision returns the commit of a revision, which it makes the first time.

@@ -81,10 +81,6 @@ func (h *history) printHistory() {
 	for _, j := range h.played {
 		fmt.Fprintf(out, "job %s on %s: %v; compiled %v\n", j.id, j.ranOn.Name, j.plan, h.tool.findCompiledUnits(j.readLog()))
 	}
-	for _, w := range h.workers {
-		log, _ := os.ReadFile(w.Log) // the history matters more
-		fmt.Fprintf(out, "the end of the log of %s:\n%s\n", w.Name, log[max(0, len(log)-2000):])
-	}
 }
 
 func (h *history) runJob(p plan) {

@@ -6,18 +6,13 @@ import (
 	"archive/tar"
 	"bytes"
 	"io"
-	"log"
-	"net/http/httptest"
 	"os"
 	"os/exec"
 	"strings"
 	"testing"
 
-	"github.com/google/go-containerregistry/pkg/name"
-	"github.com/google/go-containerregistry/pkg/registry"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"github.com/weirbuild/weir/internal/testenv"
@@ -33,17 +28,12 @@ func serveImages(t *testing.T) string {
 	testenv.Need(t, "runc", "runc")
 	base, err := mutate.AppendLayers(enginetest.Busybox(t), packProgram(t, findSystemProgram("make")))
 	testenv.Must(t, err)
-	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
-	t.Cleanup(server.Close)
-	address := server.Listener.Addr().String()
-	for _, imageName := range imageNames {
-		image, err := mutate.Config(base, v1.Config{Env: []string{"IMAGE=" + imageName}})
+	images := map[string]v1.Image{}
+	for _, name := range imageNames {
+		images[name], err = mutate.Config(base, v1.Config{Env: []string{"IMAGE=" + name}})
 		testenv.Must(t, err)
-		ref, err := name.ParseReference(address+"/"+imageName, name.Insecure)
-		testenv.Must(t, err)
-		testenv.Must(t, remote.Write(ref, image))
 	}
-	return address
+	return enginetest.ServeImages(t, images)
 }
 
 // packProgram returns a layer with a program and its libraries.

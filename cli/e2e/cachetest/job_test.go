@@ -109,8 +109,8 @@ func (j *job) readLog() string {
 // startJob returns once the cluster has the job and its files.
 func (h *history) startJob(p plan) *job {
 	h.t.Helper()
-	j := &job{plan: p, ranOn: h.workers[p.worker], logFile: h.path(fmt.Sprint("job-log-", len(h.played))), done: make(chan struct{})}
-	j.cmd = h.weirCommand("ci", h.prepareSubmit(p)...)
+	j := &job{plan: p, ranOn: h.workers[p.worker], logFile: h.Path(fmt.Sprint("job-log-", len(h.played))), done: make(chan struct{})}
+	j.cmd = h.clientCommand(h.prepareSubmit(p)...)
 	log, err := os.Create(j.logFile)
 	testenv.Must(h.t, err)
 	defer log.Close()
@@ -147,7 +147,7 @@ func (h *history) prepareSubmit(p plan) []string {
 	}
 	if p.isUpload {
 		if h.uploads[p.image] == nil {
-			h.uploads[p.image] = &workingTree{dir: h.path("upload-"+p.image, "app")}
+			h.uploads[p.image] = &workingTree{dir: h.Path("upload-"+p.image, "app")}
 		}
 		h.writeSources(h.uploads[p.image], p.build)
 		args = append(args, "--upload", h.uploads[p.image].dir)
@@ -168,8 +168,8 @@ func (h *history) prepareSubmit(p plan) []string {
 func (h *history) makeInputs() {
 	h.t.Helper()
 	for digit := 1; digit < len(h.inputs); digit++ {
-		h.inputs[digit] = h.runWeir("ci", "submit", "--detach", "--wait-limit", "2m", "--label", "name="+h.workers[digit%2].Name, "--artifact", "src",
+		h.inputs[digit] = h.runWeir("submit", "--detach", "--wait-limit", "2m", "--label", "name="+h.workers[digit%2].Name, "--artifact", "src",
 			"--", "sh", "-c", fmt.Sprintf("mkdir src && echo %d >src/input.txt", digit))
 	}
-	h.runWeir("ci", append([]string{"job", "wait"}, h.inputs[1:]...)...)
+	h.runWeir(append([]string{"job", "wait"}, h.inputs[1:]...)...)
 }

@@ -29,7 +29,7 @@ func (h *history) checkJob(j *job) {
 		h.failJob(j, "has exit code %d and the result %q\na clean build has exit code %d and the result %q", code, got, wantCode, want)
 	}
 	if j.revision.broken {
-		list, _ := h.weirCommand("ci", "job", "artifacts", j.id).CombinedOutput() // it fails if there are none
+		list, _ := h.clientCommand("job", "artifacts", j.id).CombinedOutput() // it fails if there are none
 		if !strings.Contains(string(list), "has no artifacts") {
 			h.failJob(j, "has built no result, but weir job artifacts says:\n%s", list)
 		}
@@ -49,7 +49,7 @@ func (h *history) failJob(j *job, format string, args ...any) {
 func (h *history) buildByHand(dir string, b build) string {
 	h.t.Helper()
 	cmd := exec.CommandContext(h.t.Context(), "sh", "build.sh")
-	cmd.Dir, cmd.Env = dir, []string{"PATH=" + systemPath, "HOME=" + h.path("home"), "IMAGE=" + b.image}
+	cmd.Dir, cmd.Env = dir, []string{"PATH=" + systemPath, "HOME=" + h.Path("home"), "IMAGE=" + b.image}
 	if b.patch != 0 {
 		cmd.Env = append(cmd.Env, fmt.Sprint("PATCH=", b.patch))
 	}
@@ -64,7 +64,7 @@ func (h *history) buildByHand(dir string, b build) string {
 func (h *history) buildClean(b build) string {
 	h.t.Helper()
 	if _, isKnown := h.cleanResults[b]; !isKnown {
-		tree := workingTree{dir: h.path("clean")}
+		tree := workingTree{dir: h.Path("clean")}
 		h.writeSources(&tree, b)
 		testenv.Must(h.t, os.WriteFile(filepath.Join(tree.dir, "src/input.txt"), fmt.Appendln(nil, b.input), 0o644))
 		h.cleanResults[b] = findValue(resultLine, h.buildByHand(tree.dir, b))
@@ -93,7 +93,7 @@ func (h *history) checkUnits(j *job, log string) {
 	h.t.Helper()
 	id := cacheID{j.isUpload, j.image, findValue(directoryLine, log)}
 	if h.kept[id] == nil {
-		h.kept[id] = &keptDirectory{workingTree: workingTree{dir: h.path(fmt.Sprint("kept-", len(h.kept)))}, seenBy: map[*worker]bool{}}
+		h.kept[id] = &keptDirectory{workingTree: workingTree{dir: h.Path(fmt.Sprint("kept-", len(h.kept)))}, seenBy: map[*worker]bool{}}
 	}
 	kept, got := h.kept[id], h.tool.findCompiledUnits(log)
 	start := h.findCertainStart(kept, j)

@@ -18,13 +18,13 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // TestWorkspaceHistory compares weir exec with the same commands in a local directory.
 func TestWorkspaceHistory(t *testing.T) {
 	testenv.Slow(t, "builds with several tools")
-	program := findProgram(t)
 	for name, c := range map[string]struct {
 		tool  tool
 		steps int
@@ -32,7 +32,7 @@ func TestWorkspaceHistory(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c.tool.needPrograms(t)
-			d := newDesk(t, setting{program: program, tool: c.tool})
+			d := newDesk(t, setting{tool: c.tool})
 			for range cmp.Or(*jobCount, c.steps) {
 				d.playStep()
 			}
@@ -59,7 +59,7 @@ type desk struct {
 
 func newDesk(t *testing.T, s setting) *desk {
 	d := &desk{cluster: startCluster(t, s), random: rand.New(rand.NewPCG(*seed, 0)), revision: firstRevision}
-	d.remote.dir, d.twin.dir = d.path("desk"), d.path("twin")
+	d.remote.dir, d.twin.dir = d.Path("desk"), d.Path("twin")
 	for _, tree := range d.listTrees() {
 		testenv.Must(t, os.Mkdir(tree.dir, 0o755))
 	}
@@ -84,12 +84,12 @@ func (d *desk) noteStep(format string, args ...any) {
 
 func (d *desk) localCommand(tree *workingTree, script string) *exec.Cmd {
 	cmd := exec.CommandContext(d.t.Context(), "sh", "-c", script)
-	cmd.Dir, cmd.Env = tree.dir, append([]string{"PATH=" + systemPath, "HOME=" + d.path("twin-home"), "EMAIL=weir@localhost", "GIT_AUTHOR_NAME=weir", "GIT_COMMITTER_NAME=weir"}, gitVariables...)
+	cmd.Dir, cmd.Env = tree.dir, append([]string{"PATH=" + systemPath, "HOME=" + d.Path("twin-home")}, weirtest.GitEnv...)
 	return cmd
 }
 
 func (d *desk) remoteCommand(script string, flags ...string) *exec.Cmd {
-	cmd := d.weirCommand("ci", slices.Concat([]string{"exec", "--env", "PATH=" + systemPath}, flags, []string{"--", "sh", "-c", script})...)
+	cmd := d.clientCommand(slices.Concat([]string{"exec", "--env", "PATH=" + systemPath}, flags, []string{"--", "sh", "-c", script})...)
 	cmd.Dir = d.remote.dir
 	return cmd
 }
@@ -241,7 +241,7 @@ func (d *desk) readSources(tree *workingTree) files {
 
 func TestWorkspaceInAContainer(t *testing.T) {
 	testenv.NeedRoot(t)
-	d := newDesk(t, setting{program: findProgram(t), tool: makeTool, registry: serveImages(t)})
+	d := newDesk(t, setting{tool: makeTool, registry: serveImages(t)})
 	run := func(image, script string) string {
 		return d.mustRun(d.remoteCommand(script, "--image", d.registry+"/"+image, "--cache", "/opt/kept"))
 	}

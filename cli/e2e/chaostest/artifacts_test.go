@@ -98,9 +98,9 @@ func (v *verdict) checkArtifacts(j *pb.Job) {
 	v.artifactsCompared++
 	ctx, cancel := context.WithTimeout(v.w.t.Context(), testTimeout)
 	defer cancel()
-	dir := filepath.Join(v.w.Dir, "download")
-	v.w.must(os.RemoveAll(dir))
-	got, err := v.w.admin.DownloadArtifacts(ctx, j.Id, dir)
+	dir := v.w.Path("download")
+	v.w.Must(os.RemoveAll(dir))
+	got, err := v.w.AdminClient.DownloadArtifacts(ctx, j.Id, dir)
 	if err == nil {
 		line := originOf(j) + numberLine
 		err = errors.Join(

@@ -20,11 +20,11 @@ var clockJumps = []time.Duration{3 * time.Minute, 2 * time.Hour, 48 * time.Hour,
 // makeClock creates a file for clockEnv, and returns the offset in it, mapped into memory.
 func (w *world) makeClock(file string) *atomic.Int64 {
 	f, err := os.Create(file)
-	w.must(err)
+	w.Must(err)
 	defer f.Close()
-	w.must(f.Truncate(8))
+	w.Must(f.Truncate(8))
 	page, err := syscall.Mmap(int(f.Fd()), 0, 8, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_SHARED)
-	w.must(err)
+	w.Must(err)
 	return (*atomic.Int64)(unsafe.Pointer(&page[0]))
 }
 

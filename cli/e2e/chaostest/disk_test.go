@@ -24,8 +24,8 @@ const (
 )
 
 func (w *world) mountTmpfs(dir string) {
-	w.must(errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("weir", dir, "tmpfs", 0, "size=4g,mode=0700")))
-	w.t.Cleanup(func() { w.must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
+	w.Must(errors.Join(os.MkdirAll(dir, 0o700), syscall.Mount("weir", dir, "tmpfs", 0, "size=4g,mode=0700")))
+	w.t.Cleanup(func() { w.Must(syscall.Unmount(dir, syscall.MNT_DETACH)) })
 }
 
 // disk is an ext4 file system on a loop device, whose image is in memory.
@@ -44,16 +44,16 @@ func (w *world) makeDisk(dir string, mode os.FileMode) *disk {
 	w.runShell("mkfs.ext4 -q -m 0 '%s' 4g", d.image)
 	w.mountDisk(d)
 	w.t.Cleanup(func() { d.unmount() })
-	w.must(errors.Join(d.root.Chmod(mode), d.root.Sync()))
+	w.Must(errors.Join(d.root.Chmod(mode), d.root.Sync()))
 	return d
 }
 
 func (w *world) mountDisk(d *disk) {
 	w.runShell("mkdir '%[2]s'; mount -o loop,noatime,noinit_itable '%[1]s' '%[2]s'", d.image, d.dir)
 	root, err := os.Open(d.dir)
-	w.must(err)
+	w.Must(err)
 	var own, parent unix.Stat_t
-	w.must(errors.Join(unix.Fstat(int(root.Fd()), &own), unix.Stat(filepath.Dir(d.dir), &parent)))
+	w.Must(errors.Join(unix.Fstat(int(root.Fd()), &own), unix.Stat(filepath.Dir(d.dir), &parent)))
 	if own.Dev == parent.Dev {
 		w.t.Fatalf("%s is not a file system of its own", d.dir)
 	}
@@ -62,20 +62,20 @@ func (w *world) mountDisk(d *disk) {
 	thaw := exec.Command("sh", "-c", "read end; fsfreeze --unfreeze /proc/self/fd/3 || true")
 	thaw.ExtraFiles, thaw.SysProcAttr = []*os.File{root}, &syscall.SysProcAttr{Setsid: true}
 	alive, err := thaw.StdinPipe()
-	w.must(errors.Join(err, thaw.Start()))
+	w.Must(errors.Join(err, thaw.Start()))
 	d.root = root
 	d.unmount = sync.OnceFunc(func() {
 		// Removing the directory also unmounts the disk in the namespaces of workers and builds.
-		w.must(errors.Join(alive.Close(), thaw.Wait(), root.Close(), syscall.Unmount(d.dir, syscall.MNT_DETACH), os.Remove(d.dir)))
+		w.Must(errors.Join(alive.Close(), thaw.Wait(), root.Close(), syscall.Unmount(d.dir, syscall.MNT_DETACH), os.Remove(d.dir)))
 	})
 }
 
 // hangDisk blocks all writes of a node for a time.
 func (s injection) hangDisk(n *local.Node, length time.Duration) {
 	disk := int(s.disks[n.Name].root.Fd())
-	s.must(unix.IoctlSetInt(disk, freezeDisk, 0))
+	s.Must(unix.IoctlSetInt(disk, freezeDisk, 0))
 	<-time.After(length)
-	s.must(unix.IoctlSetInt(disk, thawDisk, 0))
+	s.Must(unix.IoctlSetInt(disk, thawDisk, 0))
 }
 
 // slowDisk lets writes through only a few times a second.
@@ -93,17 +93,17 @@ func (s injection) fillDisk() {
 		return
 	}
 	filler, err := unix.Openat(int(disk.root.Fd()), ".", unix.O_TMPFILE|unix.O_WRONLY|unix.O_CLOEXEC, 0o600)
-	s.must(err)
+	s.Must(err)
 	for size, step := int64(0), int64(1<<30); step >= 4096; {
 		if err := unix.Fallocate(filler, 0, size, step); errors.Is(err, unix.ENOSPC) {
 			step /= 8
 		} else {
-			s.must(err)
+			s.Must(err)
 			size += step
 		}
 	}
 	s.holdFault()
-	s.must(unix.Close(filler))
+	s.Must(unix.Close(filler))
 }
 
 // shrinkTmpfs shrinks a tmpfs to its current usage.
@@ -111,9 +111,9 @@ func (s injection) shrinkTmpfs() {
 	disk := s.node.DataDir()
 	s.waitFor(func() error { // the node writes meanwhile
 		var fs syscall.Statfs_t
-		s.must(syscall.Statfs(disk, &fs))
+		s.Must(syscall.Statfs(disk, &fs))
 		return syscall.Mount("", disk, "", syscall.MS_REMOUNT, fmt.Sprint("nr_blocks=", fs.Blocks-fs.Bfree))
 	})
 	s.holdFault()
-	s.must(syscall.Mount("", disk, "", syscall.MS_REMOUNT, "size=4g"))
+	s.Must(syscall.Mount("", disk, "", syscall.MS_REMOUNT, "size=4g"))
 }

@@ -28,9 +28,9 @@ func (w *world) startNameServers(dir string) {
 		w.nameServers, config = append(w.nameServers, server), config+"nameserver "+ip+"\n"
 	}
 	file := filepath.Join(dir, "resolv.conf")
-	w.must(os.WriteFile(file, []byte(config), 0o644))
-	w.must(syscall.Mount(file, "/etc/resolv.conf", "", syscall.MS_BIND, ""))
-	w.t.Cleanup(func() { w.must(syscall.Unmount("/etc/resolv.conf", syscall.MNT_DETACH)) })
+	w.Must(os.WriteFile(file, []byte(config), 0o644))
+	w.Must(syscall.Mount(file, "/etc/resolv.conf", "", syscall.MS_BIND, ""))
+	w.t.Cleanup(func() { w.Must(syscall.Unmount("/etc/resolv.conf", syscall.MNT_DETACH)) })
 }
 
 // advertiseByName returns the address, with a host name, that a node advertises for its listen address.

@@ -106,8 +106,8 @@ type injection struct {
 func (w *world) newInjection(v *verdict, r *rand.Rand) injection {
 	s := injection{world: w, load: v.load, verdict: v, worker: workers[r.IntN(len(workers))], length: time.Duration(200+r.IntN(3800)) * time.Millisecond}
 	var err error
-	s.leader, err = w.Leader(w.t.Context(), w.admin)
-	w.must(err)
+	s.leader, err = w.Leader(w.t.Context(), w.AdminClient)
+	w.Must(err)
 	s.follower = w.Nodes[(slices.Index(w.Nodes, s.leader)+1+r.IntN(len(nodes)-1))%len(nodes)]
 	s.node = []*local.Node{s.leader, s.follower}[r.IntN(2)]
 	if isAcrossSites() {
@@ -140,9 +140,9 @@ func (s injection) killNodes(victims ...*local.Node) {
 }
 
 func (s injection) freezeProcess(p *local.Process, meanwhile func()) {
-	s.must(p.Signal(syscall.SIGSTOP))
+	s.Must(p.Signal(syscall.SIGSTOP))
 	meanwhile()
-	s.must(p.Signal(syscall.SIGCONT))
+	s.Must(p.Signal(syscall.SIGCONT))
 }
 
 // iptables rules, each to be completed with the other host's address.
@@ -191,8 +191,8 @@ func (w *world) emptyDataDir(n *local.Node) { w.runShell("find '%s' -mindepth 1 
 
 func (s injection) replaceCertificate() {
 	pair, err := s.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: s.node.Name, Hosts: []string{hostName(s.node.Name)}, Valid: 7 * 24 * time.Hour})
-	s.must(err)
-	s.must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
+	s.Must(err)
+	s.Must(pair.Save(filepath.Join(s.node.TLSDir(), "node.pem"), filepath.Join(s.node.TLSDir(), "node-key.pem")))
 }
 
 // recordDeath records that the worker was down from a time until now, which excuses restarts of its builds.
@@ -215,7 +215,7 @@ func (s injection) rollBackWorker() {
 	s.workers[s.worker].Kill()
 	s.runShell("cd '%s'; rm -rf lost; mv state lost; mv copy state", dir)
 	if d := s.disks[s.worker]; d != nil { // or a power cut would damage the copy
-		s.must(unix.Syncfs(int(d.root.Fd())))
+		s.Must(unix.Syncfs(int(d.root.Fd())))
 	}
 	s.startWorker(s.worker)
 }
@@ -227,7 +227,7 @@ func (s injection) loseWorker() {
 
 func (s injection) waitForLeaseExpiry() {
 	s.waitFor(func() error {
-		list, err := s.admin.Admin().ListWorkers(s.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
+		list, err := s.AdminClient.Admin().ListWorkers(s.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
 		if slices.ContainsFunc(list.GetWorkers(), func(k *pb.Worker) bool { return k.Name == s.worker && (k.Connected || k.Running > 0) }) {
 			return errors.New("the worker still has leases")
 		}

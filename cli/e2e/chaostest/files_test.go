@@ -37,12 +37,12 @@ func (s injection) hangFilesDisk(n *local.Node) {
 		return
 	}
 	s.waitUntilNodeMayStop(n)
-	s.must(os.MkdirAll(filesDir(n), 0o700))
+	s.Must(os.MkdirAll(filesDir(n), 0o700))
 	fuse, err := syscall.Open("/dev/fuse", syscall.O_RDWR|syscall.O_CLOEXEC, 0)
-	s.must(err)
+	s.Must(err)
 	defer syscall.Close(fuse) // the calls that hang then fail
-	s.must(syscall.Mount("weir", filesDir(n), "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)))
-	defer func() { s.must(syscall.Unmount(filesDir(n), syscall.MNT_DETACH)) }()
+	s.Must(syscall.Mount("weir", filesDir(n), "fuse", 0, fmt.Sprintf("fd=%d,rootmode=40000,user_id=0,group_id=0", fuse)))
+	defer func() { s.Must(syscall.Unmount(filesDir(n), syscall.MNT_DETACH)) }()
 	s.waitForWarning("the disk does not answer")
 	s.waitForNewArtifacts()
 }
@@ -70,19 +70,19 @@ func (s injection) waitForNewArtifacts() {
 func (s injection) flipBits() {
 	s.waitUntilNodeMayStop(s.node)
 	paths, err := filepath.Glob(filepath.Join(filesDir(s.node), "*", "*.[0-9]"))
-	s.must(err)
+	s.Must(err)
 	paths = slices.DeleteFunc(paths, func(path string) bool { return s.flipped[filepath.Base(path)] })
 	for _, path := range paths[:min(len(paths), 10)] {
 		f, err := os.OpenFile(path, os.O_RDWR, 0)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // it has just been swept
 		}
-		s.must(err)
+		s.Must(err)
 		var first [1]byte
 		_, err = f.ReadAt(first[:], 0)
-		s.must(err)
+		s.Must(err)
 		_, err = f.WriteAt([]byte{first[0] ^ 1}, 0)
-		s.must(errors.Join(err, f.Close()))
+		s.Must(errors.Join(err, f.Close()))
 		s.flipped[filepath.Base(path)] = true
 	}
 }
@@ -100,16 +100,16 @@ func (s injection) replaceOtherNodes() {
 // startBucket serves a bucket that processes trust if they start later. The nodes do not use it yet.
 func (w *world) startBucket() {
 	pair, err := w.CA.Issue(mtls.Request{Role: mtls.RoleNode, Name: "bucket", Hosts: []string{address["clients"]}, Valid: 7 * 24 * time.Hour})
-	w.must(err)
+	w.Must(err)
 	certificate, err := pair.TLS()
-	w.must(err)
+	w.Must(err)
 	listener, err := net.Listen("tcp", address["clients"]+":0")
-	w.must(err)
+	w.Must(err)
 	server := &httptest.Server{Listener: listener, Config: &http.Server{Handler: &w.bucket}, TLS: &tls.Config{Certificates: []tls.Certificate{certificate}}}
 	server.StartTLS()
 	w.t.Cleanup(server.Close)
-	trusted := filepath.Join(w.Dir, "bucket-ca.pem")
-	w.must(os.WriteFile(trusted, w.CA.CertPEM(), 0o644))
+	trusted := w.Path("bucket-ca.pem")
+	w.Must(os.WriteFile(trusted, w.CA.CertPEM(), 0o644))
 	w.t.Setenv("SSL_CERT_FILE", trusted)
 	s3test.UseKeys(w.t, "any", "any")
 	w.bucketURL = server.URL
@@ -170,13 +170,13 @@ func (w *world) compareDisks(referencedAtFirst map[string]int64) (err error) {
 
 // listReferencedPieces returns the sizes of the files that a node may have, and the names of those that it must have.
 func (w *world) listReferencedPieces() (sizes map[string]int64, needed []string) {
-	stream, err := w.admin.Backups().Save(w.t.Context(), &pb.SaveSnapshotRequest{})
-	w.must(err)
+	stream, err := w.AdminClient.Backups().Save(w.t.Context(), &pb.SaveSnapshotRequest{})
+	w.Must(err)
 	file, err := backup.Open(backup.Receive(stream))
-	w.must(err)
+	w.Must(err)
 	defer file.Close()
 	state, err := file.State()
-	w.must(err)
+	w.Must(err)
 	sizes = map[string]int64{}
 	for b := range state.Bundles("") {
 		for i, piece := range b.Manifest.Pieces {

@@ -15,12 +15,12 @@ import (
 // newGossipKey replaces gossip.key in the cluster's directory, and returns the key's id.
 func (w *world) newGossipKey(dir string) string {
 	file := filepath.Join(dir, "gossip.key")
-	w.must(os.RemoveAll(file))
-	w.must(gossipkey.Create(file))
+	w.Must(os.RemoveAll(file))
+	w.Must(gossipkey.Create(file))
 	text, err := os.ReadFile(file)
-	w.must(err)
+	w.Must(err)
 	key, err := gossipkey.Parse(file, text)
-	w.must(err)
+	w.Must(err)
 	return gossipkey.ID(key)
 }
 

@@ -155,7 +155,7 @@ func (l *load) sendSubmit(cl *client.Client, req *pb.SubmitRequest) (job uint64,
 // timeSubmit returns how long a submit takes right now.
 func (l *load) timeSubmit() time.Duration {
 	begun := time.Now()
-	l.submit(l.admin, 0, "")
+	l.submit(l.AdminClient, 0, "")
 	return time.Since(begun)
 }
 

@@ -16,9 +16,9 @@ import (
 // loseGrants freezes a worker while it is granted jobs, and kills it after their leases have expired.
 func (s injection) loseGrants() {
 	defer s.recordDeath(time.Now(), false)
-	s.must(s.workers[s.worker].Signal(syscall.SIGSTOP))
+	s.Must(s.workers[s.worker].Signal(syscall.SIGSTOP))
 	for range 4 {
-		s.load.submit(s.admin, 1, "")
+		s.load.submit(s.AdminClient, 1, "")
 	}
 	s.waitForLeaseExpiry()
 	s.workers[s.worker].Kill()
@@ -49,8 +49,8 @@ func (s injection) interruptFollower() {
 	s.load.submitting.Lock() // so that no lease has to outlast the outage
 	defer s.load.submitting.Unlock()
 	argv := []string{"head", "-c", fmt.Sprint(longLog), "/dev/urandom"}
-	r, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
-	s.must(err)
+	r, err := s.AdminClient.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: argv}}}})
+	s.Must(err)
 	s.waitFor(func() error {
 		if lastAttempt(s.waitForJob(r.Job)).GetLog() == nil {
 			return fmt.Errorf("the log of job %d is not complete", r.Job)

@@ -56,7 +56,7 @@ func (w *world) bootCommand(worker string) []string {
 		return hostCommand(worker)
 	}
 	if _, err := os.Stat(w.bootIDFile(worker)); errors.Is(err, fs.ErrNotExist) {
-		w.must(os.WriteFile(w.bootIDFile(worker), []byte(rand.Text()+"\n"), 0o644))
+		w.Must(os.WriteFile(w.bootIDFile(worker), []byte(rand.Text()+"\n"), 0o644))
 	}
 	const script = `mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	return append(hostCommand(worker), "unshare", "--mount", "sh", "-c", script, w.bootIDFile(worker))
@@ -72,16 +72,16 @@ func (s injection) cutPower(hosts ...string) {
 	// Without a commit of the journal, the latest names are lost too. With one, as by its timer, they lead to empty files.
 	commitsJournal := s.length.Milliseconds()%3 != 0
 	for _, host := range hosts {
-		s.must(os.WriteFile(filepath.Join(s.disks[host].dir, unsyncedFile), []byte(controlText), 0o600))
+		s.Must(os.WriteFile(filepath.Join(s.disks[host].dir, unsyncedFile), []byte(controlText), 0o600))
 	}
 	for _, host := range hosts { // first, so that nobody can report the errors of a dead disk
-		s.must(s.findProcess(host).Signal(syscall.SIGKILL))
+		s.Must(s.findProcess(host).Signal(syscall.SIGKILL))
 	}
 	for _, host := range hosts {
 		if commitsJournal {
 			s.writeSyncedFile(s.disks[host])
 		}
-		s.must(unix.IoctlSetPointerInt(int(s.disks[host].root.Fd()), shutDownDisk, withoutFlush))
+		s.Must(unix.IoctlSetPointerInt(int(s.disks[host].root.Fd()), shutDownDisk, withoutFlush))
 	}
 	for _, host := range hosts {
 		s.waitFor(func() error { return killHost(host) })
@@ -94,7 +94,7 @@ func (s injection) cutPower(hosts ...string) {
 			s.startNode(s.Nodes[i])
 			continue
 		}
-		s.must(os.Remove(s.bootIDFile(host)))
+		s.Must(os.Remove(s.bootIDFile(host)))
 		s.startWorker(host)
 		s.deaths = append(s.deaths, death{worker: host, from: from, to: time.Now(), powerCut: true})
 	}
@@ -170,16 +170,16 @@ func (w *world) remountDisk(d *disk) {
 
 func (w *world) writeSyncedFile(d *disk) {
 	file, err := os.Create(filepath.Join(d.dir, syncedFile))
-	w.must(err)
+	w.Must(err)
 	_, err = file.WriteString(controlText)
-	w.must(errors.Join(err, file.Sync(), file.Close()))
+	w.Must(errors.Join(err, file.Sync(), file.Close()))
 }
 
 // checkControl looks at the control's files after a cut, and removes them.
 func (w *world) checkControl(d *disk, hasSyncedFile bool) {
 	isWhole := func(name string) bool {
 		text, _ := os.ReadFile(filepath.Join(d.dir, name)) // it may be missing
-		w.must(os.RemoveAll(filepath.Join(d.dir, name)))
+		w.Must(os.RemoveAll(filepath.Join(d.dir, name)))
 		return string(text) == controlText
 	}
 	w.powerCuts++

@@ -10,6 +10,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
 // releasedName is the file name of the released binary, which is next to this build's.
@@ -17,29 +19,28 @@ const releasedName = "weir-released"
 
 // buildPrograms puts the binaries that a run needs into a directory.
 func buildPrograms(dir string) error {
-	build := []string{"build", "-o", filepath.Join(dir, "weir")}
+	var flags []string
 	if hasMoreFaults() {
 		path, err := commandOutput("../../../.ci/released", "--find", "0.1.0")
 		if err != nil {
 			return err
 		}
-		if _, err := commandOutput("install", path, filepath.Join(dir, releasedName)); err != nil {
+		if err := weirtest.CopyProgram(path, filepath.Join(dir, releasedName)); err != nil {
 			return err
 		}
 		overlay, err := writeClockOverlay(dir)
 		if err != nil {
 			return err
 		}
-		build = append(build, "-overlay", overlay)
+		flags = []string{"-overlay", overlay}
 	} else if isAcrossSites() {
 		overlay, err := writeShortLogOverlay(dir)
 		if err != nil {
 			return err
 		}
-		build = append(build, "-overlay", overlay)
+		flags = []string{"-overlay", overlay}
 	}
-	_, err := commandOutput("go", append(build, "github.com/weirbuild/weir/cli/weir")...)
-	return err
+	return weirtest.Build(filepath.Join(dir, "weir"), weirtest.BuildOptions{Flags: flags})
 }
 
 func commandOutput(program string, args ...string) (string, error) {

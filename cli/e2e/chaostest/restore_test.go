@@ -22,9 +22,9 @@ func (s injection) restoreSnapshot() {
 	l.waitUntilIdle()
 
 	gate, err := os.Create(s.Dir + "/account/gate")
-	s.must(err)
+	s.Must(err)
 	defer gate.Close()
-	s.must(gate.Chmod(0o644))
+	s.Must(gate.Chmod(0o644))
 	for _, key := range []string{"", "", "restore"} {
 		id := l.submitAndFollow(key)
 		s.waitUntilAtGate(id)
@@ -32,14 +32,14 @@ func (s injection) restoreSnapshot() {
 	}
 	l.submitAndFollow("restore") // waits for the key
 	s.runWeirUntilDone("snapshot save restore.snap")
-	later, err := s.admin.Submit(s.t.Context(), l.submitRequest(0, ""))
-	s.must(err)
+	later, err := s.AdminClient.Submit(s.t.Context(), l.submitRequest(0, ""))
+	s.Must(err)
 	s.waitUntilAtGate(later.Job)
 	s.forgotten[later.Job] = true
-	s.must(os.Remove(gate.Name()))
+	s.Must(os.Remove(gate.Name()))
 
 	s.waitFor(func() error { // a restore whose answer was lost must not be repeated
-		_, err := s.admin.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: later.Job})
+		_, err := s.AdminClient.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: later.Job})
 		if isUnknownJob(err) {
 			return nil
 		}
@@ -69,11 +69,11 @@ func (w *world) waitUntilAtGate(job uint64) {
 
 // submitAndFollow submits a job, and follows it in the background.
 func (l *load) submitAndFollow(key string) uint64 {
-	id, ok := l.submit(l.admin, 0, key)
+	id, ok := l.submit(l.AdminClient, 0, key)
 	if !ok {
 		l.t.FailNow()
 	}
-	l.clients.Go(func() { l.follow(l.admin, id) })
+	l.clients.Go(func() { l.follow(l.AdminClient, id) })
 	return id
 }
 

@@ -24,7 +24,7 @@ const (
 func (s injection) checkVotes() {
 	var unsafeSince time.Time
 	s.waitFor(func() error {
-		status, err := s.admin.Members().GetAutopilot(s.t.Context(), &pb.GetAutopilotRequest{})
+		status, err := s.AdminClient.Members().GetAutopilot(s.t.Context(), &pb.GetAutopilotRequest{})
 		if err != nil {
 			return err
 		}
@@ -54,12 +54,12 @@ func (s injection) checkRecentJobs() {
 	ids := s.load.jobs[max(0, len(s.load.jobs)-recentJobs):]
 	s.load.mu.Unlock()
 	for _, id := range ids {
-		j, err := s.admin.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: id})
+		j, err := s.AdminClient.Jobs().GetJob(s.t.Context(), &pb.GetJobRequest{Id: id})
 		if isUnknownJob(err) {
 			s.verdict.recordViolation(lost, "without site %s, the cluster does not know job %d", s.site, id)
 			continue
 		}
-		s.must(err)
+		s.Must(err)
 		if j.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 			continue
 		}
@@ -77,7 +77,7 @@ func (w *world) readLog(j *pb.Job) (string, error) {
 	ctx, cancel := context.WithTimeout(w.t.Context(), testTimeout)
 	defer cancel()
 	logs, attempt := follower{}, lastAttempt(j).GetNumber()
-	err := w.admin.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: attempt, Follow: true}, logs.Log)
+	err := w.AdminClient.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: attempt, Follow: true}, logs.Log)
 	return logs[attempt], err
 }
 
@@ -86,8 +86,8 @@ func (s injection) runInSite(site, script string, spec *pb.JobSpec) *pb.Job {
 	spec.Kind = &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh", "-ec", script}}}
 	spec.Labels = []*pb.Label{{Name: "host", Value: workerIn(site)}}
 	spec.Urgent = true
-	reply, err := s.admin.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec})
-	s.must(err)
+	reply, err := s.AdminClient.Submit(s.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: spec})
+	s.Must(err)
 	j := s.waitForJob(reply.Job)
 	if j == nil {
 		s.t.Fatalf("%s: the cluster does not know job %d", lost, reply.Job)
@@ -128,7 +128,7 @@ func (s injection) saveCache(site string) savedCache {
 	c.job = s.mustRunInSite(site, fillCacheScript, &pb.JobSpec{Caches: []string{"~/kept"}, CacheKey: c.key, Artifacts: []string{"out"}})
 	s.waitFor(func() error {
 		for request := (&pb.ListCachesRequest{Pool: "p"}); ; {
-			page, err := s.admin.Files().ListCaches(s.t.Context(), request)
+			page, err := s.AdminClient.Files().ListCaches(s.t.Context(), request)
 			if slices.ContainsFunc(page.GetCaches(), func(saved *pb.SavedCache) bool { return saved.Job == c.job.Id }) {
 				return nil
 			}

@@ -88,7 +88,7 @@ func (s injection) leaveNodeBehind(n *local.Node) {
 	needed := s.status(s.leader).LastIndex + 1
 	s.waitFor(func() error {
 		for range 20 {
-			if _, err := s.admin.Members().SetAutopilot(s.t.Context(), &pb.AutopilotSettings{StableAfterMs: new(stableAfter.Milliseconds())}); err != nil {
+			if _, err := s.AdminClient.Members().SetAutopilot(s.t.Context(), &pb.AutopilotSettings{StableAfterMs: new(stableAfter.Milliseconds())}); err != nil {
 				return err
 			}
 		}
@@ -109,7 +109,7 @@ func (s injection) startBehindSlowLine(n *local.Node) {
 // awaitLogLine calls cause, and waits until a node logs a text about the snapshot that it gets.
 func (w *world) awaitLogLine(n *local.Node, text string, cause func()) {
 	before, err := os.Stat(n.Process.Log)
-	w.must(err)
+	w.Must(err)
 	cause()
 	w.waitFor(func() error {
 		isReady := w.status(n).Ready
@@ -135,7 +135,7 @@ func (w *world) padState() {
 		padding := make([]byte, paddingBytes)
 		_, _ = rand.Read(padding) // it never fails
 		command := &pb.CommandJob{Argv: []string{"true", base64.StdEncoding.EncodeToString(padding)}}
-		_, err := w.admin.Submit(w.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: command}}})
-		w.must(err)
+		_, err := w.AdminClient.Submit(w.t.Context(), &pb.SubmitRequest{Pool: "p", Client: "ci", Spec: &pb.JobSpec{Kind: &pb.JobSpec_Command{Command: command}}})
+		w.Must(err)
 	}
 }

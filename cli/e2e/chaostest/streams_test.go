@@ -40,9 +40,9 @@ func (r slowReader) Read(p []byte) (int, error) {
 // startStreams runs one job with streams after another, once all nodes are upgraded.
 func (l *load) startStreams(running context.Context) {
 	own, err := capability.Load(l.Dir + "/ci.cap")
-	l.must(err)
+	l.Must(err)
 	cl, err := client.New(own, client.Options{RetryFor: testTimeout})
-	l.must(err)
+	l.Must(err)
 	source := rand.NewChaCha8([32]byte{byte(*seed)})
 	l.clients.Go(func() {
 		defer cl.Close()

@@ -52,11 +52,11 @@ var lateDowngrade = fault{"downgrade a node too late", func(s injection) {
 	})
 	s.stopNode(s.node)
 	before, err := os.Stat(s.node.Process.Log)
-	s.must(err)
+	s.Must(err)
 	s.startReleased(s.node)
 	code := s.exitCode(s.node.Process)
 	log, err := os.ReadFile(s.node.Process.Log)
-	s.must(err)
+	s.Must(err)
 	if said := string(log[before.Size():]); code == 0 || !strings.Contains(said, "upgrade this node") {
 		s.fail("the released program on newer data: exit code %d\n%s", code, said)
 	}

@@ -110,7 +110,7 @@ func (v *verdict) checkAll() {
 // waitForJob waits for a job to finish. It returns nil if the cluster does not know the job.
 func (w *world) waitForJob(id uint64) (j *pb.Job) {
 	w.waitFor(func() (err error) {
-		j, err = w.admin.Jobs().GetJob(w.t.Context(), &pb.GetJobRequest{Id: id})
+		j, err = w.AdminClient.Jobs().GetJob(w.t.Context(), &pb.GetJobRequest{Id: id})
 		if !isUnknownJob(err) && j.GetOutcome() == nil {
 			return fmt.Errorf("job %d has not finished: %v", id, err)
 		}
@@ -128,13 +128,13 @@ type buildRecord struct {
 
 func (v *verdict) readBuildRecords() map[buildRecord]time.Time {
 	text, err := os.ReadFile(v.w.Dir + "/account/runs")
-	v.w.must(err)
+	v.w.Must(err)
 	account := map[buildRecord]time.Time{}
 	for line := range strings.Lines(string(text)) {
 		var e buildRecord
 		var at int64
 		if n, err := fmt.Sscan(line, &e.job, &e.attempt, &e.event, &at); n < 3 { // a cancel may have killed date
-			v.w.must(err)
+			v.w.Must(err)
 		}
 		switch _, again := account[e]; {
 		case e.event == "overlaps":
@@ -209,7 +209,7 @@ func (v *verdict) checkLog(j *pb.Job) {
 	ctx, cancel := context.WithTimeout(v.w.t.Context(), testTimeout)
 	defer cancel()
 	logs := follower{}
-	err := v.w.admin.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: true}, logs.Log)
+	err := v.w.AdminClient.Tail(ctx, &pb.ReadLogRequest{Job: j.Id, Attempt: a.Number, Follow: true}, logs.Log)
 	if err == nil && v.w.isLogCutByPower(logs[a.Number], j.Id, a) {
 		v.logsCutByPower++
 		return

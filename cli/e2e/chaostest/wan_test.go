@@ -82,11 +82,11 @@ func (w *world) startWAN() {
 // makeTUN gives a host the device "wan", and returns its other end.
 func (w *world) makeTUN(host string) *os.File {
 	fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
-	w.must(err)
+	w.Must(err)
 	request, err := unix.NewIfreq("wan")
-	w.must(err)
+	w.Must(err)
 	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-	w.must(unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
+	w.Must(unix.IoctlIfreq(fd, unix.TUNSETIFF, request))
 	w.runShell("ip link set wan netns %[1]s; ip -n %[1]s link set wan mtu %[2]d txqueuelen 4096 up", host, wanMTU)
 	return os.NewFile(uintptr(fd), "wan of "+host)
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/dial/dialtest"
 	"github.com/weirbuild/weir/internal/s3/s3test"
 	"github.com/weirbuild/weir/proto/client"
@@ -34,9 +35,8 @@ var (
 
 // world is a cluster and its workers.
 type world struct {
-	*local.Cluster
+	weirtest.Fixture
 	t        *testing.T
-	admin    *client.Client
 	workers  map[string]*local.Process
 	direct   map[string]*client.Client // each connected to one node
 	failures atomic.Int64
@@ -74,15 +74,15 @@ type death struct {
 }
 
 func startWorld(t *testing.T) *world {
-	w := &world{t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
+	w := &world{Fixture: weirtest.Fixture{TB: t}, t: t, workers: map[string]*local.Process{}, direct: map[string]*client.Client{},
 		disks: map[string]*disk{}, clocks: map[string]*atomic.Int64{}, stopped: map[uint64]bool{}, forgotten: map[uint64]bool{}, flipped: map[string]bool{}}
 	dir, err := os.MkdirTemp("", "weir-chaostest-")
-	w.must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
+	w.Must(errors.Join(err, os.Chmod(dir, 0o755), os.Mkdir(dir+"/account", 0o777), os.Chmod(dir+"/account", 0o777)))
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("the logs of all processes are in %s", dir)
 		} else {
-			w.must(os.RemoveAll(dir))
+			w.Must(os.RemoveAll(dir))
 		}
 	})
 	w.makeNetwork()
@@ -103,13 +103,11 @@ func startWorld(t *testing.T) *world {
 	} else {
 		w.prepareMoreFaults(&c)
 	}
-	w.Cluster, err = local.Start(t.Context(), c)
-	w.must(err)
-	t.Cleanup(func() { w.must(w.Close()) })
+	w.Fixture = weirtest.Start(t, c)
 	if hasMoreFaults() {
 		w.startBucket()
 	}
-	w.admin = w.dial(testTimeout, w.Addresses()...)
+	w.AdminClient = w.dial(testTimeout, w.Addresses()...)
 	for _, n := range w.Nodes {
 		w.direct[n.Name] = w.dial(testTimeout, n.Address)
 	}
@@ -136,7 +134,7 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 		c.NodesBy[n] = append(hostCommand(n), "env", clockEnv+"="+clock)
 	}
 	for _, name := range workers {
-		w.must(os.Mkdir(filepath.Join(c.Dir, name), 0o755))
+		w.Must(os.Mkdir(filepath.Join(c.Dir, name), 0o755))
 		w.disks[name] = w.makeDisk(filepath.Join(c.Dir, name, "disk"), 0o755)
 	}
 	if *seed%2 == 0 { // so that wal, too, can be the only store that has an entry
@@ -145,8 +143,8 @@ func (w *world) prepareMoreFaults(c *local.Config) {
 }
 
 func (w *world) makeNetwork() {
-	w.must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
-	w.must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to probe the nodes' ports from here
+	w.Must(errors.Join(os.MkdirAll("/run/netns", 0o755), syscall.Mount("weir", "/run/netns", "tmpfs", 0, "")))
+	w.Must(os.WriteFile("/proc/sys/net/ipv4/ip_nonlocal_bind", []byte("1"), 0)) // to probe the nodes' ports from here
 	w.runShell("ip link set lo up; ip link add lan type bridge; ip address add %s/24 dev lan; ip link set lan up", address["clients"])
 	for _, host := range slices.Concat(nodes, workers) {
 		w.runShell(`ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master lan up
@@ -156,13 +154,6 @@ func (w *world) makeNetwork() {
 
 // hostCommand returns the prefix that runs a command on a host.
 func hostCommand(host string) []string { return []string{"nsenter", "--net=/run/netns/" + host} }
-
-func (w *world) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
 
 // fail marks the test as failed. Fault injection continues until shouldAbort reports true.
 func (w *world) fail(format string, args ...any) {
@@ -175,10 +166,7 @@ func (w *world) shouldAbort() bool { return w.failures.Load() >= 50 || (isShortR
 
 func (w *world) runShell(format string, args ...any) {
 	w.t.Helper()
-	script := fmt.Sprintf(format, args...)
-	if said, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-		w.t.Fatalf("%s: %v\n%s", script, err, said)
-	}
+	weirtest.MustRun(w.t, exec.Command("sh", "-ec", fmt.Sprintf(format, args...)))
 }
 
 // runWeirUntilDone repeats an operator's command until it succeeds or prints one of the texts in done.
@@ -218,7 +206,7 @@ func (w *world) waitUntilHealthy() {
 }
 
 func (w *world) checkHealth() error {
-	for _, r := range w.admin.Survey(w.t.Context()) {
+	for _, r := range w.AdminClient.Survey(w.t.Context()) {
 		if !r.Status.GetReady() {
 			return fmt.Errorf("the node at %s is not ready: %s, %v", r.Address, r.Status.GetWhy(), r.Err)
 		}
@@ -227,7 +215,7 @@ func (w *world) checkHealth() error {
 }
 
 func (w *world) checkWorkers() error {
-	list, err := w.admin.Admin().ListWorkers(w.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
+	list, err := w.AdminClient.Admin().ListWorkers(w.t.Context(), &pb.ListWorkersRequest{Pool: "p"})
 	if all := list.GetWorkers(); len(all) != len(workers) || slices.ContainsFunc(all, func(k *pb.Worker) bool { return !k.Connected }) {
 		return fmt.Errorf("not all workers are connected: %v, %v", all, err)
 	}
@@ -236,9 +224,9 @@ func (w *world) checkWorkers() error {
 
 func (w *world) dial(retryFor time.Duration, addresses ...string) *client.Client {
 	c, err := w.Admin.At(addresses, w.Admin.Pins())
-	w.must(err)
+	w.Must(err)
 	cl, err := client.New(c, client.Options{RetryFor: retryFor, FixedAddresses: len(addresses) == 1})
-	w.must(err)
+	w.Must(err)
 	w.t.Cleanup(func() { cl.Close() })
 	return cl
 }
@@ -253,7 +241,7 @@ func (w *world) status(n *local.Node) (status *pb.NodeStatus) {
 }
 
 func (w *world) stopNode(n *local.Node) {
-	w.must(n.Process.Signal(syscall.SIGTERM))
+	w.Must(n.Process.Signal(syscall.SIGTERM))
 	w.exitCode(n.Process)
 }
 
@@ -266,11 +254,9 @@ func (w *world) exitCode(p *local.Process) int {
 	return p.ExitCode()
 }
 
-func (w *world) startNode(n *local.Node) { w.must(w.StartNode(slices.Index(w.Nodes, n))) }
+func (w *world) startNode(n *local.Node) { w.Must(w.StartNode(slices.Index(w.Nodes, n))) }
 
 func (w *world) startWorker(name string) {
-	p, err := w.StartWorkerBy(w.bootCommand(name), name, filepath.Join(w.Dir, "worker.cap"), "--pool", "p", "--slots", "4", "--allow-command", "--job-user", "nobody",
+	w.workers[name] = w.StartHostWorker(w.bootCommand(name), name, w.Path("worker.cap"), "--pool", "p", "--slots", "4",
 		"--state-dir", filepath.Join(w.WorkerDir(name), "disk", "state"), "--label", "host="+name, "--min-free", "0", "--log-level", "debug")
-	w.must(err)
-	w.workers[name] = p
 }

@@ -37,13 +37,13 @@ func testRevokedReader(w *world) {
 	capFile := w.createPool("read", nil)
 	worker := w.worker("read", "r1", capFile, 1)
 	job := w.gatedJob("read", "job")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("job") })
 	reader, id := w.createCapability("reader", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_READ})
-	_, followers := w.leader()
+	_, followers := w.FindLeader()
 	c := w.startWeir(w.capabilityFor(reader, followers[0]), "logs", "-f", fmt.Sprint(job))
-	w.waitUntil("the first line", func() bool { return c.out.has("Building on r1\n") })
-	_, err := w.admin.Admin().RevokeCapability(w.ctx, &pb.RevokeCapabilityRequest{Id: id})
-	w.must(err)
+	w.WaitUntil("the first line", func() bool { return c.out.Contains("Building on r1\n") })
+	_, err := w.AdminClient.Admin().RevokeCapability(w.ctx, &pb.RevokeCapabilityRequest{Id: id})
+	w.Must(err)
 	a := c.wait()
 	w.checkRefused(a, 4, "capability "+id+" was revoked", "weir cap create")
 	w.checkRefused(w.weir(reader, "jobs"), 4, "capability "+id+" was revoked", "weir cap create")
@@ -52,7 +52,7 @@ func testRevokedReader(w *world) {
 	}
 	w.touch("job-1")
 	w.waitForJob(job)
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 }
 
 // A worker's capability is revoked: its leases end at once and its jobs run elsewhere. That does not count as
@@ -62,9 +62,9 @@ func testRevokedWorker(w *world) {
 	bad, id := w.createCapability("bad", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"work"}})
 	first := w.worker("work", "bad", bad, 1)
 	job := w.gatedJob("work", "moved")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("moved") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("moved") })
 	second := w.worker("work", "good", good, 1)
-	w.ok(w.adminAt, "cap", "revoke", id)
+	w.ok(w.AdminFile, "cap", "revoke", id)
 	revoked := time.Now()
 	a := w.awaitAttempt(job, 2)
 	w.t.Logf("the job ran elsewhere %v after the revocation", time.Since(revoked).Round(time.Millisecond))
@@ -78,7 +78,7 @@ func testRevokedWorker(w *world) {
 		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_REVOKED || w.endedAttempts("moved") != "2" {
 		w.t.Errorf("the job (attempts %s ended): %v", w.endedAttempts("moved"), j)
 	}
-	w.must(second.Stop())
+	w.Must(second.Stop())
 }
 
 // Capabilities of the wrong kind: each refusal names the remedy, has its own exit code, and is audited.
@@ -93,10 +93,10 @@ func testWrongCapability(w *world) {
 	otherCA := w.alteredAdminCap("other-ca", func(c capability.Capability) (capability.Capability, error) {
 		return capability.New(c.Token(), c.Addrs(), []mtls.Pin{pin})
 	})
-	cutOff := filepath.Join(w.cluster.Dir, "cut-off.cap")
-	w.must(os.WriteFile(cutOff, []byte("weir://abc@127.0.0.1:1/"), 0o600))
-	public := filepath.Join(w.cluster.Dir, "public.cap")
-	w.must(os.WriteFile(public, []byte(w.cluster.Admin.Reveal()), 0o644))
+	cutOff := w.Path("cut-off.cap")
+	w.Must(os.WriteFile(cutOff, []byte("weir://abc@127.0.0.1:1/"), 0o600))
+	public := w.Path("public.cap")
+	w.Must(os.WriteFile(public, []byte(w.Admin.Reveal()), 0o644))
 
 	submit := []string{"submit", "--pool", "wrong", "--", "true"}
 	w.checkRefused(w.weir(unknown, submit...), 4, "does not know the capability's token", "weir cap create")
@@ -118,7 +118,7 @@ func testWrongCapability(w *world) {
 		}
 	}
 	audit := ""
-	for _, n := range w.cluster.Nodes {
+	for _, n := range w.Nodes {
 		audit += nodeLog(n)
 	}
 	for _, line := range []string{"kind=unauthenticated", "kind=denied"} {
@@ -126,7 +126,7 @@ func testWrongCapability(w *world) {
 			w.t.Errorf("no audit line says %s", line)
 		}
 	}
-	if strings.Contains(audit, w.cluster.Admin.Token().Reveal()) {
+	if strings.Contains(audit, w.Admin.Token().Reveal()) {
 		w.t.Error("a node's log holds a token")
 	}
 }
@@ -134,21 +134,21 @@ func testWrongCapability(w *world) {
 // alteredAdminCap returns the file of a modified copy of the admin capability.
 func (w *world) alteredAdminCap(name string, change func(capability.Capability) (capability.Capability, error)) string {
 	w.t.Helper()
-	c, err := change(w.cluster.Admin)
-	w.must(err)
-	file := filepath.Join(w.cluster.Dir, name+".cap")
-	w.must(c.Save(file))
+	c, err := change(w.Admin)
+	w.Must(err)
+	file := w.Path(name + ".cap")
+	w.Must(c.Save(file))
 	return file
 }
 
 // A node's certificate expires. Clients that dial it are told so and what to do, as is an operator who
 // restarts the node.
 func testExpiredCertificate(w *world) {
-	dir := filepath.Join(w.cluster.Dir, "expiring")
+	dir := w.Path("expiring")
 	ca, err := mtls.NewAuthority("expiring", time.Hour)
-	w.must(err)
-	w.must(os.MkdirAll(dir, 0o700))
-	w.must(os.WriteFile(filepath.Join(dir, "ca.pem"), ca.CertPEM(), 0o644))
+	w.Must(err)
+	w.Must(os.MkdirAll(dir, 0o700))
+	w.Must(os.WriteFile(filepath.Join(dir, "ca.pem"), ca.CertPEM(), 0o644))
 	address := freePort(w)
 	flags := []string{"server", "--name", "old", "--data-dir", filepath.Join(dir, "data"), "--tls-dir", dir,
 		"--listen", address, "--http-listen", "", "--bootstrap-expect", "1"}
@@ -157,23 +157,23 @@ func testExpiredCertificate(w *world) {
 	for left := 3 * time.Second; server == nil || (server.hasExited() && left < testTimeout); left *= 3 { // a crowded machine needs longer to start a node
 		end = time.Now().Add(left)
 		pair, err := ca.Issue(mtls.Request{Role: mtls.RoleNode, Name: "old", Hosts: []string{"127.0.0.1"}, NotBefore: end.Add(-time.Hour), Valid: time.Hour})
-		w.must(err)
-		w.must(pair.Save(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")))
+		w.Must(err)
+		w.Must(pair.Save(filepath.Join(dir, "node.pem"), filepath.Join(dir, "node-key.pem")))
 		server = w.startWeir("", flags...)
-		w.waitUntil("the node to serve", func() bool { return server.err.has("leading") || server.hasExited() })
+		w.WaitUntil("the node to serve", func() bool { return server.err.Contains("leading") || server.hasExited() })
 	}
-	w.waitUntil("the certificate to expire", func() bool { return time.Now().After(end.Add(time.Second)) })
+	w.WaitUntil("the certificate to expire", func() bool { return time.Now().After(end.Add(time.Second)) })
 
 	c, err := capability.New(capability.NewToken(), []string{address}, []mtls.Pin{mtls.Fingerprint(ca.Cert)})
-	w.must(err)
+	w.Must(err)
 	file := filepath.Join(dir, "old.cap")
-	w.must(c.Save(file))
+	w.Must(c.Save(file))
 	w.checkRefused(w.weir(file, "submit", "--pool", "p", "--retry-for", "2s", "--", "true"), 3, "the certificate of old has expired", "weir tls cert create")
 	w.checkRefused(w.weir("", "admin", "init", "--tls-dir", dir, "--node", address, "--file", filepath.Join(dir, "admin.cap")),
 		2, "the certificate of old has expired", "weir tls cert create")
 	server.signal(syscall.SIGTERM)
-	if a := server.wait(); a.code != 0 {
-		w.t.Errorf("the node ended with exit code %d: %s", a.code, a.err)
+	if a := server.wait(); a.Code != 0 {
+		w.t.Errorf("the node ended with exit code %d: %s", a.Code, a.Err)
 	}
 	w.checkRefused(w.weir("", flags...), 7, "the certificate of old has expired", "weir tls cert create")
 }

@@ -15,8 +15,8 @@ import (
 // untilMembers waits for these members; those without a vote are in brackets.
 func (w *world) untilMembers(want string) {
 	w.t.Helper()
-	w.waitUntil("the members "+want, func() bool {
-		list, _ := w.admin.Members().ListMembers(w.ctx, &pb.ListMembersRequest{})
+	w.WaitUntil("the members "+want, func() bool {
+		list, _ := w.AdminClient.Members().ListMembers(w.ctx, &pb.ListMembersRequest{})
 		members := slices.SortedFunc(slices.Values(list.GetMembers()), func(a, b *pb.Member) int { return strings.Compare(a.Name, b.Name) })
 		var names []string
 		for _, m := range members {
@@ -37,26 +37,26 @@ func TestAutopilot(t *testing.T) {
 	w := start(t, local.Config{Nodes: 5, Profile: "default", NodeFlags: map[string][]string{
 		"n1": {"--zone=a"}, "n2": {"--zone=b"}, "n3": {"--zone=c"}, "n4": {"--zone=a", "--standby"}, "n5": {"--zone=b", "--standby"},
 	}})
-	raft := func(args string) string { return w.ok(w.adminAt, strings.Fields("raft "+args)...) }
-	n1, n2, n3, n4, n5 := w.cluster.Nodes[0], w.cluster.Nodes[1], w.cluster.Nodes[2], w.cluster.Nodes[3], w.cluster.Nodes[4]
+	raft := func(args string) string { return w.ok(w.AdminFile, strings.Fields("raft "+args)...) }
+	n1, n2, n3, n4, n5 := w.Nodes[0], w.Nodes[1], w.Nodes[2], w.Nodes[3], w.Nodes[4]
 	w.createClient("tests")
 	w.worker("p", "w", w.createPool("p", nil), 1)
 	build := w.gatedJob("p", "build")
 	w.awaitAttempt(build, 1)
-	w.waitUntil("the newest feature level", func() bool { s := w.status(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
-	w.checkRefused(w.weir(w.adminAt, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
+	w.WaitUntil("the newest feature level", func() bool { s := w.NodeStatus(n1); return s != nil && s.AgreedLevel == s.FeatureLevel })
+	w.checkRefused(w.weir(w.AdminFile, "raft", "autopilot", "set", "--min-voters", "2"), 4, "use 3 to 9")
 	raft("autopilot set --stable-after 1s --leader-zone a")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
-	w.waitUntil("a leader in zone a", func() bool { return w.status(n1).GetState() == "leader" })
+	w.WaitUntil("a leader in zone a", func() bool { return w.NodeStatus(n1).GetState() == "leader" })
 	for zone, warns := range map[string]bool{"a": false, "nowhere": true} {
 		// The leader learns the zones a moment after its election.
-		wrong := func(a answer) bool { return a.code != 0 || strings.Contains(a.err, "no node is in zone") != warns }
-		if a := w.repeatWhile(w.adminAt, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
-			t.Errorf("leader zone %s: exit code %d, %q", zone, a.code, a.err)
+		wrong := func(a answer) bool { return a.Code != 0 || strings.Contains(a.Err, "no node is in zone") != warns }
+		if a := w.repeatWhile(w.AdminFile, []string{"raft", "autopilot", "set", "--leader-zone", zone}, wrong); wrong(a) {
+			t.Errorf("leader zone %s: exit code %d, %q", zone, a.Code, a.Err)
 		}
 	}
 	raft("autopilot set --leader-zone a,c")
-	w.checkRefused(w.weir(w.adminAt, "raft", "autopilot", "set", "--leader-zone", "a,c,a"), 4, "names a twice")
+	w.checkRefused(w.weir(w.AdminFile, "raft", "autopilot", "set", "--leader-zone", "a,c,a"), 4, "names a twice")
 	if out := strings.Join(strings.Fields(raft("autopilot get -o json=v2")), ""); !strings.Contains(out, `"leader_zone":"a","leader_zones":["a","c"]`) {
 		t.Errorf("the settings are %s", out)
 	}
@@ -65,25 +65,25 @@ func TestAutopilot(t *testing.T) {
 	w.awaitOutput("status", "The cluster survives the loss of any zone.")
 	w.killNode(n1)
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
-	w.waitUntil("a leader in zone a again", func() bool { return w.status(n4).GetState() == "leader" })
+	w.WaitUntil("a leader in zone a again", func() bool { return w.NodeStatus(n4).GetState() == "leader" })
 
 	// Zone a is lost. It keeps its vote, and the second zone of the list leads.
 	w.killNode(n4)
-	w.waitUntil("a leader in zone c", func() bool { return w.status(n3).GetState() == "leader" })
+	w.WaitUntil("a leader in zone c", func() bool { return w.NodeStatus(n3).GetState() == "leader" })
 	w.awaitOutput("status", "would not survive the loss of zone b or c", "n4 (zone a, silent)")
 	w.untilMembers("(n1) n2 n3 n4 (n5)")
-	w.restartNode(n4)
+	w.RestartNode(n4)
 	raft("autopilot set --leader-zone=")
-	w.waitUntil("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
-	w.restartNode(n1)
+	w.WaitUntil("a spare voter", func() bool { return strings.Contains(raft("autopilot health"), "survives the loss of 1 voter") })
+	w.RestartNode(n1)
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
 
-	w.waitUntil("the demotion", func() bool { // refused while a voter is late
-		return w.weir(w.adminAt, "raft", "demote", "n2", "--force").code == 0
+	w.WaitUntil("the demotion", func() bool { // refused while a voter is late
+		return w.weir(w.AdminFile, "raft", "demote", "n2", "--force").Code == 0
 	})
 	w.untilMembers("n1 (n2) n3 (n4) n5")
 	w.killNode(n2)
-	w.restartNode(n2)
+	w.RestartNode(n2)
 	w.awaitOutput("raft autopilot health", "demoted")
 	raft("promote n2")
 	w.untilMembers("n1 n2 n3 (n4) (n5)")
@@ -94,7 +94,7 @@ func TestAutopilot(t *testing.T) {
 	if out := strings.Join(strings.Fields(raft("autopilot get")), " "); out != "stable-after 1s remove-dead-after 5s min-voters 3 leader-zone -" {
 		t.Errorf("the settings are %q", out)
 	}
-	audit := w.ok(w.adminAt, "audit")
+	audit := w.ok(w.AdminFile, "audit")
 	for _, action := range []string{"autopilot.set", "member.promote", "member.demote"} {
 		if !strings.Contains(audit, action) {
 			t.Errorf("the audit lacks %s:\n%s", action, audit)

@@ -22,7 +22,7 @@ import (
 // forwardConnections listens on a host, and joins each connection to the address that choose returns.
 func (w *world) forwardConnections(host string, choose func(net.Conn) string) (address string) {
 	l, err := net.Listen("tcp", host+":0")
-	w.must(err)
+	w.Must(err)
 	ctx, stop := context.WithCancel(context.Background())
 	var all sync.WaitGroup
 	w.t.Cleanup(func() { stop(); l.Close(); all.Wait() })
@@ -63,7 +63,7 @@ func (w *world) allowOnly(address string) string {
 func (w *world) checkAddresses(file string, want ...string) {
 	w.t.Helper()
 	c, err := capability.Load(file)
-	w.must(err)
+	w.Must(err)
 	if got := c.Addrs(); !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
 		w.t.Errorf("%s names %v, want %v", filepath.Base(file), got, want)
 	}
@@ -75,26 +75,26 @@ func TestLoadBalancer(t *testing.T) {
 	t.Parallel()
 	const host = "127.0.0.9"
 	w := start(t, local.Config{Profile: steady})
-	_, followers := w.leader()
+	_, followers := w.FindLeader()
 	var backend atomic.Pointer[local.Node]
 	backend.Store(followers[0])
 	balancer := w.forwardConnections(host, func(net.Conn) string { return backend.Load().Address })
 	only := "--http-proxy=" + w.allowOnly(balancer)
-	file := func(name string) string { return filepath.Join(w.cluster.Dir, name) }
+	file := func(name string) string { return w.Path(name) }
 	ci, workerCap, old := file("lb-ci.cap"), file("lb-worker.cap"), w.createClient("old")
 
-	w.checkRefused(w.weir(w.adminAt, "client", "add", "ci", "--balancer", host), 2, "want host:port")
-	w.ok(w.adminAt, "client", "add", "ci", "--file", ci, "--balancer", balancer)
-	w.ok(w.adminAt, "pool", "create", "p", "--worker-cap", workerCap, "--balancer", balancer)
+	w.checkRefused(w.weir(w.AdminFile, "client", "add", "ci", "--balancer", host), 2, "want host:port")
+	w.ok(w.AdminFile, "client", "add", "ci", "--file", ci, "--balancer", balancer)
+	w.ok(w.AdminFile, "pool", "create", "p", "--worker-cap", workerCap, "--balancer", balancer)
 	w.checkRefused(w.weir("", "cap", "refresh", old, "--balancer", balancer), 3, "needs a --host for the balancer")
-	w.checkAddresses(old, w.cluster.Addresses()...)
+	w.checkAddresses(old, w.Addresses()...)
 
 	dir := t.TempDir()
-	w.must(w.cluster.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
-	for _, n := range w.cluster.Nodes {
+	w.Must(w.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
+	for _, n := range w.Nodes {
 		w.ok("", "tls", "cert", "create", "--dir", dir, "--name", n.Name, "--host", "127.0.0.1", "--host", host, "--out", n.TLSDir())
 	}
-	w.waitUntil("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).code == 0 })
+	w.WaitUntil("the new certificate", func() bool { return w.weir("", "cap", "refresh", old, "--balancer", balancer).Code == 0 })
 	w.worker("p", "w", workerCap, 1, only)
 	w.checkOutputHas(w.weir(ci, "submit", only, "--pool", "p", "--", "echo", "built"), "built\n")
 	for _, c := range []string{ci, workerCap, old} {
@@ -108,20 +108,20 @@ func TestLoadBalancer(t *testing.T) {
 
 	byHand := w.capabilityFor(old, &local.Node{Name: "by-hand", Address: balancer})
 	w.ok("", "cap", "refresh", byHand, old)
-	w.checkAddresses(byHand, append(w.cluster.Addresses(), balancer)...)
+	w.checkAddresses(byHand, append(w.Addresses(), balancer)...)
 	w.ok("", "cap", "refresh", old, "--no-balancer")
-	w.checkAddresses(old, w.cluster.Addresses()...)
+	w.checkAddresses(old, w.Addresses()...)
 }
 
 // usesBalancerAndSync runs the manual's commands for a load balancer, and for files that were
 // changed by hand.
 func (r *runbook) usesBalancerAndSync() {
 	r.here["lb.example.org"] = "127.0.0.1"
-	r.here["lb.example.org:7000"] = r.forwardConnections("127.0.0.1", func(net.Conn) string { return r.cluster.Nodes[0].Address })
+	r.here["lb.example.org:7000"] = r.forwardConnections("127.0.0.1", func(net.Conn) string { return r.Nodes[0].Address })
 	r.run("weir tls cert create --name n1 --host n1.example.org --host lb.example.org", "wrote")
 	r.run("weir cap create read --file read.cap --balancer lb.example.org:7000", "read.cap")
 	r.run("weir cap refresh ci.cap worker.cap --balancer lb.example.org:7000", r.here["lb.example.org:7000"])
 	r.runBuild()
-	r.run("weir cap refresh ci.cap worker.cap --no-balancer", r.cluster.Nodes[0].Address)
+	r.run("weir cap refresh ci.cap worker.cap --no-balancer", r.Nodes[0].Address)
 	r.run("weir tls sync", "checked")
 }

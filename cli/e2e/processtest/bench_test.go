@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/bench"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/dockertest"
 )
@@ -24,7 +25,7 @@ func TestEveryBenchSection(t *testing.T) {
 	for _, section := range sections {
 		t.Run(section, func(t *testing.T) {
 			t.Parallel()
-			cmd := exec.Command(binary, strings.Fields("bench --only "+section+" "+small)...)
+			cmd := exec.Command(weirtest.Program(t), strings.Fields("bench --only "+section+" "+small)...)
 			if section == "dockerfile" {
 				cmd.Env = append(os.Environ(), "PATH="+dockertest.BuildKitDir(t)+":"+os.Getenv("PATH"))
 			}
@@ -54,7 +55,7 @@ func TestEveryBenchSection(t *testing.T) {
 }
 
 func TestBenchRefusesUnknownSections(t *testing.T) {
-	if out, err := exec.Command(binary, "bench", "--only", "log").CombinedOutput(); err == nil || !strings.Contains(string(out), `there is no section "log"`) {
+	if out, err := exec.Command(weirtest.Program(t), "bench", "--only", "log").CombinedOutput(); err == nil || !strings.Contains(string(out), `there is no section "log"`) {
 		t.Errorf("%v\n%s", err, out)
 	}
 }

@@ -23,11 +23,11 @@ func testCancelledWithDeadWorker(w *world) {
 		capFile := w.createPool(c.pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: c.ttl})
 		first := w.worker(c.pool, c.pool+"-1", capFile, 1)
 		id := w.gatedJob(c.pool, c.pool)
-		w.waitUntil("the build", func() bool { return w.isJobAlive(c.pool) })
+		w.WaitUntil("the build", func() bool { return w.isJobAlive(c.pool) })
 		second := w.worker(c.pool, c.pool+"-2", capFile, 1) // would run it at once
 		first.Kill()
-		w.ok(w.adminAt, "job", "cancel", fmt.Sprint(id))
-		if why := w.ok(w.adminAt, "job", "explain", fmt.Sprint(id)); !strings.Contains(why, "told to stop it") {
+		w.ok(w.AdminFile, "job", "cancel", fmt.Sprint(id))
+		if why := w.ok(w.AdminFile, "job", "explain", fmt.Sprint(id)); !strings.Contains(why, "told to stop it") {
 			w.t.Errorf("%s: explain of a cancelled job whose worker is dead: %s", c.pool, why)
 		}
 		if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING {
@@ -40,9 +40,9 @@ func testCancelledWithDeadWorker(w *world) {
 		if j.Outcome.Kind != pb.OutcomeKind_OUTCOME_CANCELLED || len(j.Attempts) != 1 || w.isJobAlive(c.pool) {
 			w.t.Errorf("%s: the cancelled job: %v", c.pool, j)
 		}
-		w.must(second.Stop())
+		w.Must(second.Stop())
 		if c.restart {
-			w.must(first.Stop())
+			w.Must(first.Stop())
 		}
 	}
 }
@@ -51,12 +51,12 @@ func testCancelledWithDeadWorker(w *world) {
 func testCancelledTogether(w *world) {
 	w.createPool("together", &pb.PoolConfig{})
 	first, second := w.gatedJob("together", "first"), w.gatedJob("together", "second")
-	a := w.weir(w.adminAt, "job", "cancel", fmt.Sprint(first), "999999", fmt.Sprint(second), "--reason", "not needed")
+	a := w.weir(w.AdminFile, "job", "cancel", fmt.Sprint(first), "999999", fmt.Sprint(second), "--reason", "not needed")
 	w.checkRefused(a, 4, "999999")
 	for _, id := range []uint64{first, second} {
 		if o := w.job(id).GetOutcome(); o.GetKind() != pb.OutcomeKind_OUTCOME_CANCELLED || !strings.Contains(o.GetMessage(), "not needed") {
 			w.t.Errorf("job %d: %v", id, o)
 		}
 	}
-	w.checkRefused(w.weir(w.adminAt, "job", "cancel", "1", "x"), 2, "x")
+	w.checkRefused(w.weir(w.AdminFile, "job", "cancel", "1", "x"), 2, "x")
 }

@@ -29,12 +29,12 @@ func (w *world) runStep(ci, attempt string, flags []string, warnings ...string) 
 	a := w.launch(exec.Command("env", args...), ci).wait()
 	for _, warning := range []string{sameBuildWarning, oldResultWarning} {
 		wanted := slices.Contains(warnings, warning)
-		if a.code != 0 || strings.Contains(a.out+a.err, warning) != wanted {
-			w.t.Fatalf("attempt %q with %q: exit code %d; should it say %q? %v\n%s%s", attempt, flags, a.code, warning, wanted, a.out, a.err)
+		if a.Code != 0 || strings.Contains(a.Out+a.Err, warning) != wanted {
+			w.t.Fatalf("attempt %q with %q: exit code %d; should it say %q? %v\n%s%s", attempt, flags, a.Code, warning, wanted, a.Out, a.Err)
 		}
 	}
 	text, err := os.ReadFile(outputs)
-	w.must(err)
+	w.Must(err)
 	found := stepOutput.FindSubmatch(text)
 	if found == nil {
 		w.t.Fatalf("the step's outputs are %q", text)
@@ -82,7 +82,7 @@ func testFailureAdvice(w *world, ci string) {
 		var shown struct {
 			FirstError struct{ Text, Place string } `json:"first_error"`
 		}
-		w.must(json.Unmarshal([]byte(w.ok(ci, "job", "show", job, "-o", format)), &shown))
+		w.Must(json.Unmarshal([]byte(w.ok(ci, "job", "show", job, "-o", format)), &shown))
 		if first := shown.FirstError; first.Text != "a.c:4:1: error: no such thing" || first.Place != "a.c:4" {
 			w.t.Errorf("-o %s has the first error %+v", format, first)
 		}

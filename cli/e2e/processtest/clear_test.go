@@ -47,7 +47,7 @@ func TestSecretsNeverAppearInClear(t *testing.T) {
 
 	git := p.privateRepository()
 	deploy := filepath.Join(p.shared, "deploy")
-	w.must(os.WriteFile(deploy, []byte(`#!/bin/sh
+	w.Must(os.WriteFile(deploy, []byte(`#!/bin/sh
 what=$(cat); v=$(cat "$WEIR_SECRETS/token")
 echo "in $WEIR_SECRETS"; echo "$(wc -c < "$WEIR_SECRETS/token") bytes"; echo "$what $v"; echo "$v" >&2; echo "$v" >&3
 test "$what" != holds || exec sleep 100002
@@ -113,15 +113,15 @@ func (p *leakCheck) checkNoLeaks(when string) {
 // file with the mark; otherwise the search is looking in the wrong places.
 func (p *leakCheck) searchEverywhere(when string, places ...string) {
 	p.t.Helper()
-	marked := p.searchFiles(p.t, p.cluster.Dir, p.mark, when == afterwards)
+	marked := p.searchFiles(p.t, p.Dir, p.mark, when == afterwards)
 	p.searchProcesses()
 	p.checkNoLeaks(when)
 	for _, place := range places {
-		want := len(p.cluster.Nodes)
+		want := len(p.Nodes)
 		if place == "logs" {
 			want = 2
 		}
-		if on := nodesWith(p.cluster, marked, "/"+place); len(on) < want {
+		if on := nodesWith(p.Cluster, marked, "/"+place); len(on) < want {
 			p.t.Errorf("%s: what is no secret was found in %s of %q only, want %d nodes: %q", when, place, on, want, marked)
 		}
 	}
@@ -150,18 +150,18 @@ func (p *leakCheck) waitForSnapshots(boxes bool) {
 		made := func(dir string) string { return dir[strings.LastIndex(dir, "-"):] } // of TERM-INDEX-TIME, only the time sorts as text
 		return slices.MaxFunc(dirs, func(a, b string) int { return strings.Compare(made(a), made(b)) })
 	}
-	for _, n := range p.cluster.Nodes {
+	for _, n := range p.Nodes {
 		i := 0
 		for range 2 { // the first may have been begun before
 			before := newest(n)
-			p.waitUntil("a new snapshot of "+n.Name, func() bool {
+			p.WaitUntil("a new snapshot of "+n.Name, func() bool {
 				i++
 				p.createClient(fmt.Sprintf("filler-%s-%t-%d", n.Name, boxes, i)) // one more entry
 				return newest(n) != before
 			})
 		}
 		text, err := os.ReadFile(filepath.Join(newest(n), "state.bin"))
-		p.must(err)
+		p.Must(err)
 		state := string(decompressSnapshot(p.t, text[snapshotHeader:]))
 		if !strings.Contains(state, p.mark) || strings.Contains(state, "age-encryption.org/v1") != boxes {
 			p.t.Errorf("a snapshot of %s: the job's description is in it: %v; a sealed box: %v, want %v", n.Name,
@@ -176,16 +176,16 @@ func (p *leakCheck) runCommandJob() {
 	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--secret", "token:"+file, "--", "/bin/sh", "-c", fmt.Sprintf(
 		`v=$(cat "$WEIR_SECRETS/token"); echo %s; echo "it has ${#v} bytes"; printf %%s "say ${v%%??????????}"; echo . > "%s/half"
 		while ! test -e "%s/go"; do sleep 0.05; done; echo "${v#"${v%%??????????}"} said"; cat "$WEIR_SECRETS/token"`, p.mark, p.shared, p.shared))
-	p.waitUntil("half of the value to be written", func() bool { return p.exists("half") })
+	p.WaitUntil("half of the value to be written", func() bool { return p.exists("half") })
 	p.waitForSnapshots(true)
 	p.searchEverywhere("while a command runs", "snapshots", "log.db")
 	p.touch("go")
 	a := job.wait()
 	p.checkOutputHas(a, fmt.Sprintf("%s\nit has %d bytes\nsay *** said\n***\nJob succeeded\n", p.mark, len(token)))
-	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.err)[1]
-	shown := p.ok(p.adminAt, "job", "show", id, "-o", "json")
+	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.Err)[1]
+	shown := p.ok(p.AdminFile, "job", "show", id, "-o", "json")
 	p.searchText("weir job show", []byte(shown))
-	p.searchText("weir logs", []byte(p.ok(p.adminAt, "logs", id)))
+	p.searchText("weir logs", []byte(p.ok(p.AdminFile, "logs", id)))
 	if strings.Contains(shown, `"box"`) {
 		p.t.Errorf("a job is shown with its sealed box: %s", shown)
 	}
@@ -196,19 +196,19 @@ func (p *leakCheck) runCommandJob() {
 func (p *leakCheck) runCustomJob() {
 	value, file := p.newSecret("token-of-custom")
 	payload := filepath.Join(p.shared, "payload")
-	p.must(os.WriteFile(payload, []byte("deploys with"), 0o600))
+	p.Must(os.WriteFile(payload, []byte("deploys with"), 0o600))
 	deploy := []string{"submit", "--pool", "vault", "--kind", "deploy", "--payload", payload, "--secret", "token:" + file}
 	a := p.weir(p.ci, deploy...)
 	p.checkOutputHas(a, fmt.Sprintf("\n%d bytes\ndeploys with ***\n***", len(value)+1))
-	if !strings.Contains(a.err, "output: ***\n") {
-		p.t.Errorf("the output: %s", a.err)
+	if !strings.Contains(a.Err, "output: ***\n") {
+		p.t.Errorf("the output: %s", a.Err)
 	}
-	p.searchText("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.Out+a.Err))
 
-	p.must(os.WriteFile(payload, []byte("holds"), 0o600))
+	p.Must(os.WriteFile(payload, []byte("holds"), 0o600))
 	job := p.startWeir(p.ci, deploy...)
-	p.waitUntil("the job to hold its secret", func() bool {
-		return (job.out.has("\nholds ***\n***\n") && len(findProcesses("sleep\x00100002")) > 0) || job.hasExited()
+	p.WaitUntil("the job to hold its secret", func() bool {
+		return (job.out.Contains("\nholds ***\n***\n") && len(findProcesses("sleep\x00100002")) > 0) || job.hasExited()
 	})
 	dir := regexp.MustCompile(`(?m)^in (/.*)$`).FindStringSubmatch(job.out.String())
 	if dir == nil {
@@ -229,7 +229,7 @@ func (p *leakCheck) runCustomJob() {
 func (p *leakCheck) runOBuilderJob() {
 	_, file := p.newSecret("secret-of-spec")
 	spec := filepath.Join(p.shared, "job.spec")
-	p.must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (run (secrets (key (target /run/secrets/key))) (shell "echo got $(cat /run/secrets/key)")) `+
+	p.Must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (run (secrets (key (target /run/secrets/key))) (shell "echo got $(cat /run/secrets/key)")) `+
 		`(run (secrets (key (target /run/secrets/key))) (shell "cat /run/secrets/key; sleep 100000")))`), 0o600))
 	p.runHeldJob("sleep 100000", "\ngot ***\n", "submit", "--pool", "vault", "--obuilder", spec, "--secret", "key:"+file)
 }
@@ -243,14 +243,14 @@ func (p *leakCheck) runContainerJob() {
 func (p *leakCheck) runHeldJob(program, says string, argv ...string) {
 	p.t.Helper()
 	job := p.startWeir(p.ci, argv...)
-	p.waitUntil("the job to use its secret", func() bool {
-		return (job.out.has(says) && len(findProcesses(strings.ReplaceAll(program, " ", "\x00"))) > 0) || job.hasExited()
+	p.WaitUntil("the job to use its secret", func() bool {
+		return (job.out.Contains(says) && len(findProcesses(strings.ReplaceAll(program, " ", "\x00"))) > 0) || job.hasExited()
 	})
 	p.searchWhileRunning(program)
 	job.signal(syscall.SIGINT)
 	a := job.wait()
 	p.checkRefused(a, 5)
-	p.searchText("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.Out+a.Err))
 }
 
 // gate makes a server ask for a password, and holds requests until the test lets them pass.
@@ -297,8 +297,8 @@ func (p *leakCheck) privateRepository() *privateRepository {
 	p.t.Helper()
 	password, file := p.newSecret("git-password")
 	r := &privateRepository{repository: newRepository(p.world), gate: newGate(password), credentials: file, login: file + "-login"}
-	p.must(os.WriteFile(r.login, []byte("robot:"+password), 0o600))
-	p.must(os.WriteFile(file, []byte("http://robot:"+password+"@"+r.address+"\n"), 0o600))
+	p.Must(os.WriteFile(r.login, []byte("robot:"+password), 0o600))
+	p.Must(os.WriteFile(file, []byte("http://robot:"+password+"@"+r.address+"\n"), 0o600))
 	r.repository.guard = func(next http.Handler) http.Handler {
 		return r.gate.guard(next, func(*http.Request) bool { return true }, func(r *http.Request) bool { return strings.HasSuffix(r.URL.Path, "/git-upload-pack") })
 	}
@@ -319,7 +319,7 @@ func (p *leakCheck) searchDuringFetch(r *privateRepository, flags ...string) {
 	close(r.open)
 	a := job.wait()
 	p.checkOutputHas(a, "\nhello from git\n")
-	p.searchText("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.Out+a.Err))
 }
 
 // searchDuringPush looks at everything while an image is pushed to a registry that asks for a
@@ -335,16 +335,16 @@ func (p *leakCheck) searchDuringPush() {
 	defer server.Close()
 	host := strings.TrimPrefix(server.URL, "http://")
 	ref, err := name.ParseReference(host+"/library/busybox", name.Insecure)
-	p.must(err)
-	p.must(remote.Write(ref, enginetest.Busybox(p.t)))
-	p.must(os.WriteFile(file, fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, host, base64.StdEncoding.EncodeToString([]byte("robot:"+password))), 0o600))
+	p.Must(err)
+	p.Must(remote.Write(ref, enginetest.Busybox(p.t)))
+	p.Must(os.WriteFile(file, fmt.Appendf(nil, `{"auths":{%q:{"auth":%q}}}`, host, base64.StdEncoding.EncodeToString([]byte("robot:"+password))), 0o600))
 	printed, token := p.newSecret("secret-of-dockerfile")
 
 	daemon := dockertest.StartBuildKit(p.t, host)
 	p.t.Setenv("PATH", daemon.Bin+":"+os.Getenv("PATH"))
 	p.worker("vault", "pusher", p.workerCap, 4, "--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--allow-push", host+"/team")
 	dockerfile := filepath.Join(p.shared, "Dockerfile")
-	p.must(os.WriteFile(dockerfile, []byte("FROM busybox\nRUN --mount=type=secret,id=token echo \"got $(cat /run/secrets/token)\"\n"), 0o600))
+	p.Must(os.WriteFile(dockerfile, []byte("FROM busybox\nRUN --mount=type=secret,id=token echo \"got $(cat /run/secrets/token)\"\n"), 0o600))
 	job := p.startWeir(p.ci, "submit", "--pool", "vault", "--dockerfile-from", dockerfile, "--push", host+"/team/app:1",
 		"--secret", "docker-config:"+file, "--secret", "token:"+token)
 	select {
@@ -362,10 +362,10 @@ func (p *leakCheck) searchDuringPush() {
 	for _, found := range engine.takeFindings() {
 		p.t.Errorf("on the disk of the engine: %s", found)
 	}
-	if !strings.Contains(a.err, "output: "+host+"/team/app@sha256:") {
-		p.t.Errorf("exit code %d\n%s", a.code, a.err)
+	if !strings.Contains(a.Err, "output: "+host+"/team/app@sha256:") {
+		p.t.Errorf("exit code %d\n%s", a.Code, a.Err)
 	}
-	p.searchText("what weir submit says", []byte(a.out+a.err))
+	p.searchText("what weir submit says", []byte(a.Out+a.Err))
 	p.privateBase(host+"/team/app:1", file)
 }
 
@@ -373,12 +373,12 @@ func (p *leakCheck) searchDuringPush() {
 func (p *leakCheck) privateBase(image, login string) {
 	p.t.Helper()
 	spec := filepath.Join(p.shared, "private.spec")
-	p.must(os.WriteFile(spec, []byte("((from "+image+") (shell /bin/sh -c) (run (shell \"echo on private\")))"), 0o600))
+	p.Must(os.WriteFile(spec, []byte("((from "+image+") (shell /bin/sh -c) (run (shell \"echo on private\")))"), 0o600))
 	for _, kind := range [][]string{{"--obuilder", spec}, {"--image", image, "--", "echo", "on private"}} {
 		argv := []string{"submit", "--pool", "vault"}
 		p.checkRefused(p.startWeir(p.ci, append(argv, kind...)...).wait(), 1, "the registry denied access")
 		a := p.startWeir(p.ci, append(append(argv, "--secret", "docker-config:"+login), kind...)...).wait()
 		p.checkOutputHas(a, "\non private\n")
-		p.searchText("what weir submit says", []byte(a.out+a.err))
+		p.searchText("what weir submit says", []byte(a.Out+a.Err))
 	}
 }

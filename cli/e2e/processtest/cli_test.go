@@ -45,8 +45,8 @@ func submitArgs(argv ...string) []string {
 
 func testExitCodes(w *world, ci string) {
 	a := w.weir(ci, submitArgs("echo", "hello")...)
-	if a.code != 0 || a.out != "Building on a-worker-with-a-rather-long-name\nhello\nJob succeeded\n" || !strings.Contains(a.err, "succeeded") {
-		w.t.Errorf("a build that succeeds: exit code %d, %q, %s", a.code, a.out, a.err)
+	if a.Code != 0 || a.Out != "Building on a-worker-with-a-rather-long-name\nhello\nJob succeeded\n" || !strings.Contains(a.Err, "succeeded") {
+		w.t.Errorf("a build that succeeds: exit code %d, %q, %s", a.Code, a.Out, a.Err)
 	}
 	w.checkRefused(w.weir(ci, submitArgs("sh", "-c", "exit 42")...), 1, "42")
 	w.checkRefused(w.weir(ci, submitArgs("sh", "-c", "kill -9 $$")...), 1, "SIGKILL")
@@ -71,15 +71,15 @@ func testSignals(w *world, ci string) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGTERM} {
 		mark := fmt.Sprintf("signal-%d;", s)
 		c := w.startWeir(ci, submitArgs("sh", "-c", ": "+mark+" echo begun; sleep 1000; :")...)
-		w.waitUntil("the build", func() bool { return c.out.has("begun") })
+		w.WaitUntil("the build", func() bool { return c.out.Contains("begun") })
 		w.interruptReader(ci, c, s)
 		c.signal(s)
-		w.waitUntil("the cancellation", func() bool { return c.err.has("cancelling job") })
+		w.WaitUntil("the cancellation", func() bool { return c.err.Contains("cancelling job") })
 		_ = c.cmd.Process.Signal(s) // it came twice, as timeout(1) sends it, if the command is not over yet
 		a := c.wait()
 		w.checkRefused(a, 5, "cancelling job", "cancelled")
-		if !strings.HasSuffix(a.out, "\nJob cancelled\n") {
-			w.t.Errorf("the log of a build that was cancelled by %v: %q", s, a.out)
+		if !strings.HasSuffix(a.Out, "\nJob cancelled\n") {
+			w.t.Errorf("the log of a build that was cancelled by %v: %q", s, a.Out)
 		}
 		if why := w.job(c.job()).Outcome.GetMessage(); why != "interrupted by the submitter" {
 			w.t.Errorf("the job of %v ended because: %q", s, why)
@@ -95,10 +95,10 @@ func (w *world) interruptReader(ci string, build *command, s syscall.Signal) {
 	w.t.Helper()
 	id := build.job()
 	reader := w.startWeir(ci, "logs", "-f", fmt.Sprint(id))
-	w.waitUntil("the log", func() bool { return reader.out.has("begun") })
+	w.WaitUntil("the log", func() bool { return reader.out.Contains("begun") })
 	reader.signal(s)
-	if a := reader.wait(); a.code != 130 || a.err != "" {
-		w.t.Errorf("logs -f that got %v: exit code %d, %q", s, a.code, a.err)
+	if a := reader.wait(); a.Code != 130 || a.Err != "" {
+		w.t.Errorf("logs -f that got %v: exit code %d, %q", s, a.Code, a.Err)
 	}
 	if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING || j.CancelRequested {
 		w.t.Errorf("the job whose reader got %v: %v", s, j)
@@ -119,8 +119,8 @@ func testRequestKey(w *world, ci string) {
 		w.t.Errorf("the key found job %q, not %q", again, id)
 	}
 	a := w.weir(ci, keyed()...)
-	if a.code != 0 || !strings.Contains(a.out, "\nkeyed\n") || !strings.Contains(a.err, "already submitted with this request key") {
-		w.t.Errorf("a repeat that follows: exit code %d, %q, %s", a.code, a.out, a.err)
+	if a.Code != 0 || !strings.Contains(a.Out, "\nkeyed\n") || !strings.Contains(a.Err, "already submitted with this request key") {
+		w.t.Errorf("a repeat that follows: exit code %d, %q, %s", a.Code, a.Out, a.Err)
 	}
 	w.checkRefused(w.weir(ci, "submit", "--pool", longPool, "--request-key", "ci-4711", "--", "echo", "other"), 4, "key")
 }
@@ -130,8 +130,8 @@ func (w *world) atTerminal(capFile, line string) string {
 	w.t.Helper()
 	var out []byte
 	var err error
-	w.waitUntil("the cluster to answer weir "+line, func() bool {
-		c := exec.CommandContext(w.ctx, "script", "-qec", binary+" "+line, "/dev/null") // of util-linux
+	w.WaitUntil("the cluster to answer weir "+line, func() bool {
+		c := exec.CommandContext(w.ctx, "script", "-qec", w.program+" "+line, "/dev/null") // of util-linux
 		c.Env = append(os.Environ(), "WEIR_CAPABILITY="+capFile)
 		out, err = c.Output()
 		return c.ProcessState.ExitCode() != 3
@@ -146,13 +146,13 @@ func (w *world) atTerminal(capFile, line string) string {
 // columns.
 func testListings(w *world, ci string) {
 	for line, want := range map[string]string{"pool list -q": longPool + "\n", "worker list -q " + longPool: "a-worker-with-a-rather-long-name\n"} {
-		if names := w.ok(w.adminAt, strings.Fields(line)...); names != want {
+		if names := w.ok(w.AdminFile, strings.Fields(line)...); names != want {
 			w.t.Errorf("weir %s: %q", line, names)
 		}
 	}
-	w.checkRefused(w.weir(w.adminAt, "worker", "list", "-q"), 2, "--quiet needs a pool")
+	w.checkRefused(w.weir(w.AdminFile, "worker", "list", "-q"), 2, "--quiet needs a pool")
 	id := strings.TrimSpace(w.ok(ci, append([]string{"submit", "--detach"}, submitArgs("true")[1:]...)...))
-	w.waitUntil("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
+	w.WaitUntil("the job's end", func() bool { return strings.Contains(w.ok(ci, "job", "show", id), "succeeded") })
 	for _, line := range []string{
 		"jobs", "jobs --state settled", "job show " + id, "job explain " + id, "pool list", "pool show " + longPool,
 		"client list", "cap list", "cap list --revoked", "worker list", "raft list", "status",
@@ -160,17 +160,17 @@ func testListings(w *world, ci string) {
 		args := strings.Fields(line)
 		for _, form := range []string{"json", "json=v2"} {
 			var parsed map[string]any
-			if err := json.Unmarshal([]byte(w.ok(w.adminAt, append(args, "-o", form)...)), &parsed); err != nil || len(parsed) == 0 {
+			if err := json.Unmarshal([]byte(w.ok(w.AdminFile, append(args, "-o", form)...)), &parsed); err != nil || len(parsed) == 0 {
 				w.t.Errorf("weir %s -o %s: %v, %v", line, form, parsed, err)
 			}
 		}
-		for row := range strings.Lines(w.atTerminal(w.adminAt, line)) {
+		for row := range strings.Lines(w.atTerminal(w.AdminFile, line)) {
 			if n := utf8.RuneCountInString(strings.TrimRight(row, "\r\n")); n > 80 && (args[0] == "jobs" || args[0] == "worker") {
 				w.t.Errorf("weir %s: a row of %d columns: %s", line, n, row)
 			}
 		}
 	}
-	if piped := w.ok(w.adminAt, "jobs"); !strings.Contains(piped, longPool+" ") {
+	if piped := w.ok(w.AdminFile, "jobs"); !strings.Contains(piped, longPool+" ") {
 		w.t.Errorf("through a pipe weir jobs shortens names:\n%s", piped)
 	}
 	if out := w.ok(ci, "pool", "show", longPool); !strings.Contains(out, "0 queued") || strings.Contains(out, "WORKER") {
@@ -203,8 +203,8 @@ func testCompletion(w *world, ci string) {
 		{[]string{"cap", "create", ""}, "operator"},
 	} {
 		// Any node answers, also one that has not heard of the job yet, and nobody waits long.
-		w.waitUntil(fmt.Sprintf("the completion of %q to have %q", c.line, c.want), func() bool {
-			return strings.Contains("\n"+w.weir(ci, append([]string{"__complete"}, c.line...)...).out, "\n"+c.want)
+		w.WaitUntil(fmt.Sprintf("the completion of %q to have %q", c.line, c.want), func() bool {
+			return strings.Contains("\n"+w.weir(ci, append([]string{"__complete"}, c.line...)...).Out, "\n"+c.want)
 		})
 	}
 	for _, shell := range []string{"bash", "zsh", "fish"} {
@@ -217,19 +217,19 @@ func testCompletion(w *world, ci string) {
 // testDisconnect: with --cancel-on-disconnect a build ends when its submitter
 // dies, but not when a node does.
 func testDisconnect(w *world, ci string) {
-	_, followers := w.leader()
+	_, followers := w.FindLeader()
 	submit := func(name, capFile string) *command {
 		return w.startWeir(capFile, append([]string{"submit", "--cancel-on-disconnect"}, submitArgs("sh", "-c", ": "+name+"; echo begun; sleep 1000; :")[1:]...)...)
 	}
 	dies, lives := submit("dies", ci), submit("lives", w.capabilityFor(ci, followers...))
 	var jobs []uint64
 	for _, c := range []*command{dies, lives} {
-		w.waitUntil("the build", func() bool { return c.out.has("begun") })
+		w.WaitUntil("the build", func() bool { return c.out.Contains("begun") })
 		jobs = append(jobs, c.job())
 	}
 	for _, n := range followers { // one of them passes the second watch on
 		w.killNode(n)
-		w.restartNode(n)
+		w.RestartNode(n)
 	}
 	dies.signal(syscall.SIGKILL)
 	died := time.Now()

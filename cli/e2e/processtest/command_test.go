@@ -3,7 +3,6 @@
 package processtest
 
 import (
-	"bytes"
 	"fmt"
 	"io"
 	"maps"
@@ -16,45 +15,26 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
 // answer is the output and exit code of a command.
 type answer struct {
-	out, err string
-	code     int // -1: ended by a signal
-	took     time.Duration
+	weirtest.Result
+	took time.Duration
 }
 
 // command is a weir command that runs.
 type command struct {
 	w     *world
 	cmd   *exec.Cmd
-	out   *text
-	err   *text
+	out   *weirtest.Buffer
+	err   *weirtest.Buffer
 	done  chan struct{}
 	begun time.Time
 	took  time.Duration
 }
-
-// text is a growing output.
-type text struct {
-	mu  sync.Mutex
-	buf bytes.Buffer
-}
-
-func (t *text) Write(p []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.buf.Write(p)
-}
-
-func (t *text) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.buf.String()
-}
-
-func (t *text) has(part string) bool { return strings.Contains(t.String(), part) }
 
 // startWeir starts a command with a capability's file; its arguments follow.
 func (w *world) startWeir(capFile string, args ...string) *command {
@@ -70,16 +50,21 @@ func (w *world) beginTo(stdout io.Writer, capFile string, args ...string) *comma
 	return w.launch(cmd, capFile)
 }
 
-// launch starts a command. Its user's cache goes with the test program's files.
+// userCacheDir is next to the program, and is removed with it.
+func (w *world) userCacheDir() string {
+	return filepath.Join(filepath.Dir(weirtest.Program(w.t)), "cache")
+}
+
+// launch starts a command.
 func (w *world) launch(cmd *exec.Cmd, capFile string) *command {
 	w.t.Helper()
-	c := &command{w: w, cmd: cmd, out: &text{}, err: &text{}, done: make(chan struct{}), begun: time.Now()}
-	c.cmd.Env = append(cmd.Environ(), "WEIR_CAPABILITY="+capFile, "XDG_CACHE_HOME="+filepath.Join(filepath.Dir(binary), "cache"))
+	c := &command{w: w, cmd: cmd, out: &weirtest.Buffer{}, err: &weirtest.Buffer{}, done: make(chan struct{}), begun: time.Now()}
+	c.cmd.Env = append(cmd.Environ(), "WEIR_CAPABILITY="+capFile, "XDG_CACHE_HOME="+w.userCacheDir())
 	c.cmd.Stderr = c.err
 	if c.cmd.Stdout == nil {
 		c.cmd.Stdout = c.out
 	}
-	w.must(c.cmd.Start())
+	w.Must(c.cmd.Start())
 	go func() { // ends with the process
 		defer close(c.done)
 		_ = c.cmd.Wait() // the exit code tells
@@ -94,7 +79,7 @@ func (w *world) launch(cmd *exec.Cmd, capFile string) *command {
 
 func (c *command) signal(s syscall.Signal) {
 	c.w.t.Helper()
-	c.w.must(c.cmd.Process.Signal(s))
+	c.w.Must(c.cmd.Process.Signal(s))
 }
 
 // job is the number of the job that the command follows. Other lines may come before it,
@@ -103,13 +88,13 @@ func (c *command) job() uint64 {
 	c.w.t.Helper()
 	line := regexp.MustCompile(`(?m)^weir: job (\d+)\b`)
 	// Standard error is read apart from the output, and may be behind it.
-	c.w.waitUntil("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
+	c.w.WaitUntil("the job's number", func() bool { return c.hasExited() || line.MatchString(c.err.String()) })
 	found := line.FindStringSubmatch(c.err.String())
 	if found == nil {
 		c.w.t.Fatalf("no job in %q", c.err)
 	}
 	id, err := strconv.ParseUint(found[1], 10, 64)
-	c.w.must(err)
+	c.w.Must(err)
 	return id
 }
 
@@ -131,7 +116,7 @@ func (c *command) wait() answer {
 	case <-time.After(testTimeout):
 		c.w.t.Fatalf("weir %s did not end within %v; it said:\n%s%s", strings.Join(c.cmd.Args[1:], " "), testTimeout, c.out, c.err)
 	}
-	return answer{c.out.String(), c.err.String(), c.cmd.ProcessState.ExitCode(), c.took}
+	return answer{weirtest.Result{Out: c.out.String(), Err: c.err.String(), Code: c.cmd.ProcessState.ExitCode()}, c.took}
 }
 
 // weir runs a command until it exits. An election on a busy machine can outlast a command's retries, so the
@@ -150,7 +135,7 @@ var repeatedCommands = struct {
 // countRepeat records a command if it is run again, and returns again.
 func (w *world) countRepeat(args []string, a answer, again bool) bool {
 	if again {
-		w.t.Logf("weir %s is run again after: %s", args[0], a.err)
+		w.t.Logf("weir %s is run again after: %s", args[0], a.Err)
 		repeatedCommands.Lock()
 		defer repeatedCommands.Unlock()
 		repeatedCommands.byTest[w.t.Name()]++
@@ -166,7 +151,7 @@ func printRepeats() {
 }
 
 func foundNoLeader(args []string, a answer) bool {
-	return a.code == 3 && args[0] != "submit" && strings.Contains(a.err, "no leader") && strings.Contains(a.err, "nothing was changed")
+	return a.Code == 3 && args[0] != "submit" && strings.Contains(a.Err, "no leader") && strings.Contains(a.Err, "nothing was changed")
 }
 
 // repeatWhile runs a command while again says so, for at most testTimeout, and returns the last answer.
@@ -187,11 +172,11 @@ var repeatable = regexp.MustCompile(`^(status|jobs|logs|audit|monitor|\w+ (list|
 func (w *world) awaitOutput(line string, parts ...string) {
 	w.t.Helper()
 	lacks := func(a answer) bool {
-		out := strings.Join(strings.Fields(a.out), " ")
-		return a.code != 0 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) })
+		out := strings.Join(strings.Fields(a.Out), " ")
+		return a.Code != 0 || slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(out, part) })
 	}
-	if a := w.repeatWhile(w.adminAt, strings.Fields(line), lacks); lacks(a) {
-		w.t.Fatalf("weir %s does not say %q: exit code %d\n%s%s", line, parts, a.code, a.out, a.err)
+	if a := w.repeatWhile(w.AdminFile, strings.Fields(line), lacks); lacks(a) {
+		w.t.Fatalf("weir %s does not say %q: exit code %d\n%s%s", line, parts, a.Code, a.Out, a.Err)
 	}
 }
 
@@ -206,23 +191,23 @@ func (w *world) waitForExplanation(job uint64, parts ...string) {
 func (w *world) ok(capFile string, args ...string) string {
 	w.t.Helper()
 	a := w.repeatWhile(capFile, args, func(a answer) bool {
-		return w.countRepeat(args, a, foundNoLeader(args, a) || (a.code == 3 && repeatable.MatchString(strings.Join(args, " "))))
+		return w.countRepeat(args, a, foundNoLeader(args, a) || (a.Code == 3 && repeatable.MatchString(strings.Join(args, " "))))
 	})
-	if a.code != 0 {
-		w.t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(args, " "), a.code, a.out, a.err)
+	if a.Code != 0 {
+		w.t.Fatalf("weir %s: exit code %d\n%s%s", strings.Join(args, " "), a.Code, a.Out, a.Err)
 	}
-	return a.out
+	return a.Out
 }
 
 // checkRefused checks how a command failed: its exit code, and what it must say.
 func (w *world) checkRefused(a answer, code int, says ...string) {
 	w.t.Helper()
-	if a.code != code {
-		w.t.Errorf("exit code %d, not %d: %s", a.code, code, a.err)
+	if a.Code != code {
+		w.t.Errorf("exit code %d, not %d: %s", a.Code, code, a.Err)
 	}
 	for _, part := range says {
-		if !strings.Contains(a.err, part) {
-			w.t.Errorf("%q does not say %q", a.err, part)
+		if !strings.Contains(a.Err, part) {
+			w.t.Errorf("%q does not say %q", a.Err, part)
 		}
 	}
 }

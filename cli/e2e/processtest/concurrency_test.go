@@ -28,25 +28,25 @@ func TestConcurrencyKeys(t *testing.T) {
 	w.createClient("tests")
 	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	w.startWorker(wire.nsenterArgs(), "keys", "far", capFile, 2)
-	w.waitUntil("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
+	w.WaitUntil("worker far to be ready", func() bool { return w.workerState("keys", "far") == "ready" })
 
 	first := w.submitKeyedJob("keys", "first")
-	w.waitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
+	w.WaitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 2)
 	second := w.submitKeyedJob("keys", "second")
 	w.waitForExplanation(second, `concurrency key "deploy" has reached its limit of 1 running job`, fmt.Sprintf("job %d holds the key", first))
 	free := w.gatedJob("keys", "free")
-	w.waitUntil("a job without the key", func() bool { return w.isJobAlive("free") })
+	w.WaitUntil("a job without the key", func() bool { return w.isJobAlive("free") })
 
 	cut := time.Now()
 	wire.cut()
-	w.waitUntil("the lease to be over", func() bool { return w.job(first).Attempts[0].Outcome != nil })
-	w.waitUntil("explain to say why the key is taken", func() bool {
-		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(second)), "its build may still run there")
+	w.WaitUntil("the lease to be over", func() bool { return w.job(first).Attempts[0].Outcome != nil })
+	w.WaitUntil("explain to say why the key is taken", func() bool {
+		return strings.Contains(w.ok(w.AdminFile, "job", "explain", fmt.Sprint(second)), "its build may still run there")
 	})
 	w.checkKeyHandover(cut)
 	wire.restore()
-	w.waitUntil("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
+	w.WaitUntil("the worker to be back", func() bool { return w.workerState("keys", "far") == "ready" })
 	w.touch("free-1")
 	w.touch("free-2") // if it was on the lost worker
 	w.waitForJob(free)
@@ -63,11 +63,11 @@ func TestFrozenWorker(t *testing.T) {
 	capFile := w.createPool("keys", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 5000})
 	frozen := w.worker("keys", "frozen", capFile, 1)
 	first := w.submitKeyedJob("keys", "first")
-	w.waitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
+	w.WaitUntil("the first run", func() bool { return len(w.tickTimes("first-1")) > 3 })
 	w.worker("keys", "near", capFile, 1)
 	second := w.submitKeyedJob("keys", "second")
 	stopped := time.Now()
-	w.must(frozen.Signal(syscall.SIGSTOP))
+	w.Must(frozen.Signal(syscall.SIGSTOP))
 	w.checkKeyHandover(stopped)
 	if code := w.waitForExit(frozen); code != -1 {
 		t.Errorf("the stopped worker ended with exit code %d", code)
@@ -80,7 +80,7 @@ func TestFrozenWorker(t *testing.T) {
 func (w *world) checkKeyHandover(lost time.Time) {
 	w.t.Helper()
 	next := ""
-	w.waitUntil("the next run with the key", func() bool {
+	w.WaitUntil("the next run with the key", func() bool {
 		for _, name := range []string{"first-2", "second-1"} {
 			if len(w.tickTimes(name)) > 3 {
 				next = name
@@ -114,8 +114,8 @@ func (w *world) submitKeyedJob(pool, name string) uint64 {
 	script := fmt.Sprintf(`while ! [ -e %[1]s-end ]; do date +%%s%%N >>%[1]s-$WEIR_ATTEMPT; sleep 0.02; done`, at)
 	req := submit(pool, "sh", "-c", script)
 	req.Client, req.Spec.Concurrency = "tests", &pb.Concurrency{Key: "deploy", Most: 1}
-	r, err := w.admin.Submit(w.ctx, req)
-	w.must(err)
+	r, err := w.AdminClient.Submit(w.ctx, req)
+	w.Must(err)
 	return r.Job
 }
 

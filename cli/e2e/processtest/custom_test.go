@@ -22,40 +22,40 @@ func TestCustomJobs(t *testing.T) {
 	w.worker("jobs", "plain", workerCap, 4)
 	program := func(name, script string) string {
 		file := filepath.Join(w.shared, name)
-		w.must(os.WriteFile(file, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
+		w.Must(os.WriteFile(file, []byte("#!/bin/sh\n"+script+"\n"), 0o755))
 		return file
 	}
 	payload := filepath.Join(w.shared, "payload")
-	w.must(os.WriteFile(payload, []byte("to production\n"), 0o600))
+	w.Must(os.WriteFile(payload, []byte("to production\n"), 0o600))
 	submit := func(kind string, more ...string) *command {
 		return w.startWeir(ci, append([]string{"submit", "--pool", "jobs", "--kind", kind, "--payload", payload}, more...)...)
 	}
 
 	early := submit("deploy")
-	w.waitUntil("the job to wait for its kind", func() bool {
-		return early.err.has("no connected worker of the pool takes custom:deploy jobs")
+	w.WaitUntil("the job to wait for its kind", func() bool {
+		return early.err.Contains("no connected worker of the pool takes custom:deploy jobs")
 	})
 	w.startWorker(nil, "jobs", "tests", workerCap, 4, "--custom", "test="+program("test", "cat README"))
 	w.worker("jobs", "deployer", workerCap, 4, "--custom", "deploy="+program("deploy", "echo deploying; cat; echo v1.2 >&3"),
 		"--custom", "solve="+program("solve", "printf '%020000d\\n' 0 | tr 0 x >&3"))
 	a := early.wait()
 	w.checkOutputHas(a, "Building on deployer\ndeploying\nto production\nJob succeeded\n")
-	if a.code != 0 || !strings.Contains(a.err, "output: v1.2\n") {
-		t.Errorf("exit code %d\n%s", a.code, a.err)
+	if a.Code != 0 || !strings.Contains(a.Err, "output: v1.2\n") {
+		t.Errorf("exit code %d\n%s", a.Code, a.Err)
 	}
 	r := newRepository(w)
 	defer r.serve()()
 	a = submit("test", "--repo", r.url(), "--commit", r.commit).wait()
 	w.checkOutputHas(a, "\nhello from git\nJob succeeded\n")
-	if line := timeLine.FindString(a.out); !strings.Contains(line, ", checking out ") || !strings.Contains(line, ", running ") {
-		w.t.Errorf("the log does not say where the time went:\n%s", a.out)
+	if line := timeLine.FindString(a.Out); !strings.Contains(line, ", checking out ") || !strings.Contains(line, ", running ") {
+		w.t.Errorf("the log does not say where the time went:\n%s", a.Out)
 	}
 
 	solver := submit("solve")
 	a = solver.wait()
 	id, whole := fmt.Sprint(solver.job()), strings.Repeat("x", 20_000)
-	if !strings.Contains(a.err, "output: xxx") || !strings.Contains(a.err, "(20000 bytes; for all of it: weir logs --from -20001 "+id+")") {
-		t.Errorf("exit code %d\n%s", a.code, a.err)
+	if !strings.Contains(a.Err, "output: xxx") || !strings.Contains(a.Err, "(20000 bytes; for all of it: weir logs --from -20001 "+id+")") {
+		t.Errorf("exit code %d\n%s", a.Code, a.Err)
 	}
 	if out := w.ok(ci, "logs", "--from", "-20001", id); out != whole+"\n" {
 		t.Errorf("%d bytes: %.100q", len(out), out)

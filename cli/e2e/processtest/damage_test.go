@@ -56,18 +56,18 @@ func TestDamagedStores(t *testing.T) {
 	} {
 		t.Run(store, func(t *testing.T) {
 			w := start(t, local.Config{Nodes: 1, LogStore: store})
-			node := w.cluster.Nodes[0]
+			node := w.Nodes[0]
 			for i := range 50 {
 				w.createPool(fmt.Sprint("pool-", i), nil)
 			}
-			w.must(node.Process.Stop())
+			w.Must(node.Process.Stop())
 			node.Process = nil
 			for _, d := range damages {
 				t.Run(strings.ReplaceAll(d.name, " ", "-"), func(t *testing.T) { startDamaged(t, w, node, d) })
 			}
 			// What was not damaged is as it was.
-			w.restartNode(node)
-			if out := w.ok(w.adminAt, "pool", "list"); strings.Count(out, "pool-") != 50 {
+			w.RestartNode(node)
+			if out := w.ok(w.AdminFile, "pool", "list"); strings.Count(out, "pool-") != 50 {
 				t.Errorf("pools after a restart: %s", out)
 			}
 		})
@@ -76,25 +76,25 @@ func TestDamagedStores(t *testing.T) {
 
 // startDamaged starts a copy of the node, damaged.
 func startDamaged(t *testing.T, w *world, node *local.Node, d damage) {
-	data := filepath.Join(w.cluster.Dir, "damaged", t.Name())
-	w.must(os.MkdirAll(filepath.Dir(data), 0o700))
-	w.must(exec.Command("cp", "-a", node.DataDir(), data).Run())
+	data := w.Path("damaged", t.Name())
+	w.Must(os.MkdirAll(filepath.Dir(data), 0o700))
+	w.Must(exec.Command("cp", "-a", node.DataDir(), data).Run())
 	d.do(t, data)
 	own := w.forSubtest(t)
 	c := own.startWeir("", "server", "--name", node.Name, "--data-dir", data, "--listen", node.Address, "--http-listen", "",
-		"--tls-dir", node.TLSDir(), "--bootstrap-expect", "1", "--profile", "local", "--log-store", w.cluster.LogStore)
-	own.waitUntil("the node to end, or to go on", func() bool { return c.hasExited() || c.err.has("entering follower state") })
+		"--tls-dir", node.TLSDir(), "--bootstrap-expect", "1", "--profile", "local", "--log-store", w.LogStore)
+	own.WaitUntil("the node to end, or to go on", func() bool { return c.hasExited() || c.err.Contains("entering follower state") })
 	_ = c.cmd.Process.Signal(syscall.SIGTERM) // it should have ended
 	a := c.wait()
-	last := a.err[strings.LastIndex(strings.TrimSpace(a.err), "\n")+1:]
-	t.Logf("exit code %d: %s", a.code, strings.TrimSpace(last))
+	last := a.Err[strings.LastIndex(strings.TrimSpace(a.Err), "\n")+1:]
+	t.Logf("exit code %d: %s", a.Code, strings.TrimSpace(last))
 	isAdvised := strings.Contains(last, "weir server reset") && strings.Contains(last, "restore a backup") // there is no other node
-	if a.code != 7 || !strings.HasPrefix(last, "weir: ") || !strings.Contains(last, filepath.Join(data, d.file)) || !isAdvised {
-		t.Errorf("exit code %d, and not a line with the file and what to do: %s", a.code, a.err)
+	if a.Code != 7 || !strings.HasPrefix(last, "weir: ") || !strings.Contains(last, filepath.Join(data, d.file)) || !isAdvised {
+		t.Errorf("exit code %d, and not a line with the file and what to do: %s", a.Code, a.Err)
 	}
 	for _, word := range []string{"panic", "goroutine ", "SIGSEGV", "SIGBUS"} {
-		if strings.Contains(a.err, word) {
-			t.Errorf("it says %q: %s", word, a.err)
+		if strings.Contains(a.Err, word) {
+			t.Errorf("it says %q: %s", word, a.Err)
 		}
 	}
 }

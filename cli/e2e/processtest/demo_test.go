@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -74,7 +75,7 @@ echo that is all`
 func runDemo(t *testing.T, before string, stop bool) string {
 	t.Helper()
 	const daemon = 1 // the user of that name
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	for _, name := range []string{"bin", "tmp", "home"} {
 		path := filepath.Join(dir, name)
 		if err := os.Mkdir(path, 0o755); err != nil {
@@ -97,7 +98,7 @@ func runDemo(t *testing.T, before string, stop bool) string {
 	cmd := exec.Command("unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc", testenv.Need(t, "setpriv", "util-linux"), "--reuid", user, "--regid", user, "--clear-groups",
 		"/bin/sh", "-c", "set -e; exec 2>&1\n"+before+demoScript)
 	cmd.Dir = filepath.Join(dir, "home")
-	cmd.Env = []string{"weir=" + binary, "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
+	cmd.Env = []string{"weir=" + weirtest.Program(t), "bin=" + filepath.Join(dir, "bin"), "PATH=" + os.Getenv("PATH"), "HOME=" + cmd.Dir, "TMPDIR=" + filepath.Join(dir, "tmp"),
 		"GIT_AUTHOR_NAME=a", "GIT_AUTHOR_EMAIL=a@b", "GIT_COMMITTER_NAME=a", "GIT_COMMITTER_EMAIL=a@b"}
 	return runUntilExit(t, cmd, stop)
 }

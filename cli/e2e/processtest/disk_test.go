@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
@@ -85,7 +86,7 @@ func TestFullDisk(t *testing.T) {
 }
 
 func testFullDisk(t *testing.T, store string, mebibytes int) {
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	disks := map[string]*smallDisk{}
 	for _, name := range []string{"n1", "n2", "n3"} {
 		disks[name] = newSmallDisk(t, filepath.Join(dir, name, "data"), mebibytes)
@@ -94,21 +95,21 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	capFile := w.createPool("p", nil)
 	ci := w.createClient("ci")
 	w.worker("p", "w1", capFile, 4)
-	load := w.beginLoad(w.clientFromFile(ci))
+	load := w.beginLoad(w.DialFile(ci))
 	load.waitForBuilds(5)
 
-	leader, _ := w.leader()
+	leader, _ := w.FindLeader()
 	disks[leader.Name].fill()
-	took := w.waitUntil("the full node to give up its leadership", func() bool { n, _ := w.leader(); return n != leader })
+	took := w.WaitUntil("the full node to give up its leadership", func() bool { n, _ := w.FindLeader(); return n != leader })
 	load.waitForBuilds(5)
 	t.Logf("%s gave up its leadership %v after its disk was full", leader.Name, took.Round(time.Millisecond))
 	// The Raft log, the build log store or both are full.
-	w.waitUntil("weir status to say why", func() bool {
-		out := w.weir(w.adminAt, "status").out
+	w.WaitUntil("weir status to say why", func() bool {
+		out := w.weir(w.AdminFile, "status").Out
 		return strings.Contains(out, "\n"+leader.Name+": ") && strings.Contains(out, "no space left on device")
 	})
 	disks[leader.Name].freeSpace()
-	took = w.waitUntil("the node to be ready again", func() bool { return w.status(leader).GetReady() })
+	took = w.WaitUntil("the node to be ready again", func() bool { return w.NodeStatus(leader).GetReady() })
 	t.Logf("it was ready again %v after there was room", took.Round(time.Millisecond))
 	load.waitForBuilds(5)
 	load.end()
@@ -118,17 +119,17 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 	}
 	again := w.submitUntilRefused(ci)
 	a := w.refusedCommand(ci)
-	w.checkTimeIfTimed("a submit that retries for 5 s", a.took, 5*time.Second+answerWithin)
+	testenv.CheckTimeIfTimed(w.t, "a submit that retries for 5 s", a.took, 5*time.Second+answerWithin)
 	w.checkRefused(a, 3, "no space left on device", "Make room on these disks")
-	w.waitUntil("weir status to say why", func() bool { return strings.Contains(w.weir(w.adminAt, "status").out, "no space left on device") })
+	w.WaitUntil("weir status to say why", func() bool { return strings.Contains(w.weir(w.AdminFile, "status").Out, "no space left on device") })
 	for _, d := range disks {
 		d.freeSpace()
 	}
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	again()
-	for _, n := range w.cluster.Nodes {
-		w.waitUntil(n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
-		w.must(n.Process.Signal(syscall.Signal(0))) // none has died of it
+	for _, n := range w.Nodes {
+		w.WaitUntil(n.Name+" to be ready", func() bool { return w.NodeStatus(n).GetReady() })
+		w.Must(n.Process.Signal(syscall.Signal(0))) // none has died of it
 	}
 	if extra := w.ledger.verify(); extra != 0 {
 		t.Errorf("%d attempts were repeated", extra)
@@ -140,9 +141,9 @@ func testFullDisk(t *testing.T, store string, mebibytes int) {
 func (w *world) refusedCommand(ci string) answer {
 	w.t.Helper()
 	var a answer
-	w.waitUntil("weir submit to fail", func() bool {
+	w.WaitUntil("weir submit to fail", func() bool {
 		a = w.weir(ci, "submit", "--pool", "p", "--retry-for", "5s", "--detach", "--", "true", strings.Repeat("x", 120_000))
-		return a.code != 0
+		return a.Code != 0
 	})
 	return a
 }
@@ -153,9 +154,9 @@ func (w *world) refusedCommand(ci string) answer {
 func (w *world) submitUntilRefused(ci string) (again func()) {
 	w.t.Helper()
 	c, err := capability.Load(ci)
-	w.must(err)
-	cl, err := w.cluster.Client(c, client.Options{RetryFor: 3 * time.Second})
-	w.must(err)
+	w.Must(err)
+	cl, err := w.Client(c, client.Options{RetryFor: 3 * time.Second})
+	w.Must(err)
 	defer cl.Close()
 	unknown := map[*pb.SubmitRequest]build{}
 	for _, size := range []int{120_000, 3_000, 300} {
@@ -182,10 +183,10 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 		w.t.Logf("%d submits of %d bytes were made until one failed for full disks", made, size)
 	}
 	return func() {
-		cl := w.clientFromFile(ci)
+		cl := w.DialFile(ci)
 		for req, b := range unknown {
 			r, err := cl.Submit(w.ctx, req)
-			w.must(err)
+			w.Must(err)
 			w.ledger.recordJob(r.Job, b)
 		}
 	}
@@ -196,7 +197,7 @@ func (w *world) submitUntilRefused(ci string) (again func()) {
 func TestFullWorkerDisk(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	disk := newSmallDisk(t, filepath.Join(dir, "full", "state"), 8)
 	w := start(t, local.Config{Nodes: 1, Dir: dir})
 	w.createClient("tests")
@@ -205,26 +206,26 @@ func TestFullWorkerDisk(t *testing.T) {
 	chatty := submit("p", "sh", "-c", fmt.Sprintf(`echo before; : >%[1]s/begun; while ! [ -e %[1]s/filled ]; do sleep 0.05; done
 seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/end ]; do sleep 0.05; done`, w.shared))
 	chatty.Client = "tests"
-	made, err := w.admin.Submit(w.ctx, chatty)
-	w.must(err)
-	w.waitUntil("the build", func() bool { return w.exists("begun") })
+	made, err := w.AdminClient.Submit(w.ctx, chatty)
+	w.Must(err)
+	w.WaitUntil("the build", func() bool { return w.exists("begun") })
 
 	disk.fill()
 	w.touch("filled")
-	w.waitUntil("the cluster to hear so", func() bool {
-		return strings.Contains(w.ok(w.adminAt, "worker", "show", "p", "full"), "nearly full")
+	w.WaitUntil("the cluster to hear so", func() bool {
+		return strings.Contains(w.ok(w.AdminFile, "worker", "show", "p", "full"), "nearly full")
 	})
 	next := w.gatedJob("p", "next")
-	w.waitUntil("the next job's wait to be explained", func() bool {
-		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(next)), "nearly full")
+	w.WaitUntil("the next job's wait to be explained", func() bool {
+		return strings.Contains(w.ok(w.AdminFile, "job", "explain", fmt.Sprint(next)), "nearly full")
 	})
 	w.touch("end")
 	j := w.waitForJob(made.Job)
 	if len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job that ran while the disk was full: %v", j)
 	}
-	text, err := w.readLog(w.admin, made.Job, 1)
-	w.must(err)
+	text, err := w.readLog(w.AdminClient, made.Job, 1)
+	w.Must(err)
 	if !strings.HasPrefix(text, "Building on full\nbefore\n") || !strings.Contains(text, "[weir: the rest of this job's output was dropped: the worker's disk is full]") ||
 		!strings.HasSuffix(text, "\nJob succeeded\n") {
 		t.Errorf("its log has %d bytes: %.100q ... %q", len(text), text, text[max(0, len(text)-200):])
@@ -237,10 +238,10 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 	if j := w.waitForJob(next); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		t.Errorf("the job that waited for room: %v", j)
 	}
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 
 	// A full disk at the start: an error, and no worker.
-	w.must(os.Remove(filepath.Join(disk.dir, "instance-key")))
+	w.Must(os.Remove(filepath.Join(disk.dir, "instance-key")))
 	disk.fill()
 	worker = w.startWorker(nil, "p", "full", capFile, 2)
 	if code, said := w.waitForExit(worker), workerLog(w, "full"); code != 7 || !strings.Contains(said, "start worker: open instance key") || !strings.HasSuffix(said, ": no space left on device\n") || strings.Contains(said, "goroutine ") {
@@ -249,6 +250,6 @@ seq -f 'line %%.0f that the disk has no room for' 1 100000; while ! [ -e %[1]s/e
 }
 
 func workerLog(w *world, name string) string {
-	text, _ := os.ReadFile(filepath.Join(w.cluster.WorkerDir(name), "log"))
+	text, _ := os.ReadFile(filepath.Join(w.WorkerDir(name), "log"))
 	return string(text)
 }

@@ -29,18 +29,18 @@ func TestDockerJobs(t *testing.T) {
 	w.worker("images", "plain", workerCap, 4)
 	build := func(text string, more ...string) *command {
 		file := filepath.Join(w.shared, "Dockerfile")
-		w.must(os.WriteFile(file, []byte(text), 0o600))
+		w.Must(os.WriteFile(file, []byte(text), 0o600))
 		return w.startWeir(ci, append([]string{"submit", "--pool", "images", "--dockerfile-from", file}, more...)...)
 	}
 
 	early := build("FROM busybox\nARG A\nRUN echo ok $A\n", "--build-arg", "A=b")
-	w.waitUntil("the job to wait for a worker with an engine", func() bool { return early.err.has("no connected worker of the pool takes docker jobs") })
+	w.WaitUntil("the job to wait for a worker with an engine", func() bool { return early.err.Contains("no connected worker of the pool takes docker jobs") })
 	engine := []string{"--docker", "buildkit", "--buildkit-addr", daemon.Addr, "--buildkit-root", daemon.Root(), "--allow-push", registry + "/team"}
 	short := w.startWorker(nil, "images", "short", workerCap, 4, append(engine, "--dockerfile-min-free", "100")...)
-	w.waitUntil("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
+	w.WaitUntil("BuildKit's disk, which can never be all free, to be pruned in vain", func() bool {
 		return strings.Contains(workerLog(w, "short"), "free enough disk space: remove other files")
 	})
-	w.must(short.Stop())
+	w.Must(short.Stop())
 	w.worker("images", "builder", workerCap, 4, append(engine, "--dockerfile-min-free", "0")...)
 	a := early.wait()
 	w.checkOutputHas(a, "\nok b\nJob succeeded\n")
@@ -49,12 +49,12 @@ func TestDockerJobs(t *testing.T) {
 	defer r.serve()()
 	a = build("FROM busybox\nCOPY . /src/\nRUN ls -A /src; cat /src/README\n", "--repo", r.url(), "--commit", r.commit, "--push", registry+"/team/app:1").wait()
 	w.checkOutputHas(a, "\nREADME\nhello from git\n")
-	pushed := regexp.MustCompile(`output: (` + registry + `/team/app@sha256:[0-9a-f]{64})\n`).FindStringSubmatch(a.err)
-	if a.code != 0 || pushed == nil {
-		t.Fatalf("exit code %d\n%s%s", a.code, a.err, a.out)
+	pushed := regexp.MustCompile(`output: (` + registry + `/team/app@sha256:[0-9a-f]{64})\n`).FindStringSubmatch(a.Err)
+	if a.Code != 0 || pushed == nil {
+		t.Fatalf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
-	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.err)[1]
-	if shown := w.ok(w.adminAt, "job", "show", id); !strings.Contains(shown, pushed[1]) {
+	id := regexp.MustCompile(`job (\d+) `).FindStringSubmatch(a.Err)[1]
+	if shown := w.ok(w.AdminFile, "job", "show", id); !strings.Contains(shown, pushed[1]) {
 		t.Errorf("the history does not have %s:\n%s", pushed[1], shown)
 	}
 
@@ -62,8 +62,8 @@ func TestDockerJobs(t *testing.T) {
 		"--push", registry+"/team/app:2", "--push", registry+"/team/app:latest").wait()
 	w.checkOutputHas(a, "\nmy-arg=1\n")
 	w.checkOutputHas(a, " 204800 ")
-	if !regexp.MustCompile(`output: \S+/app:2@sha256:\w+\n.*output: \S+/app:latest@sha256:\w+\n`).MatchString(a.err) {
-		t.Errorf("two pushes are not reported:\n%s", a.err)
+	if !regexp.MustCompile(`output: \S+/app:2@sha256:\w+\n.*output: \S+/app:latest@sha256:\w+\n`).MatchString(a.Err) {
+		t.Errorf("two pushes are not reported:\n%s", a.Err)
 	}
 
 	w.checkRefused(build("FROM busybox\n", "--push", registry+"/other:1").wait(), 1, "this worker does not allow pushes to "+registry+"/other")
@@ -74,12 +74,12 @@ func TestDockerJobs(t *testing.T) {
 	w.checkRefused(build("FROM busybox\n", "--memory", "1GiB").wait(), 2, "--memory has no effect with --dockerfile-from")
 
 	slow := build("FROM busybox\nRUN echo begun; sleep 100000\n")
-	w.waitUntil("the build to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.WaitUntil("the build to run", func() bool { return slow.out.Contains("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
 	w.checkRefused(slow.wait(), 5)
 
 	w.worker("images", "small", workerCap, 4, append(engine, "--dockerfile-cache-size", "1MiB")...)
-	w.waitUntil("BuildKit's cache to be pruned to its size", func() bool {
+	w.WaitUntil("BuildKit's cache to be pruned to its size", func() bool {
 		cache, err := exec.Command("buildctl", "--addr", daemon.Addr, "du").Output()
 		return err == nil && !strings.Contains(string(cache), "MB\n")
 	})

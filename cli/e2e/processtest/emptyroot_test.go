@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -20,13 +21,13 @@ import (
 func TestBinaryRunsInEmptyRoot(t *testing.T) {
 	testenv.NeedRoot(t)
 	t.Parallel()
-	if file, err := elf.Open(binary); err != nil {
+	if file, err := elf.Open(weirtest.Program(t)); err != nil {
 		t.Fatal(err)
 	} else if libraries, err := file.ImportedLibraries(); err != nil || len(libraries) > 0 {
 		testenv.Missing(t, fmt.Sprintf("this test needs a static program: set CGO_ENABLED=0 (libraries %v, %v)", libraries, err))
 	}
-	root := publicDir(t)
-	copyProgram(t, binary, filepath.Join(root, "weir"))
+	root := weirtest.PublicDir(t)
+	testenv.Must(t, weirtest.CopyProgram(weirtest.Program(t), filepath.Join(root, "weir")))
 	ports, err := local.FreePorts("127.0.0.1", 2)
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +68,7 @@ func TestBinaryRunsInEmptyRoot(t *testing.T) {
 		}
 	}()
 	run(0, "admin.cap", "admin", "init", "--tls-dir", "/tls/n1", "--node", ports[0], "--file", "/admin.cap", "--wait", testTimeout.String())
-	(&world{t: t}).waitUntil("weir status to show a ready leader", func() bool {
+	testenv.WaitUntil(t, "weir status to show a ready leader", func() bool {
 		out, err := weir("status").Output()
 		return err == nil && strings.Contains(string(out), "leader")
 	})

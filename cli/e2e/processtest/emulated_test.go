@@ -3,31 +3,24 @@
 package processtest
 
 import (
-	"flag"
-	"io"
-	"log"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/google/go-containerregistry/pkg/name"
-	"github.com/google/go-containerregistry/pkg/registry"
+	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
-	"github.com/google/go-containerregistry/pkg/v1/remote"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
 
-var emulatedArch = flag.String("arch", "", "build weir for this `processor`, which the kernel must run through an emulator")
-
 // A node, a worker and the command line for another processor run a job on the host, one in a
 // container, and an OBuilder spec.
 func TestEmulatedCluster(t *testing.T) {
-	if *emulatedArch == "" {
+	if *weirtest.Arch == "" {
 		t.Skip("it needs QEMU: make test-processors")
 	}
 	useNativeRunc(t)
@@ -37,7 +30,7 @@ func TestEmulatedCluster(t *testing.T) {
 	r := newRepository(w)
 	defer r.serve()()
 	submit := func(more ...string) answer {
-		return w.weir(ci, append([]string{"submit", "--pool", "p", "--label", "arch=" + *emulatedArch, "--repo", r.url(), "--commit", r.commit}, more...)...)
+		return w.weir(ci, append([]string{"submit", "--pool", "p", "--label", "arch=" + *weirtest.Arch, "--repo", r.url(), "--commit", r.commit}, more...)...)
 	}
 
 	for _, where := range [][]string{nil, {"--image", "busybox"}} {
@@ -51,9 +44,9 @@ func TestEmulatedCluster(t *testing.T) {
 	}
 
 	spec := filepath.Join(w.shared, "job.spec")
-	w.must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (copy (src .) (dst /src/)) (run (shell "cat /src/README")))`), 0o600))
-	if a := submit("--obuilder", spec); a.code != 0 || !strings.Contains(a.out, "hello from git\n---> saved as") {
-		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	w.Must(os.WriteFile(spec, []byte(`((from busybox) (shell /bin/sh -c) (copy (src .) (dst /src/)) (run (shell "cat /src/README")))`), 0o600))
+	if a := submit("--obuilder", spec); a.Code != 0 || !strings.Contains(a.Out, "hello from git\n---> saved as") {
+		t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 }
 
@@ -61,7 +54,7 @@ func TestEmulatedCluster(t *testing.T) {
 // them name this machine's processor: the kernel sees only the emulator's system calls.
 func useNativeRunc(t *testing.T) {
 	t.Helper()
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	script := `#!/bin/sh
 for argument; do
 	[ "$previous" != --bundle ] || sed -i -E 's/"SCMP_ARCH_[A-Z0-9_]+"/"SCMP_ARCH_X86_64"/g' "$argument/config.json"
@@ -79,24 +72,11 @@ exec ` + testenv.Need(t, "runc", "runc") + ` "$@"
 // Its programs are this machine's own; only process 1 of the container is emulated.
 func serveRelabelledBusybox(t *testing.T) (host string) {
 	t.Helper()
-	server := httptest.NewServer(registry.New(registry.Logger(log.New(io.Discard, "", 0))))
-	t.Cleanup(server.Close)
-	host = strings.TrimPrefix(server.URL, "http://")
 	image := enginetest.Busybox(t)
 	config, err := image.ConfigFile()
-	if err != nil {
-		t.Fatal(err)
-	}
-	config.Architecture = *emulatedArch
-	if image, err = mutate.ConfigFile(image, config); err != nil {
-		t.Fatal(err)
-	}
-	ref, err := name.ParseReference(host + "/library/busybox")
-	if err == nil {
-		err = remote.Write(ref, image)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	return host
+	testenv.Must(t, err)
+	config.Architecture = *weirtest.Arch
+	image, err = mutate.ConfigFile(image, config)
+	testenv.Must(t, err)
+	return enginetest.ServeImages(t, map[string]v1.Image{"library/busybox": image})
 }

@@ -19,9 +19,9 @@ func TestFileCommands(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Setenv("WEIR_POOL", "files")
 	all := start(t, local.Config{Nodes: 1})
-	workerCap, ci := filepath.Join(all.cluster.Dir, "worker.cap"), filepath.Join(all.cluster.Dir, "ci.cap")
-	all.ok(all.adminAt, "pool", "create", "files", "--worker-cap", workerCap) // with a key for secrets
-	all.ok(all.adminAt, "client", "add", "ci", "--pool", "files", "--file", ci)
+	workerCap, ci := all.Path("worker.cap"), all.Path("ci.cap")
+	all.ok(all.AdminFile, "pool", "create", "files", "--worker-cap", workerCap) // with a key for secrets
+	all.ok(all.AdminFile, "client", "add", "ci", "--pool", "files", "--file", ci)
 	all.worker("files", "w1", workerCap, 2)
 	for name, test := range map[string]func(*world, string){
 		"artifacts": testArtifactCommands, "run": testRunCommand, "caches": testCacheCommands, "retries": testRepeatedUploads,
@@ -45,8 +45,8 @@ func (w *world) makeTree(script string) (dir string) {
 func (w *world) checkAnswer(a answer, code int, parts ...string) {
 	w.t.Helper()
 	for _, part := range parts {
-		if a.code != code || !strings.Contains(a.out+a.err, part) {
-			w.t.Errorf("exit code %d, want %d and %q:\n%s%s", a.code, code, part, a.out, a.err)
+		if a.Code != code || !strings.Contains(a.Out+a.Err, part) {
+			w.t.Errorf("exit code %d, want %d and %q:\n%s%s", a.Code, code, part, a.Out, a.Err)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func testArtifactCommands(w *world, ci string) {
 	w.checkAnswer(w.weir(ci, "job", "delete-artifacts", failed), 0, "already gone")
 	w.checkAnswer(w.weir(ci, "job", "download", failed, again), 4, "were deleted")
 	w.checkAnswer(w.weir(ci, "job", "show", failed), 0, "deleted (they were")
-	w.checkAnswer(w.weir(w.adminAt, "audit"), 0, "job.delete-artifacts")
+	w.checkAnswer(w.weir(w.AdminFile, "audit"), 0, "job.delete-artifacts")
 	w.checkAnswer(w.weir(ci, "submit", "--artifact", "missing", "--require-artifacts", "--", "true"), 1, `--require-artifacts: "missing" matched nothing`)
 
 	hooks := w.weir(ci, "submit", "--artifact", ".git", "--download", out, "--", "sh", "-c", "mkdir .git; touch .git/config")
@@ -111,7 +111,7 @@ printf 'env: {A: file, B: file}\nartifact: [result]\ncache: [~/run]\n' > .weir.y
 	gate := filepath.Join(w.shared, "edited")
 	build = runIn("sub", "--artifact", ".", "--", "sh", "-c", "echo built > result; until test -e "+gate+"; do sleep 0.05; done")
 	build.job()
-	w.must(os.WriteFile(filepath.Join(top, "sub/input"), []byte("edited\n"), 0o644))
+	w.Must(os.WriteFile(filepath.Join(top, "sub/input"), []byte("edited\n"), 0o644))
 	w.touch("edited")
 	w.checkAnswer(build.wait(), 0, "skipped input: you have changed it")
 	w.checkFileHolds(filepath.Join(top, "sub/input"), "edited\n")
@@ -123,12 +123,12 @@ func testCacheCommands(w *world, ci string) {
 		return w.weir(capFile, "submit", "--cache", "~/count", "--", "sh", "-c", `echo >> ~/count/file; echo build $(wc -l < ~/count/file)`)
 	}
 	w.checkAnswer(count(ci), 0, "build 1\n")
-	w.waitUntil("the cache to be saved", func() bool { return strings.Contains(w.ok(ci, "cache", "list"), "~/count") })
+	w.WaitUntil("the cache to be saved", func() bool { return strings.Contains(w.ok(ci, "cache", "list"), "~/count") })
 	w.checkAnswer(w.weir(ci, "cache", "list", "-o", "json=v2"), 0, `"saved_at"`)
 
 	forks := w.createClient("forks")
-	w.ok(w.adminAt, "client", "set-cache-reader", "forks", "ci")
-	w.checkAnswer(w.weir(w.adminAt, "client", "list"), 0, "(reads ci)")
+	w.ok(w.AdminFile, "client", "set-cache-reader", "forks", "ci")
+	w.checkAnswer(w.weir(w.AdminFile, "client", "list"), 0, "(reads ci)")
 	w.checkAnswer(count(forks), 0, "build 2\n")
 	w.checkAnswer(count(ci), 0, "build 2\n")
 
@@ -145,6 +145,6 @@ func testRepeatedUploads(w *world, ci string) {
 	}
 	w.checkAnswer(step(), 0, "one\n***")
 	w.checkAnswer(step(), 0, "already submitted")
-	w.must(os.WriteFile(filepath.Join(dir, "file"), []byte("two\n"), 0o644))
+	w.Must(os.WriteFile(filepath.Join(dir, "file"), []byte("two\n"), 0o644))
 	w.checkAnswer(step(), 0, "two\n***")
 }

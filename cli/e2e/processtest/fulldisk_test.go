@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -22,10 +23,10 @@ type smallWorker struct {
 
 func (w *world) startSmallWorker(t *testing.T, pool, capFile string, config *pb.PoolConfig) smallWorker {
 	w = w.forSubtest(t)
-	disk := newSmallDisk(t, filepath.Join(w.cluster.Dir, pool+"-disk", "work"), 64)
-	w.must(os.Chmod(disk.dir, 0o755))
+	disk := newSmallDisk(t, w.Path(pool+"-disk", "work"), 64)
+	w.Must(os.Chmod(disk.dir, 0o755))
 	worker := w.worker(pool, pool, w.createPool(pool, config), 1, "--work-dir", filepath.Join(disk.dir, "jobs"), "--min-free", "0")
-	t.Cleanup(func() { w.must(worker.Stop()) })
+	t.Cleanup(func() { w.Must(worker.Stop()) })
 	return smallWorker{w, pool, capFile}
 }
 
@@ -41,8 +42,8 @@ func (w smallWorker) useCache(key string) bool {
 func (w smallWorker) checkRuns(script string, code, runs int, flags ...string) {
 	w.t.Helper()
 	args := append(append([]string{"submit", "--pool", w.pool}, flags...), "--", "sh", "-c", "echo begins; "+script)
-	if a := w.weir(w.capFile, args...); a.code != code || strings.Count(a.out, "begins\n") != runs {
-		w.t.Errorf("%s: exit code %d, want %d after %d runs\n%s%s", script, a.code, code, runs, a.out, a.err)
+	if a := w.weir(w.capFile, args...); a.Code != code || strings.Count(a.Out, "begins\n") != runs {
+		w.t.Errorf("%s: exit code %d, want %d after %d runs\n%s%s", script, a.Code, code, runs, a.Out, a.Err)
 	}
 }
 
@@ -53,7 +54,7 @@ func writeScript(mebibytes int) string {
 func TestFullWorkerDiskHealsItself(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	cluster := start(t, local.Config{Nodes: 1, Dir: publicDir(t)})
+	cluster := start(t, local.Config{Nodes: 1, Dir: weirtest.PublicDir(t)})
 	capFile := cluster.createClient("tests")
 
 	t.Run("a build that fits runs again", func(t *testing.T) {

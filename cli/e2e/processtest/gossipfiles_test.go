@@ -22,14 +22,14 @@ func TestGossipKeyFilesFollowTheNodes(t *testing.T) {
 	t.Parallel()
 	free, err := local.FreePorts("127.0.0.1", 1)
 	w := start(t, local.Config{Nodes: 1, Profile: "default", NodeFlags: map[string][]string{"n1": {"--gossip-listen", free[0]}}})
-	dir, node := t.TempDir(), w.cluster.Nodes[0]
-	w.must(errors.Join(err, w.cluster.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))))
+	dir, node := t.TempDir(), w.Nodes[0]
+	w.Must(errors.Join(err, w.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem"))))
 	w.ok("", "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1")
 	w.ok("", "tls", "cert", "create", "--dir", dir, "--name", "n1", "--host", "127.0.0.1", "--out", node.TLSDir())
-	keys := func(change, arg string) { w.ok(w.adminAt, "gossip", "keys", change, arg, "--dir", dir) }
+	keys := func(change, arg string) { w.ok(w.AdminFile, "gossip", "keys", change, arg, "--dir", dir) }
 	idIn := func(path ...string) string {
 		key, err := raftnode.ReadGossipKey(filepath.Join(path...))
-		w.must(err)
+		w.Must(err)
 		return gossipkey.ID(key)
 	}
 	allHave := func(id string) {
@@ -39,14 +39,14 @@ func TestGossipKeyFilesFollowTheNodes(t *testing.T) {
 				t.Errorf("%s has key %s, want %s", d, got, id)
 			}
 		}
-		w.waitUntil("n1 to use "+id, func() bool {
-			return strings.Contains(strings.Join(strings.Fields(w.weir(w.adminAt, "gossip", "keys", "list").out), " "), fmt.Sprint("n1 ", id))
+		w.WaitUntil("n1 to use "+id, func() bool {
+			return strings.Contains(strings.Join(strings.Fields(w.weir(w.AdminFile, "gossip", "keys", "list").Out), " "), fmt.Sprint("n1 ", id))
 		})
 	}
 	first, second := filepath.Join(t.TempDir(), "first.key"), filepath.Join(t.TempDir(), "second.key")
 	keys("add", first)
 	w.killNode(node)
-	w.restartNode(node)
+	w.RestartNode(node)
 	allHave(idIn(first))
 	keys("add", second)
 	allHave(idIn(first))

@@ -22,23 +22,23 @@ func TestWorkerPausesWhenItCannotBuild(t *testing.T) {
 	w.worker("p", "sick", workerCap, 4, "--health-check", "1s")
 
 	// Somebody has moved the directory of checkouts.
-	work := filepath.Join(w.cluster.WorkerDir("sick"), "state-work")
-	w.must(os.Rename(work, work+".moved"))
-	w.waitUntil("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
+	work := filepath.Join(w.WorkerDir("sick"), "state-work")
+	w.Must(os.Rename(work, work+".moved"))
+	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "sick") == "not ready" })
 	next := w.gatedJob("p", "next")
 	why := "the health check for command jobs fails: "
-	if shown := w.ok(w.adminAt, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
+	if shown := w.ok(w.AdminFile, "worker", "show", "p", "sick"); !regexp.MustCompile(`(?s)\nstate +not ready\nwhy +the health check for command jobs fails.*\ntakes +command\n`).MatchString(shown) {
 		t.Errorf("weir worker show:\n%s", shown)
 	}
-	w.waitUntil("the next job's wait to be explained", func() bool {
-		return strings.Contains(w.ok(w.adminAt, "job", "explain", fmt.Sprint(next)), why)
+	w.WaitUntil("the next job's wait to be explained", func() bool {
+		return strings.Contains(w.ok(w.AdminFile, "job", "explain", fmt.Sprint(next)), why)
 	})
-	w.waitUntil("the worker's log to say so", func() bool { return strings.Contains(workerLog(w, "sick"), `takes no new jobs: why="`+why) })
+	w.WaitUntil("the worker's log to say so", func() bool { return strings.Contains(workerLog(w, "sick"), `takes no new jobs: why="`+why) })
 	if j := w.job(next); len(j.Attempts) != 0 {
 		t.Errorf("a job was given to a worker that cannot build: %v", j)
 	}
 
-	w.must(os.Rename(work+".moved", work))
+	w.Must(os.Rename(work+".moved", work))
 	w.touch("next-1")
 	if j := w.waitForJob(next); len(j.Attempts) != 1 {
 		t.Errorf("the job that waited: %v", j)
@@ -55,19 +55,19 @@ func TestWorkerPausesWhenRuntimeIsBroken(t *testing.T) {
 	w := start(t, local.Config{Nodes: 1})
 	workerCap := w.createPool("p", nil)
 	own := filepath.Join(bin, "runc")
-	w.must(os.Symlink(runc, own))
+	w.Must(os.Symlink(runc, own))
 	w.worker("p", "boxes", workerCap, 4, "--allow-sandbox", "--allow-obuilder", "--health-check", "1s")
-	w.must(os.Remove(own))
-	w.must(os.WriteFile(own, nil, 0o755)) // as a crash in the middle of an upgrade leaves it
-	w.waitUntil("the worker to be found sick", func() bool { return w.workerState("p", "boxes") == "not ready" })
-	if listed := w.ok(w.adminAt, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,container,obuilder\n") {
+	w.Must(os.Remove(own))
+	w.Must(os.WriteFile(own, nil, 0o755)) // as a crash in the middle of an upgrade leaves it
+	w.WaitUntil("the worker to be found sick", func() bool { return w.workerState("p", "boxes") == "not ready" })
+	if listed := w.ok(w.AdminFile, "worker", "list"); !strings.Contains(listed, " KINDS\n") || !strings.Contains(listed, "  command,container,obuilder\n") {
 		t.Errorf("weir worker list:\n%s", listed)
 	}
-	w.waitUntil("the worker's log to say so", func() bool {
+	w.WaitUntil("the worker's log to say so", func() bool {
 		said := workerLog(w, "boxes")
 		return strings.Contains(said, "the health check for obuilder jobs fails: ") && strings.Contains(said, "exec format error")
 	})
-	w.must(os.Remove(own))
-	w.must(os.Symlink(runc, own))
-	w.waitUntil("the worker to be well again", func() bool { return w.workerState("p", "boxes") == "ready" })
+	w.Must(os.Remove(own))
+	w.Must(os.Symlink(runc, own))
+	w.WaitUntil("the worker to be well again", func() bool { return w.workerState("p", "boxes") == "ready" })
 }

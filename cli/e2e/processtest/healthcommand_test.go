@@ -19,7 +19,7 @@ func TestHealthCommand(t *testing.T) {
 	w := start(t, local.Config{Nodes: 1})
 	workerCap, ci := w.createPool("jobs", nil), w.createClient("ci")
 	check, broken := filepath.Join(w.shared, "check"), filepath.Join(w.shared, "broken")
-	w.must(os.WriteFile(check, []byte("#!/bin/sh\n[ ! -e "+broken+" ] || { echo checking; echo no compiler in $WEIR_POOL; exit 1; }\n"), 0o755))
+	w.Must(os.WriteFile(check, []byte("#!/bin/sh\n[ ! -e "+broken+" ] || { echo checking; echo no compiler in $WEIR_POOL; exit 1; }\n"), 0o755))
 	w.worker("jobs", "fragile", workerCap, 2, "--health-command", check)
 	submit := func(script string) *command {
 		return w.startWeir(ci, "submit", "--pool", "jobs", "--", "sh", "-c", script)
@@ -31,10 +31,10 @@ func TestHealthCommand(t *testing.T) {
 		t.Errorf("a real error:\n%s", shown)
 	}
 
-	w.must(os.WriteFile(broken, nil, 0o644))
+	w.Must(os.WriteFile(broken, nil, 0o644))
 	sound := submit(`[ $WEIR_ATTEMPT = 2 ]`)
 	const why = "the health command fails: no compiler in jobs"
-	w.waitUntil("the worker to take no jobs", func() bool {
+	w.WaitUntil("the worker to take no jobs", func() bool {
 		return strings.Contains(w.ok(ci, "job", "explain", fmt.Sprint(sound.job())), why)
 	})
 	w.worker("jobs", "solid", workerCap, 2)

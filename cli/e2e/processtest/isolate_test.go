@@ -23,22 +23,22 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
 	v := newVault(w, "teams")
-	ann, bob := v.ci, filepath.Join(w.cluster.Dir, "bob.cap")
-	w.ok(w.adminAt, "client", "add", "bob", "--pool", "teams", "--file", bob)
+	ann, bob := v.ci, w.Path("bob.cap")
+	w.ok(w.AdminFile, "client", "add", "bob", "--pool", "teams", "--file", bob)
 	submit := func(who string, args ...string) *command {
 		return w.startWeir(who, append([]string{"submit", "--pool", "teams"}, args...)...)
 	}
 
 	password, login := v.newSecret("login")
-	w.must(os.WriteFile(login, []byte("robot:"+password+"\n"), 0o600))
+	w.Must(os.WriteFile(login, []byte("robot:"+password+"\n"), 0o600))
 	repo := newRepository(w)
 	repo.guard = func(next http.Handler) http.Handler {
 		return newGate(password).guard(next, func(*http.Request) bool { return true }, func(*http.Request) bool { return false })
 	}
 	defer repo.serve()()
-	credentials, program := filepath.Join(v.private, "credentials"), filepath.Join(w.cluster.Dir, "program")
-	w.must(os.WriteFile(credentials, []byte("http://robot:"+password+"@"+repo.address+"\n"), 0o600))
-	w.must(os.WriteFile(program, []byte("#!/bin/sh\nwhoami\n"), 0o755))
+	credentials, program := filepath.Join(v.private, "credentials"), w.Path("program")
+	w.Must(os.WriteFile(credentials, []byte("http://robot:"+password+"@"+repo.address+"\n"), 0o600))
+	w.Must(os.WriteFile(program, []byte("#!/bin/sh\nwhoami\n"), 0o755))
 	flags := []string{"--isolate", "--job-uids", "71920-71921", "--shared-path", w.shared, "--custom", "who=" + program,
 		"--git-credentials", credentials, "--git-credentials-for", "teams-ci"}
 	worker := w.worker("teams", "shared", v.workerCap, 2, flags...)
@@ -48,21 +48,21 @@ func TestTeamsOnOneWorker(t *testing.T) {
 	w.checkOutputHas(submit(ann, build...).wait(), "\nhello from git\n")
 	w.checkOutputHas(submit(bob, build...).wait(), "may not use the worker's credentials")
 	w.checkOutputHas(submit(bob, append([]string{"--git-credentials", login}, build...)...).wait(), "\nhello from git\nsecrets: .\n")
-	if a := submit(bob, append([]string{"--git-credentials", password}, build...)...).wait(); a.code != 2 || strings.Contains(a.err, password) {
-		t.Errorf("credentials in the place of their file: exit code %d: %s", a.code, a.err)
+	if a := submit(bob, append([]string{"--git-credentials", password}, build...)...).wait(); a.Code != 2 || strings.Contains(a.Err, password) {
+		t.Errorf("credentials in the place of their file: exit code %d: %s", a.Code, a.Err)
 	}
 
 	const note = "note-of-ann"
 	id := strings.TrimSpace(submit(ann, "--detach", "--", "sh", "-c", fmt.Sprintf(
-		"test $WEIR_ATTEMPT = 1 || exit 0; touch /tmp/%s %s/written; exec sleep 1000", note, w.shared)).wait().out)
-	w.waitUntil("the job to write its note", func() bool { return w.exists("written") })
+		"test $WEIR_ATTEMPT = 1 || exit 0; touch /tmp/%s %s/written; exec sleep 1000", note, w.shared)).wait().Out)
+	w.WaitUntil("the job to write its note", func() bool { return w.exists("written") })
 	w.checkOutputHas(submit(bob, "--", "sh", "-c", "test -e /tmp/"+note+" || whoami").wait(), "\nweir-job-71921\n")
 	for _, try := range [][]string{{"logs", id}, {"job", "show", id}, {"job", "cancel", id}} {
 		w.checkRefused(w.weir(bob, try...), 4)
 	}
 
 	countNotes := func() (notes int) {
-		_ = filepath.WalkDir(w.cluster.WorkerDir("shared"), func(path string, _ fs.DirEntry, _ error) error { // files vanish meanwhile
+		_ = filepath.WalkDir(w.WorkerDir("shared"), func(path string, _ fs.DirEntry, _ error) error { // files vanish meanwhile
 			if filepath.Base(path) == note {
 				notes++
 			}
@@ -70,11 +70,11 @@ func TestTeamsOnOneWorker(t *testing.T) {
 		})
 		return notes
 	}
-	w.must(worker.Signal(syscall.SIGKILL))
+	w.Must(worker.Signal(syscall.SIGKILL))
 	w.waitForExit(worker)
 	if countNotes() != 1 {
 		t.Error("the job's /tmp is not in the work directory")
 	}
 	w.worker("teams", "shared", v.workerCap, 2, flags...)
-	w.waitUntil("the /tmp of the killed worker's job to be removed", func() bool { return countNotes() == 0 })
+	w.WaitUntil("the /tmp of the killed worker's job to be removed", func() bool { return countNotes() == 0 })
 }

@@ -122,7 +122,7 @@ func (l *ledger) verify(allowed ...pb.OutcomeKind) (extra int) {
 // countRuns counts what the builds noted.
 func (l *ledger) countRuns() map[string]int {
 	text, err := os.ReadFile(filepath.Join(l.w.shared, "ran"))
-	l.w.must(err)
+	l.w.Must(err)
 	count := map[string]int{}
 	for line := range strings.Lines(string(text)) {
 		count[strings.TrimSpace(line)]++
@@ -147,7 +147,7 @@ func (l *ledger) checkAttempt(j *pb.Job, i int, allowed []pb.OutcomeKind) {
 // checkLog reads an attempt's log from every node.
 func (l *ledger) checkLog(j *pb.Job, a *pb.Attempt, want string) {
 	l.w.t.Helper()
-	for _, n := range l.w.cluster.Nodes {
+	for _, n := range l.w.Nodes {
 		got, err := l.w.readLog(l.w.adminFor(n), j.Id, a.Number)
 		if err != nil {
 			l.w.t.Errorf("log of job %d from %s: %v", j.Id, n.Name, err)

@@ -110,29 +110,29 @@ func testLogFailover(w *world) {
 	worker := w.worker("long", "writer", capFile, 1)
 	req := submit("long", "sh", "-c", longScript(filepath.Join(w.shared, "written"), filepath.Join(w.shared, "stop")))
 	req.Client = "tests"
-	made, err := w.admin.Submit(w.ctx, req)
-	w.must(err)
-	_, followers := w.leader()
+	made, err := w.AdminClient.Submit(w.ctx, req)
+	w.Must(err)
+	_, followers := w.FindLeader()
 	seen := newReader()
 	id := fmt.Sprint(made.Job)
-	follower := w.beginTo(seen, w.capabilityFor(w.adminAt, followers[0]), "logs", "-f", id)
-	w.waitUntil("80 MB to be written", func() bool { return w.exists("written") })
+	follower := w.beginTo(seen, w.capabilityFor(w.AdminFile, followers[0]), "logs", "-f", id)
+	w.WaitUntil("80 MB to be written", func() bool { return w.exists("written") })
 	leader, late := w.measureLogPause(seen, followers[0])
 	if late > keepalive {
 		w.t.Errorf("new bytes came %v after the failover: something has waited for a keepalive", late)
 	}
-	took := w.waitUntil("all that was written", func() bool { n, _ := seen.state(); return n > longLines*lineBytes })
+	took := w.WaitUntil("all that was written", func() bool { n, _ := seen.state(); return n > longLines*lineBytes })
 	w.t.Logf("the reader had all of it %v later", took.Round(time.Millisecond))
 	w.touch("stop")
-	if a := follower.wait(); a.code != 0 || seen.err != nil {
-		w.t.Fatalf("weir logs -f: exit code %d, %v: %s", a.code, seen.err, a.err)
+	if a := follower.wait(); a.Code != 0 || seen.err != nil {
+		w.t.Fatalf("weir logs -f: exit code %d, %v: %s", a.Code, seen.err, a.Err)
 	}
 	if j := w.waitForJob(made.Job); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the job: %v", j)
 	}
 	worker.Kill()
-	w.restartNode(leader)
-	for _, n := range w.cluster.Nodes {
+	w.RestartNode(leader)
+	for _, n := range w.Nodes {
 		digest := sha256.New()
 		err := w.adminFor(n).Tail(w.ctx, &pb.ReadLogRequest{Job: made.Job, Attempt: 1}, func(d *pb.LogData) error {
 			_, err := digest.Write(d.Data)
@@ -153,9 +153,9 @@ func (w *world) measureLogPause(seen *reader, follower *local.Node) (killed *loc
 	had, _ := seen.state()
 	began := time.Now()
 	w.killNode(killed)
-	w.waitUntil("another leader", func() bool { n, _ := w.leader(); return n != killed })
+	w.WaitUntil("another leader", func() bool { n, _ := w.FindLeader(); return n != killed })
 	elected := time.Now()
-	w.waitUntil("new bytes after the failover", func() bool { _, last := seen.state(); return last.After(elected) })
+	w.WaitUntil("new bytes after the failover", func() bool { _, last := seen.state(); return last.After(elected) })
 	_, last := seen.state()
 	pause = last.Sub(elected)
 	w.t.Logf("%d MB were read when the leader died; there was another after %v, and new bytes reached `weir logs -f` through a follower %v after that",
@@ -167,11 +167,11 @@ func (w *world) measureLogPause(seen *reader, follower *local.Node) (killed *loc
 // leadership first.
 func (w *world) leaderOtherThan(not *local.Node) *local.Node {
 	w.t.Helper()
-	n, others := w.leader()
+	n, others := w.FindLeader()
 	if n == not {
-		w.waitUntil("another leader", func() bool {
-			w.weir(w.adminAt, "raft", "transfer", others[0].Name) // may be refused when that one is busy
-			n, _ = w.leader()
+		w.WaitUntil("another leader", func() bool {
+			w.weir(w.AdminFile, "raft", "transfer", others[0].Name) // may be refused when that one is busy
+			n, _ = w.FindLeader()
 			return n != not
 		})
 	}
@@ -185,32 +185,32 @@ func testIncompleteLog(w *world) {
 	worker := w.worker("gone", "mortal", capFile, 1)
 	req := submit("gone", "sh", "-c", "echo these lines; echo came before; exec sleep 1000")
 	req.Client = "tests"
-	made, err := w.admin.Submit(w.ctx, req)
-	w.must(err)
+	made, err := w.AdminClient.Submit(w.ctx, req)
+	w.Must(err)
 	const came = "Building on mortal\nthese lines\ncame before\n"
 	id := fmt.Sprint(made.Job)
-	w.waitUntil("the lines", func() bool { return w.weir(w.adminAt, "logs", id).out == came })
-	follower := w.startWeir(w.adminAt, "logs", "-f", id)
-	w.waitUntil("the lines to be followed", func() bool { return follower.out.String() == came })
+	w.WaitUntil("the lines", func() bool { return w.weir(w.AdminFile, "logs", id).Out == came })
+	follower := w.startWeir(w.AdminFile, "logs", "-f", id)
+	w.WaitUntil("the lines to be followed", func() bool { return follower.out.String() == came })
 	worker.Kill()
 	if j := w.waitForJob(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_LOST {
 		w.t.Errorf("the job: %v", j)
 	}
 	a := follower.wait()
 	w.checkRefused(a, 8, "the log is incomplete", "worker mortal of pool gone holds the rest", "last heard")
-	w.t.Logf("who followed the log heard: %s", strings.TrimSpace(a.err))
-	for _, n := range w.cluster.Nodes {
-		a := w.weir(w.capabilityFor(w.adminAt, n), "logs", id)
+	w.t.Logf("who followed the log heard: %s", strings.TrimSpace(a.Err))
+	for _, n := range w.Nodes {
+		a := w.weir(w.capabilityFor(w.AdminFile, n), "logs", id)
 		w.checkRefused(a, 8, "worker mortal of pool gone holds the rest")
-		if a.out != came {
-			w.t.Errorf("from %s: %q", n.Name, a.out)
+		if a.Out != came {
+			w.t.Errorf("from %s: %q", n.Name, a.Out)
 		}
 	}
 	// The worker comes back, and with it the rest.
 	worker = w.worker("gone", "mortal", capFile, 1)
-	w.waitUntil("the log to be complete", func() bool { a = w.weir(w.adminAt, "logs", id); return a.code == 0 })
-	if a.out != came+"\nJob stopped by its worker: worker restarted\n" {
-		w.t.Errorf("the complete log: %q", a.out)
+	w.WaitUntil("the log to be complete", func() bool { a = w.weir(w.AdminFile, "logs", id); return a.Code == 0 })
+	if a.Out != came+"\nJob stopped by its worker: worker restarted\n" {
+		w.t.Errorf("the complete log: %q", a.Out)
 	}
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 }

@@ -6,18 +6,16 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
-
-// binary is the weir program, built once.
-var binary string
 
 // private is true if these processes have their own mount namespace.
 var private = os.Getenv(privateEnv) != ""
@@ -29,7 +27,12 @@ func TestMain(m *testing.M) {
 	if !testenv.IsPackageShrunk() {
 		hideMounts()
 	}
-	os.Exit(run(m))
+	if err := errors.Join(os.Unsetenv("WEIR_CAPABILITY"), os.Unsetenv(privateEnv)); err != nil {
+		log.Fatal(err)
+	}
+	code := weirtest.Main(m)
+	printRepeats()
+	os.Exit(code)
 }
 
 // hideMounts starts the tests again, in a mount namespace of their own where this
@@ -45,42 +48,10 @@ func hideMounts() {
 	os.Exit(1)
 }
 
-func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "weir-processtest-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		err = os.Chmod(dir, 0o755) // builds run as another user when this is root
-	}
-	if err == nil {
-		binary = filepath.Join(dir, "weir")
-		err = buildProgram(binary, "github.com/weirbuild/weir/cli/weir")
-	}
-	if err == nil {
-		err = errors.Join(os.Unsetenv("WEIR_CAPABILITY"), os.Unsetenv(privateEnv))
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "build weir:", err)
-		return 1
-	}
-	defer printRepeats()
-	return m.Run()
-}
-
-func buildProgram(file, pkg string) error {
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", file, pkg)
-	build.Env, build.Stderr = append(os.Environ(), "GOARCH="+*emulatedArch), os.Stderr
-	return build.Run()
-}
-
-var buildShiftedNode = sync.OnceValues(func() (string, error) {
-	file := filepath.Join(filepath.Dir(binary), "shiftednode")
-	return file, buildProgram(file, "./testdata/shiftednode")
-})
-
 // shiftedNodeProgram returns a program that takes the arguments of weir server, and --clock-shift.
 func shiftedNodeProgram(t *testing.T) string {
 	t.Helper()
-	file, err := buildShiftedNode()
-	testenv.Must(t, err)
+	file := filepath.Join(weirtest.PublicDir(t), "shiftednode")
+	testenv.Must(t, weirtest.Build(file, weirtest.BuildOptions{Package: "./testdata/shiftednode"}))
 	return file
 }

@@ -40,7 +40,7 @@ func followManual(r *runbook) {
 	for _, procedure := range []func(){
 		r.runReadOnlyCommands, r.maintainWorker, r.replaceAdminCapability, r.rotateGossipKey, r.usesBalancerAndSync,
 		r.backUp, r.restoreAndUndo, r.resetDamagedNode, r.recoverLostMajority, r.moveAllNodes,
-		func() { r.replaceNode(r.cluster.Nodes[0]) }, r.changeNodes, r.shutOutStolenKey, r.setZonesAndBucket, r.restoreIntoNewNodes,
+		func() { r.replaceNode(r.Nodes[0]) }, r.changeNodes, r.shutOutStolenKey, r.setZonesAndBucket, r.restoreIntoNewNodes,
 	} {
 		procedure()
 		r.checkNothingLost()
@@ -48,14 +48,14 @@ func followManual(r *runbook) {
 	}
 	r.runWaitingJobs()
 	r.run("weir worker pause linux w1", "paused 1 worker")
-	r.must(r.linuxWorker.Stop())
+	r.Must(r.linuxWorker.Stop())
 	r.run("weir worker forget linux w1", "removed worker w1")
 	r.checkAllTyped("weir admin init", "weir cap refresh", "weir logs", "weir pool create --worker-cap", "weir raft may-stop", "weir server reset",
 		"weir snapshot agent", "weir tls cert create")
 }
 
 func (r *runbook) startLinuxWorker() {
-	r.linuxWorker = r.worker("linux", "w1", r.path("worker.cap"), 1, "--update-command", "/bin/true")
+	r.linuxWorker = r.worker("linux", "w1", r.Path("worker.cap"), 1, "--update-command", "/bin/true")
 }
 
 func (r *runbook) maintainWorker() {
@@ -73,11 +73,11 @@ func (r *runbook) replaceAdminCapability() {
 
 // issueCertificate creates a node's certificate and copies it.
 func (r *runbook) issueCertificate(i int) {
-	n := r.cluster.Nodes[i]
-	r.here[n.Name+".example.org"] = r.cluster.Hosts[i]
+	n := r.Nodes[i]
+	r.here[n.Name+".example.org"] = r.Hosts[i]
 	r.run(fmt.Sprintf("weir tls cert create --name %s --host %[1]s.example.org", n.Name), "wrote")
-	r.must(os.MkdirAll(n.TLSDir(), 0o700))
-	r.must(exec.Command("cp", "-a", r.path("tls/"+n.Name)+"/.", n.TLSDir()).Run())
+	r.Must(os.MkdirAll(n.TLSDir(), 0o700))
+	r.Must(exec.Command("cp", "-a", r.Path("tls/"+n.Name)+"/.", n.TLSDir()).Run())
 }
 
 func (r *runbook) runBuild() {
@@ -89,9 +89,9 @@ func (r *runbook) runBuild() {
 func (r *runbook) allReady() {
 	r.t.Helper()
 	var names []string
-	for _, n := range r.cluster.Nodes {
+	for _, n := range r.Nodes {
 		names = append(names, n.Name)
-		r.waitUntil(n.Name+" to be ready", func() bool { return r.status(n).GetReady() })
+		r.WaitUntil(n.Name+" to be ready", func() bool { return r.NodeStatus(n).GetReady() })
 	}
 	r.untilMembers(strings.Join(names, " "))
 }
@@ -100,7 +100,7 @@ func (r *runbook) allReady() {
 func (r *runbook) runReadOnlyCommands() {
 	r.run("weir status", "CERT ENDS")
 	monitor := r.startCommand("weir monitor -f")
-	r.waitUntil("a line of a node's log", func() bool { return monitor.out.has("n1") })
+	r.WaitUntil("a line of a node's log", func() bool { return monitor.out.Contains("n1") })
 	monitor.signal(syscall.SIGINT)
 	r.run("weir monitor n1 --level warn", "")
 	r.run("weir debug", ".tar.gz")
@@ -113,13 +113,13 @@ func (r *runbook) runReadOnlyCommands() {
 	r.run("weir jobs --stale --node n1.example.org:7000", "succeeded")
 	r.run("weir logs -f 1 --stale --node n1.example.org:7000", "built\n")
 	events := r.startCommand("weir events -f --node n1.example.org:7000")
-	r.waitUntil("an event", func() bool { r.runBuild(); return events.out.has("job-ended") })
+	r.WaitUntil("an event", func() bool { r.runBuild(); return events.out.Contains("job-ended") })
 	events.signal(syscall.SIGINT)
-	if a := r.startCommand("weir worker check command").wait(); a.code > 1 || !strings.Contains(a.out, "command") { // 1: not on this machine
+	if a := r.startCommand("weir worker check command").wait(); a.Code > 1 || !strings.Contains(a.Out, "command") { // 1: not on this machine
 		r.t.Errorf("weir worker check: %+v", a)
 	}
-	r.waitUntil("the time to be right already", func() bool {
-		return strings.Contains(r.startCommand("weir raft set-time").wait().err, "needs no correction")
+	r.WaitUntil("the time to be right already", func() bool {
+		return strings.Contains(r.startCommand("weir raft set-time").wait().Err, "needs no correction")
 	})
 }
 
@@ -129,13 +129,13 @@ func (r *runbook) rotateGossipKey() {
 	r.here["OLD-ID"] = lastWord(r.run("weir gossip keys use NEW-ID", "next: weir gossip keys remove"))
 	r.run("weir gossip keys remove OLD-ID", "removed")
 	r.run("weir gossip keys list", r.here["NEW-ID"])
-	r.must(os.Remove(r.path("new.key")))
+	r.Must(os.Remove(r.Path("new.key")))
 }
 
 func (r *runbook) backUp() {
 	r.here["/mnt/backups/weir"] = r.t.TempDir()
 	r.run("weir cap create backup --file backup.cap", "backup.cap")
-	r.checkRefused(r.weir(r.path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
+	r.checkRefused(r.weir(r.Path("backup.cap"), "jobs"), 4, "not allowed with a backup capability")
 	r.runBackupAgent("weir snapshot agent --connect backup.cap --to /mnt/backups/weir", r.here["/mnt/backups/weir"])
 	const toS3 = "weir snapshot agent --connect backup.cap --to s3://backups/weir --s3-endpoint https://s3.example.org"
 	r.typed[toS3] = true // or reported as skipped
@@ -145,10 +145,10 @@ func (r *runbook) backUp() {
 		bucket := own.startS3()
 		own.runBackupAgent(toS3, filepath.Join(bucket, "weir"))
 	})
-	r.waitUntil("a snapshot on standard output", func() bool {
+	r.WaitUntil("a snapshot on standard output", func() bool {
 		a := r.startCommand("weir snapshot save -").wait()
-		r.must(os.WriteFile(r.path("piped.snap"), []byte(a.out), 0o600))
-		return a.code == 0
+		r.Must(os.WriteFile(r.Path("piped.snap"), []byte(a.Out), 0o600))
+		return a.Code == 0
 	})
 	r.run("weir snapshot inspect piped.snap", "is whole")
 	r.run("weir snapshot save weir.snap", "saved")
@@ -158,17 +158,17 @@ func (r *runbook) backUp() {
 // runBackupAgent runs an agent until there is a snapshot in a directory.
 func (r runbook) runBackupAgent(line, dir string) {
 	metrics, err := freeport.Find("127.0.0.1")
-	r.must(err)
+	r.Must(err)
 	r.env = slices.Concat(r.env, []string{"WEIR_METRICS_LISTEN=" + metrics})
 	agent := r.startCommand(line)
 	var files []string
-	r.waitUntil("a snapshot in "+dir, func() bool {
+	r.WaitUntil("a snapshot in "+dir, func() bool {
 		if agent.hasExited() {
 			r.t.Fatalf("%s: %s", line, agent.err)
 		}
-		if agent.err.has("trying again") { // as after an election, but only in a minute
+		if agent.err.Contains("trying again") { // as after an election, but only in a minute
 			agent.signal(syscall.SIGTERM)
-			r.t.Log(agent.wait().err)
+			r.t.Log(agent.wait().Err)
 			agent = r.startCommand(line)
 		}
 		files, _ = filepath.Glob(filepath.Join(dir, "weir-*.snap"))
@@ -188,51 +188,51 @@ func (r *runbook) startS3() (bucket string) {
 	}
 	bucket = filepath.Join(r.t.TempDir(), "backups")
 	address, err := freeport.Find("127.0.0.1")
-	r.must(errors.Join(err, os.Mkdir(bucket, 0o700)))
-	server := exec.Command(programs[0], "--quiet", "--port", address, "--cert", r.path("tls/n1/node.pem"), "--key", r.path("tls/n1/node-key.pem"),
+	r.Must(errors.Join(err, os.Mkdir(bucket, 0o700)))
+	server := exec.Command(programs[0], "--quiet", "--port", address, "--cert", r.Path("tls/n1/node.pem"), "--key", r.Path("tls/n1/node-key.pem"),
 		"posix", "--sidecar", r.t.TempDir(), filepath.Dir(bucket))
 	server.Env = []string{"ROOT_ACCESS_KEY=weir", "ROOT_SECRET_KEY=right"}
 	r.launch(server, "")
-	r.waitUntil("the S3 server", func() bool {
+	r.WaitUntil("the S3 server", func() bool {
 		conn, err := net.Dial("tcp", address)
 		return err == nil && conn.Close() == nil
 	})
 	r.here["https://s3.example.org"] = "https://" + address
-	r.env = []string{"AWS_ACCESS_KEY_ID=weir", "AWS_SECRET_ACCESS_KEY=right", "AWS_SESSION_TOKEN=", "AWS_REGION=", "SSL_CERT_FILE=" + r.path("tls/ca.pem")}
+	r.env = []string{"AWS_ACCESS_KEY_ID=weir", "AWS_SECRET_ACCESS_KEY=right", "AWS_SESSION_TOKEN=", "AWS_REGION=", "SSL_CERT_FILE=" + r.Path("tls/ca.pem")}
 	return bucket
 }
 
 // replaceNode starts a node again with an empty data directory.
 func (r *runbook) replaceNode(n *local.Node) {
 	r.run("weir raft may-stop "+n.Name+" --wait 10m", "may be stopped")
-	r.must(n.Process.Stop())
-	r.must(os.RemoveAll(n.DataDir()))
-	r.restartNode(n)
+	r.Must(n.Process.Stop())
+	r.Must(os.RemoveAll(n.DataDir()))
+	r.RestartNode(n)
 	r.allReady()
-	for _, other := range r.cluster.Nodes {
+	for _, other := range r.Nodes {
 		r.run("weir raft may-stop "+other.Name+" --wait 10m", "may be stopped")
 	}
 }
 
 // moveAllNodes gives all nodes new addresses at once.
 func (r *runbook) moveAllNodes() {
-	r.must(r.linuxWorker.Stop())
+	r.Must(r.linuxWorker.Stop())
 	r.stopNodes()
-	for i, n := range r.cluster.Nodes {
+	for i, n := range r.Nodes {
 		var err error
-		n.Address, err = freeport.Find(r.cluster.Hosts[i])
-		r.must(err)
+		n.Address, err = freeport.Find(r.Hosts[i])
+		r.Must(err)
 	}
-	for i := range r.cluster.Nodes {
-		r.must(r.cluster.StartNode(i))
+	for i := range r.Nodes {
+		r.Must(r.StartNode(i))
 	}
-	r.here["n1.example.org:7000"], r.here["n1.new.example.org:7000"] = r.cluster.Nodes[0].Address, r.cluster.Nodes[0].Address
+	r.here["n1.example.org:7000"], r.here["n1.new.example.org:7000"] = r.Nodes[0].Address, r.Nodes[0].Address
 	for _, file := range capabilityFiles {
-		r.waitUntil(file+" to name the new addresses", func() bool {
+		r.WaitUntil(file+" to name the new addresses", func() bool {
 			r.run("weir cap refresh "+file+" --node n1.new.example.org:7000", file)
-			c, err := capability.Load(r.path(file))
-			r.must(err)
-			return slices.Equal(slices.Sorted(slices.Values(c.Addrs())), r.cluster.Addresses())
+			c, err := capability.Load(r.Path(file))
+			r.Must(err)
+			return slices.Equal(slices.Sorted(slices.Values(c.Addrs())), r.Addresses())
 		})
 	}
 	r.reloadAdmin()
@@ -244,15 +244,15 @@ func (r *runbook) moveAllNodes() {
 func (r *runbook) changeNodes() {
 	for i := 3; i < 5; i++ {
 		name := fmt.Sprint("n", i+1)
-		ports, err := local.FreePorts(r.cluster.Hosts[i], 2)
-		r.must(err)
-		r.cluster.Nodes = append(r.cluster.Nodes, &local.Node{Name: name, Address: ports[0], HTTP: ports[1], Dir: r.path(name)})
-		r.cluster.NodeFlags[name] = append(r.cluster.NodeFlags[name], "--bootstrap-expect", "0")
+		ports, err := local.FreePorts(r.Hosts[i], 2)
+		r.Must(err)
+		r.Nodes = append(r.Nodes, &local.Node{Name: name, Address: ports[0], HTTP: ports[1], Dir: r.Path(name)})
+		r.NodeFlags[name] = append(r.NodeFlags[name], "--bootstrap-expect", "0")
 		r.issueCertificate(i)
-		r.must(r.cluster.StartNode(i))
+		r.Must(r.StartNode(i))
 	}
 	r.untilMembers("n1 n2 n3 n4 n5")
-	n5 := r.cluster.Nodes[4]
+	n5 := r.Nodes[4]
 	r.run("weir cap refresh admin.cap ci.cap worker.cap", n5.Address)
 	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
 	r.run("weir raft may-stop n2 --votes-only --wait 10m", "build logs were not counted")
@@ -268,27 +268,27 @@ func (r *runbook) changeNodes() {
 
 // removeNode checks the member list, because a removal whose response was lost cannot be repeated.
 func (r *runbook) removeNode(line string, n *local.Node) {
-	r.waitUntil(line, func() bool {
+	r.WaitUntil(line, func() bool {
 		r.startCommand(line).wait()
 		return !strings.Contains(r.run("weir raft list", "n1"), n.Address)
 	})
-	r.must(os.RemoveAll(r.path("tls/" + n.Name)))
+	r.Must(os.RemoveAll(r.Path("tls/" + n.Name)))
 }
 
 // setZonesAndBucket changes the configuration of one node after the other: its zone, its profile, and where new files go.
 func (r *runbook) setZonesAndBucket() {
 	bucket := r.startS3()
-	for _, n := range r.cluster.Nodes {
-		r.cluster.NodesBy[n.Name] = append([]string{"env"}, r.env...)
-		r.cluster.NodeFlags[n.Name] = append(r.cluster.NodeFlags[n.Name], "--zone", "zone-"+n.Name, "--profile", "wan",
+	for _, n := range r.Nodes {
+		r.NodesBy[n.Name] = append([]string{"env"}, r.env...)
+		r.NodeFlags[n.Name] = append(r.NodeFlags[n.Name], "--zone", "zone-"+n.Name, "--profile", "wan",
 			"--files-bucket", "s3://backups/files", "--s3-endpoint", r.here["https://s3.example.org"])
 		r.run("weir raft may-stop "+n.Name+" --votes-only --wait 10m", "build logs were not counted")
-		r.must(n.Process.Stop())
-		r.restartNode(n)
+		r.Must(n.Process.Stop())
+		r.RestartNode(n)
 	}
 	r.run("weir raft autopilot set --leader-zone zone-n3", "zone-n3")
-	r.waitUntil("n3 to lead", func() bool { leader, _ := r.leader(); return leader.Name == "n3" })
-	r.ok(r.path("ci.cap"), "submit", "--pool", "linux", "--artifact", "out", "--", "sh", "-c", "echo new >out")
+	r.WaitUntil("n3 to lead", func() bool { leader, _ := r.FindLeader(); return leader.Name == "n3" })
+	r.ok(r.Path("ci.cap"), "submit", "--pool", "linux", "--artifact", "out", "--", "sh", "-c", "echo new >out")
 	if objects, _ := filepath.Glob(filepath.Join(bucket, "files", "*", "[^.]*")); len(objects) == 0 {
 		r.t.Error("the new artifact is not in the bucket")
 	}
@@ -299,19 +299,19 @@ var capabilityFiles = []string{"admin.cap", "ci.cap", "worker.cap", "queue.cap"}
 
 // shutOutStolenKey takes the steps for a stolen key of n2.
 func (r *runbook) shutOutStolenKey() {
-	r.killNode(r.cluster.Nodes[1])
+	r.killNode(r.Nodes[1])
 	r.run("weir tls cert revoke tls/n2/node.pem", "certificate")
 	r.copyCA()
-	r.removeNode("weir raft remove n2 --force", r.cluster.Nodes[1])
+	r.removeNode("weir raft remove n2 --force", r.Nodes[1])
 	r.rotateCA()
-	r.cluster.Nodes = slices.DeleteFunc(r.cluster.Nodes, func(n *local.Node) bool { return n.Process == nil })
+	r.Nodes = slices.DeleteFunc(r.Nodes, func(n *local.Node) bool { return n.Process == nil })
 	r.run("weir audit", "member.remove")
 	r.run("weir cap list", "admin")
 }
 
 func (r *runbook) copyCA() {
-	for _, n := range r.cluster.Nodes {
-		r.must(mtls.CopyTrust(r.path("tls/ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
+	for _, n := range r.Nodes {
+		r.Must(mtls.CopyTrust(r.Path("tls/ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
 	}
 }
 
@@ -321,13 +321,13 @@ func (r *runbook) rotateCA() {
 			r.run("weir cap refresh "+file, says)
 		}
 		if r.linuxWorker != nil {
-			r.must(r.linuxWorker.Signal(syscall.SIGHUP))
+			r.Must(r.linuxWorker.Signal(syscall.SIGHUP))
 		}
 	}
 	r.run("weir tls ca rotate", "has the new CA")
 	r.copyCA()
 	refresh("trusts 2 CAs")
-	for i, n := range r.cluster.Nodes {
+	for i, n := range r.Nodes {
 		if n.Process != nil {
 			r.issueCertificate(i)
 		}

@@ -18,31 +18,31 @@ import (
 // useNodeConfig makes the manual's configuration file that of a node.
 func (r *runbook) useNodeConfig(n *local.Node) {
 	file := filepath.Join(n.Dir, "node.yaml")
-	others := slices.DeleteFunc(r.cluster.Addresses(), func(a string) bool { return a == n.Address })
-	r.must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\njoin:\n  - %s\n",
+	others := slices.DeleteFunc(r.Addresses(), func(a string) bool { return a == n.Address })
+	r.Must(os.WriteFile(file, fmt.Appendf(nil, "name: %s\ndata-dir: %s\ntls-dir: %s\njoin:\n  - %s\n",
 		n.Name, n.DataDir(), n.TLSDir(), strings.Join(others, "\n  - ")), 0o600))
 	r.here["/etc/weir/node.yaml"] = file
 }
 
 // resetDamagedNode damages the log of a node that has crashed.
 func (r *runbook) resetDamagedNode() {
-	n := r.cluster.Nodes[1]
+	n := r.Nodes[1]
 	r.run("weir raft may-stop n2 --wait 10m", "yes, n2 may be stopped")
 	r.killNode(n)
-	overwriteBytes(map[string]string{"bolt": "log.db", "wal": "log/*.wal"}[r.cluster.LogStore], 8192, 1<<20)(r.t, n.DataDir())
-	r.must(r.cluster.StartNode(1))
+	overwriteBytes(map[string]string{"bolt": "log.db", "wal": "log/*.wal"}[r.LogStore], 8192, 1<<20)(r.t, n.DataDir())
+	r.Must(r.StartNode(1))
 	if code := r.waitForExit(n.Process); code == 0 || !strings.Contains(nodeLog(n), "it is damaged") {
 		r.t.Fatalf("the damaged node has ended with exit code %d", code)
 	}
 	r.useNodeConfig(n)
 	r.run("weir server reset --config /etc/weir/node.yaml", "the node is reset")
-	r.restartNode(n)
+	r.RestartNode(n)
 	r.allReady()
 }
 
 // recoverLostMajority recovers n1 and n2, and resets n3.
 func (r *runbook) recoverLostMajority() {
-	nodes := r.cluster.Nodes
+	nodes := r.Nodes
 	r.run("weir raft may-stop n3 --wait 10m", "yes, n3 may be stopped")
 	r.killNode(nodes[1])
 	r.createClient("later") // needs n1, whose log is then newer than that of n2
@@ -57,12 +57,12 @@ func (r *runbook) recoverLostMajority() {
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1 --dry-run", "permanently:") // the other nodes' logs will be lost
 	r.run("weir server recover --config /etc/weir/node.yaml", nodes[1].Address)                     // still a member
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "n1 is now the only voter")
-	r.must(r.cluster.StartNode(0))
-	r.waitUntil("n1 to lead", func() bool { return r.status(nodes[0]).GetState() == "leader" })
+	r.Must(r.StartNode(0))
+	r.WaitUntil("n1 to lead", func() bool { return r.NodeStatus(nodes[0]).GetState() == "leader" })
 	r.useNodeConfig(nodes[1])
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2 --dry-run", "Nothing was changed")
 	r.run("weir server recover --config /etc/weir/node.yaml --member n1,n2", "it joins n1")
-	r.must(errors.Join(r.cluster.StartNode(1), r.cluster.StartNode(2)))
+	r.Must(errors.Join(r.StartNode(1), r.StartNode(2)))
 	r.allReady()
 	r.run("weir client list", "later")
 }
@@ -87,18 +87,18 @@ func (r *runbook) restoreAndUndo() {
 // restoreIntoNewNodes puts a snapshot into empty nodes, with the build logs of the old ones and the files of one.
 func (r *runbook) restoreIntoNewNodes() {
 	r.run("weir snapshot save weir.snap", "saved")
-	for _, n := range r.cluster.Nodes {
+	for _, n := range r.Nodes {
 		r.killNode(n)
 		old := n.DataDir() + ".old"
-		r.must(errors.Join(os.Rename(n.DataDir(), old), os.Mkdir(n.DataDir(), 0o700)))
-		r.must(exec.Command("cp", "-a", filepath.Join(old, "logs"), n.DataDir()).Run())
-		r.cluster.NodeFlags[n.Name] = append(r.cluster.NodeFlags[n.Name], "--bootstrap-expect", fmt.Sprint(len(r.cluster.Nodes)))
+		r.Must(errors.Join(os.Rename(n.DataDir(), old), os.Mkdir(n.DataDir(), 0o700)))
+		r.Must(exec.Command("cp", "-a", filepath.Join(old, "logs"), n.DataDir()).Run())
+		r.NodeFlags[n.Name] = append(r.NodeFlags[n.Name], "--bootstrap-expect", fmt.Sprint(len(r.Nodes)))
 	}
-	for i := range r.cluster.Nodes {
-		r.must(r.cluster.StartNode(i))
+	for i := range r.Nodes {
+		r.Must(r.StartNode(i))
 	}
 	r.run("weir snapshot restore weir.snap --other-cluster --tls-dir tls/n1 --node n1.example.org:7000", "restored the state")
 	r.allReady()
-	first := r.cluster.Nodes[0].DataDir()
-	r.must(os.CopyFS(filepath.Join(first, "files"), os.DirFS(filepath.Join(first+".old", "files"))))
+	first := r.Nodes[0].DataDir()
+	r.Must(os.CopyFS(filepath.Join(first, "files"), os.DirFS(filepath.Join(first+".old", "files"))))
 }

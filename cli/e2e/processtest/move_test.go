@@ -25,17 +25,17 @@ func TestClusterMoves(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	ci := w.createClient("ci")
-	unused := w.capabilityFor(ci, w.cluster.Nodes[0])
+	unused := w.capabilityFor(ci, w.Nodes[0])
 	w.worker("p", "w", w.createPool("p", nil), 1)
-	leader, followers := w.leader()
+	leader, followers := w.FindLeader()
 	for _, n := range []*local.Node{followers[0], leader, followers[1]} { // as in the manual
-		w.must(n.Process.Stop())
+		w.Must(n.Process.Stop())
 		var err error
 		n.Address, err = freeport.Find("127.0.0.1")
-		w.must(err)
-		w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
-		all := w.dial(w.cluster.Admin, w.cluster.Nodes...)
-		w.waitUntil("all nodes to know the address of "+n.Name, func() bool {
+		w.Must(err)
+		w.Must(w.StartNode(slices.Index(w.Nodes, n)))
+		all := w.Dial(w.Admin, w.Nodes...)
+		w.WaitUntil("all nodes to know the address of "+n.Name, func() bool {
 			for _, r := range all.Survey(w.ctx) {
 				if !r.Status.GetReady() || !slices.ContainsFunc(r.Status.Members, func(m *pb.Member) bool { return m.Address == n.Address }) {
 					return false
@@ -43,16 +43,16 @@ func TestClusterMoves(t *testing.T) {
 			}
 			return true
 		})
-		w.waitUntil("the Go client to see a node", func() bool {
-			return slices.ContainsFunc(w.admin.Survey(w.ctx), func(r client.NodeReport) bool { return r.Status != nil })
+		w.WaitUntil("the Go client to see a node", func() bool {
+			return slices.ContainsFunc(w.AdminClient.Survey(w.ctx), func(r client.NodeReport) bool { return r.Status != nil })
 		})
-		w.waitUntil("the command line to remember "+n.Name, func() bool {
+		w.WaitUntil("the command line to remember "+n.Name, func() bool {
 			w.weir(ci, "jobs")
-			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(filepath.Dir(binary), "cache", "weir", "members")).Run() == nil
+			return exec.Command("grep", "-rqFx", n.Address, filepath.Join(w.userCacheDir(), "weir", "members")).Run() == nil
 		})
 		if n == followers[0] { // an election before the move must not leave the worker with the last old address
-			w.waitUntil(leader.Name+" to lead", func() bool {
-				if w.status(leader).GetState() == "leader" {
+			w.WaitUntil(leader.Name+" to lead", func() bool {
+				if w.NodeStatus(leader).GetState() == "leader" {
 					return true
 				}
 				_, _ = all.Members().TransferLeadership(w.ctx, &pb.TransferLeadershipRequest{To: leader.Name})
@@ -62,9 +62,9 @@ func TestClusterMoves(t *testing.T) {
 		w.ok(ci, "submit", "--pool", "p", "--", "true")
 	}
 	w.waitForJob(3)
-	w.waitUntil("a status", func() bool { return w.weir(ci, "status").code == 0 })
+	w.WaitUntil("a status", func() bool { return w.weir(ci, "status").Code == 0 })
 	w.checkRefused(w.weir(ci, "submit", "--pool", "p", "--", "true"), 0, "no address in the capability answers")
-	w.waitUntil("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).err, w.cluster.Nodes[2].Address) })
+	w.WaitUntil("the refresh", func() bool { return strings.Contains(w.weir("", "cap", "refresh", ci).Err, w.Nodes[2].Address) })
 	w.checkRefused(w.weir(unused, "status"), 3)
 }
 
@@ -77,38 +77,38 @@ func TestAllNodesMoveAtOnce(t *testing.T) {
 	worker := w.worker("p", "w", capFile, 1)
 	job := w.runBuild(ci, "echo", "from before")
 	w.nodeWithLog(job)
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 	w.stopNodes()
-	nodes := w.cluster.Nodes
+	nodes := w.Nodes
 	oldJoin := nodes[1].Address
 	for _, n := range nodes {
 		var err error
 		n.Address, err = freeport.Find("127.0.0.1")
-		w.must(err)
+		w.Must(err)
 	}
-	w.must(w.cluster.StartNode(1))
-	w.must(w.cluster.StartNode(2))
-	w.waitUntil("recover to see the leader", func() bool {
-		return strings.Contains(strings.ReplaceAll(w.onNode(nodes[0], "recover").out, "\n", " "), "the cluster has a leader")
+	w.Must(w.StartNode(1))
+	w.Must(w.StartNode(2))
+	w.WaitUntil("recover to see the leader", func() bool {
+		return strings.Contains(strings.ReplaceAll(w.onNode(nodes[0], "recover").Out, "\n", " "), "the cluster has a leader")
 	})
 
-	w.must(w.cluster.StartNode(0))
-	w.waitUntil("a capability with the new addresses", func() bool {
-		said := w.weir("", "cap", "refresh", ci, "--node", nodes[0].Address).err
+	w.Must(w.StartNode(0))
+	w.WaitUntil("a capability with the new addresses", func() bool {
+		said := w.weir("", "cap", "refresh", ci, "--node", nodes[0].Address).Err
 		return !slices.ContainsFunc(nodes, func(n *local.Node) bool { return !strings.Contains(said, n.Address) })
 	})
 	if log := w.ok(ci, "logs", fmt.Sprint(job)); !strings.Contains(log, "from before") {
 		t.Errorf("the log is %q", log)
 	}
 
-	w.waitUntil("the node to store the others' new addresses", func() bool {
+	w.WaitUntil("the node to store the others' new addresses", func() bool {
 		return slices.Contains(raftnode.StoredAddresses(nodes[0].DataDir()), nodes[1].Address)
 	})
-	w.must(nodes[0].Process.Stop())
+	w.Must(nodes[0].Process.Stop())
 	var a answer
-	w.waitUntil("reset to find the leader", func() bool {
+	w.WaitUntil("reset to find the leader", func() bool {
 		a = w.weir("", "server", "reset", "--yes", "--data-dir", nodes[0].DataDir(), "--tls-dir", nodes[0].TLSDir(), "--join", oldJoin)
-		return a.code == 0
+		return a.Code == 0
 	})
 	w.checkRefused(a, 0, nodes[1].Address, "into --join")
 }

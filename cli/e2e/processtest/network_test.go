@@ -41,22 +41,22 @@ const cutTime = 5 * time.Second
 func testShortCut(w *world, wire *wire) {
 	capFile := w.createPool("cut", defaultLeases())
 	worker := w.startWorker(wire.nsenterArgs(), "cut", "far", capFile, 4)
-	w.waitUntil("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
-	ci := w.clientFromFile(w.createClient("ci"))
+	w.WaitUntil("the worker to be ready", func() bool { return w.workerState("cut", "far") == "ready" })
+	ci := w.DialFile(w.createClient("ci"))
 	short, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "short", lines: 100})
-	w.must(err)
+	w.Must(err)
 	long, err := w.ledger.submit(w.ctx, ci, "cut", build{name: "long", lines: 20_000})
-	w.must(err)
+	w.Must(err)
 	waiting := w.gatedJob("cut", "waiting")
-	w.waitUntil("all builds", func() bool { return w.isJobAlive("waiting") && w.exists("ran") && len(w.ledger.countRuns()) == 2 })
-	follower := w.startWeir(w.adminAt, "logs", "-f", fmt.Sprint(long))
-	w.waitUntil("the log's first half", func() bool { return follower.out.has("long line 10000\n") })
+	w.WaitUntil("all builds", func() bool { return w.isJobAlive("waiting") && w.exists("ran") && len(w.ledger.countRuns()) == 2 })
+	follower := w.startWeir(w.AdminFile, "logs", "-f", fmt.Sprint(long))
+	w.WaitUntil("the log's first half", func() bool { return follower.out.Contains("long line 10000\n") })
 
 	begun := time.Now()
 	wire.cut()
 	w.touch("short")
-	w.waitUntil("the short build to end behind the cut", func() bool { return w.ledger.countRuns()[fmt.Sprint(short, " 1 ends")] == 1 })
-	w.waitUntil("five seconds", func() bool { return time.Since(begun) >= cutTime })
+	w.WaitUntil("the short build to end behind the cut", func() bool { return w.ledger.countRuns()[fmt.Sprint(short, " 1 ends")] == 1 })
+	w.WaitUntil("five seconds", func() bool { return time.Since(begun) >= cutTime })
 	lost := wire.droppedPackets()
 	if j := w.job(short); lost == 0 || j.State != pb.JobState_JOB_STATE_RUNNING {
 		w.t.Errorf("%d packets were dropped, and the job that ended behind the cut: %v", lost, j)
@@ -74,10 +74,10 @@ func testShortCut(w *world, wire *wire) {
 	if extra := w.ledger.verify(); extra != 0 {
 		w.t.Errorf("%d attempts were repeated", extra)
 	}
-	if a := follower.wait(); a.code != 0 || a.out != (build{name: "long", lines: 20_000}).log("far") {
-		w.t.Errorf("who followed the long build's log: exit code %d, %d bytes: %s", a.code, len(a.out), a.err)
+	if a := follower.wait(); a.Code != 0 || a.Out != (build{name: "long", lines: 20_000}).log("far") {
+		w.t.Errorf("who followed the long build's log: exit code %d, %d bytes: %s", a.Code, len(a.Out), a.Err)
 	}
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 }
 
 // Only packets from the workers to the leader are lost. The leader keeps its quorum and its role. Its
@@ -88,23 +88,23 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	names := []string{"east", "west"}
 	for _, name := range names {
 		workers = append(workers, w.startWorker(wire.nsenterArgs(), "oneway", name, capFile, 2))
-		w.waitUntil("worker "+name+" to be ready", func() bool { return w.workerState("oneway", name) == "ready" })
+		w.WaitUntil("worker "+name+" to be ready", func() bool { return w.workerState("oneway", name) == "ready" })
 	}
-	ci := w.clientFromFile(w.createClient("oneway-ci"))
+	ci := w.DialFile(w.createClient("oneway-ci"))
 	var jobs []uint64
 	for i := range 3 { // the third part of these that must not expire together
 		jobs = append(jobs, w.gatedJob("oneway", fmt.Sprintf("job-%d-", i)))
-		w.waitUntil("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
+		w.WaitUntil("the build", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
-	leader, _ := w.leader()
+	leader, _ := w.FindLeader()
 	term := w.term(leader)
 	_, port, err := net.SplitHostPort(leader.Address)
-	w.must(err)
+	w.Must(err)
 
 	begun := time.Now()
 	wire.cutTo(port)
 	for _, name := range names {
-		w.waitUntil(name+" to be relayed", func() bool {
+		w.WaitUntil(name+" to be relayed", func() bool {
 			by := w.relayedBy("oneway", name)
 			return by != "" && by != leader.Name && w.workerState("oneway", name) == "ready"
 		})
@@ -112,7 +112,7 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	w.t.Logf("both workers were relayed %v after the leader was out of their reach", time.Since(begun).Round(time.Millisecond))
 	for i := range 3 {
 		_, err := w.ledger.submit(w.ctx, ci, "oneway", build{name: fmt.Sprint("later-", i), lines: 2000, pause: "0.5"})
-		w.must(err)
+		w.Must(err)
 		w.touch(fmt.Sprintf("job-%d--1", i))
 	}
 	if extra := w.ledger.verify(); extra != 0 {
@@ -123,9 +123,9 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 			w.t.Errorf("a job that ran all the while: %v", j)
 		}
 	}
-	w.waitUntil("a time to live to pass", func() bool { return time.Since(begun) > 16*time.Second })
-	if now, _ := w.leader(); now != leader || w.term(leader) != term {
-		w.t.Errorf("%s led in term %d, and now %s in term %d", leader.Name, term, now.Name, w.status(now).GetTerm())
+	w.WaitUntil("a time to live to pass", func() bool { return time.Since(begun) > 16*time.Second })
+	if now, _ := w.FindLeader(); now != leader || w.term(leader) != term {
+		w.t.Errorf("%s led in term %d, and now %s in term %d", leader.Name, term, now.Name, w.NodeStatus(now).GetTerm())
 	}
 	if said := nodeLog(leader); strings.Contains(said, "many workers fell silent") {
 		w.t.Error("the leader suspected itself, although its workers were relayed")
@@ -136,15 +136,15 @@ func testLeaderOutOfReach(w *world, wire *wire) {
 	}
 	wire.restore()
 	for _, p := range workers {
-		w.must(p.Stop())
+		w.Must(p.Stop())
 	}
 }
 
 // relayedBy is the node that passes a connected worker's session on.
 func (w *world) relayedBy(pool, name string) string {
 	w.t.Helper()
-	k, err := w.findWorker(pool, name)
-	w.must(err)
+	k, err := w.FindWorker(pool, name)
+	w.Must(err)
 	if !k.GetConnected() {
 		return "nobody yet"
 	}

@@ -24,15 +24,15 @@ func TestOBuilderJobs(t *testing.T) {
 	w.worker("images", "plain", workerCap, 4)
 	build := func(spec string, more ...string) *command {
 		file := filepath.Join(w.shared, "job.spec")
-		w.must(os.WriteFile(file, []byte("((from busybox) (shell /bin/sh -c)\n"+spec+")"), 0o600))
+		w.Must(os.WriteFile(file, []byte("((from busybox) (shell /bin/sh -c)\n"+spec+")"), 0o600))
 		return w.startWeir(ci, append([]string{"submit", "--pool", "images", "--obuilder", file}, more...)...)
 	}
 
 	early := build(`(run (shell "echo ok"))`)
-	w.waitUntil("the job to wait for a worker that knows OBuilder", func() bool { return early.err.has("no connected worker of the pool takes obuilder jobs") })
+	w.WaitUntil("the job to wait for a worker that knows OBuilder", func() bool { return early.err.Contains("no connected worker of the pool takes obuilder jobs") })
 	w.worker("images", "builder", workerCap, 4, "--allow-obuilder", "--registry-mirror", "docker.io=http://"+enginetest.ServeBusybox(t))
-	if a := early.wait(); a.code != 0 || !strings.Contains(a.out, "Building on builder\n(from busybox)\n") {
-		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	if a := early.wait(); a.Code != 0 || !strings.Contains(a.Out, "Building on builder\n(from busybox)\n") {
+		t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 
 	r := newRepository(w)
@@ -44,8 +44,8 @@ func TestOBuilderJobs(t *testing.T) {
 		{r.nextCommit(), "hello again\n---> saved as", "from cache"},
 	} {
 		a := build(steps, "--repo", r.url(), "--commit", c.commit).wait()
-		if a.code != 0 || !strings.Contains(a.out, "\nREADME\n"+c.note) || !strings.Contains(a.out, c.base) {
-			t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+		if a.Code != 0 || !strings.Contains(a.Out, "\nREADME\n"+c.note) || !strings.Contains(a.Out, c.base) {
+			t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 		}
 	}
 
@@ -58,10 +58,10 @@ func TestOBuilderJobs(t *testing.T) {
 	w.checkRefused(build(`(copy (src f) (dst /f))`).wait(), 1, "the build has no context to copy from")
 
 	slow := build(`(run (shell "echo begun; sleep 100000"))`)
-	w.waitUntil("the build to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.WaitUntil("the build to run", func() bool { return slow.out.Contains("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
 	w.checkRefused(slow.wait(), 5)
-	left, err := os.ReadDir(filepath.Join(w.cluster.WorkerDir("builder"), "state", "obuilder", "sandbox", "state"))
+	left, err := os.ReadDir(filepath.Join(w.WorkerDir("builder"), "state", "obuilder", "sandbox", "state"))
 	if err != nil || len(left) != 0 {
 		t.Errorf("containers are left: %v, %v", left, err)
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/freeport"
 	"github.com/weirbuild/weir/proto/capability"
@@ -30,10 +31,10 @@ const (
 // startOldCluster starts three nodes that have lived. The previous release has written several snapshots and compacted
 // its log. A node has been replaced, all keys rotated and the nodes upgraded. Jobs and files have expired, and others wait.
 func startOldCluster(t *testing.T, store string) *runbook {
-	r := startGossipingNodes(t, store, releasedProgram(t, previousRelease))
+	r := startGossipingNodes(t, store, weirtest.ReleasedProgram(t, previousRelease))
 	r.submitFirstJobs()
 	r.growLogUntilCompacted()
-	r.replaceNode(r.cluster.Nodes[2])
+	r.replaceNode(r.Nodes[2])
 	r.rotateGossipKey()
 	r.rotateCA()
 	r.run("weir pool rotate-key queue --worker-cap queue.cap", "")
@@ -44,7 +45,7 @@ func startOldCluster(t *testing.T, store string) *runbook {
 
 // startGossipingNodes starts three nodes of a program, with their CA in the directory tls.
 func startGossipingNodes(t *testing.T, store, program string) *runbook {
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	key := filepath.Join(dir, "tls", "gossip.key")
 	gossip, err := freeport.Find("127.0.0.1")
 	if err := errors.Join(err, os.Mkdir(filepath.Dir(key), 0o700), gossipkey.Create(key)); err != nil {
@@ -60,11 +61,11 @@ func startGossipingNodes(t *testing.T, store, program string) *runbook {
 		c.NodeFlags[fmt.Sprint("n", i+1)] = []string{"--gossip-key-file", key, "--gossip-listen", strings.Replace(gossip, "127.0.0.1", host, 1)}
 	}
 	r := newRunbook(start(t, c).withProgram(program))
-	r.must(r.cluster.CA.Save(r.path("tls/ca.pem"), r.path("tls/ca-key.pem")))
-	for i := range r.cluster.Nodes {
+	r.Must(r.CA.Save(r.Path("tls/ca.pem"), r.Path("tls/ca-key.pem")))
+	for i := range r.Nodes {
 		r.issueCertificate(i)
 	}
-	r.here["n1.example.org:7000"] = r.cluster.Nodes[0].Address
+	r.here["n1.example.org:7000"] = r.Nodes[0].Address
 	r.run("weir raft autopilot set --stable-after 1s", "1s")
 	return r
 }
@@ -75,11 +76,11 @@ func (r *runbook) submitFirstJobs() {
 	r.run("weir pool create --worker-cap brief.cap brief", "brief.cap")
 	r.run("weir pool create --worker-cap queue.cap queue", "queue.cap")
 	r.run("weir client add ci --file ci.cap", "ci.cap")
-	ci := r.path("ci.cap")
+	ci := r.Path("ci.cap")
 	for _, pool := range []struct{ name, capFile string }{{"linux", "worker.cap"}, {"brief", "brief.cap"}} {
-		worker := r.worker(pool.name, "first-"+pool.name, r.path(pool.capFile), 1)
+		worker := r.worker(pool.name, "first-"+pool.name, r.Path(pool.capFile), 1)
 		r.ok(ci, "submit", "--pool", pool.name, "--artifact", "out", "--", "sh", "-c", "echo built; echo "+pool.name+" >out")
-		r.must(worker.Stop())
+		r.Must(worker.Stop())
 	}
 	secret := filepath.Join(r.makeTree("echo hidden >token"), "token")
 	for job := firstWaiting; job <= lastWaiting; job++ {
@@ -90,12 +91,12 @@ func (r *runbook) submitFirstJobs() {
 
 // growLogUntilCompacted makes more entries than a node keeps behind its snapshot.
 func (r *runbook) growLogUntilCompacted() {
-	for _, n := range r.cluster.Nodes {
+	for _, n := range r.Nodes {
 		for !strings.Contains(nodeLog(n), "compacting logs") {
 			for i := range 250 {
-				_, err := r.admin.Admin().SetClientRate(r.ctx, &pb.SetClientRateRequest{Name: "ci", Rate: float64(1 + i)})
+				_, err := r.AdminClient.Admin().SetClientRate(r.ctx, &pb.SetClientRateRequest{Name: "ci", Rate: float64(1 + i)})
 				if err != nil { // as in an election
-					r.must(r.ctx.Err())
+					r.Must(r.ctx.Err())
 				}
 			}
 		}
@@ -106,46 +107,46 @@ func (r *runbook) growLogUntilCompacted() {
 func (r *runbook) upgradeNodes() {
 	install := func(program string, n *local.Node) {
 		r.run("weir raft may-stop "+n.Name+" --votes-only --wait 10m", "build logs were not counted")
-		r.must(n.Process.Stop())
-		r.cluster.Binary = program
-		r.restartNode(n)
+		r.Must(n.Process.Stop())
+		r.Binary = program
+		r.RestartNode(n)
 	}
-	released := r.program
-	r.program = binary
-	install(binary, r.cluster.Nodes[0])
-	install(released, r.cluster.Nodes[0])
-	for _, n := range r.cluster.Nodes {
-		install(binary, n)
+	released, current := r.program, weirtest.Program(r.t)
+	r.program = current
+	install(current, r.Nodes[0])
+	install(released, r.Nodes[0])
+	for _, n := range r.Nodes {
+		install(current, n)
 	}
-	r.waitUntil("the new feature level", func() bool { return r.status(r.cluster.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
+	r.WaitUntil("the new feature level", func() bool { return r.NodeStatus(r.Nodes[0]).GetAgreedLevel() == fsm.FeatureLevel })
 }
 
 // passTime runs the nodes with clocks that are ahead until the pool brief has lost its job and its artifact.
 // Then it corrects the clocks and the cluster's time.
 func (r *runbook) passTime(d time.Duration) {
 	countPieces := func() (count int) {
-		pieces, err := filepath.Glob(r.path("n*/data/files/*/*"))
-		r.must(err)
+		pieces, err := filepath.Glob(r.Path("n*/data/files/*/*"))
+		r.Must(err)
 		return len(pieces)
 	}
-	pieces, flags := countPieces(), r.cluster.Flags
+	pieces, flags := countPieces(), r.Flags
 	r.stopNodes()
-	r.cluster.Binary, r.cluster.Flags = shiftedNodeProgram(r.t), slices.Concat(flags, []string{"--clock-shift", d.String()})
+	r.Binary, r.Flags = shiftedNodeProgram(r.t), slices.Concat(flags, []string{"--clock-shift", d.String()})
 	r.startNodes()
-	r.waitUntil("a job to expire", func() bool { return r.weir(r.adminAt, "job", "show", expiredJob).code == 4 })
-	r.waitUntil("its artifact to be deleted", func() bool { return countPieces() < pieces })
+	r.WaitUntil("a job to expire", func() bool { return r.weir(r.AdminFile, "job", "show", expiredJob).Code == 4 })
+	r.WaitUntil("its artifact to be deleted", func() bool { return countPieces() < pieces })
 
 	r.stopNodes()
-	r.cluster.Binary, r.cluster.Flags = binary, flags
+	r.Binary, r.Flags = r.program, flags
 	r.startNodes()
-	r.waitUntil("the time to be set back", func() bool { return r.startCommand("weir raft set-time").wait().code == 0 })
+	r.WaitUntil("the time to be set back", func() bool { return r.startCommand("weir raft set-time").wait().Code == 0 })
 }
 
 // startNodes starts all nodes, and waits until they vote.
 func (r *runbook) startNodes() {
 	r.t.Helper()
-	for i := range r.cluster.Nodes {
-		r.must(r.cluster.StartNode(i))
+	for i := range r.Nodes {
+		r.Must(r.StartNode(i))
 	}
 	r.allReady()
 }
@@ -153,20 +154,20 @@ func (r *runbook) startNodes() {
 // reloadAdmin makes the test's own clients use admin.cap as it is now.
 func (r *runbook) reloadAdmin() {
 	var err error
-	r.cluster.Admin, err = capability.Load(r.adminAt)
-	r.must(err)
-	r.admin.Close()
-	r.admin = r.dial(r.cluster.Admin)
+	r.Admin, err = capability.Load(r.AdminFile)
+	r.Must(err)
+	r.AdminClient.Close()
+	r.AdminClient = r.Dial(r.Admin)
 }
 
 // checkNothingLost compares the jobs, logs and files with those of the old cluster.
 func (r *runbook) checkNothingLost() {
 	r.t.Helper()
 	r.run("weir logs "+keptJob, "built\n")
-	r.must(os.RemoveAll(r.path("download")))
+	r.Must(os.RemoveAll(r.Path("download")))
 	r.run("weir job download "+keptJob+" download", "")
-	r.checkFileHolds(r.path("download/out"), "linux\n")
-	r.checkRefused(r.weir(r.adminAt, "job", "show", expiredJob), 4, "removed")
+	r.checkFileHolds(r.Path("download/out"), "linux\n")
+	r.checkRefused(r.weir(r.AdminFile, "job", "show", expiredJob), 4, "removed")
 	if list := r.run("weir jobs --pool queue", ""); strings.Count(list, "queued") != lastWaiting-firstWaiting+1 {
 		r.t.Errorf("the waiting jobs are\n%s", list)
 	}
@@ -174,7 +175,7 @@ func (r *runbook) checkNothingLost() {
 
 // runWaitingJobs gives the pool queue its first worker.
 func (r *runbook) runWaitingJobs() {
-	r.worker("queue", "late", r.path("queue.cap"), 2)
+	r.worker("queue", "late", r.Path("queue.cap"), 2)
 	for job := firstWaiting; job <= lastWaiting; job++ {
 		r.run(fmt.Sprint("weir logs -f ", job), fmt.Sprintf("input %d\n7\n", job))
 	}

@@ -36,25 +36,25 @@ func testDrainCommand(w *world) {
 	capFile := w.createPool("drain", &pb.PoolConfig{BackoffMs: 50})
 	worker := w.worker("drain", "w1", capFile, 2)
 	runs := w.gatedJob("drain", "runs")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("runs") })
-	drain := w.startWeir(w.adminAt, "worker", "drain", "drain", "w1", "--reason", "new disk")
-	w.waitUntil("the pause", func() bool { return drain.err.has("1 job is still running on 1 worker: w1") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("runs") })
+	drain := w.startWeir(w.AdminFile, "worker", "drain", "drain", "w1", "--reason", "new disk")
+	w.WaitUntil("the pause", func() bool { return drain.err.Contains("1 job is still running on 1 worker: w1") })
 	waits := w.gatedJob("drain", "waits")
-	leader, _ := w.leader()
+	leader, _ := w.FindLeader()
 	w.killNode(leader)
-	w.waitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
-	w.restartNode(leader)
+	w.WaitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
+	w.RestartNode(leader)
 	w.waitForExplanation(waits, `the only suitable worker, "w1", is paused by an operator: new disk`)
 	w.touch("runs-1")
-	if a := drain.wait(); a.code != 0 || !strings.Contains(a.err, "no jobs are running on w1") {
-		w.t.Errorf("drain: exit code %d, %s", a.code, a.err)
+	if a := drain.wait(); a.Code != 0 || !strings.Contains(a.Err, "no jobs are running on w1") {
+		w.t.Errorf("drain: exit code %d, %s", a.Code, a.Err)
 	}
 	if j := w.waitForJob(runs); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 		w.t.Errorf("the job that ran: %v", j)
 	}
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 	w.startWorker(nil, "drain", "w1", capFile, 2)
-	w.waitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
+	w.WaitUntil("the worker to be back", func() bool { return w.workerState("drain", "w1") == "paused" })
 	for line, part := range map[string]string{
 		"worker list drain": "paused", "worker show drain w1": "new disk", "pool show drain": "new disk",
 	} {
@@ -63,62 +63,62 @@ func testDrainCommand(w *world) {
 	if j := w.job(waits); j.State != pb.JobState_JOB_STATE_QUEUED {
 		w.t.Errorf("the job that waits: %v", j)
 	}
-	if out := w.ok(w.adminAt, "worker", "exec", "drain", "--", "echo", "{}.example.org"); out != "w1.example.org\n" {
+	if out := w.ok(w.AdminFile, "worker", "exec", "drain", "--", "echo", "{}.example.org"); out != "w1.example.org\n" {
 		w.t.Errorf("exec: %q", out)
 	}
 	w.touch("waits-1")
-	w.ok(w.adminAt, "worker", "unpause", "drain", "--all")
+	w.ok(w.AdminFile, "worker", "unpause", "drain", "--all")
 	w.waitForJob(waits)
-	w.ok(w.adminAt, "worker", "pause", "drain", "w8", "--auto-create", "--reason", "not yet")
+	w.ok(w.AdminFile, "worker", "pause", "drain", "w8", "--auto-create", "--reason", "not yet")
 	w.startWorker(nil, "drain", "w8", capFile, 1)
-	w.waitUntil("the new worker to be paused", func() bool { return w.workerState("drain", "w8") == "paused" })
-	w.ok(w.adminAt, "worker", "pause", "drain", "w8")
-	if out := w.ok(w.adminAt, "worker", "show", "drain", "w8"); !strings.Contains(out, "not yet") {
+	w.WaitUntil("the new worker to be paused", func() bool { return w.workerState("drain", "w8") == "paused" })
+	w.ok(w.AdminFile, "worker", "pause", "drain", "w8")
+	if out := w.ok(w.AdminFile, "worker", "show", "drain", "w8"); !strings.Contains(out, "not yet") {
 		w.t.Errorf("paused again without a reason:\n%s", out)
 	}
-	if a := w.weir(w.adminAt, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.code != 0 || !strings.Contains(a.err, "paused 3 workers of pool drain") {
-		w.t.Errorf("pause: exit code %d, %s", a.code, a.err)
+	if a := w.weir(w.AdminFile, "worker", "pause", "drain", "gone1", "gone2", "gone3", "gone3", "--auto-create"); a.Code != 0 || !strings.Contains(a.Err, "paused 3 workers of pool drain") {
+		w.t.Errorf("pause: exit code %d, %s", a.Code, a.Err)
 	}
-	w.checkRefused(w.weir(w.adminAt, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
-	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "kept 1 paused worker") {
-		w.t.Errorf("forget --all, with one that is paused: exit code %d, %s", a.code, a.err)
+	w.checkRefused(w.weir(w.AdminFile, "worker", "forget", "drain", "gone1", "w8", "gone2"), 4, "1 of 3 workers were not removed: w8")
+	if a := w.weir(w.AdminFile, "worker", "forget", "drain", "--all"); a.Code != 0 || !strings.Contains(a.Err, "kept 1 paused worker") {
+		w.t.Errorf("forget --all, with one that is paused: exit code %d, %s", a.Code, a.Err)
 	}
-	w.ok(w.adminAt, "worker", "unpause", "drain", "gone3")
-	if a := w.weir(w.adminAt, "worker", "forget", "drain", "--all"); a.code != 0 || !strings.Contains(a.err, "removed worker gone3 of pool drain") || strings.Contains(a.err, "w8") {
-		w.t.Errorf("forget --all: exit code %d, %s", a.code, a.err)
+	w.ok(w.AdminFile, "worker", "unpause", "drain", "gone3")
+	if a := w.weir(w.AdminFile, "worker", "forget", "drain", "--all"); a.Code != 0 || !strings.Contains(a.Err, "removed worker gone3 of pool drain") || strings.Contains(a.Err, "w8") {
+		w.t.Errorf("forget --all: exit code %d, %s", a.Code, a.Err)
 	}
-	w.checkRefused(w.weir(w.adminAt, "worker", "forget", "drain"), 2, "--all")
-	w.checkRefused(w.weir(w.adminAt, "worker", "pause", "drain"), 2, "--all")
-	w.checkRefused(w.weir(w.adminAt, "worker", "pause", "drain", "w1", "w9"), 4, `no worker "w9"`)
+	w.checkRefused(w.weir(w.AdminFile, "worker", "forget", "drain"), 2, "--all")
+	w.checkRefused(w.weir(w.AdminFile, "worker", "pause", "drain"), 2, "--all")
+	w.checkRefused(w.weir(w.AdminFile, "worker", "pause", "drain", "w1", "w9"), 4, `no worker "w9"`)
 }
 
 // testPoolPause: a paused pool takes jobs and starts none.
 func testPoolPause(w *world) {
 	capFile := w.createPool("paused", nil)
 	w.worker("paused", "p1", capFile, 1)
-	w.ok(w.adminAt, "pool", "pause", "paused", "--reason", "moving house")
-	w.ok(w.adminAt, "pool", "pause", "paused")
+	w.ok(w.AdminFile, "pool", "pause", "paused", "--reason", "moving house")
+	w.ok(w.AdminFile, "pool", "pause", "paused")
 	id := w.gatedJob("paused", "job")
 	w.waitForExplanation(id, "its pool is paused by an operator: moving house")
-	if out := w.ok(w.adminAt, "pool", "show", "paused"); !strings.Contains(out, "moving house") {
+	if out := w.ok(w.AdminFile, "pool", "show", "paused"); !strings.Contains(out, "moving house") {
 		w.t.Error(out)
 	}
 	w.touch("job-1")
-	w.ok(w.adminAt, "pool", "unpause", "paused")
+	w.ok(w.AdminFile, "pool", "unpause", "paused")
 	w.waitForJob(id)
-	w.ok(w.adminAt, "client", "set-rate", "tests", "2.5")
-	if out := w.ok(w.adminAt, "client", "list"); !strings.Contains(out, "2.5") {
+	w.ok(w.AdminFile, "client", "set-rate", "tests", "2.5")
+	if out := w.ok(w.AdminFile, "client", "list"); !strings.Contains(out, "2.5") {
 		w.t.Error(out)
 	}
-	w.checkRefused(w.weir(w.adminAt, "client", "set-rate", "tests", "0"), 2, "above 0")
-	w.checkRefused(w.weir(w.adminAt, "client", "set-limits", "tests"), 2, "--max-queued")
-	w.ok(w.adminAt, "client", "set-limits", "tests", "--max-queued", "70")
-	w.ok(w.adminAt, "client", "set-rate", "tests", "0.5", "--pool", "paused")
-	out := w.ok(w.adminAt, "client", "set-limits", "tests", "--pool", "paused", "--max-running", "8", "--max-urgent-per-hour", "90")
+	w.checkRefused(w.weir(w.AdminFile, "client", "set-rate", "tests", "0"), 2, "above 0")
+	w.checkRefused(w.weir(w.AdminFile, "client", "set-limits", "tests"), 2, "--max-queued")
+	w.ok(w.AdminFile, "client", "set-limits", "tests", "--max-queued", "70")
+	w.ok(w.AdminFile, "client", "set-rate", "tests", "0.5", "--pool", "paused")
+	out := w.ok(w.AdminFile, "client", "set-limits", "tests", "--pool", "paused", "--max-running", "8", "--max-urgent-per-hour", "90")
 	if rows := strings.Join(strings.Fields(out), " "); !strings.Contains(rows, "tests 2.5 70 jobs - -") || !strings.Contains(rows, "in paused 0.5 - 8 jobs 90 jobs") {
 		w.t.Errorf("the client is shown as\n%s", out)
 	}
-	w.checkRefused(w.weir(w.adminAt, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
+	w.checkRefused(w.weir(w.AdminFile, "client", "set-rate", "nobody", "1"), 4, `no client "nobody"`)
 }
 
 // testEvict: an evicted job runs on another worker, its first build is killed, and no attempt counts as
@@ -127,13 +127,13 @@ func testEvict(w *world) {
 	capFile := w.createPool("evict", &pb.PoolConfig{Attempts: 1})
 	w.worker("evict", "e1", capFile, 2)
 	id := w.gatedJob("evict", "job")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
-	follower := w.startWeir(w.adminAt, "logs", "-f", fmt.Sprint(id))
-	w.waitUntil("the log", func() bool { return follower.out.has("Building on e1\n") })
-	w.checkRefused(w.weir(w.adminAt, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
-	w.ok(w.adminAt, "worker", "pause", "evict", "e1")
-	w.ok(w.adminAt, "worker", "evict", "evict", "e1", fmt.Sprint(id), "--reason", "new disk")
-	took := w.waitUntil("the build to die", func() bool { return !w.isJobAlive("job") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("job") })
+	follower := w.startWeir(w.AdminFile, "logs", "-f", fmt.Sprint(id))
+	w.WaitUntil("the log", func() bool { return follower.out.Contains("Building on e1\n") })
+	w.checkRefused(w.weir(w.AdminFile, "worker", "evict", "evict", "e1", "999999"), 4, "is not running job 999999")
+	w.ok(w.AdminFile, "worker", "pause", "evict", "e1")
+	w.ok(w.AdminFile, "worker", "evict", "evict", "e1", fmt.Sprint(id), "--reason", "new disk")
+	took := w.WaitUntil("the build to die", func() bool { return !w.isJobAlive("job") })
 	w.t.Logf("the build died %v after the eviction", took.Round(time.Millisecond))
 	w.worker("evict", "e2", capFile, 2)
 	w.touch("job-2")
@@ -142,8 +142,8 @@ func testEvict(w *world) {
 		j.Attempts[0].Outcome.Message != "new disk" {
 		w.t.Errorf("the evicted job: %v", j)
 	}
-	if a := follower.wait(); a.code != 0 || !strings.HasSuffix(a.out, "\nBuilding on e2\nJob succeeded\n") || !strings.Contains(a.err, "attempt 1 on e1 ended") {
-		w.t.Errorf("who followed its log: exit code %d, %q, %q", a.code, a.out, a.err)
+	if a := follower.wait(); a.Code != 0 || !strings.HasSuffix(a.Out, "\nBuilding on e2\nJob succeeded\n") || !strings.Contains(a.Err, "attempt 1 on e1 ended") {
+		w.t.Errorf("who followed its log: exit code %d, %q, %q", a.Code, a.Out, a.Err)
 	}
 }
 
@@ -152,57 +152,57 @@ func testRerun(w *world) {
 	capFile := w.createPool("rerun", nil)
 	w.worker("rerun", "r1", capFile, 2)
 	run := func(code string, hint string) string {
-		a := w.weir(w.adminAt, "submit", "--client", "tests", "--pool", "rerun", "--cache-hint", hint, "--detach", "--", "sh", "-c", "exit "+code)
-		id := strings.TrimSpace(a.out)
-		w.waitUntil("the end of job "+id, func() bool { return strings.Contains(w.ok(w.adminAt, "job", "show", id), "\nsettled ") })
+		a := w.weir(w.AdminFile, "submit", "--client", "tests", "--pool", "rerun", "--cache-hint", hint, "--detach", "--", "sh", "-c", "exit "+code)
+		id := strings.TrimSpace(a.Out)
+		w.WaitUntil("the end of job "+id, func() bool { return strings.Contains(w.ok(w.AdminFile, "job", "show", id), "\nsettled ") })
 		return id
 	}
 	good, bad, killed := run("0", "x"), run("3", "x"), run("137", "y")
-	if out := w.ok(w.adminAt, "jobs", "--pool", "rerun", "--state", "failed", "--cache-hint", "x", "--since", "1h"); !strings.Contains(out, "\n"+bad+" ") || strings.Contains(out, "\n"+good+" ") || strings.Contains(out, "\n"+killed+" ") {
+	if out := w.ok(w.AdminFile, "jobs", "--pool", "rerun", "--state", "failed", "--cache-hint", "x", "--since", "1h"); !strings.Contains(out, "\n"+bad+" ") || strings.Contains(out, "\n"+good+" ") || strings.Contains(out, "\n"+killed+" ") {
 		w.t.Errorf("the failed jobs with hint x:\n%s", out)
 	}
-	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "137"); !strings.HasPrefix(out, killed+" runs again as ") || strings.Count(out, "\n") != 1 {
+	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "137"); !strings.HasPrefix(out, killed+" runs again as ") || strings.Count(out, "\n") != 1 {
 		w.t.Errorf("the jobs that ended with 137: %q", out)
 	}
-	first := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
-	repeat := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
+	first := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
+	repeat := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "3")
 	if want := strings.Replace(first, "runs again as", "was already submitted again as", 1); !strings.HasPrefix(first, bad+" runs again as ") || !strings.HasPrefix(repeat, want) {
 		w.t.Errorf("the jobs that ended with 3: %q, and when the run is repeated: %q", first, repeat)
 	}
-	named := w.ok(w.adminAt, "job", "rerun", bad, "--run", "tuesday")
-	if again := w.ok(w.adminAt, "job", "rerun", bad, "--run", "tuesday"); again != strings.Replace(named, "runs again as", "was already submitted again as", 1) {
+	named := w.ok(w.AdminFile, "job", "rerun", bad, "--run", "tuesday")
+	if again := w.ok(w.AdminFile, "job", "rerun", bad, "--run", "tuesday"); again != strings.Replace(named, "runs again as", "was already submitted again as", 1) {
 		w.t.Errorf("a named run: %q, and repeated: %q", named, again)
 	}
-	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--infrastructure"); out != "" {
+	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--infrastructure"); out != "" {
 		w.t.Errorf("nothing was lost, and these run again: %q", out)
 	}
-	if out := w.ok(w.adminAt, "job", "rerun", good); !strings.HasPrefix(out, good+" runs again as ") {
+	if out := w.ok(w.AdminFile, "job", "rerun", good); !strings.HasPrefix(out, good+" runs again as ") {
 		w.t.Errorf("the named job: %q", out)
 	}
 	// A job that cannot be rerun does not block the others.
 	file := func(name string) string { return filepath.Join(w.shared, name) }
-	w.ok(w.adminAt, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))
+	w.ok(w.AdminFile, "client", "add", "leaver", "--pool", "rerun", "--file", file("leaver.cap"))
 	w.checkRefused(w.weir(file("leaver.cap"), "submit", "--pool", "rerun", "--", "sh", "-c", "exit 5"), 1, "")
 	last := run("5", "z")
-	w.ok(w.adminAt, "client", "remove", "leaver")
-	a := w.weir(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "5")
-	if first, second, _ := strings.Cut(a.out, "\n"); a.code != 4 || !strings.Contains(first, ` skipped: `) || !strings.HasPrefix(second, last+" runs again as ") {
-		w.t.Errorf("exit code %d; the jobs of a client that is gone and of another: %q", a.code, a.out)
+	w.ok(w.AdminFile, "client", "remove", "leaver")
+	a := w.weir(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "rerun", "--exit-code", "5")
+	if first, second, _ := strings.Cut(a.Out, "\n"); a.Code != 4 || !strings.Contains(first, ` skipped: `) || !strings.HasPrefix(second, last+" runs again as ") {
+		w.t.Errorf("exit code %d; the jobs of a client that is gone and of another: %q", a.Code, a.Out)
 	}
-	w.must(os.WriteFile(file("value"), []byte("hunter2"), 0o600))
-	w.ok(w.adminAt, "pool", "create", "sealed", "--worker-cap", file("sealed.cap"))
-	w.ok(w.adminAt, "client", "add", "sealer", "--pool", "sealed", "--file", file("sealer.cap"))
+	w.Must(os.WriteFile(file("value"), []byte("hunter2"), 0o600))
+	w.ok(w.AdminFile, "pool", "create", "sealed", "--worker-cap", file("sealed.cap"))
+	w.ok(w.AdminFile, "client", "add", "sealer", "--pool", "sealed", "--file", file("sealer.cap"))
 	a = w.weir(file("sealer.cap"), "submit", "--pool", "sealed", "--wait-limit", "1s", "--secret", "token:"+file("value"), "--", "true")
-	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1h", "--pool", "sealed"); !strings.Contains(out, " skipped: it had secrets") {
-		w.t.Errorf("a job that had a secret and ended with code %d: %q", a.code, out)
+	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1h", "--pool", "sealed"); !strings.Contains(out, " skipped: it had secrets") {
+		w.t.Errorf("a job that had a secret and ended with code %d: %q", a.Code, out)
 	}
-	if out := w.ok(w.adminAt, "job", "rerun", "--failed", "--since", "1ms", "--pool", "rerun"); out != "" {
+	if out := w.ok(w.AdminFile, "job", "rerun", "--failed", "--since", "1ms", "--pool", "rerun"); out != "" {
 		w.t.Errorf("nothing has failed in the last millisecond, and these run again: %q", out)
 	}
 	waits := w.gatedJob("rerun", "job")
-	w.checkRefused(w.weir(w.adminAt, "job", "rerun", fmt.Sprint(waits)), 4, "once it has finished")
-	w.checkRefused(w.weir(w.adminAt, "job", "rerun", "--failed"), 2, "--since")
-	w.checkRefused(w.weir(w.adminAt, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
+	w.checkRefused(w.weir(w.AdminFile, "job", "rerun", fmt.Sprint(waits)), 4, "once it has finished")
+	w.checkRefused(w.weir(w.AdminFile, "job", "rerun", "--failed"), 2, "--since")
+	w.checkRefused(w.weir(w.AdminFile, "jobs", "--pool", "reran"), 4, `no pool "reran"`)
 	w.touch("job-1")
 	w.waitForJob(waits)
 }

@@ -35,13 +35,13 @@ func newRunbook(w *world) *runbook {
 	r := &runbook{world: w, pages: map[string]string{}, typed: map[string]bool{}, here: map[string]string{}}
 	inProse, inBlock := regexp.MustCompile("`(weir\\s[^`]+)`"), regexp.MustCompile(`(?m)^ *(weir [^#\n]+)`)
 	pages, err := filepath.Glob("../../../docs/operate/*.md")
-	w.must(err)
+	w.Must(err)
 	for _, page := range pages {
 		if slices.Contains(overviews, filepath.Base(page)) {
 			continue
 		}
 		text, err := os.ReadFile(page)
-		w.must(err)
+		w.Must(err)
 		for i, part := range strings.Split(strings.ReplaceAll(string(text), "\\\n", " "), "```") {
 			if i%2 == 1 && filepath.Base(page) == byHand {
 				continue
@@ -70,8 +70,8 @@ func (r *runbook) startCommand(line string) *command {
 		}
 	}
 	cmd := exec.Command(r.program, args...)
-	cmd.Dir, cmd.Env, cmd.Stdin = r.cluster.Dir, append(os.Environ(), r.env...), strings.NewReader("yes\n")
-	return r.launch(cmd, r.adminAt)
+	cmd.Dir, cmd.Env, cmd.Stdin = r.Dir, append(os.Environ(), r.env...), strings.NewReader("yes\n")
+	return r.launch(cmd, r.AdminFile)
 }
 
 // run repeats a command until it succeeds and says this, since the step before may need a moment.
@@ -83,10 +83,10 @@ func (r *runbook) run(line, says string) (said string) {
 			r.t.Logf("%s said:\n%s", line, said)
 		}
 	}()
-	r.waitUntil(line+" to say "+says, func() bool {
+	r.WaitUntil(line+" to say "+says, func() bool {
 		a := r.startCommand(line).wait()
-		said = a.out + a.err
-		done = a.code == 0 && strings.Contains(said, says)
+		said = a.Out + a.Err
+		done = a.Code == 0 && strings.Contains(said, says)
 		return done
 	})
 	return said
@@ -111,5 +111,3 @@ func (r *runbook) checkAllTyped(onlyNamed ...string) {
 		}
 	}
 }
-
-func (r *runbook) path(name string) string { return filepath.Join(r.cluster.Dir, name) }

@@ -8,22 +8,24 @@ import (
 	"os/exec"
 	"regexp"
 	"strings"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
 // terminalRun is a command whose output goes to a terminal.
 type terminalRun struct {
 	cmd   *exec.Cmd
-	shown *text
+	shown *weirtest.Buffer
 	ended chan struct{}
 }
 
 func (w *world) startOnTerminal(args ...string) *terminalRun {
 	screen, tty, err := openTerminal()
-	w.must(err)
-	r := &terminalRun{cmd: exec.Command(binary, args...), shown: &text{}, ended: make(chan struct{})}
-	r.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.adminAt, "TERM=xterm", "CI=")
+	w.Must(err)
+	r := &terminalRun{cmd: exec.Command(w.program, args...), shown: &weirtest.Buffer{}, ended: make(chan struct{})}
+	r.cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.AdminFile, "TERM=xterm", "CI=")
 	r.cmd.Stdout, r.cmd.Stderr = tty, tty
-	w.must(r.cmd.Start())
+	w.Must(r.cmd.Start())
 	go func() { // ends with the command, which has the terminal's other end
 		defer close(r.ended)
 		defer screen.Close()
@@ -31,7 +33,7 @@ func (w *world) startOnTerminal(args ...string) *terminalRun {
 		_ = r.cmd.Wait()
 	}()
 	w.t.Cleanup(func() { _ = r.cmd.Process.Kill(); <-r.ended })
-	w.must(tty.Close())
+	w.Must(tty.Close())
 	return r
 }
 
@@ -62,13 +64,13 @@ var waitingLine = regexp.MustCompile(`\rweir: job (\d+) is waiting[^\r\n]* \[\w+
 // nothing of that line behind.
 func testProgress(w *world, _ string) {
 	submit := w.startOnTerminal("submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--", "true")
-	w.waitUntil("the progress of submit", func() bool { return waitingLine.MatchString(submit.shown.String()) })
+	w.WaitUntil("the progress of submit", func() bool { return waitingLine.MatchString(submit.shown.String()) })
 	id := waitingLine.FindStringSubmatch(submit.shown.String())[1]
 	wait := w.startOnTerminal("job", "wait", id)
-	w.waitUntil("the progress of job wait", func() bool { return waitingLine.MatchString(wait.shown.String()) })
-	w.ok(w.adminAt, "job", "cancel", id)
+	w.WaitUntil("the progress of job wait", func() bool { return waitingLine.MatchString(wait.shown.String()) })
+	w.ok(w.AdminFile, "job", "cancel", id)
 	for _, r := range []*terminalRun{submit, wait} {
-		w.waitUntil("the command to end", r.hasEnded)
+		w.WaitUntil("the command to end", r.hasEnded)
 		visible := visibleText(r.shown.String())
 		if code := r.cmd.ProcessState.ExitCode(); code != 5 || strings.Contains(visible, "s]") || !strings.Contains(visible, "cancelled") {
 			w.t.Errorf("%s: exit code %d, and on the screen: %q", r.cmd.Args[1], code, r.shown)

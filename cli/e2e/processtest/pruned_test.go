@@ -30,16 +30,16 @@ func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 	build := func(url, hint string, argv ...string) *command {
 		return w.startWeir(ci, append([]string{"submit", "--pool", "p", "--repo", url, "--commit", r.commit, "--cache-hint", hint, "--"}, argv...)...)
 	}
-	if a := build(r.url(), "app", "true").wait(); a.code != 0 {
-		t.Fatalf("exit code %d\n%s%s", a.code, a.err, a.out)
+	if a := build(r.url(), "app", "true").wait(); a.Code != 0 {
+		t.Fatalf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 	release := filepath.Join(w.shared, "release")
 	other := build(strings.Replace(r.url(), "127.0.0.1", "localhost", 1), "other", "sh", "-c", fmt.Sprintf("echo runs; until test -e %s; do sleep 0.05; done", release))
-	w.waitUntil("the worker to be busy with another repository", func() bool { return other.out.has("runs") })
+	w.WaitUntil("the worker to be busy with another repository", func() bool { return other.out.Contains("runs") })
 	known := errors.New("the cluster knows that the first is gone")
 	soon, cancel := context.WithTimeout(w.ctx, testTimeout)
 	defer cancel()
-	err := w.admin.Events(soon, &pb.WatchEventsRequest{From: 1, Kinds: []string{"worker-pruned"}}, func(batch *pb.Events) error {
+	err := w.AdminClient.Events(soon, &pb.WatchEventsRequest{From: 1, Kinds: []string{"worker-pruned"}}, func(batch *pb.Events) error {
 		if len(batch.Events) > 0 {
 			return known
 		}
@@ -49,11 +49,11 @@ func TestPrunedWorkerIsNotPreferred(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.worker("p", "w2", workerCap, 1)
-	if a := build(r.url(), "app", "true").wait(); !strings.Contains(a.out, "Building on w2\n") {
-		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	if a := build(r.url(), "app", "true").wait(); !strings.Contains(a.Out, "Building on w2\n") {
+		t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
-	w.must(os.WriteFile(release, nil, 0o644))
-	if a := other.wait(); a.code != 0 {
-		t.Errorf("exit code %d\n%s%s", a.code, a.err, a.out)
+	w.Must(os.WriteFile(release, nil, 0o644))
+	if a := other.wait(); a.Code != 0 {
+		t.Errorf("exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 }

@@ -4,7 +4,6 @@ package processtest
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -21,19 +20,8 @@ import (
 	"github.com/weirbuild/weir/proto/pb"
 )
 
-// answerWithin is the promised bound on any command without a quorum.
+// answerWithin is the promised bound on any command without a quorum. proto/client checks it on a fake clock.
 const answerWithin = 5 * time.Second
-
-var timed = flag.Bool("timed", false, "fail if a command is slower than promised; make bench does so, on an idle machine")
-
-// checkTimeIfTimed checks a promise about the time of real processes, which a busy machine cannot keep.
-// proto/client checks the same promises on a fake clock.
-func (w *world) checkTimeIfTimed(what string, took, limit time.Duration) {
-	w.t.Helper()
-	if *timed && took > limit {
-		w.t.Errorf("%s took %v, want at most %v", what, took, limit)
-	}
-}
 
 // TestLostQuorum stops two nodes of three. Every command says so in time, stale
 // reads work, and a submit rides it out.
@@ -46,20 +34,20 @@ func TestLostQuorum(t *testing.T) {
 	w.createClient("tests")
 	w.worker("p", "w1", capFile, 4)
 	id := strings.TrimSpace(w.ok(ci, "submit", "--pool", "p", "--detach", "--", "echo", "hello"))
-	_, err := w.readLog(w.admin, 1, 1)
-	w.must(err)
+	_, err := w.readLog(w.AdminClient, 1, 1)
+	w.Must(err)
 	running := w.gatedJob("p", "job")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("job") })
 	var left *local.Node // with a copy of the log, which two nodes have
 	var down []*local.Node
-	for _, n := range w.cluster.Nodes {
+	for _, n := range w.Nodes {
 		if left == nil && hasLogText(n, "hello") {
 			left = n
 		} else {
 			down = append(down, n)
 		}
 	}
-	w.waitUntil("the last node to know all", func() bool {
+	w.WaitUntil("the last node to know all", func() bool {
 		done, err := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: 1, Stale: true})
 		runs, err2 := w.adminFor(left).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
 		return err == nil && done.State == pb.JobState_JOB_STATE_SETTLED && done.Attempts[0].Log != nil &&
@@ -68,12 +56,12 @@ func TestLostQuorum(t *testing.T) {
 	wait := fmt.Sprintf("while ! [ -e %s/go-on ]; do sleep 0.05; done", w.shared)
 	build := w.startWeir(ci, "submit", "--pool", "p", "--", "sh", "-c", wait)
 	brief := w.startWeir(ci, "submit", "--pool", "p", "--retry-for", "10s", "--", "sh", "-c", wait)
-	log := w.startWeir(w.adminAt, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
-	events := w.startWeir(w.adminAt, "events", "-f", "--from", "1")
-	w.waitUntil("all to be followed", func() bool {
-		return events.out.has("job-started") && build.out.has("Building on w1") && brief.out.has("Building on w1") && log.out.has("Building on w1")
+	log := w.startWeir(w.AdminFile, "logs", "-f", "--retry-for", "10s", fmt.Sprint(running))
+	events := w.startWeir(w.AdminFile, "events", "-f", "--from", "1")
+	w.WaitUntil("all to be followed", func() bool {
+		return events.out.Contains("job-started") && build.out.Contains("Building on w1") && brief.out.Contains("Building on w1") && log.out.Contains("Building on w1")
 	})
-	w.ok(w.adminAt, "raft", "may-stop", down[0].Name, "--wait", "1m")
+	w.ok(w.AdminFile, "raft", "may-stop", down[0].Name, "--wait", "1m")
 	for _, n := range down {
 		w.killNode(n)
 	}
@@ -81,36 +69,36 @@ func TestLostQuorum(t *testing.T) {
 	w.checkFollowersReportLostQuorum(left, []*command{build, events}, brief, log)
 	events.signal(syscall.SIGINT)
 	events.wait()
-	w.checkSaysWhyInTime(left, w.adminAt, "logs", "-f", fmt.Sprint(running))
+	w.checkSaysWhyInTime(left, w.AdminFile, "logs", "-f", fmt.Sprint(running))
 	w.checkEveryCommandAnswers(left, ci, id, fmt.Sprint(running))
 	w.checkStaleReads(ci, id)
 	w.checkSubmitSurvivesOutage(ci, left, down[0])
 	w.checkNoSecondNodeMayStop(left, down[1])
-	w.restartNode(down[1])
+	w.RestartNode(down[1])
 	w.touch("job-1")
 	w.waitForJob(running)
 	w.touch("go-on")
-	if a := build.wait(); a.code != 0 || strings.Count(a.err, "The nodes say") != 1 || !strings.Contains(a.err, "answers again") {
-		t.Errorf("a followed build that rode it out: exit code %d: %s", a.code, a.err)
+	if a := build.wait(); a.Code != 0 || strings.Count(a.Err, "The nodes say") != 1 || !strings.Contains(a.Err, "answers again") {
+		t.Errorf("a followed build that rode it out: exit code %d: %s", a.Code, a.Err)
 	}
 }
 
 // checkNoSecondNodeMayStop checks that three commands agree that no second node may be stopped.
 func (w *world) checkNoSecondNodeMayStop(up, down *local.Node) {
 	w.t.Helper()
-	w.waitUntil("weir raft may-stop to refuse", func() bool {
-		r := w.weir(w.adminAt, "raft", "may-stop", up.Name, "--json")
-		return r.code == 4 && json.Valid([]byte(r.out)) && strings.Contains(r.out, down.Name+" does not answer")
+	w.WaitUntil("weir raft may-stop to refuse", func() bool {
+		r := w.weir(w.AdminFile, "raft", "may-stop", up.Name, "--json")
+		return r.Code == 4 && json.Valid([]byte(r.Out)) && strings.Contains(r.Out, down.Name+" does not answer")
 	})
-	w.waitUntil("weir status to agree", func() bool {
-		out := w.weir(w.adminAt, "status").out
+	w.WaitUntil("weir status to agree", func() bool {
+		out := w.weir(w.AdminFile, "status").Out
 		return strings.Contains(out, "Do not stop") && strings.Contains(out, "one at a time: "+down.Name+".")
 	})
-	w.waitUntil("weir raft list to agree", func() bool {
-		out := w.weir(w.adminAt, "raft", "list").out
+	w.WaitUntil("weir raft list to agree", func() bool {
+		out := w.weir(w.AdminFile, "raft", "list").Out
 		return strings.Count(out, " no\n") == 2 && strings.Count(out, " yes\n") == 1
 	})
-	w.checkRefused(w.weir(w.adminAt, "raft", "may-stop", "n9"), 2, "no node")
+	w.checkRefused(w.weir(w.AdminFile, "raft", "may-stop", "n9"), 2, "no node")
 }
 
 // hasLogText reports whether a node's logs contain a text.
@@ -125,8 +113,8 @@ func hasLogText(n *local.Node, text string) bool {
 // waitForLostQuorumMessage waits until a command has said what each node says.
 func (w *world) waitForLostQuorumMessage(left *local.Node, c *command) {
 	w.t.Helper()
-	w.waitUntil("weir "+c.cmd.Args[1]+" to say what each node says", func() bool {
-		return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.has(part) })
+	w.WaitUntil("weir "+c.cmd.Args[1]+" to say what each node says", func() bool {
+		return !slices.ContainsFunc(w.lostQuorumMessage(left), func(part string) bool { return !c.err.Contains(part) })
 	})
 }
 
@@ -135,7 +123,7 @@ func (w *world) checkSaysWhyInTime(left *local.Node, capFile string, args ...str
 	w.t.Helper()
 	c := w.startWeir(capFile, args...)
 	w.waitForLostQuorumMessage(left, c)
-	w.checkTimeIfTimed("the message of weir "+strings.Join(args, " "), time.Since(c.begun), answerWithin)
+	testenv.CheckTimeIfTimed(w.t, "the message of weir "+strings.Join(args, " "), time.Since(c.begun), answerWithin)
 	c.signal(syscall.SIGKILL)
 	c.wait()
 }
@@ -148,11 +136,11 @@ func (w *world) checkFollowersReportLostQuorum(left *local.Node, waiting []*comm
 		w.waitForLostQuorumMessage(left, c)
 	}
 	for _, c := range brief {
-		if a := c.wait(); a.code != 3 {
-			w.t.Errorf("weir %s ended with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), a.code, a.err)
+		if a := c.wait(); a.Code != 3 {
+			w.t.Errorf("weir %s ended with exit code %d: %s", strings.Join(c.cmd.Args[1:], " "), a.Code, a.Err)
 		}
 	}
-	if !brief[0].err.has("keeps running; `weir logs -f") {
+	if !brief[0].err.Contains("keeps running; `weir logs -f") {
 		w.t.Errorf("weir submit does not say what becomes of the build: %s", brief[0].err)
 	}
 	for _, c := range waiting {
@@ -169,13 +157,13 @@ func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running strin
 	check := func(capFile string, args ...string) func() error {
 		return func() error {
 			a, what := w.startWeir(capFile, args...).wait(), strings.Join(args, " ")
-			w.checkTimeIfTimed("weir "+what, a.took, answerWithin)
-			if a.code != 3 {
-				w.t.Errorf("weir %s: exit code %d: %s", what, a.code, a.err)
+			testenv.CheckTimeIfTimed(w.t, "weir "+what, a.took, answerWithin)
+			if a.Code != 3 {
+				w.t.Errorf("weir %s: exit code %d: %s", what, a.Code, a.Err)
 			}
 			for _, part := range w.lostQuorumMessage(left) {
-				if !strings.Contains(a.err, part) {
-					w.t.Errorf("weir %s does not say %q: %s", what, part, a.err)
+				if !strings.Contains(a.Err, part) {
+					w.t.Errorf("weir %s does not say %q: %s", what, part, a.Err)
 				}
 			}
 			return nil
@@ -199,16 +187,16 @@ func (w *world) checkEveryCommandAnswers(left *local.Node, ci, id, running strin
 		{"pool", "pause", "p"}, {"client", "set-rate", "ci", "2"}, {"raft", "add", "n9", "127.0.0.1:9", "--name", "n9"},
 		{"job", "rerun", id}, {"audit"}, {"audit", "-f"},
 	} {
-		group.Go(check(w.adminAt, args...))
+		group.Go(check(w.AdminFile, args...))
 	}
-	w.must(group.Wait())
+	w.Must(group.Wait())
 }
 
 // lostQuorumMessage returns the parts of the error expected when one node is left: which nodes were asked, what each
 // said, and what to do.
 func (w *world) lostQuorumMessage(left *local.Node) []string {
 	parts := []string{"node " + left.Name + " is ", "connection refused", "A majority of the nodes must run", "--stale"}
-	for _, n := range w.cluster.Nodes {
+	for _, n := range w.Nodes {
 		parts = append(parts, n.Address)
 	}
 	return parts
@@ -225,16 +213,16 @@ func (w *world) checkStaleReads(ci, id string) {
 	for args, want := range map[string]string{
 		"pool list": "p", "pool show p": "0 of 1", "worker list": "w1", "client list": "ci", "cap list": "admin", "raft list": "voter",
 	} {
-		if out := w.ok(w.adminAt, append(strings.Fields(args), "--stale")...); !strings.Contains(out, want) {
+		if out := w.ok(w.AdminFile, append(strings.Fields(args), "--stale")...); !strings.Contains(out, want) {
 			w.t.Errorf("weir %s --stale: %s", args, out)
 		}
 	}
-	if r := w.weir(w.adminAt, "status"); r.code != 3 || strings.Count(r.out, "connect") < 2 ||
-		strings.Contains(r.out, "weir raft") || strings.Contains(r.out, "(ok)") || !strings.Contains(r.out, "weir server recover") {
-		w.t.Errorf("weir status: exit code %d, %s", r.code, r.out)
+	if r := w.weir(w.AdminFile, "status"); r.Code != 3 || strings.Count(r.Out, "connect") < 2 ||
+		strings.Contains(r.Out, "weir raft") || strings.Contains(r.Out, "(ok)") || !strings.Contains(r.Out, "weir server recover") {
+		w.t.Errorf("weir status: exit code %d, %s", r.Code, r.Out)
 	}
-	if r := w.weir(w.adminAt, "raft", "may-stop", "n1"); r.code != 3 || !strings.Contains(r.out, "no quorum") {
-		w.t.Errorf("weir raft may-stop: exit code %d, %s%s", r.code, r.out, r.err)
+	if r := w.weir(w.AdminFile, "raft", "may-stop", "n1"); r.Code != 3 || !strings.Contains(r.Out, "no quorum") {
+		w.t.Errorf("weir raft may-stop: exit code %d, %s%s", r.Code, r.Out, r.Err)
 	}
 	for _, args := range [][]string{{"logs", id}, {"logs", "-f", id}} {
 		if out := w.ok(ci, args...); !strings.Contains(out, "hello\n") {
@@ -252,7 +240,7 @@ func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 	first, second := w.startWeir(ci, args...), w.startWeir(ci, args...)
 	w.waitForLostQuorumMessage(left, first)
 	w.waitForLostQuorumMessage(left, second)
-	w.restartNode(back)
+	w.RestartNode(back)
 	var jobs []string
 	repeats := 0
 	for _, a := range []answer{first.wait(), second.wait(), w.weir(ci, args...)} {
@@ -260,8 +248,8 @@ func (w *world) checkSubmitSurvivesOutage(ci string, left, back *local.Node) {
 			Job    string
 			Repeat bool
 		}
-		if err := json.Unmarshal([]byte(a.out), &reply); err != nil || a.code != 0 {
-			w.t.Fatalf("a submit that rode it out: exit code %d, %v: %s%s", a.code, err, a.out, a.err)
+		if err := json.Unmarshal([]byte(a.Out), &reply); err != nil || a.Code != 0 {
+			w.t.Fatalf("a submit that rode it out: exit code %d, %v: %s%s", a.Code, err, a.Out, a.Err)
 		}
 		jobs = append(jobs, reply.Job)
 		if reply.Repeat {

@@ -35,26 +35,26 @@ func loseMajority(t *testing.T, nodes int) {
 	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	w.createClient("tests")
 	w.worker("p", "w1", capFile, 2)
-	first, kept := w.runBuild(ci, "echo", "before"), filepath.Join(w.cluster.Dir, "kept")
-	w.must(os.CopyFS(kept, os.DirFS(logsOf(w.nodeWithLog(first)))))
+	first, kept := w.runBuild(ci, "echo", "before"), w.Path("kept")
+	w.Must(os.CopyFS(kept, os.DirFS(logsOf(w.nodeWithLog(first)))))
 	running := w.gatedJob("p", "job")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("job") })
-	lost, rest := w.cluster.Nodes[:nodes/2+1], w.cluster.Nodes[nodes/2+1:]
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("job") })
+	lost, rest := w.Nodes[:nodes/2+1], w.Nodes[nodes/2+1:]
 	for _, n := range rest {
-		w.waitUntil(n.Name+" to know of it", func() bool {
+		w.WaitUntil(n.Name+" to know of it", func() bool {
 			j, err := w.adminFor(n).Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: running, Stale: true})
-			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.status(n).GetAgreedLevel() == fsm.FeatureLevel
+			return err == nil && j.State == pb.JobState_JOB_STATE_RUNNING && w.NodeStatus(n).GetAgreedLevel() == fsm.FeatureLevel
 		})
 	}
 	endLoad := w.submitUntilStopped(ci)
-	w.waitUntil("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
+	w.WaitUntil("some load", func() bool { return w.jobsOf("p")[0].Id > 50 })
 	for _, n := range lost {
 		w.killNode(n)
-		w.must(os.RemoveAll(n.DataDir()))
+		w.Must(os.RemoveAll(n.DataDir()))
 	}
 	endLoad()
 	for _, n := range rest {
-		w.must(n.Process.Stop())
+		w.Must(n.Process.Stop())
 		n.Process = nil
 	}
 
@@ -69,12 +69,12 @@ func loseMajority(t *testing.T, nodes int) {
 		w.checkRefused(w.onNode(n, "recover", "--member", names, "--yes"), 4, "run this command there first")
 	}
 	// Only the last survivor has the first build's log.
-	w.must(os.RemoveAll(logsOf(best)))
-	w.must(os.RemoveAll(logsOf(rest[len(rest)-1])))
-	w.must(os.Rename(kept, logsOf(rest[len(rest)-1])))
+	w.Must(os.RemoveAll(logsOf(best)))
+	w.Must(os.RemoveAll(logsOf(rest[len(rest)-1])))
+	w.Must(os.Rename(kept, logsOf(rest[len(rest)-1])))
 	w.checkRefused(w.onNode(best, "recover", "--member", "other", "--yes"), 2, "this is node "+best.Name)
 	w.checkSucceeded(w.onNode(best, "recover", "--member", names, "--yes"))
-	w.restartNode(best)
+	w.RestartNode(best)
 	jobs, highest := w.jobsOf("p"), uint64(0)
 	if int(jobs[0].Id) != found[best].jobs() { // ids have no gaps
 		t.Errorf("%d jobs after the recovery, but the node had %d", jobs[0].Id, found[best].jobs())
@@ -84,13 +84,13 @@ func loseMajority(t *testing.T, nodes int) {
 			highest = max(highest, a.Lease)
 		}
 	}
-	for _, n := range w.cluster.Nodes {
+	for _, n := range w.Nodes {
 		if _, survived := found[n]; survived && n != best {
 			w.checkRefused(w.onNode(n, "reset", "--yes"), 4, "waits for this node's build logs")
 			w.checkSucceeded(w.onNode(n, "recover", "--member", names, "--yes"))
 		}
 		if n != best {
-			w.restartNode(n)
+			w.RestartNode(n)
 		}
 	}
 
@@ -105,7 +105,7 @@ func loseMajority(t *testing.T, nodes int) {
 	if a := later.Attempts[0]; a.Lease <= highest {
 		t.Errorf("lease %d of a build after the recovery is not above %d", a.Lease, highest)
 	}
-	w.checkRefused(w.weir(w.adminAt, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
+	w.checkRefused(w.weir(w.AdminFile, "job", "show", fmt.Sprint(jobs[0].Id+1)), 4, "lost in a restore or recovery") // the lost nodes may have given this id
 }
 
 func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
@@ -114,17 +114,17 @@ func logsOf(n *local.Node) string { return filepath.Join(n.DataDir(), "logs") }
 func (w *world) nodeWithLog(job uint64) *local.Node {
 	w.t.Helper()
 	i := -1
-	w.waitUntil("a node with the whole log", func() bool {
+	w.WaitUntil("a node with the whole log", func() bool {
 		holders := w.job(job).Attempts[0].GetLog().GetHolders()
-		i = slices.IndexFunc(w.cluster.Nodes, func(n *local.Node) bool { return slices.Contains(holders, w.status(n).GetNodeId()) })
+		i = slices.IndexFunc(w.Nodes, func(n *local.Node) bool { return slices.Contains(holders, w.NodeStatus(n).GetNodeId()) })
 		return i >= 0
 	})
-	return w.cluster.Nodes[i]
+	return w.Nodes[i]
 }
 
 // submitUntilStopped submits one short build after the other.
 func (w *world) submitUntilStopped(capFile string) (end func()) {
-	cl := w.clientFromFile(capFile)
+	cl := w.DialFile(capFile)
 	ctx, stop := context.WithCancel(w.ctx)
 	var submits sync.WaitGroup
 	submits.Go(func() {
@@ -138,15 +138,15 @@ func (w *world) submitUntilStopped(capFile string) (end func()) {
 // runBuild runs a build to its end.
 func (w *world) runBuild(capFile string, argv ...string) uint64 {
 	w.t.Helper()
-	r, err := w.clientFromFile(capFile).Submit(w.ctx, submit("p", argv...))
-	w.must(err)
+	r, err := w.DialFile(capFile).Submit(w.ctx, submit("p", argv...))
+	w.Must(err)
 	return w.waitForJob(r.Job).Id
 }
 
 func (w *world) checkSucceeded(a answer) {
 	w.t.Helper()
-	if a.code != 0 {
-		w.t.Fatalf("exit code %d: %s%s", a.code, a.out, a.err)
+	if a.Code != 0 {
+		w.t.Fatalf("exit code %d: %s%s", a.Code, a.Out, a.Err)
 	}
 }
 
@@ -154,7 +154,7 @@ func (w *world) checkSucceeded(a answer) {
 func (w *world) onNode(n *local.Node, command string, more ...string) answer {
 	w.t.Helper()
 	args := []string{"server", command, "--data-dir", n.DataDir(), "--tls-dir", n.TLSDir()}
-	for _, other := range w.cluster.Nodes {
+	for _, other := range w.Nodes {
 		if other != n {
 			args = append(args, "--join", other.Address)
 		}
@@ -171,8 +171,8 @@ type survivor struct {
 func (w *world) inspectSurvivor(n *local.Node) (s survivor) {
 	w.t.Helper()
 	a := w.onNode(n, "recover", "-o", "json=v2")
-	if err := json.Unmarshal([]byte(a.out), &s); err != nil || a.code != 0 || s.LastIndex == 0 {
-		w.t.Fatalf("look at %s: exit code %d, %v: %s%s", n.Name, a.code, err, a.out, a.err)
+	if err := json.Unmarshal([]byte(a.Out), &s); err != nil || a.Code != 0 || s.LastIndex == 0 {
+		w.t.Fatalf("look at %s: exit code %d, %v: %s%s", n.Name, a.Code, err, a.Out, a.Err)
 	}
 	return s
 }
@@ -194,23 +194,23 @@ func TestSecondRecoveryGivesNewIDs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	n, old := w.cluster.Nodes[0], filepath.Join(w.cluster.Dir, "old")
+	n, old := w.Nodes[0], w.Path("old")
 	w.createPool("p", nil)
 	ci := w.createClient("ci")
-	w.waitUntil("the feature level", func() bool { return w.status(n).GetAgreedLevel() == fsm.FeatureLevel })
-	w.must(n.Process.Stop())
-	w.must(os.CopyFS(old, os.DirFS(n.DataDir())))
+	w.WaitUntil("the feature level", func() bool { return w.NodeStatus(n).GetAgreedLevel() == fsm.FeatureLevel })
+	w.Must(n.Process.Stop())
+	w.Must(os.CopyFS(old, os.DirFS(n.DataDir())))
 	recoverAndSubmit := func() (id uint64) {
 		w.checkSucceeded(w.onNode(n, "recover", "--member", n.Name, "--force", "--yes"))
-		w.restartNode(n)
-		reply, err := w.clientFromFile(ci).Submit(w.ctx, submit("p", "true"))
-		w.must(err)
-		w.must(n.Process.Stop())
+		w.RestartNode(n)
+		reply, err := w.DialFile(ci).Submit(w.ctx, submit("p", "true"))
+		w.Must(err)
+		w.Must(n.Process.Stop())
 		return reply.Job
 	}
 	first := recoverAndSubmit()
-	w.must(os.RemoveAll(n.DataDir()))
-	w.must(os.Rename(old, n.DataDir()))
+	w.Must(os.RemoveAll(n.DataDir()))
+	w.Must(os.Rename(old, n.DataDir()))
 	if second := recoverAndSubmit(); second <= first {
 		t.Errorf("job %d after the second recovery is not above job %d after the first", second, first)
 	}

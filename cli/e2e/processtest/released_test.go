@@ -23,6 +23,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -44,10 +45,10 @@ func TestReleasedData(t *testing.T) {
 		{"9374b162", "8e9edfb3df7ed1d2b2a951eec9693113", []string{"7 files ci queued", "6 files ci succeeded fixture", "5 linux ci queued", "4 linux ci cancelled"},
 			[]string{"ci 20 web", "nightly 2"}, "attempts=5 keep-for=87000h", true},
 	} {
-		dir := filepath.Join(w.cluster.Dir, "released-"+r.commit)
+		dir := w.Path("released-" + r.commit)
 		unpackArchive(t, "testdata/released-"+r.commit+".tar.zst", dir)
 		for store, address := range map[string]string{"bolt": "127.0.0.1:17310", "wal": "127.0.0.1:17320"} { // which its capabilities name
-			if store == "bolt" && *emulatedArch == "riscv64" {
+			if store == "bolt" && *weirtest.Arch == "riscv64" {
 				continue // it has no such log store
 			}
 			t.Run(r.commit+"-"+store, func(t *testing.T) { r.start(w.forSubtest(t), store, address, filepath.Join(dir, store)) })
@@ -68,18 +69,18 @@ type releasedData struct {
 func (r releasedData) start(w *world, store, address, dir string) {
 	at := func(name string) string { return filepath.Join(dir, name) }
 	recorded := w.renewCA(at("tls"))
-	w.must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
+	w.Must(os.RemoveAll(at("tls/n1"))) // its certificate may have expired
 	w.ok("", "tls", "cert", "create", "--dir", at("tls"), "--name", "n1", "--host", "127.0.0.1")
 	node := w.withProgram(shiftedNodeProgram(w.t)).startWeir("", "--clock-shift", time.Until(recorded.Add(time.Hour)).String(),
 		"--data-dir", at("data"), "--tls-dir", at("tls/n1"), "--listen", address, "--http-listen", "", "--bootstrap-expect", "1", "--log-store", store)
 	defer func() {
 		node.signal(syscall.SIGTERM)
 		if a := node.wait(); w.t.Failed() {
-			fmt.Fprintf(w.t.Output(), "the node said:\n%s", a.err)
+			fmt.Fprintf(w.t.Output(), "the node said:\n%s", a.Err)
 		}
 	}()
 	admin := at("admin.cap")
-	w.waitUntil("the node to lead", func() bool { return w.weir(admin, "status").code == 0 })
+	w.WaitUntil("the node to lead", func() bool { return w.weir(admin, "status").Code == 0 })
 
 	jobs := append([]string{"3 linux ci succeeded", "2 linux ci failed", "1 linux ci succeeded"}, r.laterJobs...)
 	for _, c := range []struct {
@@ -103,14 +104,14 @@ func (r releasedData) start(w *world, store, address, dir string) {
 	if _, err := os.Stat(at("backup.snapshot")); err == nil { // 0.1.0 could not save one
 		w.ok("", "snapshot", "inspect", at("backup.snapshot"))
 	}
-	if log := w.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.out))) != r.logMD5 {
-		w.t.Errorf("the log of job 1 is another one:\n%s%s", log.out, log.err)
+	if log := w.weir(admin, "logs", "1"); fmt.Sprintf("%x", md5.Sum([]byte(log.Out))) != r.logMD5 {
+		w.t.Errorf("the log of job 1 is another one:\n%s%s", log.Out, log.Err)
 	}
 
 	defer w.startReleasedWorker(at("worker.cap"), "linux", "w1", at("ws"))()
-	w.waitUntil("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
+	w.WaitUntil("the worker", func() bool { return hasLine(w.ok(admin, "worker", "list"), []string{"w1", "paused", "0/2"}) })
 	w.ok(admin, "worker", "unpause", "linux", "w1")
-	w.waitUntil("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
+	w.WaitUntil("a job that waited", func() bool { return hasLine(w.ok(admin, "jobs"), []string{"5 ", "linux", "succeeded"}) })
 	if r.hasFiles {
 		w.checkReleasedFiles(dir, store == "wal")
 	}
@@ -120,12 +121,12 @@ func (r releasedData) start(w *world, store, address, dir string) {
 func (w *world) renewCA(dir string) (made time.Time) {
 	file := filepath.Join(dir, "ca.pem")
 	ca, err := tls.LoadX509KeyPair(file, filepath.Join(dir, "ca-key.pem"))
-	w.must(err)
+	w.Must(err)
 	renewed := *ca.Leaf
 	renewed.NotBefore, renewed.NotAfter = time.Now().Add(-time.Hour), time.Now().AddDate(10, 0, 0)
 	signed, err := x509.CreateCertificate(rand.Reader, &renewed, &renewed, renewed.PublicKey, ca.PrivateKey)
-	w.must(err)
-	w.must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o644))
+	w.Must(err)
+	w.Must(os.WriteFile(file, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: signed}), 0o644))
 	return ca.Leaf.NotBefore
 }
 
@@ -136,7 +137,7 @@ func (w *world) checkReleasedFiles(dir string, loseCopy bool) {
 	admin := at("admin.cap")
 	w.ok(admin, "job", "download", "6", at("download"))
 	want, err := os.ReadFile(at("src/numbers"))
-	w.must(err)
+	w.Must(err)
 	if got, err := os.ReadFile(at("download/out/link")); !bytes.Equal(got, want) {
 		w.t.Errorf("the artifact of job 6 has %d of %d bytes: %v", len(got), len(want), err)
 	}
@@ -144,7 +145,7 @@ func (w *world) checkReleasedFiles(dir string, loseCopy bool) {
 		w.t.Errorf("the saved cache is missing:\n%s", list)
 	}
 	if loseCopy {
-		w.must(os.RemoveAll(at("ws2-work")))
+		w.Must(os.RemoveAll(at("ws2-work")))
 	}
 	defer w.startReleasedWorker(at("files.cap"), "files", "w2", at("ws2"))()
 	if log := w.ok(admin, "logs", "-f", "7"); !strings.Contains(log, "\nwarm\nsecond\n1000\n") {

@@ -20,7 +20,7 @@ func TestResetCountsOnlyCopies(t *testing.T) {
 	worker := w.worker("p", "w", capFile, 1)
 	holder := w.nodeWithLog(w.runBuild(ci, "echo", "only here"))
 	w.nodeWithLog(w.runBuild(ci, "echo", "and this"))
-	w.must(worker.Stop())
+	w.Must(worker.Stop())
 	a := w.resetOnlyHolder(holder)
 	w.checkRefused(a, 4, "the only copies of some build logs (", "--force")
 	a = w.onNode(holder, "reset", "--yes", "--force")
@@ -34,11 +34,11 @@ func TestResetCountsDisplacedLogs(t *testing.T) {
 	w := start(t, local.Config{Profile: "default"})
 	capFile, ci := w.createPool("p", nil), w.createClient("ci")
 	file := filepath.Join(t.TempDir(), "backup")
-	w.ok(w.adminAt, "snapshot", "save", file)
+	w.ok(w.AdminFile, "snapshot", "save", file)
 	worker := w.worker("p", "w", capFile, 1)
 	holder := w.nodeWithLog(w.runBuild(ci, "echo", "displaced"))
-	w.must(worker.Stop())
-	w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
+	w.Must(worker.Stop())
+	w.ok(w.AdminFile, "snapshot", "restore", file, "--yes")
 	w.checkRefused(w.resetOnlyHolder(holder), 4, "the only copies of some build logs (1, with ", "--force")
 	w.checkRefused(w.onNode(holder, "reset", "--delete", "--force", "--yes"), 0, "build logs (1, with ", "lost permanently")
 }
@@ -48,15 +48,15 @@ func TestForcedResetCountsJobs(t *testing.T) {
 	w := start(t, local.Config{Profile: "default"})
 	w.createPool("p", nil)
 	w.ok(w.createClient("ci"), "submit", "--pool", "p", "--detach", "--", "true")
-	leader, _ := w.leader()
+	leader, _ := w.FindLeader()
 	w.stopNodes()
 	w.checkRefused(w.onNode(leader, "reset", "--delete", "--force", "--yes"), 0, "may be the only copy", "this node has 1 job,", "lost permanently")
 }
 
 func (w *world) stopNodes() {
 	w.t.Helper()
-	for _, n := range w.cluster.Nodes {
-		w.must(n.Process.Stop())
+	for _, n := range w.Nodes {
+		w.Must(n.Process.Stop())
 	}
 }
 
@@ -64,15 +64,15 @@ func (w *world) stopNodes() {
 func (w *world) resetOnlyHolder(holder *local.Node) (a answer) {
 	w.t.Helper()
 	w.stopNodes()
-	for i, n := range w.cluster.Nodes {
+	for i, n := range w.Nodes {
 		if n != holder {
-			w.must(os.RemoveAll(logsOf(n)))
-			w.must(w.cluster.StartNode(i))
+			w.Must(os.RemoveAll(logsOf(n)))
+			w.Must(w.StartNode(i))
 		}
 	}
-	w.waitUntil("a leader without the holder", func() bool {
+	w.WaitUntil("a leader without the holder", func() bool {
 		a = w.onNode(holder, "reset", "--delete", "--yes")
-		return a.code == 0 || strings.Contains(a.err, "build logs")
+		return a.Code == 0 || strings.Contains(a.Err, "build logs")
 	})
 	return a
 }

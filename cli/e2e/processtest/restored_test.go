@@ -30,20 +30,20 @@ func TestRestoredClusterKeepsWorkers(t *testing.T) {
 		}
 	}
 	build(2)
-	node := w.cluster.Nodes[0]
-	backup := w.cluster.Dir + "/backup"
-	w.must(node.Process.Stop())
-	w.must(exec.Command("cp", "-a", node.DataDir(), backup).Run())
-	w.restartNode(node)
+	node := w.Nodes[0]
+	backup := w.Dir + "/backup"
+	w.Must(node.Process.Stop())
+	w.Must(exec.Command("cp", "-a", node.DataDir(), backup).Run())
+	w.RestartNode(node)
 	build(6)
 	w.gatedJob("linux", "lost")
-	w.waitUntil("a build that the backup does not know", func() bool { return w.isJobAlive("lost") })
+	w.WaitUntil("a build that the backup does not know", func() bool { return w.isJobAlive("lost") })
 
-	w.must(node.Process.Stop())
-	w.must(os.RemoveAll(node.DataDir()))
-	w.must(os.Rename(backup, node.DataDir()))
-	w.restartNode(node)
-	w.waitUntil("its end", func() bool { return !w.isJobAlive("lost") })
+	w.Must(node.Process.Stop())
+	w.Must(os.RemoveAll(node.DataDir()))
+	w.Must(os.Rename(backup, node.DataDir()))
+	w.RestartNode(node)
+	w.WaitUntil("its end", func() bool { return !w.isJobAlive("lost") })
 	build(8)
 	jobs := w.jobsOf("linux")
 	if len(jobs) != 10 {
@@ -61,7 +61,7 @@ func TestRestoredClusterKeepsWorkers(t *testing.T) {
 
 func (w *world) jobsOf(pool string) []*pb.Job {
 	w.t.Helper()
-	list, err := w.admin.Jobs().ListJobs(w.ctx, &pb.ListJobsRequest{Pool: pool})
-	w.must(err)
+	list, err := w.AdminClient.Jobs().ListJobs(w.ctx, &pb.ListJobsRequest{Pool: pool})
+	w.Must(err)
 	return list.Jobs
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
@@ -30,9 +29,9 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	value, file := v.newSecret("token")
 	size := fmt.Sprintf("%d\n", len(value)+1)
 	own := func(name string) (capFile, id string) {
-		capFile = filepath.Join(w.cluster.Dir, name+".cap")
-		w.ok(w.adminAt, "cap", "create", "worker", "--pool", "keys", "--note", name, "--keys-from", v.workerCap, "--file", capFile)
-		listed := w.ok(w.adminAt, "cap", "list")
+		capFile = w.Path(name + ".cap")
+		w.ok(w.AdminFile, "cap", "create", "worker", "--pool", "keys", "--note", name, "--keys-from", v.workerCap, "--file", capFile)
+		listed := w.ok(w.AdminFile, "cap", "list")
 		found := regexp.MustCompile(`(?m)^(\S+) .*\b` + name + `$`).FindStringSubmatch(listed)
 		if found == nil {
 			t.Fatalf("no capability of %s in\n%s", name, listed)
@@ -44,7 +43,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 	holds := func(who string, more ...string) *command {
 		c := w.startWeir(v.ci, append(append([]string{"submit", "--pool", "keys"}, more...), "--secret", "token:"+file, "--",
 			"sh", "-c", fmt.Sprintf(`while ! test -e %s/go; do sleep 0.05; done; wc -c < "$WEIR_SECRETS/token"`, w.shared))...)
-		w.waitUntil("a job on "+who, func() bool { return c.out.has("Building on " + who) })
+		w.WaitUntil("a job on "+who, func() bool { return c.out.Contains("Building on " + who) })
 		return c
 	}
 	bad := w.worker("keys", "bad", badCap, 4)
@@ -55,44 +54,44 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 		return w.startWeir(ci, "submit", "--pool", "keys", "--secret", "token:"+file, "--", "sh", "-c", `wc -c < "$WEIR_SECRETS/token"`)
 	}
 
-	w.ok(w.adminAt, "pool", "pause", "keys")
+	w.ok(w.AdminFile, "pool", "pause", "keys")
 	older := sealed(v.ci)
-	w.waitUntil("the job to be accepted", func() bool { return older.err.has("paused") })
-	w.ok(w.adminAt, "cap", "revoke", badID)
+	w.WaitUntil("the job to be accepted", func() bool { return older.err.Contains("paused") })
+	w.ok(w.AdminFile, "cap", "revoke", badID)
 	if code := w.waitForExit(bad); code != 4 || !strings.Contains(workerLog(w, "bad"), "revoked") {
 		t.Errorf("the worker whose capability is revoked: exit code %d: %s", code, workerLog(w, "bad"))
 	}
 	before := w.recipient("keys")
-	said := w.weir(w.adminAt, "pool", "rotate-key", "keys", "--worker-cap", v.workerCap)
-	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.err)
-	if said.code != 0 || key == nil {
-		t.Fatalf("exit code %d: %s", said.code, said.err)
+	said := w.weir(w.AdminFile, "pool", "rotate-key", "keys", "--worker-cap", v.workerCap)
+	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.Err)
+	if said.Code != 0 || key == nil {
+		t.Fatalf("exit code %d: %s", said.Code, said.Err)
 	}
-	fresh := filepath.Join(w.cluster.Dir, "ci-new.cap")
+	fresh := w.Path("ci-new.cap")
 	w.ok(v.ci, "cap", "derive", v.ci, "--pool-key", "keys="+key[1], "--file", fresh)
 	newer := sealed(fresh)
-	w.ok(w.adminAt, "pool", "unpause", "keys")
+	w.ok(w.AdminFile, "pool", "unpause", "keys")
 	w.checkOutputHas(older.wait(), "Building on good\n"+size)
-	w.waitUntil("the job to wait for the new key", func() bool { return newer.err.has("has key " + key[1]) })
+	w.WaitUntil("the job to wait for the new key", func() bool { return newer.err.Contains("has key " + key[1]) })
 
 	// The new keys reach the good worker only, while it runs a job.
-	both := filepath.Join(w.cluster.Dir, "good-both.cap")
+	both := w.Path("good-both.cap")
 	w.ok(goodCap, "cap", "derive", goodCap, "--keys-from", v.workerCap, "--file", both)
-	w.must(os.Rename(both, goodCap))
-	w.must(good.Signal(syscall.SIGHUP))
+	w.Must(os.Rename(both, goodCap))
+	w.Must(good.Signal(syscall.SIGHUP))
 	w.checkOutputHas(newer.wait(), "Building on good\n"+size)
 	w.touch("go")
 	for what, c := range map[string]*command{"that ran on the good worker through it all": through, "that was moved": moved} {
 		a := c.wait()
-		if want := map[bool]int{true: 1, false: 2}[c == through]; a.code != 0 || !strings.HasSuffix(a.out, size+"Job succeeded\n") || strings.Count(a.out+a.err, "Building on") > want {
-			t.Errorf("the job %s: exit code %d\n%s%s", what, a.code, a.err, a.out)
+		if want := map[bool]int{true: 1, false: 2}[c == through]; a.Code != 0 || !strings.HasSuffix(a.Out, size+"Job succeeded\n") || strings.Count(a.Out+a.Err, "Building on") > want {
+			t.Errorf("the job %s: exit code %d\n%s%s", what, a.Code, a.Err, a.Out)
 		}
 	}
 
 	// The revoked worker's keys open secrets that were sealed before the rotation, and no newer ones.
 	spec := func(recipient string) *pb.JobSpec {
 		s := submit("keys", "true").Spec
-		w.must(seal.Seal(recipient, "keys", s, map[string][]byte{"token": []byte(value)}))
+		w.Must(seal.Seal(recipient, "keys", s, map[string][]byte{"token": []byte(value)}))
 		return s
 	}
 	for who, c := range map[string]struct {
@@ -114,7 +113,7 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 		}
 	}
 	// It also cannot reconnect with anything derived from its capability.
-	derived := filepath.Join(w.cluster.Dir, "bad-again.cap")
+	derived := w.Path("bad-again.cap")
 	w.ok(badCap, "cap", "derive", badCap, "--keys-from", badCap, "--file", derived)
 	if code := w.waitForExit(w.startWorker(nil, "keys", "bad-again", derived, 4)); code != 4 {
 		t.Errorf("a revoked worker that comes again: exit code %d: %s", code, workerLog(w, "bad-again"))
@@ -124,8 +123,8 @@ func TestRevokedWorkerIsLockedOut(t *testing.T) {
 // recipient is what the pool's secrets are sealed to now.
 func (w *world) recipient(pool string) string {
 	w.t.Helper()
-	p, err := w.admin.Admin().GetPool(w.ctx, &pb.GetPoolRequest{Name: pool})
-	w.must(err)
+	p, err := w.AdminClient.Admin().GetPool(w.ctx, &pb.GetPoolRequest{Name: pool})
+	w.Must(err)
 	return p.Config.GetRecipient()
 }
 
@@ -133,10 +132,10 @@ func (w *world) recipient(pool string) string {
 func (w *world) keysIn(file string) (keys []seal.Key) {
 	w.t.Helper()
 	c, err := capability.Load(file)
-	w.must(err)
+	w.Must(err)
 	for _, text := range c.Values(capability.ParamKey) {
 		k, err := seal.ParseKey(text)
-		w.must(err)
+		w.Must(err)
 		keys = append(keys, k)
 	}
 	if len(keys) == 0 {

@@ -30,16 +30,16 @@ func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 	ci := w.createClient("ci")
 	w.worker("p", "w1", capFile, 3)
 	second := w.worker("p", "w2", capFile, 3)
-	load := w.beginLoad(w.clientFromFile(ci))
+	load := w.beginLoad(w.DialFile(ci))
 
-	leader, followers := w.leader()
+	leader, followers := w.FindLeader()
 	w.killNode(leader)
-	w.waitUntil("another leader", func() bool { n, _ := w.leader(); return n != leader })
-	w.restartNode(leader)
+	w.WaitUntil("another leader", func() bool { n, _ := w.FindLeader(); return n != leader })
+	w.RestartNode(leader)
 	for _, n := range followers {
 		w.killNode(n)
 		load.waitForBuilds(5)
-		w.restartNode(n)
+		w.RestartNode(n)
 	}
 	running := w.waitUntilBusy("w2")
 	second.Kill()
@@ -61,9 +61,9 @@ func TestJobsSurviveDeathOfEveryRole(t *testing.T) {
 // waitUntilBusy waits until a worker runs something, and says how much.
 func (w *world) waitUntilBusy(worker string) (n uint32) {
 	w.t.Helper()
-	w.waitUntil(worker+" to run builds", func() bool {
-		list, err := w.admin.Admin().ListWorkers(w.ctx, &pb.ListWorkersRequest{})
-		w.must(err)
+	w.WaitUntil(worker+" to run builds", func() bool {
+		list, err := w.AdminClient.Admin().ListWorkers(w.ctx, &pb.ListWorkersRequest{})
+		w.Must(err)
 		for _, k := range list.Workers {
 			if k.Name == worker {
 				n = k.Running
@@ -143,7 +143,7 @@ func (f follower) Log(d *pb.LogData) error {
 func (l *load) waitForBuilds(builds int) {
 	l.w.t.Helper()
 	first := l.count()
-	l.w.waitUntil("builds to go on", func() bool { return l.count() >= first+builds })
+	l.w.WaitUntil("builds to go on", func() bool { return l.count() >= first+builds })
 }
 
 func (l *load) count() int {
@@ -155,7 +155,7 @@ func (l *load) count() int {
 func (l *load) end() {
 	l.w.t.Helper()
 	close(l.stop)
-	l.w.must(l.work.Wait())
+	l.w.Must(l.work.Wait())
 }
 
 // killSubmitter kills a submitting command in the middle of its build. The build continues.
@@ -163,9 +163,9 @@ func (w *world) killSubmitter(ci string) {
 	w.t.Helper()
 	b := build{name: "orphan", lines: 100}
 	c := w.startWeir(ci, "submit", "--pool", "p", "--", "sh", "-c", b.script(w.shared))
-	w.waitUntil("the build's first lines", func() bool { return c.out.has("orphan line 50\n") })
+	w.WaitUntil("the build's first lines", func() bool { return c.out.Contains("orphan line 50\n") })
 	c.signal(syscall.SIGKILL)
-	if a := c.wait(); strings.Contains(a.out, "orphan line 100") {
+	if a := c.wait(); strings.Contains(a.Out, "orphan line 100") {
 		w.t.Fatal("the build was over before its submitter died")
 	}
 	w.touch(b.name)
@@ -186,10 +186,10 @@ func (w *world) submitWithGitServerDown(ci string) {
 	args[6] = repo.nextCommit()
 	stop()
 	c := w.startWeir(ci, args...)
-	w.waitUntil("the attempt to wait", func() bool { return c.out.has("git server " + repo.address + " is unavailable") })
+	w.WaitUntil("the attempt to wait", func() bool { return c.out.Contains("git server " + repo.address + " is unavailable") })
 	defer repo.serve()()
-	if a := c.wait(); a.code != 0 || !strings.Contains(a.out, "\nhello again\n") || strings.Contains(a.err, "worker error") {
-		w.t.Errorf("after the git server came back: exit code %d, %s%s", a.code, a.out, a.err)
+	if a := c.wait(); a.Code != 0 || !strings.Contains(a.Out, "\nhello again\n") || strings.Contains(a.Err, "worker error") {
+		w.t.Errorf("after the git server came back: exit code %d, %s%s", a.Code, a.Out, a.Err)
 	}
 	w.t.Logf("the git server was away for %v", c.took.Round(time.Millisecond))
 }

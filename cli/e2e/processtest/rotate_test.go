@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/gossipkey"
@@ -29,18 +30,18 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	t.Parallel()
 	w := start(t, local.Config{Profile: "default"})
 	dir := t.TempDir()
-	w.must(w.cluster.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
+	w.Must(w.CA.Save(filepath.Join(dir, "ca.pem"), filepath.Join(dir, "ca-key.pem")))
 	tls := func(args ...string) string {
 		return w.ok("", append([]string{"tls"}, append(args, "--dir", dir)...)...)
 	}
 	copyCA := func() {
-		for _, n := range w.cluster.Nodes {
-			w.must(mtls.CopyTrust(filepath.Join(dir, "ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
+		for _, n := range w.Nodes {
+			w.Must(mtls.CopyTrust(filepath.Join(dir, "ca.pem"), filepath.Join(n.TLSDir(), "ca.pem")))
 		}
 	}
 	ci, workerCap := w.createClient("tests"), w.createPool("p", nil)
-	stale := w.capabilityFor(ci, w.cluster.Nodes...)
-	w.must(os.Chmod(ci, 0o640))
+	stale := w.capabilityFor(ci, w.Nodes...)
+	w.Must(os.Chmod(ci, 0o640))
 	worker := w.worker("p", "w", workerCap, 2)
 	build := w.gatedJob("p", "build")
 	w.awaitAttempt(build, 1)
@@ -49,31 +50,31 @@ func TestRevokeAndRotateCA(t *testing.T) {
 		tls("cert", "create", "--name", name, "--host", "127.0.0.1")
 	}
 	stolen, forgotten := w.callsAsNode(filepath.Join(dir, "stolen")), w.callsAsNode(filepath.Join(dir, "forgotten"))
-	w.waitUntil("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
-	w.must(os.Rename(filepath.Join(dir, "stolen"), filepath.Join(t.TempDir(), "taken")))
+	w.WaitUntil("both certificates to be accepted", func() bool { return stolen() == 3 && forgotten() == 3 })
+	w.Must(os.Rename(filepath.Join(dir, "stolen"), filepath.Join(t.TempDir(), "taken")))
 	tls("cert", "create", "--name", "stolen", "--host", "127.0.0.1", "--out", filepath.Join(dir, "renewed"))
 	tls("cert", "revoke", filepath.Join(dir, "renewed", "node.pem"))
 	copyCA()
-	w.waitUntil("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
+	w.WaitUntil("only the stolen key to be shut out", func() bool { return stolen() == 0 && forgotten() == 3 })
 
 	tls("ca", "rotate")
 	w.checkRefused(w.weir("", "tls", "ca", "rotate", "--dir", dir), 2, "has begun")
 	copyCA()
-	w.refreshCapabilities(2, ci, workerCap, w.adminAt)
-	w.must(worker.Signal(syscall.SIGHUP))
-	w.admin = w.clientFromFile(w.adminAt)
-	for _, n := range w.cluster.Nodes {
+	w.refreshCapabilities(2, ci, workerCap, w.AdminFile)
+	w.Must(worker.Signal(syscall.SIGHUP))
+	w.AdminClient = w.DialFile(w.AdminFile)
+	for _, n := range w.Nodes {
 		tls("cert", "create", "--name", n.Name, "--host", "127.0.0.1", "--out", n.TLSDir())
-		w.waitUntil(n.Name+" to use its new certificate", func() bool { return w.status(n).GetCertificateExpiresMs() > w.cluster.CA.Cert.NotAfter.UnixMilli() })
+		w.WaitUntil(n.Name+" to use its new certificate", func() bool { return w.NodeStatus(n).GetCertificateExpiresMs() > w.CA.Cert.NotAfter.UnixMilli() })
 	}
 	w.checkRefused(w.weir("", "tls", "ca", "retire", "--dir", dir), 2, "forgotten/node.pem is still signed by the old CA")
-	w.must(os.RemoveAll(filepath.Join(dir, "forgotten")))
+	w.Must(os.RemoveAll(filepath.Join(dir, "forgotten")))
 	tls("ca", "retire")
 	copyCA()
-	w.waitUntil("the old CA to be shut out", func() bool { return forgotten() == 0 })
-	w.refreshCapabilities(1, ci, workerCap, w.adminAt)
+	w.WaitUntil("the old CA to be shut out", func() bool { return forgotten() == 0 })
+	w.refreshCapabilities(1, ci, workerCap, w.AdminFile)
 
-	leader, _ := w.leader()
+	leader, _ := w.FindLeader()
 	w.killNode(leader) // the worker needs a new connection
 	w.ok(ci, "submit", "--pool", "p", "--", "true")
 	w.finishInFirstAttempt(build)
@@ -83,7 +84,7 @@ func TestRevokeAndRotateCA(t *testing.T) {
 	}
 
 	lost := w.capabilityFor(ci, leader)
-	leader, _ = w.leader()
+	leader, _ = w.FindLeader()
 	w.ok("", "cap", "refresh", lost, "--node", leader.Address)
 	w.ok(lost, "jobs")
 }
@@ -92,10 +93,10 @@ func TestRevokeAndRotateCA(t *testing.T) {
 func (w *world) refreshCapabilities(cas int, files ...string) {
 	w.t.Helper()
 	for _, file := range files {
-		w.waitUntil(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
+		w.WaitUntil(fmt.Sprintf("%d CAs in %s", cas, file), func() bool {
 			w.ok("", "cap", "refresh", file)
 			c, err := capability.Load(file)
-			w.must(err)
+			w.Must(err)
 			return len(c.Pins()) == cas
 		})
 	}
@@ -105,11 +106,11 @@ func (w *world) refreshCapabilities(cas int, files ...string) {
 func (w *world) callsAsNode(dir string) (answers func() int) {
 	w.t.Helper()
 	node, err := mtls.LoadNode(mtls.Files{Cert: filepath.Join(dir, "node.pem"), Key: filepath.Join(dir, "node-key.pem"), CA: filepath.Join(dir, "ca.pem")}, hclog.NewNullLogger())
-	w.must(err)
+	w.Must(err)
 	var clients []pb.MembershipClient
-	for _, address := range w.cluster.Addresses() {
+	for _, address := range w.Addresses() {
 		conn, err := grpc.NewClient("passthrough:///"+address, grpc.WithTransportCredentials(node.Dialing()))
-		w.must(err)
+		w.Must(err)
 		w.t.Cleanup(func() { conn.Close() })
 		clients = append(clients, pb.NewMembershipClient(conn))
 	}
@@ -127,7 +128,7 @@ func (w *world) callsAsNode(dir string) (answers func() int) {
 func TestRotateGossipKey(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
-	dir := publicDir(t)
+	dir := weirtest.PublicDir(t)
 	oldFile, newFile := filepath.Join(dir, "old.key"), filepath.Join(dir, "new.key")
 	if err := gossipkey.Create(oldFile); err != nil {
 		t.Fatal(err)
@@ -143,24 +144,26 @@ func TestRotateGossipKey(t *testing.T) {
 		c.NodeFlags[name] = []string{"--gossip-listen", strings.Replace(free[0], "127.0.0.1", host, 1)}
 	}
 	w := start(t, c)
-	keys := func(args ...string) answer { return w.weir(w.adminAt, append([]string{"gossip", "keys"}, args...)...) }
+	keys := func(args ...string) answer {
+		return w.weir(w.AdminFile, append([]string{"gossip", "keys"}, args...)...)
+	}
 	allUse := func(id string) {
 		want := fmt.Sprintf("n1 %s - n2 n3 n2 %[1]s - n1 n3 n3 %[1]s - n1 n2", id)
-		w.waitUntil(want, func() bool { return strings.HasSuffix(strings.Join(strings.Fields(keys("list").out), " "), want) })
+		w.WaitUntil(want, func() bool { return strings.HasSuffix(strings.Join(strings.Fields(keys("list").Out), " "), want) })
 	}
 	idOf := func(file string) string {
 		key, err := raftnode.ReadGossipKey(file)
-		w.must(err)
+		w.Must(err)
 		return gossipkey.ID(key)
 	}
 	allUse(idOf(oldFile))
 	w.checkRefused(keys("use", "0123"), 4, "weir gossip keys add")
-	w.ok(w.adminAt, "gossip", "keys", "add", newFile)
+	w.ok(w.AdminFile, "gossip", "keys", "add", newFile)
 	w.checkRefused(keys("add", filepath.Join(dir, "third.key")), 4, "two gossip keys already")
 	w.checkRefused(keys("remove", idOf(oldFile)), 4, "uses gossip key")
-	w.ok(w.adminAt, "gossip", "keys", "use", idOf(newFile))
-	w.ok(w.adminAt, "gossip", "keys", "remove", idOf(oldFile))
-	w.killNode(w.cluster.Nodes[0])
-	w.restartNode(w.cluster.Nodes[0])
+	w.ok(w.AdminFile, "gossip", "keys", "use", idOf(newFile))
+	w.ok(w.AdminFile, "gossip", "keys", "remove", idOf(oldFile))
+	w.killNode(w.Nodes[0])
+	w.RestartNode(w.Nodes[0])
 	allUse(idOf(newFile))
 }

@@ -16,20 +16,20 @@ import (
 // and the exit codes that cause a retry.
 func testRules(w *world) {
 	few := w.createClient("few")
-	w.ok(w.adminAt, "client", "set-max-running", "few", "1")
+	w.ok(w.AdminFile, "client", "set-max-running", "few", "1")
 	w.worker("rules", "rules1", w.createPool("rules", &pb.PoolConfig{Attempts: 2, BackoffMs: 50}), 4)
 	begin := func(script string, flags ...string) uint64 {
 		w.t.Helper()
 		args := append([]string{"submit", "--pool", "rules", "--detach"}, flags...)
 		id, err := strconv.ParseUint(strings.TrimSpace(w.ok(few, append(args, "--", "sh", "-c", script)...)), 10, 64)
-		w.must(err)
+		w.Must(err)
 		return id
 	}
 	order := filepath.Join(w.shared, "order")
 	first := begin(fmt.Sprintf("while ! [ -e %s ]; do sleep 0.05; done", filepath.Join(w.shared, "gate")))
 	low := begin("echo low >>" + order)
 	high := begin("echo high >>"+order, "--priority", "9")
-	w.waitUntil("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
+	w.WaitUntil("the first build", func() bool { return w.job(first).State == pb.JobState_JOB_STATE_RUNNING })
 	for _, id := range []uint64{low, high} {
 		w.waitForExplanation(id, "client few has reached its limit of 1 running job in this pool")
 	}

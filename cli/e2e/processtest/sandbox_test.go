@@ -50,12 +50,12 @@ func TestSandboxJobs(t *testing.T) {
 	// A line of a gigabyte does no harm: the log is truncated, and the job continues.
 	a = run("dd if=/dev/zero bs=1048576 count=1024; exit 4", "--log-limit", "1MiB").wait()
 	w.checkRefused(a, 1, "failed (exit code 4)")
-	if len(a.out) > 2<<20 {
-		t.Errorf("%d bytes of a log that is limited to 1 MiB", len(a.out))
+	if len(a.Out) > 2<<20 {
+		t.Errorf("%d bytes of a log that is limited to 1 MiB", len(a.Out))
 	}
 
 	slow := run("trap 'echo tidied; exit' TERM; echo begun; while :; do sleep 0.1; done")
-	w.waitUntil("the command to run", func() bool { return slow.out.has("\nbegun\n") })
+	w.WaitUntil("the command to run", func() bool { return slow.out.Contains("\nbegun\n") })
 	slow.signal(syscall.SIGINT)
 	a = slow.wait()
 	w.checkRefused(a, 5)
@@ -65,8 +65,8 @@ func TestSandboxJobs(t *testing.T) {
 // checkOutputHas checks that a text is in the output of a command.
 func (w *world) checkOutputHas(a answer, part string) {
 	w.t.Helper()
-	if !strings.Contains(timeLine.ReplaceAllString(a.out, "$1"), part) {
-		w.t.Errorf("exit code %d, and it does not say %q:\n%s%s", a.code, part, a.err, a.out)
+	if !strings.Contains(timeLine.ReplaceAllString(a.Out, "$1"), part) {
+		w.t.Errorf("exit code %d, and it does not say %q:\n%s%s", a.Code, part, a.Err, a.Out)
 	}
 }
 

@@ -27,9 +27,9 @@ type vault struct {
 
 func newVault(w *world, pool string) *vault {
 	w.t.Helper()
-	v := &vault{world: w, private: w.t.TempDir(), workerCap: filepath.Join(w.cluster.Dir, pool+"-worker.cap"), ci: filepath.Join(w.cluster.Dir, pool+"-ci.cap")}
-	w.ok(w.adminAt, "pool", "create", pool, "--worker-cap", v.workerCap)
-	w.ok(w.adminAt, "client", "add", pool+"-ci", "--pool", pool, "--file", v.ci)
+	v := &vault{world: w, private: w.t.TempDir(), workerCap: w.Path(pool + "-worker.cap"), ci: w.Path(pool + "-ci.cap")}
+	w.ok(w.AdminFile, "pool", "create", pool, "--worker-cap", v.workerCap)
+	w.ok(w.AdminFile, "client", "add", pool+"-ci", "--pool", pool, "--file", v.ci)
 	return v
 }
 
@@ -37,7 +37,7 @@ func newVault(w *world, pool string) *vault {
 func (v *vault) newSecret(name string) (value, file string) {
 	v.t.Helper()
 	value, file = "s3cr3t-"+rand.Text(), filepath.Join(v.private, name)
-	v.must(os.WriteFile(file, []byte(value+"\n"), 0o600))
+	v.Must(os.WriteFile(file, []byte(value+"\n"), 0o600))
 	return value, file
 }
 
@@ -60,51 +60,51 @@ func TestPoolKeys(t *testing.T) {
 	keyless, _ := w.createCapability("keyless", &pb.CreateCapabilityRequest{Kind: pb.CapabilityKind_CAPABILITY_WORKER, Pools: []string{"keys"}})
 	w.worker("keys", "keyless", keyless, 4)
 	waits := tell(v.ci)
-	w.waitUntil("the job to say why it waits", func() bool { return waits.err.has("no connected worker of the pool has key ") })
+	w.WaitUntil("the job to say why it waits", func() bool { return waits.err.Contains("no connected worker of the pool has key ") })
 	left := w.worker("keys", "left-out", v.workerCap, 4) // holds the first key, for ever
 	w.checkOutputHas(waits.wait(), size)
 	_ = left
 
 	// A worker with a capability of its own, which has the pool's key.
-	own, both := filepath.Join(w.cluster.Dir, "own.cap"), filepath.Join(w.cluster.Dir, "own-keys.cap")
-	w.ok(w.adminAt, "cap", "create", "worker", "--pool", "keys", "--file", own)
+	own, both := w.Path("own.cap"), w.Path("own-keys.cap")
+	w.ok(w.AdminFile, "cap", "create", "worker", "--pool", "keys", "--file", own)
 	w.ok(own, "cap", "derive", own, "--keys-from", v.workerCap, "--file", both)
 	mine := w.worker("keys", "mine", both, 4)
 
 	before := w.startWeir(v.ci, "submit", "--pool", "keys", "--", "sh", "-c", fmt.Sprintf("while ! test -e %s/go; do sleep 0.05; done", w.shared))
-	w.waitUntil("the job that runs through it all", func() bool { return before.out.has("Building on ") })
-	held := filepath.Join(w.cluster.Dir, "rotated.cap")
+	w.WaitUntil("the job that runs through it all", func() bool { return before.out.Contains("Building on ") })
+	held := w.Path("rotated.cap")
 	text, err := os.ReadFile(v.workerCap)
-	w.must(err)
-	w.must(os.WriteFile(held, text, 0o600))
-	said := w.weir(w.adminAt, "pool", "rotate-key", "keys", "--worker-cap", held)
-	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.err)
-	if said.code != 0 || key == nil {
-		t.Fatalf("exit code %d: %s", said.code, said.err)
+	w.Must(err)
+	w.Must(os.WriteFile(held, text, 0o600))
+	said := w.weir(w.AdminFile, "pool", "rotate-key", "keys", "--worker-cap", held)
+	key := regexp.MustCompile(`encrypted to key ([0-9a-f]{32}),`).FindStringSubmatch(said.Err)
+	if said.Code != 0 || key == nil {
+		t.Fatalf("exit code %d: %s", said.Code, said.Err)
 	}
 
 	// The submit capability names the old key.
 	w.checkRefused(tell(v.ci).wait(), 2, key[1], "Either the key was rotated or a node is compromised", "weir cap derive", "Nothing was sent")
-	fresh := filepath.Join(w.cluster.Dir, "ci-new.cap")
+	fresh := w.Path("ci-new.cap")
 	w.ok(v.ci, "cap", "derive", v.ci, "--pool-key", "keys="+key[1], "--file", fresh)
 	sealed := tell(fresh)
-	w.waitUntil("the job to wait for the new key", func() bool { return sealed.err.has("has key " + key[1]) })
+	w.WaitUntil("the job to wait for the new key", func() bool { return sealed.err.Contains("has key " + key[1]) })
 
 	// The new keys reach one worker.
-	newer := filepath.Join(w.cluster.Dir, "own-newer.cap")
+	newer := w.Path("own-newer.cap")
 	w.ok(own, "cap", "derive", own, "--keys-from", held, "--file", newer)
-	w.must(os.Rename(newer, both))
-	w.must(mine.Signal(syscall.SIGHUP))
+	w.Must(os.Rename(newer, both))
+	w.Must(mine.Signal(syscall.SIGHUP))
 	a := sealed.wait()
 	w.checkOutputHas(a, "Building on mine\n"+size)
 	w.touch("go")
-	if a := before.wait(); a.code != 0 || strings.Count(a.out, "Building on") != 1 {
-		t.Errorf("the job that ran through it all: exit code %d\n%s%s", a.code, a.err, a.out)
+	if a := before.wait(); a.Code != 0 || strings.Count(a.Out, "Building on") != 1 {
+		t.Errorf("the job that ran through it all: exit code %d\n%s%s", a.Code, a.Err, a.Out)
 	}
 
 	// Neither capability shows its key when it is printed by mistake.
 	c, err := capability.Load(held)
-	w.must(err)
+	w.Must(err)
 	if strings.Contains(fmt.Sprintf("%+v", c), "SECRET-KEY") || len(c.Values(capability.ParamKey)) != 2 {
 		t.Errorf("the rotated capability: %+v", c)
 	}

@@ -39,19 +39,19 @@ func testSecrets(w *world) {
 	}
 	capFile := w.createPool("secrets", nil)
 	line, err := os.ReadFile(capFile)
-	w.must(err)
+	w.Must(err)
 	own, err := capability.Load(capFile)
-	w.must(err)
-	dir := w.cluster.WorkerDir("keeper")
+	w.Must(err)
+	dir := w.WorkerDir("keeper")
 	state := filepath.Join(dir, "state")
-	w.must(os.Mkdir(dir, 0o755))
+	w.Must(os.Mkdir(dir, 0o755))
 	flags := []string{"worker", "--name", "keeper", "--pool", "secrets", "--state-dir", state, "--allow-command"}
 	w.checkRefused(w.weir(capFile, flags...), 2, "--job-user is missing")
 
 	worker := w.startWeir(strings.TrimSpace(string(line)), append(flags, "--job-user", "nobody")...)
-	w.waitUntil("the worker to be ready", func() bool { return w.workerState("secrets", "keeper") == "ready" })
+	w.WaitUntil("the worker to be ready", func() bool { return w.workerState("secrets", "keeper") == "ready" })
 	key, err := os.ReadFile(filepath.Join(state, "instance-key"))
-	w.must(err)
+	w.Must(err)
 	if len(key) < 32 || bytes.Contains(key, []byte("\n\n")) {
 		w.t.Fatalf("the worker's key has %d bytes", len(key))
 	}
@@ -59,21 +59,21 @@ func testSecrets(w *world) {
 		w.t.Errorf("the environments of processes %v hold the worker's token; the worker is %d", pids, worker.cmd.Process.Pid)
 	}
 
-	req := submit("secrets", "sh", "-c", fmt.Sprintf(secretHuntScript, state, w.cluster.Dir))
+	req := submit("secrets", "sh", "-c", fmt.Sprintf(secretHuntScript, state, w.Dir))
 	req.Client = "tests"
-	made, err := w.admin.Submit(w.ctx, req)
-	w.must(err)
+	made, err := w.AdminClient.Submit(w.ctx, req)
+	w.Must(err)
 	if j := w.waitForJob(made.Job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
 		w.t.Errorf("the build: %v", j.Outcome)
 	}
-	text, err := w.readLog(w.admin, made.Job, 1)
-	w.must(err)
+	text, err := w.readLog(w.AdminClient, made.Job, 1)
+	w.Must(err)
 	if !strings.HasPrefix(text, "Building on keeper\n65534\n") || !strings.HasSuffix(text, "\nlooked\nJob succeeded\n") ||
 		!strings.Contains(text, "Permission denied") || !strings.Contains(text, "WEIR_JOB_ID=") {
 		w.t.Fatalf("the build did not look: %s", text)
 	}
 	for what, secret := range map[string]string{
-		"the worker's token": own.Token().Reveal(), "the admin's token": w.cluster.Admin.Token().Reveal(),
+		"the worker's token": own.Token().Reveal(), "the admin's token": w.Admin.Token().Reveal(),
 		"the worker's key": string(key), "its key in hexadecimal": hex.EncodeToString(key), "its key in base64": base64.StdEncoding.EncodeToString(key),
 		"a private key": "PRIVATE KEY", "a capability": "weir://", "the variable of a capability": "WEIR_CAPABILITY",
 	} {
@@ -82,8 +82,8 @@ func testSecrets(w *world) {
 		}
 	}
 	worker.signal(syscall.SIGTERM)
-	if a := worker.wait(); a.code != 0 {
-		w.t.Errorf("the worker ended with exit code %d: %s", a.code, a.err)
+	if a := worker.wait(); a.Code != 0 {
+		w.t.Errorf("the worker ended with exit code %d: %s", a.Code, a.Err)
 	}
 }
 

@@ -23,6 +23,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
 )
 
 // secretSearch looks for values that must be nowhere in clear: in files, and in the arguments
@@ -249,8 +250,7 @@ func TestSecretSearchFindsPlantedValues(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w := &world{t: t}
-		w.waitUntil("the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
+		testenv.WaitUntil(t, "the value to be found in a process's "+what, func() bool { return len(h.takeFindings()) > 0 })
 		stdin.Close()
 		_ = c.Wait() // there is no such file
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/freeport"
 )
 
@@ -15,17 +16,17 @@ import (
 // cli/release/packages tests that command, which needs systemd.
 func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 	t.Parallel()
-	w, dir := &world{t: t}, publicDir(t)
+	w, dir := withoutCluster(t), weirtest.PublicDir(t)
 	startWeir := func(line string, more ...string) *command {
-		cmd := exec.Command(binary, append(strings.Fields(line), more...)...)
+		cmd := exec.Command(weirtest.Program(t), append(strings.Fields(line), more...)...)
 		cmd.Dir = dir
 		return w.launch(cmd, "")
 	}
 	address, err := freeport.Find("127.0.0.1")
-	w.must(err)
+	w.Must(err)
 	plan := startWeir("setup plan --finish --dir mine --profile local", address)
-	w.waitUntil("the plan's files", func() bool { return plan.out.has("apply worker.cap") || plan.hasExited() })
-	if a := startWeir("setup finish --dir mine --wait 1s").wait(); a.code != 3 || !strings.Contains(a.err, "`weir setup finish --dir mine` again") {
+	w.WaitUntil("the plan's files", func() bool { return plan.out.Contains("apply worker.cap") || plan.hasExited() })
+	if a := startWeir("setup finish --dir mine --wait 1s").wait(); a.Code != 3 || !strings.Contains(a.Err, "`weir setup finish --dir mine` again") {
 		t.Errorf("without a node: %+v", a)
 	}
 
@@ -37,25 +38,25 @@ func TestSetupPlanWaitsAndFinishes(t *testing.T) {
 	worker := startWeir("worker --connect mine/worker.cap --name w1 --allow-command --min-free 0 --metrics-listen= --one-job", flags...)
 	a := plan.wait()
 	w.checkSucceeded(a)
-	if !strings.Contains(a.err, "succeeded on worker w1") || !strings.Contains(a.out, "The cluster works") {
-		t.Errorf("it said: %s%s", a.out, a.err)
+	if !strings.Contains(a.Err, "succeeded on worker w1") || !strings.Contains(a.Out, "The cluster works") {
+		t.Errorf("it said: %s%s", a.Out, a.Err)
 	}
 	w.checkSucceeded(worker.wait())
-	if a := startWeir("logs 1 --tail 20 --timestamps --connect mine/ci.cap").wait(); !strings.Contains(a.out, "Hello from weir\n") {
+	if a := startWeir("logs 1 --tail 20 --timestamps --connect mine/ci.cap").wait(); !strings.Contains(a.Out, "Hello from weir\n") {
 		t.Errorf("the log of the test build: %+v", a)
 	}
 }
 
 func TestSetupPlanReplacesLostWorkerFile(t *testing.T) {
 	t.Parallel()
-	w, dir := &world{t: t}, t.TempDir()
+	w, dir := withoutCluster(t), t.TempDir()
 	plan := func() answer {
-		return w.launch(exec.Command(binary, "setup", "plan", "--dir", dir, "127.0.0.1"), "").wait()
+		return w.launch(exec.Command(weirtest.Program(t), "setup", "plan", "--dir", dir, "127.0.0.1"), "").wait()
 	}
 	w.checkSucceeded(plan())
-	w.must(os.Remove(dir + "/worker.cap"))
+	w.Must(os.Remove(dir + "/worker.cap"))
 	w.checkAnswer(plan(), 0, "worker.cap was missing")
-	w.must(os.Rename(dir+"/worker.cap", dir+"/admin.cap")) // now the cluster may know the old one
+	w.Must(os.Rename(dir+"/worker.cap", dir+"/admin.cap")) // now the cluster may know the old one
 	w.checkAnswer(plan(), 0, "copy /etc/weir/worker.cap back")
 	if _, err := os.Stat(dir + "/worker.cap"); err == nil {
 		t.Error("it has written a capability that the cluster will never know")

@@ -5,7 +5,6 @@ package processtest
 import (
 	"fmt"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -27,12 +26,12 @@ func TestSnapshots(t *testing.T) {
 	build := func() { w.ok(ci, "submit", "--pool", "linux", "--", "echo", "hello") }
 	build()
 	known := w.gatedJob("linux", "known")
-	w.waitUntil("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
+	w.WaitUntil("a build that the snapshot knows", func() bool { return w.isJobAlive("known") })
 
-	file := filepath.Join(w.cluster.Dir, "weir.snap")
-	_, followers := w.leader()
-	w.must(os.Symlink(file, file+".link")) // the snapshot goes to its target
-	w.ok(w.capabilityFor(w.adminAt, followers[0]), "snapshot", "save", file+".link")
+	file := w.Path("weir.snap")
+	_, followers := w.FindLeader()
+	w.Must(os.Symlink(file, file+".link")) // the snapshot goes to its target
+	w.ok(w.capabilityFor(w.AdminFile, followers[0]), "snapshot", "save", file+".link")
 	if out := w.ok("", "snapshot", "inspect", file); !strings.Contains(out, "1 running, 1 finished") {
 		t.Errorf("the snapshot has\n%s", out)
 	}
@@ -40,30 +39,30 @@ func TestSnapshots(t *testing.T) {
 	build()
 	lost := w.gatedJob("linux", "lost")
 	late := w.createClient("late")
-	w.waitUntil("a build that the snapshot does not know", func() bool { return w.isJobAlive("lost") })
-	w.ok(w.capabilityFor(w.adminAt, followers[1]), "snapshot", "restore", file, "--yes")
-	w.waitUntil("its end", func() bool { return !w.isJobAlive("lost") })
+	w.WaitUntil("a build that the snapshot does not know", func() bool { return w.isJobAlive("lost") })
+	w.ok(w.capabilityFor(w.AdminFile, followers[1]), "snapshot", "restore", file, "--yes")
+	w.WaitUntil("its end", func() bool { return !w.isJobAlive("lost") })
 	w.waitForRetryAfterRestore(known, 2)
-	w.checkRefused(w.weir(w.adminAt, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
+	w.checkRefused(w.weir(w.AdminFile, "job", "show", fmt.Sprint(lost)), 4, "has been removed")
 	w.checkRefused(w.weir(late, "jobs"), 4, "does not know the capability")
 	build()
 	if log := w.ok(ci, "logs", "1"); !strings.Contains(log, "hello") {
 		t.Errorf("the log of a build before the snapshot is %q", log)
 	}
 
-	w.ok(w.adminAt, "snapshot", "save", file)
+	w.ok(w.AdminFile, "snapshot", "save", file)
 	build()
 	lost = w.jobsOf("linux")[0].Id
-	for _, n := range w.cluster.Nodes {
-		w.must(n.Process.Stop())
-		w.must(os.RemoveAll(n.DataDir()))
+	for _, n := range w.Nodes {
+		w.Must(n.Process.Stop())
+		w.Must(os.RemoveAll(n.DataDir()))
 	}
-	for i := range w.cluster.Nodes {
-		w.must(w.cluster.StartNode(i))
+	for i := range w.Nodes {
+		w.Must(w.StartNode(i))
 	}
-	node := w.cluster.Nodes[0]
+	node := w.Nodes[0]
 	asNode := []string{"snapshot", "restore", file, "--yes", "--tls-dir", node.TLSDir(), "--node", node.Address}
-	starting := func(a answer) bool { return a.code == 3 }
+	starting := func(a answer) bool { return a.Code == 3 }
 	w.checkRefused(w.repeatWhile("", asNode, starting), 4, "the snapshot is of cluster", "--other-cluster")
 	w.ok("", append(asNode, "--other-cluster")...)
 	w.waitForRetryAfterRestore(known, 3)
@@ -88,19 +87,19 @@ func TestRestoreDoesNotJoinTwoLogs(t *testing.T) {
 	testenv.Slow(t, "runs whole clusters as processes")
 	t.Parallel()
 	w := start(t, local.Config{Nodes: 1})
-	capFile, ci, file := w.createPool("p", nil), w.clientFromFile(w.createClient("ci")), filepath.Join(w.cluster.Dir, "weir.snap")
+	capFile, ci, file := w.createPool("p", nil), w.DialFile(w.createClient("ci")), w.Path("weir.snap")
 	job, err := ci.Submit(w.ctx, submit("p", "sh", "-c", "while echo pid $$; do sleep 0.05; done"))
-	w.must(err)
-	w.ok(w.adminAt, "snapshot", "save", file)
+	w.Must(err)
+	w.ok(w.AdminFile, "snapshot", "save", file)
 	w.worker("p", "w", capFile, 2)
 
 	var log, first, why string
-	w.must(ci.Tail(w.ctx, &pb.ReadLogRequest{Job: job.Job, Attempt: 1, Follow: true}, func(d *pb.LogData) error {
+	w.Must(ci.Tail(w.ctx, &pb.ReadLogRequest{Job: job.Job, Attempt: 1, Follow: true}, func(d *pb.LogData) error {
 		log, why = log+string(d.Data), d.IncompleteWhy
 		for _, line := range regexp.MustCompile(`pid \d+\n`).FindAllString(log, -1) {
 			if first == "" {
 				first = line
-				w.ok(w.adminAt, "snapshot", "restore", file, "--yes")
+				w.ok(w.AdminFile, "snapshot", "restore", file, "--yes")
 			}
 			if line != first {
 				return fmt.Errorf("one log has the output of two builds: %q", log)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/enginetest"
 )
@@ -21,20 +22,20 @@ func TestTeamsFlag(t *testing.T) {
 	testenv.Need(t, "busybox", "busybox-static")
 	t.Parallel()
 	w := start(t, local.Config{Profile: steady})
-	workerCap, ann, bob := w.createPool("linux", nil), w.createClient("ann"), filepath.Join(w.cluster.Dir, "bob.cap")
+	workerCap, ann, bob := w.createPool("linux", nil), w.createClient("ann"), w.Path("bob.cap")
 	plain := w.worker("linux", "plain", workerCap, 1)
-	w.checkAnswer(w.weir(w.adminAt, "worker", "show", "linux", "plain"), 0, "not kept apart: isolate is off; jobs can use the host's network")
-	w.ok(w.adminAt, "client", "add", "elsewhere", "--no-cap")
-	if said := w.ok(w.adminAt, "status"); strings.Contains(said, "--teams") {
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "show", "linux", "plain"), 0, "not kept apart: isolate is off; jobs can use the host's network")
+	w.ok(w.AdminFile, "client", "add", "elsewhere", "--no-cap")
+	if said := w.ok(w.AdminFile, "status"); strings.Contains(said, "--teams") {
 		t.Errorf("a pool with one client needs no advice:\n%s", said)
 	}
-	w.checkAnswer(w.weir(w.adminAt, "client", "add", "bob", "--file", bob), 0, "Pool linux has 2 clients", "--teams")
-	w.checkAnswer(w.weir(w.adminAt, "status"), 0, "1 worker does not keep them apart")
-	w.must(plain.Stop())
+	w.checkAnswer(w.weir(w.AdminFile, "client", "add", "bob", "--file", bob), 0, "Pool linux has 2 clients", "--teams")
+	w.checkAnswer(w.weir(w.AdminFile, "status"), 0, "1 worker does not keep them apart")
+	w.Must(plain.Stop())
 
 	pod := w.startWorker([]string{"setpriv", "--bounding-set", "-sys_admin"}, "linux", "pod", workerCap, 1, "--isolate")
 	w.awaitOutput("worker show linux pod", "not kept apart: jobs have no namespaces here")
-	w.must(pod.Stop())
+	w.Must(pod.Stop())
 
 	teams := []string{"--teams", "--job-uids", "71930-71931"}
 	for flags, says := range map[string]string{
@@ -47,18 +48,18 @@ func TestTeamsFlag(t *testing.T) {
 		"--custom say=/bin/none":  "install the program",
 		"--git-credentials /none": "name those that may with --git-credentials-for",
 	} {
-		args := append([]string{"worker", "--connect", workerCap, "--state-dir", publicDir(t) + "/w", "--metrics-listen=", "--allow-command", "--job-user", "nobody"}, teams...)
-		w.checkAnswer(w.launch(exec.Command(binary, append(args, strings.Fields(flags)...)...), "").wait(), 2, says)
+		args := append([]string{"worker", "--connect", workerCap, "--state-dir", weirtest.PublicDir(t) + "/w", "--metrics-listen=", "--allow-command", "--job-user", "nobody"}, teams...)
+		w.checkAnswer(w.launch(exec.Command(w.program, append(args, strings.Fields(flags)...)...), "").wait(), 2, says)
 	}
 
 	w.worker("linux", "apart", workerCap, 2, teams...)
-	w.checkAnswer(w.weir(w.adminAt, "worker", "show", "linux", "apart"), 0, "  kept apart\n")
-	if said := w.ok(w.adminAt, "status"); strings.Contains(said, "--teams") {
+	w.checkAnswer(w.weir(w.AdminFile, "worker", "show", "linux", "apart"), 0, "  kept apart\n")
+	if said := w.ok(w.AdminFile, "status"); strings.Contains(said, "--teams") {
 		t.Errorf("all connected workers keep clients apart:\n%s", said)
 	}
 	const fetch = "busybox wget -qO- http://127.0.0.1:23456/file"
 	server := w.startWeir(ann, "submit", "--pool", "linux", "--", "sh", "-c", "echo of-$USER >file; busybox httpd -p 127.0.0.1:23456; "+fetch+"; sleep 1000")
-	w.waitUntil("the first client's server", func() bool { return server.out.has("of-weir-job") })
+	w.WaitUntil("the first client's server", func() bool { return server.out.Contains("of-weir-job") })
 	w.checkAnswer(w.weir(bob, "submit", "--pool", "linux", "--", "sh", "-c", fetch), 1, "Connection refused")
 	w.ok(ann, "job", "cancel", "1")
 }
@@ -72,8 +73,8 @@ func TestWorkerLoginsAreOnlyForNamedClients(t *testing.T) {
 	workerCap, ann, bob := w.createPool("linux", nil), w.createClient("ann"), w.createClient("bob")
 	image, dir := enginetest.ServePrivate(t), t.TempDir()
 	config, spec := filepath.Join(dir, "config.json"), filepath.Join(dir, "spec")
-	w.must(os.WriteFile(config, enginetest.DockerConfig(image, enginetest.Ann, enginetest.AnnPassword), 0o600))
-	w.must(os.WriteFile(spec, []byte("((from "+image+"))"), 0o600))
+	w.Must(os.WriteFile(config, enginetest.DockerConfig(image, enginetest.Ann, enginetest.AnnPassword), 0o600))
+	w.Must(os.WriteFile(spec, []byte("((from "+image+"))"), 0o600))
 	check := func(who string, code int, says ...string) {
 		t.Helper()
 		w.checkAnswer(w.weir(who, "submit", "--pool", "linux", "--image", image, "--", "true"), code, says...)
@@ -82,7 +83,7 @@ func TestWorkerLoginsAreOnlyForNamedClients(t *testing.T) {
 	loggedIn, flags := []string{"env", "DOCKER_CONFIG=" + dir}, []string{"--allow-sandbox", "--allow-obuilder", "--obuilder-min-free", "0"}
 	forAll := w.startWorker(loggedIn, "linux", "w1", workerCap, 1, flags...)
 	check(bob, 0)
-	w.must(forAll.Stop())
+	w.Must(forAll.Stop())
 
 	w.startWorker(loggedIn, "linux", "w1", workerCap, 1, append(flags, "--registry-logins-for", "ann")...)
 	check(bob, 1, "registry-logins-for") // although the image is stored

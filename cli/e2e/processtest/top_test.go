@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
 // openTerminal makes a terminal of 80 columns and 24 lines. What is written to screen
@@ -37,14 +39,14 @@ func openTerminal() (screen, tty *os.File, err error) {
 // until q is pressed.
 func testTop(w *world, _ string) {
 	screen, tty, err := openTerminal()
-	w.must(err)
+	w.Must(err)
 	defer screen.Close()
-	cmd := exec.Command(binary, "top", "--interval", "100ms")
-	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.adminAt, "TERM=xterm-256color")
+	cmd := exec.Command(w.program, "top", "--interval", "100ms")
+	cmd.Env = append(os.Environ(), "WEIR_CAPABILITY="+w.AdminFile, "TERM=xterm-256color")
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = tty, tty, tty
-	w.must(cmd.Start())
-	w.must(tty.Close())
-	shown, over, ended := &text{}, make(chan struct{}), make(chan error, 1)
+	w.Must(cmd.Start())
+	w.Must(tty.Close())
+	shown, over, ended := &weirtest.Buffer{}, make(chan struct{}), make(chan error, 1)
 	go func() { // ends with the command, which has the terminal's other end
 		defer close(over)
 		_, _ = io.Copy(shown, screen) // that end is an error here
@@ -52,18 +54,18 @@ func testTop(w *world, _ string) {
 	go func() { ended <- cmd.Wait() }()
 	defer func() { _ = cmd.Process.Kill(); <-over }()
 
-	w.waitUntil("the cluster to be shown", func() bool { return shown.has("WAITING") && shown.has("a-worker") })
+	w.WaitUntil("the cluster to be shown", func() bool { return shown.Contains("WAITING") && shown.Contains("a-worker") })
 	if !strings.Contains(shown.String(), "\x1b[?1049h") {
 		w.t.Errorf("it writes over what was on the screen: %q", shown)
 	}
-	id := strings.TrimSpace(w.ok(w.adminAt, "submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--detach", "--", "true"))
-	w.waitUntil("the new job to be shown", func() bool { return shown.has("no connected worker") })
-	w.ok(w.adminAt, "job", "cancel", id)
+	id := strings.TrimSpace(w.ok(w.AdminFile, "submit", "--client", "tests", "--pool", longPool, "--label", "no=where", "--detach", "--", "true"))
+	w.WaitUntil("the new job to be shown", func() bool { return shown.Contains("no connected worker") })
+	w.ok(w.AdminFile, "job", "cancel", id)
 	_, err = screen.WriteString("q")
-	w.must(err)
+	w.Must(err)
 	select {
 	case err := <-ended:
-		w.must(err)
+		w.Must(err)
 	case <-time.After(testTimeout):
 		w.t.Fatalf("it goes on after q; on the screen: %q", shown)
 	}

@@ -4,7 +4,6 @@ package processtest
 
 import (
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 
@@ -15,11 +14,11 @@ import (
 // the leader dies. A failed canary stops the rollout. A worker without an update command is never asked.
 func testUpdate(w *world) {
 	capFile := w.createPool("update", nil)
-	updates := filepath.Join(w.cluster.Dir, "updates")
-	script := filepath.Join(w.cluster.Dir, "update-worker")
+	updates := w.Path("updates")
+	script := w.Path("update-worker")
 	install := func(body string) {
-		w.must(os.WriteFile(script+".new", []byte("#!/bin/sh\n"+body), 0o755))
-		w.must(os.Rename(script+".new", script))
+		w.Must(os.WriteFile(script+".new", []byte("#!/bin/sh\n"+body), 0o755))
+		w.Must(os.Rename(script+".new", script))
 	}
 	install("echo $PPID \"$*\" >>" + updates + "\nenv | grep -c '^WEIR_C' >>" + updates + "\ntrue\n")
 	var pids []string
@@ -30,22 +29,22 @@ func testUpdate(w *world) {
 	job := w.gatedJob("update", "job")
 	busy := w.awaitAttempt(job, 1).Worker
 
-	c := w.startWeir(w.adminAt, "worker", "update", "update", "--parallel", "1")
-	w.waitUntil("the wait for the build", func() bool { return c.err.has(busy + " is waiting for 1 job\n") })
-	leader, _ := w.leader()
+	c := w.startWeir(w.AdminFile, "worker", "update", "update", "--parallel", "1")
+	w.WaitUntil("the wait for the build", func() bool { return c.err.Contains(busy + " is waiting for 1 job\n") })
+	leader, _ := w.FindLeader()
 	w.killNode(leader)
-	w.waitUntil("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
-	w.restartNode(leader)
+	w.WaitUntil("the worker to be back", func() bool { return w.workerState("update", busy) == "draining" })
+	w.RestartNode(leader)
 	w.touch("job-1")
-	if a := c.wait(); a.code != 0 || !strings.Contains(a.err, "updated 3 of 3 workers in pool update") ||
-		strings.Count(a.err, "is back, with the same release") != 3 {
-		w.t.Errorf("update: exit code %d, %s", a.code, a.err)
+	if a := c.wait(); a.Code != 0 || !strings.Contains(a.Err, "updated 3 of 3 workers in pool update") ||
+		strings.Count(a.Err, "is back, with the same release") != 3 {
+		w.t.Errorf("update: exit code %d, %s", a.Code, a.Err)
 	}
 	if j := w.waitForJob(job); j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED || len(j.Attempts) != 1 {
 		w.t.Errorf("the job that ran: %v", j)
 	}
 	text, err := os.ReadFile(updates)
-	w.must(err)
+	w.Must(err)
 	for _, pid := range pids {
 		if strings.Count(string(text), pid+" \n0\n") != 1 {
 			w.t.Errorf("process %s did not update once, without arguments and capability: %q", pid, text)
@@ -53,17 +52,17 @@ func testUpdate(w *world) {
 	}
 
 	install("echo one; echo no such release >&2; exit 3\n")
-	a := w.weir(w.adminAt, "worker", "update", "update", "u2", "u3")
+	a := w.weir(w.AdminFile, "worker", "update", "update", "u2", "u3")
 	w.checkRefused(a, 7, "is back as it was: the update failed", "exit status 3: no such release", "1 other worker was not updated")
-	if a.err != "" && strings.Contains(a.err, "u3 ") {
-		w.t.Errorf("the other was begun: %s", a.err)
+	if a.Err != "" && strings.Contains(a.Err, "u3 ") {
+		w.t.Errorf("the other was begun: %s", a.Err)
 	}
 	install("exit 0\n")
-	w.ok(w.adminAt, "worker", "update", "update", "u2")
-	if k, err := w.findWorker("update", "u2"); err != nil || k.UpdateError != "" {
+	w.ok(w.AdminFile, "worker", "update", "update", "u2")
+	if k, err := w.FindWorker("update", "u2"); err != nil || k.UpdateError != "" {
 		w.t.Errorf("after a good update: %v, %v", k, err)
 	}
 	w.worker("update", "u4", capFile, 1)
-	w.checkRefused(w.weir(w.adminAt, "worker", "update", "update"), 4, "u4 of pool update has no update command", "--update-command")
-	w.checkRefused(w.weir(w.adminAt, "worker", "update", "update", "u9"), 4, `no worker "u9"`)
+	w.checkRefused(w.weir(w.AdminFile, "worker", "update", "update"), 4, "u4 of pool update has no update command", "--update-command")
+	w.checkRefused(w.weir(w.AdminFile, "worker", "update", "update", "u9"), 4, `no worker "u9"`)
 }

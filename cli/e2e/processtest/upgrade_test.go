@@ -5,7 +5,6 @@ package processtest
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/fsm"
 	"github.com/weirbuild/weir/internal/testenv"
 )
@@ -47,7 +47,7 @@ func TestUpgrade(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			released := releasedProgram(t, c.version)
+			released := weirtest.ReleasedProgram(t, c.version)
 			w := start(t, local.Config{Binary: released, LogStore: c.store, Profile: "default", Flags: []string{"--snapshot-entries", "16"}})
 			u := &upgrade{world: w, old: w.withProgram(released), released: released, level: c.level, capFile: w.createPool("p", nil), stop: make(chan struct{})}
 			u.ci = w.createClient("ci")
@@ -55,11 +55,11 @@ func TestUpgrade(t *testing.T) {
 			for _, name := range []string{"w1", "w2"} {
 				u.running[name] = w.worker("p", name, u.capFile, 3, "--label", "worker="+name)
 			}
-			w.cluster.Binary = binary
+			w.Binary = weirtest.Program(t)
 			load := u.startClients()
 			c.roll(u)
 			close(u.stop)
-			w.must(load.Wait())
+			w.Must(load.Wait())
 			if extra := w.ledger.verify(); extra > 0 {
 				t.Errorf("%d builds were started again", extra)
 			}
@@ -72,43 +72,26 @@ func TestUpgrade(t *testing.T) {
 func TestUploadsBesideReleasedWorker(t *testing.T) {
 	testenv.Slow(t, "runs a cluster as processes")
 	t.Parallel()
-	released, w := releasedProgram(t, "0.3.0"), start(t, local.Config{Nodes: 1})
+	released, w := weirtest.ReleasedProgram(t, "0.3.0"), start(t, local.Config{Nodes: 1})
 	capFile, ci, tree := w.createPool("p", nil), w.createClient("ci"), w.makeTree("echo first >a; touch b")
 	w.worker("p", "new", capFile, 1)
 	submit := []string{"submit", "--pool", "p", "--upload", tree, "--label", "worker=old"}
 	w.ok(ci, "submit", "--pool", "p", "--upload", tree, "--", "true")
-	w.must(os.WriteFile(tree+"/a", []byte("second\n"), 0o644))
+	w.Must(os.WriteFile(tree+"/a", []byte("second\n"), 0o644))
 	layered := w.startWeir(ci, append(submit, "--", "cat", "a")...).job()
 
-	w.cluster.Binary = released
+	w.Binary = released
 	old := w.worker("p", "old", capFile, 1, "--label", "worker=old")
 	w.waitForExplanation(layered, "in layers", "again")
 	w.checkAnswer(w.weir(ci, append(submit, "--", "cat", "a")...), 0, "second")
 
 	old.Kill()
-	w.waitUntil("the worker to be missed", func() bool { return w.workerState("p", "old") == "disconnected" })
+	w.WaitUntil("the worker to be missed", func() bool { return w.workerState("p", "old") == "disconnected" })
 	whileAway := w.startWeir(ci, append(submit, "--", "cat", "a")...)
 	whileAway.job()
 	w.worker("p", "old", capFile, 1, "--label", "worker=old")
 	w.checkAnswer(whileAway.wait(), 0, "second")
 	w.waitForExplanation(layered, "in layers")
-}
-
-// releasedProgram returns a copy of the released program that every user may run.
-func releasedProgram(t *testing.T, version string) string {
-	t.Helper()
-	made := exec.Command("../../../.ci/released", "--find", version)
-	made.Stderr = os.Stderr
-	path, err := made.Output()
-	if err != nil && os.Getenv("WEIR_NO_SKIP") == "" {
-		t.Skipf("there is no released weir to upgrade from: %v", err)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
-	own := filepath.Join(publicDir(t), "weir-released")
-	copyProgram(t, strings.TrimSpace(string(path)), own)
-	return own
 }
 
 // upgrade is a cluster of the released weir under load.
@@ -155,9 +138,9 @@ func (u *upgrade) submit(b build, flags ...string) *command {
 // checkBuild waits for a build, and compares what its client saw with its log.
 func (u *upgrade) checkBuild(b build, c *command) error {
 	a := c.wait()
-	first, _, _ := strings.Cut(a.out, "\n")
-	if want := b.log(strings.TrimPrefix(first, "Building on ")); a.code != 0 || a.out != want {
-		return fmt.Errorf("%s: exit code %d, %d bytes of a log of %d\n%s", b.name, a.code, len(a.out), len(want), a.err)
+	first, _, _ := strings.Cut(a.Out, "\n")
+	if want := b.log(strings.TrimPrefix(first, "Building on ")); a.Code != 0 || a.Out != want {
+		return fmt.Errorf("%s: exit code %d, %d bytes of a log of %d\n%s", b.name, a.Code, len(a.Out), len(want), a.Err)
 	}
 	u.ledger.recordJob(c.job(), b)
 	return nil
@@ -167,7 +150,7 @@ func (u *upgrade) checkBuild(b build, c *command) error {
 func (u *upgrade) waitForProgress() {
 	u.t.Helper()
 	first := u.done.Load()
-	u.waitUntil("builds to go on", func() bool { return u.done.Load() >= first+6 })
+	u.WaitUntil("builds to go on", func() bool { return u.done.Load() >= first+6 })
 }
 
 // startLongBuild begins a build that runs until its gate is there.
@@ -175,7 +158,7 @@ func (u *upgrade) startLongBuild(name string, flags ...string) (b build, c *comm
 	u.t.Helper()
 	b = build{name: name, lines: 2000}
 	c = u.submit(b, flags...)
-	u.waitUntil("build "+name, func() bool { return c.out.has(name + " line 1000\n") })
+	u.WaitUntil("build "+name, func() bool { return c.out.Contains(name + " line 1000\n") })
 	return b, c
 }
 
@@ -207,7 +190,7 @@ func (u *upgrade) checkFilesWork() {
 	u.t.Helper()
 	for name, w := range map[string]*world{"released": u.old, "new": u.world} {
 		source, downloads := u.t.TempDir(), u.t.TempDir()
-		u.must(os.WriteFile(filepath.Join(source, "in"), []byte(name), 0o644))
+		u.Must(os.WriteFile(filepath.Join(source, "in"), []byte(name), 0o644))
 		w.ok(u.ci, "submit", "--pool", "p", "--upload", source, "--cache", "build", "--artifact", "out", "--download", downloads,
 			"--", "sh", "-c", "cp in build/copy && cp build/copy out")
 		if got, err := os.ReadFile(filepath.Join(downloads, "out")); string(got) != name {
@@ -221,8 +204,8 @@ func (u *upgrade) checkOldNodesGetNoNewOption() {
 	u.t.Helper()
 	u.ok(u.ci, "submit", "--pool", "p", "--concurrency", "k=1", "--", "true")
 	a := u.weir(u.ci, "submit", "--pool", "p", "--image", "busybox", "--pull", "--", "true")
-	if a.code != 4 || !strings.Contains(a.err, "the cluster does not support --pull") {
-		u.t.Errorf("--pull on released nodes: exit code %d, %s", a.code, a.err)
+	if a.Code != 4 || !strings.Contains(a.Err, "the cluster does not support --pull") {
+		u.t.Errorf("--pull on released nodes: exit code %d, %s", a.Code, a.Err)
 	}
 }
 
@@ -230,12 +213,12 @@ func (u *upgrade) checkOldNodesGetNoNewOption() {
 func (u *upgrade) checkNewOptionWaitsForWorkers() {
 	u.t.Helper()
 	var a answer
-	u.waitUntil("the nodes to agree on their feature level", func() bool {
+	u.WaitUntil("the nodes to agree on their feature level", func() bool {
 		a = u.weir(u.ci, "submit", "--pool", "p", "--detach", "--repo", "git@localhost:app", "--commit", strings.Repeat("a", 40), "--", "true")
-		return a.code == 0
+		return a.Code == 0
 	})
-	id := strings.TrimSpace(a.out)
-	u.waitUntil("the job to wait for newer workers", func() bool {
+	id := strings.TrimSpace(a.Out)
+	u.WaitUntil("the job to wait for newer workers", func() bool {
 		return strings.Contains(strings.Join(strings.Fields(u.ok(u.ci, "job", "explain", id)), " "), "supports this form of repository address")
 	})
 	u.ok(u.ci, "job", "cancel", id)
@@ -245,21 +228,21 @@ func (u *upgrade) checkNewOptionWaitsForWorkers() {
 func (u *upgrade) upgradeNodes() {
 	u.t.Helper()
 	b, c := u.startLongBuild("over-all-nodes")
-	leader, others := u.leader()
+	leader, others := u.FindLeader()
 	for _, n := range append(others, leader) {
-		u.waitUntil("a snapshot on "+n.Name, func() bool {
+		u.WaitUntil("a snapshot on "+n.Name, func() bool {
 			all, err := filepath.Glob(filepath.Join(n.DataDir(), "snapshots", "*[0-9]"))
 			return err == nil && len(all) > 0
 		})
-		u.must(n.Process.Stop())
-		u.restartNode(n)
+		u.Must(n.Process.Stop())
+		u.RestartNode(n)
 		if !strings.Contains(nodeLog(n), "state restored from a snapshot") {
 			u.t.Errorf("%s did not read the released program's snapshot", n.Name)
 		}
 		u.waitForProgress()
 	}
 	u.touch(b.name)
-	u.must(u.checkBuild(b, c))
+	u.Must(u.checkBuild(b, c))
 }
 
 // upgradeWorkers replaces the workers. Each ends its builds first.
@@ -268,10 +251,10 @@ func (u *upgrade) upgradeWorkers() {
 	for _, name := range []string{"w1", "w2"} {
 		b, c := u.startLongBuild("over-"+name, "--label", "worker="+name) // an idle worker would exit before it is seen draining
 		p := u.running[name]
-		u.must(p.Signal(syscall.SIGTERM))
-		u.waitUntil(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
+		u.Must(p.Signal(syscall.SIGTERM))
+		u.WaitUntil(name+" to drain", func() bool { return u.workerState("p", name) == "draining" })
 		u.touch(b.name)
-		u.must(u.checkBuild(b, c))
+		u.Must(u.checkBuild(b, c))
 		if code := u.waitForExit(p); code != 0 {
 			u.t.Errorf("worker %s ended with exit code %d", name, code)
 		}
@@ -283,14 +266,14 @@ func (u *upgrade) upgradeWorkers() {
 // checkDowngradeFails starts the released program on a node's new data: it stops, and says what it needs.
 func (u *upgrade) checkDowngradeFails() {
 	u.t.Helper()
-	n := u.cluster.Nodes[0]
-	u.waitUntil("the new feature level", func() bool { return u.status(n).GetAgreedLevel() == fsm.FeatureLevel })
-	u.must(n.Process.Stop())
-	u.cluster.Binary = u.released
-	u.must(u.cluster.StartNode(slices.Index(u.cluster.Nodes, n)))
+	n := u.Nodes[0]
+	u.WaitUntil("the new feature level", func() bool { return u.NodeStatus(n).GetAgreedLevel() == fsm.FeatureLevel })
+	u.Must(n.Process.Stop())
+	u.Binary = u.released
+	u.Must(u.StartNode(slices.Index(u.Nodes, n)))
 	if code := u.waitForExit(n.Process); code == 0 || !strings.Contains(nodeLog(n), "upgrade this node") {
 		u.t.Errorf("the released program on newer data: exit code %d", code)
 	}
-	u.cluster.Binary = binary
-	u.restartNode(n)
+	u.Binary = weirtest.Program(u.t)
+	u.RestartNode(n)
 }

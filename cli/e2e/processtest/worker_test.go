@@ -45,13 +45,13 @@ func testDetectedLabels(w *world) {
 	ci := w.createClient("labels")
 	w.worker("labels", "plain", w.createPool("labels", &pb.PoolConfig{}), 1)
 	w.ok(ci, "submit", "--pool", "labels", "--wait-limit", "1m", "--label", "os=linux", "--label", "arch="+runtime.GOARCH, "--", "true")
-	shown := w.ok(w.adminAt, "worker", "show", "labels", "plain")
+	shown := w.ok(w.AdminFile, "worker", "show", "labels", "plain")
 	if !regexp.MustCompile(`labels .* kernel=\d+\.\d+`).MatchString(shown) {
 		w.t.Errorf("no kernel in\n%s", shown)
 	}
 	asRoot := w.weir(ci, "submit", "--pool", "labels", "--", "unshare", "--user", "--map-root-user", "true")
-	if says := strings.Contains(shown, "userns=yes"); says != (asRoot.code == 0) {
-		w.t.Errorf("the worker says userns=yes: %v, and a job there ends with code %d: %s", says, asRoot.code, asRoot.out)
+	if says := strings.Contains(shown, "userns=yes"); says != (asRoot.Code == 0) {
+		w.t.Errorf("the worker says userns=yes: %v, and a job there ends with code %d: %s", says, asRoot.Code, asRoot.Out)
 	}
 }
 
@@ -61,12 +61,12 @@ func (w *world) gatedJob(pool, name string) uint64 {
 	w.t.Helper()
 	at := filepath.Join(w.shared, name)
 	script := fmt.Sprintf(`: %[1]s; while ! [ -e %[1]s-$WEIR_ATTEMPT ]; do sleep 0.05; done; echo $WEIR_ATTEMPT >>%[1]s-ended`, at)
-	r, err := w.admin.Submit(w.ctx, func() *pb.SubmitRequest {
+	r, err := w.AdminClient.Submit(w.ctx, func() *pb.SubmitRequest {
 		req := submit(pool, "sh", "-c", script)
 		req.Client = "tests"
 		return req
 	}())
-	w.must(err)
+	w.Must(err)
 	return r.Job
 }
 
@@ -97,28 +97,28 @@ func testStoppedWorker(w *world) {
 	capFile := w.createPool("stopped", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker("stopped", "first", capFile, 2)
 	killed, finished := w.gatedJob("stopped", "killed"), w.gatedJob("stopped", "finished")
-	w.waitUntil("both builds", func() bool { return w.isJobAlive("killed") && w.isJobAlive("finished") })
+	w.WaitUntil("both builds", func() bool { return w.isJobAlive("killed") && w.isJobAlive("finished") })
 	second := w.worker("stopped", "second", capFile, 2)
 
 	stopped := time.Now()
-	w.must(first.Signal(syscall.SIGSTOP))
+	w.Must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	w.touch("finished-1")
-	w.waitUntil("the first build to end under the stopped worker", func() bool { return w.endedAttempts("finished") == "1" })
+	w.WaitUntil("the first build to end under the stopped worker", func() bool { return w.endedAttempts("finished") == "1" })
 	a := w.awaitAttempt(killed, 2)
 	w.t.Logf("the job ran elsewhere %v after SIGSTOP (time to live 4.5s)", time.Since(stopped).Round(time.Millisecond))
 	if a.Worker != "second" {
 		w.t.Errorf("attempt 2 runs on %s", a.Worker)
 	}
 	w.awaitAttempt(finished, 2)
-	w.waitUntil("the second builds", func() bool {
+	w.WaitUntil("the second builds", func() bool {
 		return w.isAttemptAlive("killed", 1) && w.isAttemptAlive("killed", 2) && w.isAttemptAlive("finished", 2)
 	})
 
-	w.must(first.Signal(syscall.SIGCONT))
-	took := w.waitUntil("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
+	w.Must(first.Signal(syscall.SIGCONT))
+	took := w.WaitUntil("the old build to die", func() bool { return !w.isAttemptAlive("killed", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
-	w.waitUntil("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
+	w.WaitUntil("the worker to be back", func() bool { return w.workerState("stopped", "first") == "ready" })
 	w.touch("killed-1") // nobody is left to see it
 	for _, id := range []uint64{killed, finished} {
 		if j := w.job(id); j.State != pb.JobState_JOB_STATE_RUNNING || len(j.Attempts) != 2 {
@@ -137,8 +137,8 @@ func testStoppedWorker(w *world) {
 	if got := w.endedAttempts("killed"); got != "2" {
 		w.t.Errorf("attempts %s came to their end", got)
 	}
-	w.must(first.Stop())
-	w.must(second.Stop())
+	w.Must(first.Stop())
+	w.Must(second.Stop())
 }
 
 // escapingScript starts processes that try to get away from their build.
@@ -157,24 +157,24 @@ func testRestartedWorker(w *world) {
 	flags := []string{"--metrics-listen", metrics}
 	p := w.worker("restarted", "w", capFile, 2, flags...)
 	done := w.gatedJob("restarted", "done")
-	w.waitUntil("the first build", func() bool { return w.isJobAlive("done") })
+	w.WaitUntil("the first build", func() bool { return w.isJobAlive("done") })
 	name := filepath.Join(w.shared, "unruly")
 	req := submit("restarted", "sh", "-c", fmt.Sprintf(`[ $WEIR_ATTEMPT = 1 ] || exit 0`+escapingScript, name))
 	req.Client = "tests"
-	r, err := w.admin.Submit(w.ctx, req)
-	w.must(err)
-	w.waitUntil("the unruly build's three shells", func() bool { return len(findProcesses("sh\x00-c\x00: "+name)) == 3 })
+	r, err := w.AdminClient.Submit(w.ctx, req)
+	w.Must(err)
+	w.WaitUntil("the unruly build's three shells", func() bool { return len(findProcesses("sh\x00-c\x00: "+name)) == 3 })
 
 	// While no node answers, one build ends; its result stays with the worker.
-	for _, n := range w.cluster.Nodes {
-		w.must(n.Process.Signal(syscall.SIGSTOP))
+	for _, n := range w.Nodes {
+		w.Must(n.Process.Signal(syscall.SIGSTOP))
 	}
 	w.touch("done-1")
-	w.waitUntil("a result that is stored", func() bool { return readWorkerMetric(w, metrics, "weir_worker_results_waiting") == "1" })
+	w.WaitUntil("a result that is stored", func() bool { return readWorkerMetric(w, metrics, "weir_worker_results_waiting") == "1" })
 	p.Kill()
-	took := w.waitUntil("no process to be left", func() bool { return len(findProcesses(name)) == 0 })
+	took := w.WaitUntil("no process to be left", func() bool { return len(findProcesses(name)) == 0 })
 	w.t.Logf("the last process of the job was gone %v after its worker", took.Round(time.Millisecond))
-	w.resumeNodes() // only now can anybody start the job again
+	w.ResumeNodes() // only now can anybody start the job again
 
 	restarted := time.Now()
 	p = w.worker("restarted", "w", capFile, 2, flags...)
@@ -184,7 +184,7 @@ func testRestartedWorker(w *world) {
 		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_RESTARTED {
 		w.t.Errorf("the interrupted job: %v", j)
 	}
-	if shown := w.ok(w.adminAt, "job", "show", fmt.Sprint(r.Job)); !strings.Contains(shown, "worker restarted") {
+	if shown := w.ok(w.AdminFile, "job", "show", fmt.Sprint(r.Job)); !strings.Contains(shown, "worker restarted") {
 		w.t.Errorf("job show: %s", shown)
 	}
 	if j := w.waitForJob(done); len(j.Attempts) != 1 || j.Outcome.Kind != pb.OutcomeKind_OUTCOME_SUCCEEDED {
@@ -194,18 +194,18 @@ func testRestartedWorker(w *world) {
 		w.t.Errorf("the job with the stored result ran in attempts %s", got)
 	}
 	for _, id := range []uint64{r.Job, done} {
-		if text, err := w.readLog(w.admin, id, 1); err != nil || !strings.HasPrefix(text, "Building on w\n") {
+		if text, err := w.readLog(w.AdminClient, id, 1); err != nil || !strings.HasPrefix(text, "Building on w\n") {
 			w.t.Errorf("log of job %d: %q, %v", id, text, err)
 		}
 	}
-	w.must(p.Stop())
+	w.Must(p.Stop())
 }
 
 // freePort returns an address that no outgoing connection will take in the meantime.
 func freePort(w *world) string {
 	w.t.Helper()
 	address, err := freeport.Find("127.0.0.1")
-	w.must(err)
+	w.Must(err)
 	return address
 }
 
@@ -213,10 +213,10 @@ func freePort(w *world) string {
 func readWorkerMetric(w *world, at, name string) string {
 	w.t.Helper()
 	r, err := http.Get("http://" + at + "/metrics")
-	w.must(err)
+	w.Must(err)
 	defer r.Body.Close()
 	body, err := io.ReadAll(r.Body)
-	w.must(err)
+	w.Must(err)
 	found := regexp.MustCompile(`(?m)^` + name + ` (.*)$`).FindSubmatch(body)
 	if found == nil {
 		w.t.Fatalf("no metric %s at %s", name, at)
@@ -230,15 +230,15 @@ func testDrainedWorker(w *world) {
 	capFile := w.createPool("drained", &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 120_000})
 	first := w.worker("drained", "first", capFile, 2)
 	running := w.gatedJob("drained", "running")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("running") })
-	w.must(first.Signal(syscall.SIGUSR2))
-	w.waitUntil("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
-	w.must(first.Signal(syscall.SIGUSR2))
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("running") })
+	w.Must(first.Signal(syscall.SIGUSR2))
+	w.WaitUntil("the worker to drain", func() bool { return w.workerState("drained", "first") == "draining" })
+	w.Must(first.Signal(syscall.SIGUSR2))
 	later := w.gatedJob("drained", "later")
 	w.waitForExplanation(later, "drain")
 	asked := time.Now()
-	w.waitUntil("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
-	w.must(first.Signal(syscall.SIGTERM))
+	w.WaitUntil("another signal to be one more", func() bool { return time.Since(asked) > 600*time.Millisecond })
+	w.Must(first.Signal(syscall.SIGTERM))
 	w.touch("running-1")
 	if code := w.waitForExit(first); code != 0 {
 		w.t.Errorf("the drained worker ended with exit code %d", code)
@@ -251,12 +251,12 @@ func testDrainedWorker(w *world) {
 	}
 
 	second := w.worker("drained", "second", capFile, 2)
-	w.waitUntil("the build", func() bool { return w.isJobAlive("later") })
-	w.must(second.Signal(syscall.SIGTERM))
-	w.waitUntil("the worker to drain", func() bool { return w.workerState("drained", "second") == "draining" })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("later") })
+	w.Must(second.Signal(syscall.SIGTERM))
+	w.WaitUntil("the worker to drain", func() bool { return w.workerState("drained", "second") == "draining" })
 	drains := time.Now()
-	w.waitUntil("another signal to be a second one", func() bool { return time.Since(drains) > 600*time.Millisecond })
-	w.must(second.Signal(syscall.SIGTERM))
+	w.WaitUntil("another signal to be a second one", func() bool { return time.Since(drains) > 600*time.Millisecond })
+	w.Must(second.Signal(syscall.SIGTERM))
 	if code := w.waitForExit(second); code != 0 {
 		w.t.Errorf("the worker that was told twice ended with exit code %d", code)
 	}
@@ -271,7 +271,7 @@ func testDrainedWorker(w *world) {
 		j.Attempts[0].Outcome.Kind != pb.OutcomeKind_OUTCOME_WORKER_ERROR || j.Attempts[0].Outcome.Message != "worker was shut down" {
 		w.t.Errorf("the job that was killed: %v", j)
 	}
-	w.must(third.Stop())
+	w.Must(third.Stop())
 }
 
 // A worker is silent until another machine takes its name. When it resumes it is refused, and its old build
@@ -281,14 +281,14 @@ func testDisplacedWorker(w *world) {
 	capFile := w.createPool(pool, &pb.PoolConfig{BackoffMs: 50, LeaseTtlMs: 4500})
 	first := w.worker(pool, "seat", capFile, 1)
 	id := w.gatedJob(pool, "moved")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("moved") })
-	w.must(first.Signal(syscall.SIGSTOP))
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("moved") })
+	w.Must(first.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.Signal(syscall.SIGCONT) }()
 	second := w.startWorker(nil, pool, "taker", capFile, 1, "--name", "seat")
 	w.awaitAttempt(id, 2)
-	w.waitUntil("both builds", func() bool { return w.isAttemptAlive("moved", 1) && w.isAttemptAlive("moved", 2) })
-	w.must(first.Signal(syscall.SIGCONT))
-	took := w.waitUntil("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
+	w.WaitUntil("both builds", func() bool { return w.isAttemptAlive("moved", 1) && w.isAttemptAlive("moved", 2) })
+	w.Must(first.Signal(syscall.SIGCONT))
+	took := w.WaitUntil("the old build to die", func() bool { return !w.isAttemptAlive("moved", 1) })
 	w.t.Logf("the old build died %v after SIGCONT", took.Round(time.Millisecond))
 	w.touch("moved-1") // nobody is left to see it
 	w.touch("moved-2")
@@ -296,7 +296,7 @@ func testDisplacedWorker(w *world) {
 		w.t.Errorf("attempts %s came to their end: %v", w.endedAttempts("moved"), j)
 	}
 	first.Kill()
-	w.must(second.Stop())
+	w.Must(second.Stop())
 }
 
 // A copy of a worker's state directory is refused while the original answers,
@@ -306,12 +306,12 @@ func testClonedWorker(w *world) {
 	capFile := w.createPool(pool, &pb.PoolConfig{LeaseTtlMs: 120_000})
 	first := w.worker(pool, "twin", capFile, 1)
 	running := w.gatedJob(pool, "kept")
-	w.waitUntil("the build", func() bool { return w.isJobAlive("kept") })
+	w.WaitUntil("the build", func() bool { return w.isJobAlive("kept") })
 
 	// Both have their state below other names, and say that they are "twin".
-	clone := w.cluster.WorkerDir("clone")
-	w.must(os.Mkdir(clone, 0o755))
-	w.must(exec.Command("cp", "-a", filepath.Join(w.cluster.WorkerDir("twin"), "state"), clone).Run())
+	clone := w.WorkerDir("clone")
+	w.Must(os.Mkdir(clone, 0o755))
+	w.Must(exec.Command("cp", "-a", filepath.Join(w.WorkerDir("twin"), "state"), clone).Run())
 	impostors := map[string]*local.Process{}
 	says := map[string]string{
 		"clone":    "is already running",
@@ -319,12 +319,12 @@ func testClonedWorker(w *world) {
 	}
 	for name, what := range says {
 		impostors[name] = w.startWorker(nil, pool, name, capFile, 1, "--name", "twin")
-		w.waitUntil(name+" to be refused", func() bool {
+		w.WaitUntil(name+" to be refused", func() bool {
 			text, _ := os.ReadFile(impostors[name].Log)
 			return strings.Contains(string(text), what)
 		})
 	}
-	w.waitUntil("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
+	w.WaitUntil("the original to be ready", func() bool { return w.workerState(pool, "twin") == "ready" })
 	if len(w.job(running).Attempts) != 1 || !w.isJobAlive("kept") {
 		w.t.Errorf("the original worker was disturbed: it is %s", w.workerState(pool, "twin"))
 	}
@@ -335,20 +335,20 @@ func testClonedWorker(w *world) {
 	}
 
 	// The original is gone. Its name is bound to its key for a time to live.
-	w.must(first.Stop())
+	w.Must(first.Stop())
 	hint := regexp.MustCompile(`or at once with: weir (worker forget [^"\n]*)`)
 	var remedy []string
-	w.waitUntil("the stranger to hear what can be done", func() bool {
+	w.WaitUntil("the stranger to hear what can be done", func() bool {
 		text, _ := os.ReadFile(impostors["stranger"].Log)
 		if found := hint.FindSubmatch(text); found != nil {
 			remedy = strings.Fields(string(found[1]))
 		}
 		return remedy != nil
 	})
-	w.ok(w.adminAt, remedy...)
-	took := w.waitUntil("the stranger to be let in", func() bool { return w.workerState(pool, "twin") == "ready" })
+	w.ok(w.AdminFile, remedy...)
+	took := w.WaitUntil("the stranger to be let in", func() bool { return w.workerState(pool, "twin") == "ready" })
 	w.t.Logf("the name was free %v after `weir %s`", took.Round(time.Millisecond), strings.Join(remedy, " "))
-	w.must(impostors["stranger"].Stop())
+	w.Must(impostors["stranger"].Stop())
 }
 
 // All workers fail at once: one is dead and one is frozen. The leader suspects itself first: it transfers
@@ -364,28 +364,28 @@ func testAllWorkersDead(w *world) {
 		jobs = append(jobs, w.gatedJob("dead", fmt.Sprintf("job-%d-", i)))
 	}
 	for i := range jobs {
-		w.waitUntil("all builds", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
+		w.WaitUntil("all builds", func() bool { return w.isJobAlive(fmt.Sprintf("job-%d-", i)) })
 	}
-	before, _ := w.leader()
+	before, _ := w.FindLeader()
 	term := w.term(before)
 	killed := time.Now()
 	workers[0].Kill()
-	w.must(workers[1].Signal(syscall.SIGSTOP))
+	w.Must(workers[1].Signal(syscall.SIGSTOP))
 	defer func() { _ = workers[1].Signal(syscall.SIGCONT) }()
-	w.waitUntil("the leader to try a transfer", func() bool {
+	w.WaitUntil("the leader to try a transfer", func() bool {
 		// On a crowded machine leadership may have moved for other reasons before.
-		return slices.ContainsFunc(w.cluster.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
+		return slices.ContainsFunc(w.Nodes, func(n *local.Node) bool { return strings.Contains(nodeLog(n), "many workers fell silent at once") })
 	})
 	w.t.Logf("the leader suspected itself %v after the workers' death", time.Since(killed).Round(time.Millisecond))
-	w.waitUntil("another leader", func() bool {
-		n, _ := w.leader()
+	w.WaitUntil("another leader", func() bool {
+		n, _ := w.FindLeader()
 		return n != before || w.term(n) > term+1 // a further election may have brought it back
 	})
-	w.waitUntil("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
+	w.WaitUntil("the leases to expire", func() bool { return w.job(jobs[0]).Attempts[0].Outcome != nil })
 	w.t.Logf("the leases were over %v after the workers' death (time to live 4.5s)", time.Since(killed).Round(time.Millisecond))
 	// Two TTLs, less a margin for a heartbeat that may have been due and for the clocks.
 	for _, id := range jobs {
-		w.waitUntil("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
+		w.WaitUntil("the lease to expire", func() bool { return w.job(id).Attempts[0].Outcome != nil })
 		if held := time.UnixMilli(w.job(id).Attempts[0].EndedMs).Sub(killed); held < 6500*time.Millisecond {
 			w.t.Errorf("job %d was given up %v after the workers' death: the leader waited no second time to live", id, held)
 		}

@@ -7,19 +7,15 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"path"
 	"path/filepath"
-	"slices"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weirbuild/weir/cli/internal/local"
-	"github.com/weirbuild/weir/internal/testenv"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/pb"
@@ -34,12 +30,10 @@ const steady = "wan"
 
 // world is a cluster of real processes and its clients.
 type world struct {
+	weirtest.Fixture
 	t       *testing.T
 	ctx     context.Context
-	cluster *local.Cluster
-	admin   *client.Client
 	shared  string // a directory that tests and builds may both write to
-	adminAt string // the admin capability's file
 	ledger  *ledger
 	nodes   map[string]*client.Client // by name: an administrator who knows one node only
 	program string                    // the weir that users run
@@ -48,41 +42,25 @@ type world struct {
 // start starts a cluster; the test's end stops it.
 func start(t *testing.T, c local.Config) *world {
 	t.Helper()
+	w := &world{program: weirtest.Program(t), nodes: map[string]*client.Client{}}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
-	w := &world{t: t, ctx: ctx, program: binary}
-	if c.Binary == "" {
-		c.Binary = binary
-	}
-	if c.Dir == "" {
-		c.Dir = publicDir(t)
-	}
-	begun := time.Now()
-	cluster, err := local.Start(ctx, c)
-	w.must(err)
-	w.cluster, w.adminAt = cluster, filepath.Join(c.Dir, "admin.cap")
-	t.Logf("the nodes were ready after %v", time.Since(begun).Round(time.Millisecond))
-	t.Cleanup(func() {
-		w.dumpLogsOnFailure()
-		w.resumeNodes()
-		if err := cluster.Close(); err != nil {
-			t.Error(err)
-		}
-		cancel()
-	})
-	w.admin = w.dial(cluster.Admin)
-	w.nodes = map[string]*client.Client{}
-	for _, n := range cluster.Nodes {
-		w.nodes[n.Name] = w.dial(cluster.Admin, n)
+	t.Cleanup(cancel)
+	w.ctx, w.Fixture = ctx, weirtest.Start(t, c)
+	for _, n := range w.Nodes {
+		w.nodes[n.Name] = w.Dial(w.Admin, n)
 	}
 	return w.forSubtest(t)
 }
 
+// withoutCluster returns a world that can only run commands.
+func withoutCluster(t *testing.T) *world { return &world{Fixture: weirtest.Fixture{TB: t}, t: t} }
+
 // forSubtest returns the same cluster for a subtest, with its own ledger and shared directory.
 func (w *world) forSubtest(t *testing.T) *world {
 	own := *w
-	own.t, own.shared = t, filepath.Join(w.cluster.Dir, "shared-"+path.Base(t.Name()))
-	own.must(os.Mkdir(own.shared, 0o777))
-	own.must(os.Chmod(own.shared, 0o777))
+	own.TB, own.t, own.shared = t, t, w.Path("shared-"+path.Base(t.Name()))
+	own.Must(os.Mkdir(own.shared, 0o777))
+	own.Must(os.Chmod(own.shared, 0o777))
 	own.ledger = &ledger{w: &own, jobs: map[uint64]build{}}
 	return &own
 }
@@ -94,88 +72,6 @@ func (w *world) withProgram(program string) *world {
 	return &own
 }
 
-// publicDir is a temporary directory that other users may pass through.
-func publicDir(t *testing.T) string {
-	t.Helper()
-	dir, err := os.MkdirTemp("", "weir-processtest-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := os.Chmod(dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	return dir
-}
-
-// copyProgram lets another process write the copy. A file that this one writes stays open in the
-// children that other tests fork meanwhile, and cannot run until they have closed it (ETXTBSY).
-func copyProgram(t *testing.T, from, to string) {
-	t.Helper()
-	if out, err := exec.Command("install", "-m", "755", from, to).CombinedOutput(); err != nil {
-		t.Fatalf("copy %s: %v: %s", from, err, out)
-	}
-}
-
-// dumpLogsOnFailure shows the end of every process's log when the test has failed.
-func (w *world) dumpLogsOnFailure() {
-	if !w.t.Failed() {
-		return
-	}
-	logs, _ := filepath.Glob(filepath.Join(w.cluster.Dir, "*", "log"))
-	for _, file := range logs {
-		text, err := os.ReadFile(file)
-		if err != nil {
-			continue
-		}
-		lines := strings.Split(strings.TrimSpace(string(text)), "\n")
-		fmt.Fprintf(w.t.Output(), "the end of %s:\n%s\n", file, strings.Join(lines[max(0, len(lines)-60):], "\n"))
-	}
-}
-
-// resumeNodes resumes stopped processes, so that they can be terminated.
-func (w *world) resumeNodes() {
-	for _, n := range w.cluster.Nodes {
-		if n.Process != nil {
-			_ = n.Process.Signal(syscall.SIGCONT) // it may have ended
-		}
-	}
-}
-
-func (w *world) must(err error) {
-	w.t.Helper()
-	if err != nil {
-		w.t.Fatal(err)
-	}
-}
-
-func (w *world) waitUntil(what string, holds func() bool) time.Duration {
-	w.t.Helper()
-	return testenv.WaitUntil(w.t, what, holds)
-}
-
-// dial returns a client that knows only the nodes in at, or all nodes if at is empty.
-func (w *world) dial(with capability.Capability, at ...*local.Node) *client.Client {
-	w.t.Helper()
-	var addresses []string
-	for _, n := range at {
-		addresses = append(addresses, n.Address)
-	}
-	if addresses != nil {
-		var err error
-		with, err = capability.New(with.Token(), addresses, with.Pins())
-		w.must(err)
-	}
-	cl, err := w.cluster.Client(with, client.Options{RetryFor: 30 * time.Second, FixedAddresses: len(at) > 0})
-	w.must(err)
-	w.t.Cleanup(func() { cl.Close() })
-	return cl
-}
-
 // adminFor returns an admin client that knows only one node.
 func (w *world) adminFor(n *local.Node) *client.Client { return w.nodes[n.Name] }
 
@@ -183,16 +79,13 @@ func (w *world) adminFor(n *local.Node) *client.Client { return w.nodes[n.Name] 
 func (w *world) capabilityFor(file string, at ...*local.Node) string {
 	w.t.Helper()
 	c, err := capability.Load(file)
-	w.must(err)
+	w.Must(err)
 	name := filepath.Base(file)
-	var addresses []string
 	for _, n := range at {
-		name, addresses = name+"-"+n.Name, append(addresses, n.Address)
+		name += "-" + n.Name
 	}
-	c, err = capability.New(c.Token(), addresses, c.Pins())
-	w.must(err)
-	narrow := filepath.Join(w.cluster.Dir, name)
-	w.must(c.Save(narrow))
+	narrow := w.Path(name)
+	w.Must(w.RestrictCapability(c, at...).Save(narrow))
 	return narrow
 }
 
@@ -200,8 +93,8 @@ func (w *world) capabilityFor(file string, at ...*local.Node) string {
 func (w *world) createPool(name string, config *pb.PoolConfig) string {
 	w.t.Helper()
 	token := capability.NewToken()
-	made, err := w.admin.Admin().CreatePool(w.ctx, &pb.CreatePoolRequest{Name: name, Config: config, WorkerTokenSha256: client.TokenHash(token)})
-	w.must(err)
+	made, err := w.AdminClient.Admin().CreatePool(w.ctx, &pb.CreatePoolRequest{Name: name, Config: config, WorkerTokenSha256: client.TokenHash(token)})
+	w.Must(err)
 	return w.saveCapability(made.Worker, token, name+"-worker.cap")
 }
 
@@ -209,8 +102,8 @@ func (w *world) createPool(name string, config *pb.PoolConfig) string {
 func (w *world) createClient(name string) string {
 	w.t.Helper()
 	token := capability.NewToken()
-	made, err := w.admin.Admin().AddClient(w.ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(10), TokenSha256: client.TokenHash(token)})
-	w.must(err)
+	made, err := w.AdminClient.Admin().AddClient(w.ctx, &pb.AddClientRequest{Name: name, Rate: proto.Float64(10), TokenSha256: client.TokenHash(token)})
+	w.Must(err)
 	return w.saveCapability(made, token, name+".cap")
 }
 
@@ -219,46 +112,33 @@ func (w *world) createCapability(name string, req *pb.CreateCapabilityRequest) (
 	w.t.Helper()
 	token := capability.NewToken()
 	req.TokenSha256 = client.TokenHash(token)
-	made, err := w.admin.Admin().CreateCapability(w.ctx, req)
-	w.must(err)
+	made, err := w.AdminClient.Admin().CreateCapability(w.ctx, req)
+	w.Must(err)
 	return w.saveCapability(made, token, name+".cap"), made.Capability.Id
 }
 
 func (w *world) saveCapability(made *pb.NewCapability, token capability.Token, name string) string {
 	w.t.Helper()
 	c, err := client.Assemble(made, token)
-	w.must(err)
-	file := filepath.Join(w.cluster.Dir, name)
-	w.must(c.Save(file))
+	w.Must(err)
+	file := w.Path(name)
+	w.Must(c.Save(file))
 	return file
-}
-
-// clientFromFile returns a client for the capability in a file.
-func (w *world) clientFromFile(file string) *client.Client {
-	w.t.Helper()
-	c, err := capability.Load(file)
-	w.must(err)
-	return w.dial(c)
 }
 
 // worker starts a worker and waits until it is connected.
 func (w *world) worker(pool, name, capFile string, slots int, more ...string) *local.Process {
 	w.t.Helper()
 	p := w.startWorker(nil, pool, name, capFile, slots, more...)
-	w.waitUntil("worker "+name+" to be ready", func() bool { return w.workerState(pool, name) == "ready" })
+	w.WaitForWorker(pool, name)
 	return p
 }
 
 // startWorker starts a worker and waits for nothing.
 func (w *world) startWorker(by []string, pool, name, capFile string, slots int, more ...string) *local.Process {
 	w.t.Helper()
-	flags := []string{"--pool", pool, "--slots", fmt.Sprint(slots), "--allow-command", "--log-level", "debug"}
-	if os.Geteuid() == 0 {
-		flags = append(flags, "--job-user", "nobody")
-	}
-	p, err := w.cluster.StartWorkerBy(by, name, capFile, append(flags, more...)...)
-	w.must(err)
-	return p
+	flags := []string{"--pool", pool, "--slots", fmt.Sprint(slots), "--log-level", "debug"}
+	return w.StartHostWorker(by, name, capFile, append(flags, more...)...)
 }
 
 // waitForExit waits for a process to exit, and returns its exit code.
@@ -273,7 +153,7 @@ func (w *world) waitForExit(p *local.Process) int {
 }
 
 func (w *world) workerState(pool, name string) string {
-	k, err := w.findWorker(pool, name)
+	k, err := w.FindWorker(pool, name)
 	switch {
 	case err != nil:
 		return err.Error()
@@ -283,61 +163,23 @@ func (w *world) workerState(pool, name string) string {
 	return k.State
 }
 
-// findWorker returns nil for a worker that the cluster does not know.
-func (w *world) findWorker(pool, name string) (*pb.Worker, error) {
-	list, err := w.admin.Admin().ListWorkers(w.ctx, &pb.ListWorkersRequest{Pool: pool})
-	if err != nil {
-		return nil, err
-	}
-	for _, k := range list.Workers {
-		if k.Name == name {
-			return k, nil
-		}
-	}
-	return nil, nil
-}
-
-// leader is the node that leads, and the others.
-func (w *world) leader() (*local.Node, []*local.Node) {
-	w.t.Helper()
-	n, err := w.cluster.Leader(w.ctx, w.admin)
-	w.must(err)
-	return n, slices.DeleteFunc(slices.Clone(w.cluster.Nodes), func(o *local.Node) bool { return o == n })
-}
-
 // killNode ends a node with SIGKILL.
 func (w *world) killNode(n *local.Node) {
 	n.Process.Kill()
 	n.Process = nil
 }
 
-// restartNode starts a node that is down, and waits until it serves as a voter.
-func (w *world) restartNode(n *local.Node) {
-	w.t.Helper()
-	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, n)))
-	w.waitUntil("node "+n.Name+" to be ready", func() bool { return w.status(n).GetReady() })
-}
-
-func (w *world) status(n *local.Node) *pb.NodeStatus {
-	for _, r := range w.admin.Survey(w.ctx) {
-		if r.Address == n.Address {
-			return r.Status
-		}
-	}
-	return nil
-}
-
 // term waits for a node to tell its term: a busy node can miss a survey.
 func (w *world) term(n *local.Node) (term uint64) {
 	w.t.Helper()
-	w.waitUntil("the term of "+n.Name, func() bool { term = w.status(n).GetTerm(); return term > 0 })
+	w.WaitUntil("the term of "+n.Name, func() bool { term = w.NodeStatus(n).GetTerm(); return term > 0 })
 	return term
 }
 
 func (w *world) job(id uint64) *pb.Job {
 	w.t.Helper()
-	j, err := w.admin.Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: id})
-	w.must(err)
+	j, err := w.AdminClient.Jobs().GetJob(w.ctx, &pb.GetJobRequest{Id: id})
+	w.Must(err)
 	return j
 }
 
@@ -345,7 +187,7 @@ func (w *world) job(id uint64) *pb.Job {
 func (w *world) awaitAttempt(id uint64, number int) *pb.Attempt {
 	w.t.Helper()
 	var a *pb.Attempt
-	w.waitUntil(fmt.Sprintf("attempt %d of job %d", number, id), func() bool {
+	w.WaitUntil(fmt.Sprintf("attempt %d of job %d", number, id), func() bool {
 		j := w.job(id)
 		if len(j.Attempts) < number {
 			return false
@@ -360,7 +202,7 @@ func (w *world) awaitAttempt(id uint64, number int) *pb.Attempt {
 func (w *world) waitForJob(id uint64) *pb.Job {
 	w.t.Helper()
 	var j *pb.Job
-	w.waitUntil(fmt.Sprintf("the end of job %d", id), func() bool {
+	w.WaitUntil(fmt.Sprintf("the end of job %d", id), func() bool {
 		j = w.job(id)
 		return j.State == pb.JobState_JOB_STATE_SETTLED
 	})
@@ -370,7 +212,7 @@ func (w *world) waitForJob(id uint64) *pb.Job {
 // touch makes a file in the shared directory, for which a build waits.
 func (w *world) touch(name string) {
 	w.t.Helper()
-	w.must(os.WriteFile(filepath.Join(w.shared, name), nil, 0o666))
+	w.Must(os.WriteFile(filepath.Join(w.shared, name), nil, 0o666))
 }
 
 func (w *world) exists(name string) bool {

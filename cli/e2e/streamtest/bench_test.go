@@ -23,17 +23,17 @@ func (w *world) startSSH() string {
 	testenv.NeedRoot(w.TB)
 	testenv.Need(w.TB, "/usr/sbin/sshd", "openssh-server")
 	addresses, err := local.FreePorts("127.0.0.1", 1)
-	w.must(err)
+	w.Must(err)
 	_, port, _ := net.SplitHostPort(addresses[0])
 	dir := w.TempDir()
 	w.expect(fmt.Sprintf(`cd %s && ssh-keygen -q -t ed25519 -N '' -f host && ssh-keygen -q -t ed25519 -N '' -f user && echo "* $(cat host.pub)" >known`, dir), result{})
 	server := w.command("unshare", "--mount", "sh", "-c", `mount -t tmpfs -o mode=755 none /run && mkdir /run/sshd && exec "$@"`, "sh",
 		"/usr/sbin/sshd", "-D", "-f", "/dev/null", "-h", dir+"/host", "-o", "ListenAddress="+addresses[0], "-o", "AuthorizedKeysFile="+dir+"/user.pub",
 		"-o", "StrictModes=no", "-o", "PidFile=none", "-o", "SetEnv=HOME="+dir) // the user's .bashrc would slow each login
-	w.must(server.Start())
+	w.Must(server.Start())
 	w.Cleanup(func() { _ = server.Wait() })
 	ssh := fmt.Sprintf("ssh -F /dev/null -i %[1]s/user -o UserKnownHostsFile=%[1]s/known -o BatchMode=yes -o LogLevel=error -p %s", dir, port)
-	w.waitUntil("sshd", func() bool { return w.runScript(ssh+" 127.0.0.1 true").code == 0 })
+	w.WaitUntil("sshd", func() bool { return w.runScript(ssh+" 127.0.0.1 true").Code == 0 })
 	return ssh + " 127.0.0.1"
 }
 
@@ -62,11 +62,10 @@ func findMedian(times []time.Duration) time.Duration {
 
 // useNode makes the user's commands go to the leader, or through a follower.
 func (w *world) useNode(isLeader bool) *world {
-	leader, err := w.cluster.Leader(w.Context(), w.admin)
-	w.must(err)
-	at := slices.IndexFunc(w.cluster.Nodes, func(n *local.Node) bool { return (n == leader) == isLeader })
+	leader, _ := w.FindLeader()
+	at := slices.IndexFunc(w.Nodes, func(n *local.Node) bool { return (n == leader) == isLeader })
 	own := *w
-	own.useAddresses(w.cluster.Nodes[at].Address)
+	own.useAddresses(w.Nodes[at].Address)
 	return &own
 }
 
@@ -83,7 +82,7 @@ func BenchmarkBesideSSH(b *testing.B) {
 		for name, script := range map[string]string{"output": "RUN " + zeros + " | " + count, "input": zeros + " | RUN " + count} {
 			b.Run(node+"/500MB-"+name, func(b *testing.B) {
 				through := func(run string) func() {
-					return func() { w.expect(strings.Replace(script, "RUN", run, 1), result{out: "500000000\n"}) }
+					return func() { w.expect(strings.Replace(script, "RUN", run, 1), result{Out: "500000000\n"}) }
 				}
 				compareMedians(b, 3, 3, through("weir exec --"), through(ssh))
 			})
@@ -102,13 +101,13 @@ func (w *world) startEcho(b *testing.B, script string) func() {
 	await := func(key byte) {
 		for shown[0] = 0; shown[0] != key; {
 			_, err := t.keys.Read(shown)
-			own.must(err)
+			own.Must(err)
 		}
 	}
 	await('!')
 	return func() {
 		_, err := t.keys.WriteString("x")
-		own.must(err)
+		own.Must(err)
 		await('x')
 	}
 }
@@ -126,9 +125,9 @@ func (m pauseMeter) Write(p []byte) (int, error) {
 
 func BenchmarkKilledLeader(b *testing.B) {
 	w, meter := startWorld(b, 3, 1), pauseMeter{make(chan time.Time, 1<<16)}
-	c := w.command(*program, "exec", "--", "sh", "-c", "while echo; do sleep 0.01; done")
+	c := w.command(w.Binary, "exec", "--", "sh", "-c", "while echo; do sleep 0.01; done")
 	c.Stdout = meter
-	w.must(c.Start())
+	w.Must(c.Start())
 	b.Cleanup(func() { _ = c.Wait() })
 	var pauses []time.Duration
 	for last := <-meter.writes; len(pauses) < 10*b.N; {
@@ -152,19 +151,19 @@ func BenchmarkIdleTerminals(b *testing.B) {
 	const terminals = 200
 	w := startWorld(b, 1, terminals)
 	measureLeader := func() (kB int) {
-		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.cluster.Nodes[0].Process.Pid()))
-		w.must(err)
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.Nodes[0].Process.Pid()))
+		w.Must(err)
 		_, rest, _ := bytes.Cut(status, []byte("VmRSS:"))
 		_, err = fmt.Sscan(string(rest), &kB)
-		w.must(err)
+		w.Must(err)
 		return kB
 	}
 	before := measureLeader()
 	for range terminals { // each with a connection of its own
-		cl, prompt, ended := w.dial(w.user), pauseMeter{make(chan time.Time, 1)}, make(chan struct{})
+		cl, prompt, ended := w.DialFile(w.user), pauseMeter{make(chan time.Time, 1)}, make(chan struct{})
 		command := &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"sh"}}}
 		reply, err := cl.Submit(b.Context(), &pb.SubmitRequest{Pool: "p", Spec: &pb.JobSpec{Kind: command, Streams: true, Terminal: &pb.Terminal{}}})
-		w.must(err)
+		w.Must(err)
 		go func() { defer close(ended); _, _ = cl.Attach(b.Context(), reply, client.Console{Stdout: prompt}) }()
 		b.Cleanup(func() { <-ended })
 		<-prompt.writes

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/capability"
 	"github.com/weirbuild/weir/proto/console"
@@ -41,9 +42,9 @@ func (w *world) routeThroughProxies() *network {
 	var addresses []string
 	var proxies sync.WaitGroup
 	w.Cleanup(func() { n.setDown(true); proxies.Wait() })
-	for _, node := range w.cluster.Nodes {
+	for _, node := range w.Nodes {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		w.must(err)
+		w.Must(err)
 		w.Cleanup(func() { listener.Close() })
 		addresses = append(addresses, listener.Addr().String())
 		proxies.Go(func() {
@@ -59,11 +60,11 @@ func (w *world) routeThroughProxies() *network {
 // useAddresses gives the user a capability with other addresses.
 func (w *world) useAddresses(addresses ...string) {
 	c, err := capability.Load(w.user)
-	w.must(err)
+	w.Must(err)
 	c, err = c.At(addresses, c.Pins())
-	w.must(err)
+	w.Must(err)
 	w.user += "-" + addresses[0]
-	w.must(c.Save(w.user))
+	w.Must(c.Save(w.user))
 }
 
 func (n *network) passConnection(user net.Conn, to string) {
@@ -99,6 +100,7 @@ func (n *network) setDown(isDown bool) {
 type randomInput struct {
 	ctx    context.Context
 	source *rand.ChaCha8
+	bursts *rand.Rand
 	sent   int64
 }
 
@@ -106,8 +108,8 @@ func (r *randomInput) Read(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
 		return 0, io.EOF
 	}
-	time.Sleep(rand.N(5 * time.Millisecond))
-	n, err := r.source.Read(p[:1+rand.N(len(p))])
+	time.Sleep(time.Duration(r.bursts.IntN(5000)) * time.Microsecond)
+	n, err := r.source.Read(p[:1+r.bursts.IntN(len(p))])
 	r.sent += int64(n)
 	return n, err
 }
@@ -145,16 +147,17 @@ func TestRandomFaults(t *testing.T) {
 	sending, endInput := context.WithCancel(t.Context())
 	defer endInput()
 	newSource := func() *rand.ChaCha8 { return rand.NewChaCha8([32]byte{byte(*seed)}) }
-	input, stdout, stderr := &randomInput{ctx: sending, source: newSource()}, &checkedOutput{source: newSource()}, &checkedOutput{source: newSource()}
+	input := &randomInput{ctx: sending, source: newSource(), bursts: rand.New(rand.NewPCG(*seed, 1))}
+	stdout, stderr := &checkedOutput{source: newSource()}, &checkedOutput{source: newSource()}
 	other := w.shared + "/other-tree" // two commands in one tree would have something to say
 	w.expect(`cp -r . `+other, result{})
-	c := w.command(*program, "exec", "--log-limit", "1MiB", "--", "bash", "-c", "tee >(cat >&2); wait $!")
+	c := w.command(w.Binary, "exec", "--log-limit", "1MiB", "--", "bash", "-c", "tee >(cat >&2); wait $!")
 	c.Dir, c.Stdin, c.Stdout, c.Stderr = other, input, stdout, stderr
-	w.must(c.Start())
+	w.Must(c.Start())
 	shell := w.startBash()
 	for i := range *faults {
 		before := stdout.countBytes()
-		w.waitUntil("more output", func() bool { return stdout.countBytes() > before })
+		w.WaitUntil("more output", func() bool { return stdout.countBytes() > before })
 		shell.typeAndAwait("typed=${typed}x\r", "")
 		switch fault := r.IntN(4); fault {
 		case 0:
@@ -162,7 +165,7 @@ func TestRandomFaults(t *testing.T) {
 			w.killLeader()()
 		case 1:
 			t.Log("the leader hands over")
-			w.runAsAdmin("raft", "transfer")
+			w.RunAsAdmin("raft", "transfer")
 		default:
 			t.Log("connections drop")
 			for range 1 + r.IntN(5) {
@@ -191,12 +194,12 @@ func TestLostWorker(t *testing.T) {
 	runs := w.shared + "/runs"
 	started, output := w.startSleeper("echo >>" + runs)
 	lost := w.findLastJob().Id
-	w.must(w.workers["w1"].Signal(syscall.SIGSTOP))
+	w.Must(w.workers["w1"].Signal(syscall.SIGSTOP))
 	waiting := w.command("bash", "-c", "echo input | weir exec -- cat")
-	var moved sharedText
+	var moved weirtest.Buffer
 	waiting.Stdout = &moved
-	w.must(waiting.Start())
-	w.waitUntil("a grant to the frozen worker", func() bool { j := w.findLastJob(); return j.Id != lost && len(j.Attempts) > 0 })
+	w.Must(waiting.Start())
+	w.WaitUntil("a grant to the frozen worker", func() bool { j := w.findLastJob(); return j.Id != lost && len(j.Attempts) > 0 })
 	w.workers["w1"].Kill()
 	w.startWorker("w2", 2)
 
@@ -215,17 +218,17 @@ func TestLostWorker(t *testing.T) {
 func TestTwoMinutesAway(t *testing.T) {
 	testenv.ReleaseOnly(t)
 	w := startWorld(t, 1, 2)
-	node := w.cluster.Nodes[0].Process
+	node := w.Nodes[0].Process
 	shell := w.startBash()
 	outage := time.After(110 * time.Second)
 	node.Kill()
 	shell.typeAndAwait("echo back-$?\r", "lost contact")
 	<-outage
-	w.must(w.cluster.StartNode(0))
+	w.Must(w.StartNode(0))
 	shell.typeAndAwait("", "back-0")
 
 	killed := time.Now()
-	w.must(shell.cmd.Process.Kill())
+	w.Must(shell.cmd.Process.Kill())
 	w.runScript(fmt.Sprint("weir job wait ", w.findLastJob().Id))
 	if job := w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED); time.Since(killed) < 2*time.Minute {
 		t.Errorf("the job has ended after %v: %v", time.Since(killed), job.Outcome)

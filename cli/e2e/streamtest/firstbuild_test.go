@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -55,15 +56,14 @@ func TestFirstBuildPage(t *testing.T) {
 	if len(commands) < 10 {
 		t.Fatalf("found only %d commands", len(commands))
 	}
-	dir, remove, err := local.MakeDir("weir-first-build-")
-	testenv.Must(t, err)
-	t.Cleanup(func() { testenv.Must(t, remove()) })
-	w := &world{TB: t, tree: dir, cluster: &local.Cluster{Config: local.Config{Dir: dir}}}
+	dir := weirtest.PublicDir(t)
+	w := &world{tree: dir}
+	w.TB, w.Cluster = t, &local.Cluster{Config: local.Config{Dir: dir, Binary: weirtest.Program(t)}}
 	moveData := strings.NewReplacer("/tmp/weir-demo", dir+"/demo")
 
 	serve := w.startOnTerminal("sh", "-c", "exec "+moveData.Replace(commands[0].text))
 	defer func() {
-		w.must(serve.cmd.Process.Signal(syscall.SIGINT))
+		w.Must(serve.cmd.Process.Signal(syscall.SIGINT))
 		serve.expectExit(0)
 	}()
 	serve.typeAndAwait("", "Ctrl-C stops everything")

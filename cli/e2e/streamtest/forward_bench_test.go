@@ -29,10 +29,10 @@ func BenchmarkForward(b *testing.B) {
 					defer cluster.cancelAllJobs()
 					// With a terminal, ssh sends small packets at once, as weir does.
 					tunnel := w.command("sh", "-c", "exec "+ssh+" -tt -L "+sshPort+":127.0.0.1:"+remote+" sleep 600")
-					w.must(tunnel.Start())
+					w.Must(tunnel.Start())
 					b.Cleanup(func() { _ = tunnel.Wait() })
 					browser := &http.Client{Transport: &http.Transport{DisableKeepAlives: connection == "new"}}
-					w.waitUntil("ssh", func() bool { return fetchPage(browser, sshPort) == page })
+					w.WaitUntil("ssh", func() bool { return fetchPage(browser, sshPort) == page })
 					through := func(port string) func() {
 						return func() {
 							if got := fetchPage(browser, port); got != page {

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/jobkind"
@@ -39,14 +40,14 @@ func TestForward(t *testing.T) {
 
 func (w *world) findFreePort() string {
 	addresses, err := local.FreePorts("127.0.0.1", 1)
-	w.must(err)
+	w.Must(err)
 	return strings.TrimPrefix(addresses[0], "127.0.0.1:")
 }
 
 // startEchoServer returns the port of a server on the worker's loopback interface, which is a host job's too.
 func (w *world) startEchoServer() string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
+	w.Must(err)
 	var serving sync.WaitGroup
 	w.Cleanup(func() { listener.Close(); serving.Wait() })
 	serving.Go(func() {
@@ -60,9 +61,9 @@ func (w *world) startEchoServer() string {
 
 func (w *world) dialForward(port string) net.Conn {
 	c, err := net.Dial("tcp", "127.0.0.1:"+port)
-	w.must(err)
+	w.Must(err)
 	w.Cleanup(func() { c.Close() })
-	w.must(c.SetDeadline(time.Now().Add(2 * time.Minute)))
+	w.Must(c.SetDeadline(time.Now().Add(2 * time.Minute)))
 	w.expectEcho(c, "hello")
 	return c
 }
@@ -85,8 +86,8 @@ func (w *world) expectReset(c net.Conn) {
 
 // listForwards returns the details of a job's forwards in the audit.
 func (w *world) listForwards(job *pb.Job) (details []string) {
-	audit, err := w.admin.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 100})
-	w.must(err)
+	audit, err := w.AdminClient.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 100})
+	w.Must(err)
 	for _, c := range audit.Changes {
 		if c.Action == "job.forward" && c.Target == fmt.Sprint(job.Id) {
 			details = append(details, c.Detail)
@@ -121,22 +122,22 @@ func testForwardThroughFailover(w *world) {
 }
 
 // startForwarder forwards a port into a running job without a command.
-func (w *world) startForwarder(job *pb.Job, ports string) (*exec.Cmd, *sharedText) {
-	c, output := w.command(*program, "exec", "--job", fmt.Sprint(job.Id), "--forward", ports), &sharedText{}
+func (w *world) startForwarder(job *pb.Job, ports string) (*exec.Cmd, *weirtest.Buffer) {
+	c, output := w.command(w.Binary, "exec", "--job", fmt.Sprint(job.Id), "--forward", ports), &weirtest.Buffer{}
 	c.Stderr = output
-	w.must(c.Start())
+	w.Must(c.Start())
 	w.Cleanup(func() { _ = c.Wait() })
-	w.waitUntil("the forward", func() bool { return strings.Contains(output.String(), "forwarding into job") })
+	w.WaitUntil("the forward", func() bool { return strings.Contains(output.String(), "forwarding into job") })
 	return c, output
 }
 
 func testForwardIntoRunningJob(w *world) {
 	job, port, server := w.startDetached("--allow-shell"), w.findFreePort(), w.startEchoServer()
 	w.expect(fmt.Sprintf(`weir exec --job %d --forward %[2]s:%[3]s -- bash -c 'exec 3<>/dev/tcp/127.0.0.1/%[2]s; echo in >&3; head -n 1 <&3'`, job.Id, port, server),
-		result{out: "in\n", err: sharedNetworkWarning}) // the job shares this machine's network, so it can be the user too
+		result{Out: "in\n", Err: sharedNetworkWarning}) // the job shares this machine's network, so it can be the user too
 	interrupted, _ := w.startForwarder(job, port+":"+server)
 	c := w.dialForward(port)
-	w.must(interrupted.Process.Signal(os.Interrupt))
+	w.Must(interrupted.Process.Signal(os.Interrupt))
 	w.expectReset(c)
 	if code := awaitExitCode(interrupted); code != 130 || w.findLastJob().Outcome != nil {
 		w.Errorf("exit code %d, and the job has ended with %v", code, w.findLastJob().Outcome)
@@ -148,7 +149,7 @@ func testForwardIntoRunningJob(w *world) {
 	if code := awaitExitCode(outlived); code != 0 {
 		w.Errorf("exit code %d after %q", code, output)
 	}
-	w.expect(fmt.Sprintf(`weir exec --job %d --forward %s`, job.Id, port), result{code: 255, err: "has finished"})
+	w.expect(fmt.Sprintf(`weir exec --job %d --forward %s`, job.Id, port), result{Code: 255, Err: "has finished"})
 }
 
 func testForwardMistakes(w *world) {
@@ -157,13 +158,13 @@ func testForwardMistakes(w *world) {
 		"0": "not valid", "65536": "not valid", "http": "not valid", "80:localhost:80": "not valid", "80 --forward 80:81": "twice",
 		w.startEchoServer(): "address already in use",
 	} {
-		w.expect(`weir exec --forward `+value+` -- true`, result{code: 255, err: problem})
+		w.expect(`weir exec --forward `+value+` -- true`, result{Code: 255, Err: problem})
 	}
 	if w.findLastJob().GetId() != before {
 		w.Error("a job was submitted")
 	}
 	_, output := w.startSleeper("", "--forward", w.findFreePort())
-	w.waitUntil("the loop to be refused", func() bool { return strings.Contains(output.String(), "needs no forwarding") })
+	w.WaitUntil("the loop to be refused", func() bool { return strings.Contains(output.String(), "needs no forwarding") })
 }
 
 func testRelayIsAProcessOfTheJob(w *world) {
@@ -181,36 +182,36 @@ func testRelayIsAProcessOfTheJob(w *world) {
 func testForwardRights(w *world) {
 	ports := w.findFreePort() + ":" + w.startEchoServer()
 	forwardInto := func(job *pb.Job) string { return fmt.Sprintf(`weir exec --job %d --forward %s`, job.Id, ports) }
-	w.expect(forwardInto(w.startDetached("")), result{code: 255, err: "--allow-shell"})
+	w.expect(forwardInto(w.startDetached("")), result{Code: 255, Err: "--allow-shell"})
 
-	w.must(os.WriteFile(w.shared+"/secret", []byte("hunter2"), 0o600))
-	w.expect(`weir exec --secret s:$SHARED/secret --forward `+ports+` -- true`, result{code: 255, err: "--allow-shell"})
+	w.Must(os.WriteFile(w.shared+"/secret", []byte("hunter2"), 0o600))
+	w.expect(`weir exec --secret s:$SHARED/secret --forward `+ports+` -- true`, result{Code: 255, Err: "--allow-shell"})
 	w.startSleeper("", "--secret", "s:"+w.shared+"/secret")
-	w.expect(forwardInto(w.findLastJob()), result{code: 255, err: "--allow-shell"})
+	w.expect(forwardInto(w.findLastJob()), result{Code: 255, Err: "--allow-shell"})
 
-	job, other := w.startDetached("--allow-shell"), w.cluster.Dir+"/other.cap"
-	w.runAsAdmin("client", "add", "other", "--file", other)
-	for _, file := range []string{other, w.cluster.Dir + "/admin.cap"} {
-		if _, err := w.dial(file).AttachGuest(w.Context(), job, jobkind.NewForwardGuest([]uint32{1}), client.Console{}); client.Reason(err) != reason.Denied {
+	job, other := w.startDetached("--allow-shell"), w.Path("other.cap")
+	w.RunAsAdmin("client", "add", "other", "--file", other)
+	for _, file := range []string{other, w.AdminFile} {
+		if _, err := w.DialFile(file).AttachGuest(w.Context(), job, jobkind.NewForwardGuest([]uint32{1}), client.Console{}); client.Reason(err) != reason.Denied {
 			w.Errorf("%s: %v", file, err)
 		}
 	}
-	w.runAsAdmin("pool", "set", "p", "--terminals=off")
-	defer w.runAsAdmin("pool", "set", "p", "--terminals=on")
-	w.expect(forwardInto(job), result{code: 255, err: "forbids"})
-	w.expect(`weir exec --forward `+ports+` -- echo ran`, result{code: 255, err: "forbids"})
+	w.RunAsAdmin("pool", "set", "p", "--terminals=off")
+	defer w.RunAsAdmin("pool", "set", "p", "--terminals=on")
+	w.expect(forwardInto(job), result{Code: 255, Err: "forbids"})
+	w.expect(`weir exec --forward `+ports+` -- echo ran`, result{Code: 255, Err: "forbids"})
 }
 
 func testForwardRevocation(w *world) {
 	job, port, server := w.startDetached("--allow-shell"), w.findFreePort(), w.startEchoServer()
-	w.user = w.cluster.Dir + "/revoked.cap"
-	w.runAsAdmin("cap", "create", "submit", "--client", "me", "--note", "doomed", "--file", w.user)
+	w.user = w.Path("revoked.cap")
+	w.RunAsAdmin("cap", "create", "submit", "--client", "me", "--note", "doomed", "--file", w.user)
 	command, output := w.startForwarder(job, port+":"+server)
 	c := w.dialForward(port)
-	list, err := w.admin.Admin().ListCapabilities(w.Context(), &pb.ListCapabilitiesRequest{})
-	w.must(err)
+	list, err := w.AdminClient.Admin().ListCapabilities(w.Context(), &pb.ListCapabilitiesRequest{})
+	w.Must(err)
 	doomed := slices.IndexFunc(list.Capabilities, func(c *pb.Capability) bool { return c.Note == "doomed" })
-	w.runAsAdmin("cap", "revoke", list.Capabilities[doomed].Id)
+	w.RunAsAdmin("cap", "revoke", list.Capabilities[doomed].Id)
 	w.expectReset(c)
 	if code := awaitExitCode(command); code != 255 || !strings.Contains(output.String(), "revoked") {
 		w.Errorf("exit code %d after %q", code, output)
@@ -238,8 +239,8 @@ func TestForwardInEveryNetwork(t *testing.T) {
 		testenv.Need(t, name, name)
 	}
 	w := startWorld(t, 1, 1)
-	file, err := elf.Open(*program)
-	w.must(err)
+	file, err := elf.Open(w.Binary)
+	w.Must(err)
 	defer file.Close()
 	if file.Section(".interp") != nil {
 		t.Skip("needs CGO_ENABLED=0")

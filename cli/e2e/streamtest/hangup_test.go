@@ -26,9 +26,9 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 		do             func(*world, *terminal)
 		keepsWorkspace bool
 	}{
-		{"closed window", func(w *world, t *terminal) { w.must(t.keys.Close()) }, true},
+		{"closed window", func(w *world, t *terminal) { w.Must(t.keys.Close()) }, true},
 		{"escape", func(_ *world, t *terminal) { t.typeAndAwait("\r~.", "disconnected") }, true},
-		{"killed client", func(w *world, t *terminal) { w.must(t.cmd.Process.Kill()) }, true},
+		{"killed client", func(w *world, t *terminal) { w.Must(t.cmd.Process.Kill()) }, true},
 		{"cancellation", func(w *world, t *terminal) { w.cancelJob(w.findLastJob()) }, true},
 		{"stopped worker", stopWorkerUnderShell, false},
 	} {
@@ -39,10 +39,10 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 			end.do(w, shell)
 			awaitExitCode(shell.cmd)
 			next := w.runScript(`weir exec -- sh -c 'cat ~/warm'`)
-			if !strings.Contains(next.err, fmt.Sprintf("weir job download %d DIR", job)) || (end.keepsWorkspace && next.out != end.name+"\n") {
+			if !strings.Contains(next.Err, fmt.Sprintf("weir job download %d DIR", job)) || (end.keepsWorkspace && next.Out != end.name+"\n") {
 				w.Errorf("the next command: %+v", next)
 			}
-			w.expect(fmt.Sprintf(`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`, job), result{out: end.name + "\n"})
+			w.expect(fmt.Sprintf(`test ! -e notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/files/notes`, job), result{Out: end.name + "\n"})
 			w.expect(`weir exec -- true`, result{})
 		}})
 	}
@@ -50,7 +50,7 @@ func TestWorkOutlastsItsShell(t *testing.T) {
 
 func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 	w := startWorld(t, 1, 2)
-	w.runAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "45")
+	w.RunAsAdmin("pool", "set", "p", "--max-upload", "100KiB", "--max-upload-files", "45")
 	const work = "echo draft >sub/notes; git add sub/notes; git -c user.name=a -c user.email=a@example.org commit -qm notes; " +
 		"echo typed >sub/notes; seq 50000 >core; mkdir deps; (cd deps; touch $(seq 50)); echo saved-$?\r"
 	for end, answer := range map[string]string{"exit\r": `except "core" and`, "\r~.": "disconnected"} {
@@ -61,14 +61,14 @@ func TestWorkOutlastsThePoolsLimits(t *testing.T) {
 		shell.expectExit(255)
 		w.runScript(`weir exec -- true`)
 		w.expect(fmt.Sprintf(`test ! -e sub/notes && weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d/.weir-changes && cat files/sub/notes && ls -d git/objects`, job),
-			result{out: "typed\ngit/objects\n"})
+			result{Out: "typed\ngit/objects\n"})
 	}
 }
 
 func stopWorkerUnderShell(w *world, t *terminal) {
-	w.must(w.workers["w1"].Signal(syscall.SIGTERM))
+	w.Must(w.workers["w1"].Signal(syscall.SIGTERM))
 	t.typeAndAwait("", "worker w1 is about to stop")
-	w.waitUntil("the job to end", func() bool { // signals in quick succession count as one
+	w.WaitUntil("the job to end", func() bool { // signals in quick succession count as one
 		_ = w.workers["w1"].Signal(syscall.SIGTERM) // it may have ended
 		return w.findLastJob().Outcome != nil
 	})
@@ -76,7 +76,7 @@ func stopWorkerUnderShell(w *world, t *terminal) {
 }
 
 func testTimeLimitNotice(w *world) {
-	t := w.startOnTerminal(*program, "shell", "--timeout", "4s")
+	t := w.startOnTerminal(w.Binary, "shell", "--timeout", "4s")
 	t.typeAndAwait("", "the shell ends after 4s")
 	t.typeAndAwait("", "time limit in 2s")
 	t.expectExit(255)
@@ -87,14 +87,14 @@ func commitsAreStored(w *world) {
 	const git = "git -c user.name=a -c user.email=a@example.org "
 	w = w.inNewTree("echo old >a; git add a; " + git + "commit -qm start")
 	script := "git checkout -qb fix; echo committed >a; " + git + "commit -qam fix; git checkout -q -; echo stashed >a; " + git + "stash -q"
-	w.expect("echo '"+script+"' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
+	w.expect("echo '"+script+"' | weir shell", result{Err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cd $saved/.weir-changes/git &&
 		stash=$(cat refs/stash) fix=$(cat refs/heads/fix) && cd $OLDPWD &&
-		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{out: "old\ncommitted\nstashed\n"})
+		cp -Rn $saved/.weir-changes/git/objects "$(git rev-parse --git-common-dir)" && cat a && git show $fix:a && git stash apply -q $stash && cat a`, w.findLastJob().Id), result{Out: "old\ncommitted\nstashed\n"})
 
-	w.expect("echo 'echo packed >a; "+git+"stash -q; git gc -q' | weir shell", result{err: "commits and stashes do not come back; weir job download"})
+	w.expect("echo 'echo packed >a; "+git+"stash -q; git gc -q' | weir shell", result{Err: "commits and stashes do not come back; weir job download"})
 	w.expect(fmt.Sprintf(`saved=$SHARED/%d; weir job download %[1]d $saved 2>/dev/null >&2 && cp -Rn $saved/.weir-changes/git/objects .git &&
-		git show $(cut -d' ' -f2 $saved/.weir-changes/git/logs/refs/stash):a && git fsck --no-dangling`, w.findLastJob().Id), result{out: "packed\n"})
+		git show $(cut -d' ' -f2 $saved/.weir-changes/git/logs/refs/stash):a && git fsck --no-dangling`, w.findLastJob().Id), result{Out: "packed\n"})
 }
 
 func submoduleCommitsAreStored(w *world) {
@@ -106,9 +106,9 @@ func submoduleCommitsAreStored(w *world) {
 		{git + "submodule -q add $PWD/vendor/lib added; cd added; git checkout -qb fix; echo cloned >a; " + git + "commit -qam fix", "added", "refs/heads/fix"},
 	} {
 		dir := ".weir-changes/git/modules/" + c.dir
-		w.expect("echo '"+c.script+"' | weir shell", result{err: dir})
+		w.expect("echo '"+c.script+"' | weir shell", result{Err: dir})
 		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/%s && cd vendor/lib &&
-			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`, w.findLastJob().Id, dir, c.ref), result{out: "a\n"})
+			cp -Rn $saved/objects "$(git rev-parse --git-common-dir)" && git diff --name-only $(cat $saved/%s)`, w.findLastJob().Id, dir, c.ref), result{Out: "a\n"})
 	}
 }
 
@@ -121,19 +121,19 @@ func newRepositoriesAreStored(w *world) {
 		{"git clone -q file://$PWD/made cloned; cd cloned; echo 3 >a; " + git + "commit -qam three", "cloned", "three\ntwo\none\n"},
 	} {
 		dir := ".weir-changes/git/modules/" + c.dir + ".git"
-		w.expect("echo '"+c.script+"' | weir shell", result{err: dir})
+		w.expect("echo '"+c.script+"' | weir shell", result{Err: dir})
 		w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cd $SHARED/%[1]d && git init -q &&
-			cp -Rn %s/objects .git && git log --format=%%s $(cat %[2]s/refs/heads/fix)`, w.findLastJob().Id, dir), result{out: c.log})
+			cp -Rn %s/objects .git && git log --format=%%s $(cat %[2]s/refs/heads/fix)`, w.findLastJob().Id, dir), result{Out: c.log})
 	}
-	w.expect(`echo 'git clone -q made unchanged' | weir shell 2>&1 | grep -c commits || true`, result{out: "0\n"})
+	w.expect(`echo 'git clone -q made unchanged' | weir shell 2>&1 | grep -c commits || true`, result{Out: "0\n"})
 }
 
 func worktreeCommitsAreStored(w *world) {
 	const git = "git -c user.name=a -c user.email=a@example.org "
 	w = w.inNewTree("touch a; git add a; " + git + "commit -qm start")
-	w.expect("echo 'git worktree add -q --detach $TMPDIR/try; cd $TMPDIR/try; echo new >a; "+git+"commit -qam try' | weir shell", result{err: ".weir-changes/git"})
+	w.expect("echo 'git worktree add -q --detach $TMPDIR/try; cd $TMPDIR/try; echo new >a; "+git+"commit -qam try' | weir shell", result{Err: ".weir-changes/git"})
 	w.expect(fmt.Sprintf(`weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && saved=$SHARED/%[1]d/.weir-changes/git &&
-		cp -Rn $saved/objects .git && git show $(cat $saved/worktrees/try/HEAD):a`, w.findLastJob().Id), result{out: "new\n"})
+		cp -Rn $saved/objects .git && git show $(cat $saved/worktrees/try/HEAD):a`, w.findLastJob().Id), result{Out: "new\n"})
 }
 
 func deletionsAreListed(w *world) {
@@ -144,14 +144,14 @@ func deletionsAreListed(w *world) {
 		shell.typeAndAwait(line+"; echo done-$?\r", "done-0")
 		w.cancelJob(job)
 		awaitExitCode(shell.cmd)
-		w.expect("weir exec -- true", result{err: "lists them in DIR/.weir-changes/deleted"})
-		w.expect(fmt.Sprintf("weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/deleted", job.Id), result{out: want})
+		w.expect("weir exec -- true", result{Err: "lists them in DIR/.weir-changes/deleted"})
+		w.expect(fmt.Sprintf("weir job download %d $SHARED/%[1]d 2>/dev/null >&2 && cat $SHARED/%[1]d/.weir-changes/deleted", job.Id), result{Out: want})
 	}
 }
 
 func secondWorkspaceIsNamed(w *world) {
 	w = w.inNewTree("echo 1 >a")
 	w.startBash()
-	w.expect("weir exec -- true", result{err: "another command is using"})
-	w.expect("weir exec -- true", result{err: "this is a second workspace"})
+	w.expect("weir exec -- true", result{Err: "another command is using"})
+	w.expect("weir exec -- true", result{Err: "this is a second workspace"})
 }

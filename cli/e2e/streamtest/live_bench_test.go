@@ -29,12 +29,12 @@ func BenchmarkLiveEdits(b *testing.B) {
 	for _, files := range []int{100, 19_000} {
 		b.Run(fmt.Sprint(files, "-files"), func(b *testing.B) {
 			w := cluster.inLargeTree(b, files, 10)
-			c := w.command(*program, "exec", "--live", "--", "python3", "-c", arrivalWatcher)
+			c := w.command(w.Binary, "exec", "--live", "--", "python3", "-c", arrivalWatcher)
 			out, err := c.StdoutPipe()
-			w.must(err)
-			w.must(c.Start())
+			w.Must(err)
+			w.Must(c.Start())
 			defer awaitExitCode(c)
-			defer func() { w.must(c.Process.Signal(os.Interrupt)) }()
+			defer func() { w.Must(c.Process.Signal(os.Interrupt)) }()
 			arrivals := bufio.NewScanner(out)
 			arrivals.Scan()
 			b.ReportMetric(0, "ns/op")
@@ -67,7 +67,7 @@ func (w *world) measureArrival(arrivals *bufio.Scanner, chooseName func(int) str
 		time.Sleep(500 * time.Millisecond) // as between a person's saves
 		start := time.Now()
 		w.saveFile(".saving", strings.Repeat("line\n", 100+i))
-		w.must(os.Rename(filepath.Join(w.tree, ".saving"), filepath.Join(w.tree, chooseName(i))))
+		w.Must(os.Rename(filepath.Join(w.tree, ".saving"), filepath.Join(w.tree, chooseName(i))))
 		if !arrivals.Scan() {
 			w.Fatal("the watcher has ended")
 		}
@@ -82,10 +82,10 @@ func (w *world) measureIdleShare(pid int) float64 {
 	const period, ticksPerSecond = 10 * time.Second, 100
 	countTicks := func() int {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-		w.must(err)
+		w.Must(err)
 		var user, system, childrensUser, childrensSystem int
 		_, err = fmt.Sscan(strings.Join(strings.Fields(string(stat))[13:], " "), &user, &system, &childrensUser, &childrensSystem)
-		w.must(err)
+		w.Must(err)
 		return user + system + childrensUser + childrensSystem
 	}
 	time.Sleep(time.Second)

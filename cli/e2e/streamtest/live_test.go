@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -47,17 +48,17 @@ type pipedShell struct {
 	w         *world
 	cmd       *exec.Cmd
 	lines     io.WriteCloser
-	out, errs sharedText
+	out, errs weirtest.Buffer
 	count     int
 }
 
 func (w *world) startPipedShell(args ...string) *pipedShell {
-	s := &pipedShell{w: w, cmd: w.command(*program, args...)}
+	s := &pipedShell{w: w, cmd: w.command(w.Binary, args...)}
 	s.cmd.Stdout, s.cmd.Stderr = &s.out, &s.errs
 	var err error
 	s.lines, err = s.cmd.StdinPipe()
-	w.must(err)
-	w.must(s.cmd.Start())
+	w.Must(err)
+	w.Must(s.cmd.Start())
 	w.Cleanup(func() { _ = s.cmd.Wait() })
 	s.expectLine("true", "")
 	return s
@@ -69,8 +70,8 @@ func (s *pipedShell) expectLine(line, want string) {
 	s.count++
 	start, end := len(s.out.String()), fmt.Sprintf("end of %d\n", s.count)
 	_, err := fmt.Fprintf(s.lines, "{ %s; } 2>&1; echo %s", line, end)
-	s.w.must(err)
-	s.w.waitUntil("the output of "+line, func() bool { return strings.HasSuffix(s.out.String(), end) })
+	s.w.Must(err)
+	s.w.WaitUntil("the output of "+line, func() bool { return strings.HasSuffix(s.out.String(), end) })
 	if got := strings.TrimSuffix(s.out.String()[start:], end); got != want {
 		s.w.Errorf("%s\n got %q\nwant %q\nweir has said %q", line, got, want, &s.errs)
 	}
@@ -82,7 +83,7 @@ var waitNotice = regexp.MustCompile(`weir: the \w+ waits for your edits.*\n`)
 // expectEnd closes the input. weir must have printed just one line for each of some texts.
 func (s *pipedShell) expectEnd(texts ...string) {
 	s.w.Helper()
-	s.w.must(s.lines.Close())
+	s.w.Must(s.lines.Close())
 	code := awaitExitCode(s.cmd)
 	said := waitNotice.ReplaceAllString(s.errs.String(), "")
 	isMissing := func(text string) bool { return !strings.Contains(said, text) }
@@ -92,7 +93,7 @@ func (s *pipedShell) expectEnd(texts ...string) {
 }
 
 func (w *world) saveFile(name, text string) {
-	w.must(os.WriteFile(filepath.Join(w.tree, name), []byte(text), 0o644))
+	w.Must(os.WriteFile(filepath.Join(w.tree, name), []byte(text), 0o644))
 }
 
 func (w *world) editTree(script string) {
@@ -112,8 +113,8 @@ func editsArriveBeforeLine(w *world) {
 	w.editTree("echo saved >new/deep/.tmp; mv new/deep/.tmp in")
 	s.expectLine("make -s; cat out; echo more >>moved", "saved\n")
 	s.expectEnd("changed moved;")
-	w.expect("cat moved; weir exec -- make", result{out: "x\nmore\nmake: 'out' is up to date.\n"})
-	w.expect(fmt.Sprintf("weir job show %d | grep -c 'only what it began with'", w.findLastJob().Id-1), result{out: "1\n"})
+	w.expect("cat moved; weir exec -- make", result{Out: "x\nmore\nmake: 'out' is up to date.\n"})
+	w.expect(fmt.Sprintf("weir job show %d | grep -c 'only what it began with'", w.findLastJob().Id-1), result{Out: "1\n"})
 }
 
 func gitFollows(w *world) {
@@ -122,7 +123,7 @@ func gitFollows(w *world) {
 	s := w.startPipedShell("shell")
 	for _, step := range []string{"echo 2 >a", "git add a", "git commit -qm two", "git switch -qc topic/x; git rm -q b; git commit -qm three", "git switch -q -"} {
 		w.editTree(step)
-		s.expectLine(describe, w.runScript(describe).out)
+		s.expectLine(describe, w.runScript(describe).Out)
 	}
 	s.expectLine("echo 3 >b", "")
 	w.editTree("git commit -qm four --allow-empty")
@@ -140,7 +141,7 @@ func commandsChangesStay(w *world) {
 	w.editTree("echo mine >a; echo mine >b")
 	s.expectLine("cat a b", "theirs\nmine\n")
 	s.expectEnd("left a alone on the worker: the command has changed it too", "did not get your edits of a\n", "you have changed it meanwhile")
-	w.expect("weir exec -- cat a b", result{out: "mine\nmine\n"})
+	w.expect("weir exec -- cat a b", result{Out: "mine\nmine\n"})
 }
 
 // datesSuitLocalMake plays each history through a shell, and in one local directory. In both, make must then do the same.
@@ -195,7 +196,7 @@ func commandsModeStays(w *world) {
 	w.saveFile("a", "echo 2\n")
 	s.expectLine("./a", "2\n")
 	s.expectEnd("changed a")
-	w.expect("./a", result{out: "2\n"})
+	w.expect("./a", result{Out: "2\n"})
 }
 
 func refusedFilesAreRetried(w *world) {
@@ -207,7 +208,7 @@ func refusedFilesAreRetried(w *world) {
 	}
 	s.expectLine("echo 1 >a; rm b", "")
 	s.expectLine("ls; cat a b; echo mine >c", "a\nb\nmine\nmine\n")
-	w.must(s.lines.Close())
+	w.Must(s.lines.Close())
 	awaitExitCode(s.cmd)
 	if said := s.errs.String(); !strings.Contains(said, "to get yours, delete it there") || strings.Contains(said, "did not get") {
 		w.Errorf("weir has said %q", said)
@@ -218,17 +219,17 @@ func silentWritesArrive(w *world) {
 	w = w.inNewTree("echo 1 >a; ln a ../other-name")
 	s := w.startPipedShell("shell")
 	w.editTree("echo 2 >../other-name")
-	w.waitUntil("the edit", func() bool { // in a stream of lines, only some cause a check
+	w.WaitUntil("the edit", func() bool { // in a stream of lines, only some cause a check
 		s.expectLine(fmt.Sprintf("cp a %s/seen", w.shared), "")
 		seen, _ := os.ReadFile(filepath.Join(w.shared, "seen"))
 		return string(seen) == "2\n"
 	})
-	w.must(os.Rename(w.tree, w.tree+".old"))
-	w.must(exec.Command("cp", "-a", w.tree+".old", w.tree).Run())
+	w.Must(os.Rename(w.tree, w.tree+".old"))
+	w.Must(exec.Command("cp", "-a", w.tree+".old", w.tree).Run())
 	s.expectLine("true", "")
 	w.saveFile("new", "3\n")
 	s.expectLine("cat new", "3\n")
-	w.must(s.lines.Close())
+	w.Must(s.lines.Close())
 	awaitExitCode(s.cmd)
 }
 
@@ -250,7 +251,7 @@ func outputsOfDeletedDirsStayAway(w *world) {
 	s.expectLine("true", "")
 	w.editTree("mv api proto; echo /proto/out >.gitignore")
 	s.expectEnd("left web alone", "left api alone", "made api/work;")
-	w.expect("weir exec -- sh -c 'echo * api/*'", result{out: "api proto api/work\n"})
+	w.expect("weir exec -- sh -c 'echo * api/*'", result{Out: "api proto api/work\n"})
 }
 
 func gitFollowsAfterGC(w *world) {
@@ -282,7 +283,7 @@ func editsFollowNoLink(w *world) {
 	s.expectLine(fmt.Sprintf("mv dir %s/outside; ln -s %[1]s/outside dir; ln -sf dir/a b", w.shared), "")
 	w.editTree("echo 2 >dir/new; echo 2 >b")
 	s.expectLine("ls dir/; cat dir/a", "a\n1\n")
-	w.must(s.lines.Close())
+	w.Must(s.lines.Close())
 	awaitExitCode(s.cmd)
 	if said := s.errs.String(); !strings.Contains(said, "left dir/new alone") || !strings.Contains(said, "left b alone") {
 		w.Errorf("weir has said %q", said)
@@ -309,10 +310,10 @@ while True:
         print({2: "modify", 8: "close_write", 0x80: "moved_to"}.get(mask, mask), name, open(name).read().strip(), flush=True)
         if mask == 8: exit()`
 	w = w.inNewTree("echo 1 >a")
-	c, out := w.command(*program, "exec", "--live", "--", "python3", "-c", watcher), &sharedText{}
+	c, out := w.command(w.Binary, "exec", "--live", "--", "python3", "-c", watcher), &weirtest.Buffer{}
 	c.Stdin, c.Stdout, c.Stderr = strings.NewReader(strings.Repeat("unread\n", 1<<20)), out, out
-	w.must(c.Start())
-	w.waitUntil("the watcher", func() bool { return out.String() != "" })
+	w.Must(c.Start())
+	w.WaitUntil("the watcher", func() bool { return out.String() != "" })
 	w.editTree("echo 2 >../saved; mv ../saved a")
 	if code := awaitExitCode(c); code != 0 || out.String() != "up\nmoved_to a 2\nmodify a 2\nclose_write a 2\n" {
 		w.Errorf("exit code %d and %q", code, out)
@@ -343,7 +344,7 @@ func secondShellWaitsForEdits(w *world) {
 	second.expectLine("cat b", "theirs\n")
 	second.expectLine("true", "")
 	second.expectEnd("left b alone")
-	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{out: "300000\n", err: "left b alone"})
+	w.expect("seq 300000 | weir exec --job "+job+" -- wc -l", result{Out: "300000\n", Err: "left b alone"})
 	first.expectEnd("left b alone", "did not get your edits of b")
 }
 
@@ -352,13 +353,13 @@ func secondTerminalNamesItsWait(w *world) {
 	first := w.startPipedShell("shell")
 	job := fmt.Sprint(w.findLastJob().Id)
 	t := w.startBash("--job", job)
-	w.must(first.cmd.Process.Signal(syscall.SIGSTOP))
+	w.Must(first.cmd.Process.Signal(syscall.SIGSTOP))
 	defer func() { _ = first.cmd.Process.Signal(syscall.SIGCONT) }()
-	w.waitUntil("the first client to stop", func() bool { return isStopped(first.cmd.Process.Pid) })
+	w.WaitUntil("the first client to stop", func() bool { return isStopped(first.cmd.Process.Pid) })
 	w.saveFile("a", "new\n")
-	resumed := w.startOnTerminal(*program, "exec", "--job", job, "--", "sh", "-c", "read name; cat $name")
-	interrupted := w.startOnTerminal(*program, "exec", "--job", job, "--", "touch", "interrupted")
-	escaped := w.startOnTerminal(*program, "shell", job)
+	resumed := w.startOnTerminal(w.Binary, "exec", "--job", job, "--", "sh", "-c", "read name; cat $name")
+	interrupted := w.startOnTerminal(w.Binary, "exec", "--job", job, "--", "touch", "interrupted")
+	escaped := w.startOnTerminal(w.Binary, "shell", job)
 	t.typeAndAwait("touch dropped\r", "may be suspended or out of reach; Ctrl-C drops it")
 	t.typeAndAwait("\x03", prompt)
 	resumed.typeAndAwait("", "the command waits for your edits")
@@ -369,7 +370,7 @@ func secondTerminalNamesItsWait(w *world) {
 	escaped.typeAndAwait("", "Ctrl-C leaves")
 	escaped.typeAndAwait("touch escaped\r~.", "disconnected")
 	escaped.expectExit(255)
-	w.must(first.cmd.Process.Signal(syscall.SIGCONT))
+	w.Must(first.cmd.Process.Signal(syscall.SIGCONT))
 	resumed.typeAndAwait("", "new")
 	resumed.expectExit(0)
 	t.typeAndAwait("echo $(ls) $(cat a).\r", "a new.")
@@ -393,13 +394,13 @@ func keysPassHeldLine(w *world) {
 	w.saveFile("a", "first edit\n")
 	t.typeAndAwait("cat a\r", "first edit")
 	worker := w.workers["w1"].Pid()
-	w.must(syscall.Kill(worker, syscall.SIGSTOP))
+	w.Must(syscall.Kill(worker, syscall.SIGSTOP))
 	defer func() { _ = syscall.Kill(worker, syscall.SIGCONT) }()
 	w.saveFile("a", "second edit\n")
 	t.typeAndAwait("touch dropped\r", "Ctrl-C drops it")
 	t.typeAndAwait("\x03", "")
 	t.typeAndAwait("\r", "Ctrl-C drops it")
-	w.must(syscall.Kill(worker, syscall.SIGCONT))
+	w.Must(syscall.Kill(worker, syscall.SIGCONT))
 	t.typeAndAwait("", "^C")
 	t.typeAndAwait("", prompt)
 	t.typeAndAwait("echo $(ls) $(cat a).\r", "a second edit.")
@@ -423,12 +424,12 @@ func unseenEditsAreNamed(w *world) {
 	w.editTree("echo 2 >a; touch b my.log; echo 1 >new")
 	s.expectLine("cat a; echo 2 >c", "1\n")
 	s.expectEnd("did not see your later edits of a new; --live sends them", "dated before your later edits: c\n")
-	w.expect("weir exec -- cat a >result; cat result", result{out: "2\n"})
+	w.expect("weir exec -- cat a >result; cat result", result{Out: "2\n"})
 }
 
 func secretsNeedAllowShell(w *world) {
 	w = w.inNewTree("echo 1 >a; echo hidden-value >../secret")
-	w.expect("weir exec --live --secret s:../secret -- true", result{code: 255, err: "a job with secrets gets no edits"})
+	w.expect("weir exec --live --secret s:../secret -- true", result{Code: 255, Err: "a job with secrets gets no edits"})
 }
 
 func TestLiveEditsSurviveFailover(t *testing.T) {
@@ -439,6 +440,6 @@ func TestLiveEditsSurviveFailover(t *testing.T) {
 	network.setDown(false)
 	w.killLeader()
 	w.saveFile("a", "1\n")
-	s.expectLine("cat a; cksum large", w.runScript("cat a; cksum large").out)
+	s.expectLine("cat a; cksum large", w.runScript("cat a; cksum large").Out)
 	s.expectEnd()
 }

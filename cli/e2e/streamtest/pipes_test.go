@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/proto/client"
 	"github.com/weirbuild/weir/proto/console"
 	"github.com/weirbuild/weir/proto/pb"
@@ -19,7 +20,7 @@ func TestPipes(t *testing.T) {
 	startWorld(t, 1, 2).runSubtests(map[string]func(*world){
 		"like-a-local-command": testLikeLocalCommand, "own-failures": testOwnFailures, "paths": testPaths, "log": testLog,
 		"slow-reader": testSlowReader, "signals": testSignals, "closed-pipe": testClosedPipe, "unread-time-limit": testUnreadTimeLimit,
-		"killed-client": testKilledClient, "interrupted-pipeline": testInterruptedPipeline, "second-interrupt": testSecondInterrupt,
+		"killed-client": testKilledClient, "interrupted-pipeline": testInterruptedPipeline,
 	})
 }
 
@@ -41,43 +42,43 @@ func testLikeLocalCommand(w *world) {
 		`RUN sh -c 'kill -SEGV $$' 2>/dev/null; echo $?`,
 	} {
 		local := w.runScript(strings.ReplaceAll(script, "RUN", ""))
-		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.out != local.out || got.code != local.code || (got.err != local.err && !strings.Contains(script, "SEGV")) {
+		if got := w.runScript(strings.ReplaceAll(script, "RUN", "weir exec --")); got.Out != local.Out || got.Code != local.Code || (got.Err != local.Err && !strings.Contains(script, "SEGV")) {
 			w.Errorf("%s\nremote %+v\n local %+v", script, got, local)
 		}
 	}
-	w.expect(`weir exec -- no-such-program`, result{code: 127, err: "no-such-program"})
-	w.expect(`weir exec -- 'cd sub && ls'`, result{code: 127, err: "-- sh -c 'cd sub && ls'"})
+	w.expect(`weir exec -- no-such-program`, result{Code: 127, Err: "no-such-program"})
+	w.expect(`weir exec -- 'cd sub && ls'`, result{Code: 127, Err: "-- sh -c 'cd sub && ls'"})
 }
 
 func testOwnFailures(w *world) {
-	w.expect(`weir exec --pool none -- true`, result{code: 255, err: "none"})
-	w.expect(`weir exec --detach -- true`, result{code: 255, err: "--detach"})
-	w.expect(`weir exec`, result{code: 255, err: "nothing to run"})
-	w.expect(`weir exec --label no=where --wait-limit 1s -- true`, result{code: 255, err: "wait limit"})
-	w.expect(`weir exec -- echo lost >/dev/full`, result{code: 255, err: "no space left"})
-	w.expect(`weir exec -- cat <.`, result{code: 255, err: "is a directory"})
+	w.expect(`weir exec --pool none -- true`, result{Code: 255, Err: "none"})
+	w.expect(`weir exec --detach -- true`, result{Code: 255, Err: "--detach"})
+	w.expect(`weir exec`, result{Code: 255, Err: "nothing to run"})
+	w.expect(`weir exec --label no=where --wait-limit 1s -- true`, result{Code: 255, Err: "wait limit"})
+	w.expect(`weir exec -- echo lost >/dev/full`, result{Code: 255, Err: "no space left"})
+	w.expect(`weir exec -- cat <.`, result{Code: 255, Err: "is a directory"})
 }
 
 func testPaths(w *world) {
 	const split = `sh -c 'printf %.5s "$PWD"; sleep 0.1; echo "${PWD#?????}/file:1"; pwd >&2'`
-	w.expect(`cd sub; weir exec --local-paths -- `+split, result{out: w.tree + "/sub/file:1\n", err: w.tree + "/sub\n"})
-	if r := w.runScript(`weir exec -- pwd`); r.code != 0 || strings.Contains(r.out, w.tree) {
+	w.expect(`cd sub; weir exec --local-paths -- `+split, result{Out: w.tree + "/sub/file:1\n", Err: w.tree + "/sub\n"})
+	if r := w.runScript(`weir exec -- pwd`); r.Code != 0 || strings.Contains(r.Out, w.tree) {
 		w.Errorf("a pipe without --local-paths: %+v", r)
 	}
 }
 
 func testLog(w *world) {
-	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`, result{out: "100000\n", err: "problem"})
-	log := w.runAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id))
+	w.expect(`echo typed-$((1 + 1)) | weir exec --log-limit 1KiB -- sh -c 'read x; echo problem >&2; sleep 0.1; seq 100000' | wc -l`, result{Out: "100000\n", Err: "problem"})
+	log := w.RunAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id))
 	if !strings.Contains(log, "problem\n1\n2\n") || !strings.Contains(log, "log limit") || strings.Contains(log, "typed-2") || len(log) > 2000 {
 		w.Errorf("the log:\n%.2000s", log)
 	}
-	if said := w.runAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
+	if said := w.RunAsAdmin("job", "rerun", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(said, "skipped") {
 		w.Errorf("a rerun without the input: %s", said)
 	}
-	old, err := w.admin.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
-	w.must(err) // release 0.3.0 submits it again as it is
-	_, err = w.dial(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
+	old, err := w.AdminClient.Jobs().GetJob(w.Context(), &pb.GetJobRequest{Id: w.findLastJob().Id})
+	w.Must(err) // release 0.3.0 submits it again as it is
+	_, err = w.DialFile(w.user).Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: old.Spec, About: &pb.JobAbout{RerunOf: old.Id}})
 	if !strings.Contains(client.Message(err), "run it again with weir exec") {
 		w.Errorf("a rerun by an older program: %v", err)
 	}
@@ -86,19 +87,19 @@ func testLog(w *world) {
 func testSlowReader(w *world) {
 	const blocks = 40 // of a megabyte
 	progress := w.shared + "/progress"
-	c := w.command(*program, "exec", "--log-limit", "1KiB", "--", "sh", "-c", fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
+	c := w.command(w.Binary, "exec", "--log-limit", "1KiB", "--", "sh", "-c", fmt.Sprintf(`for i in $(seq %d); do echo >>%s; head -c 1048576 /dev/zero; done`, blocks, progress))
 	output, err := c.StdoutPipe()
-	w.must(err)
-	w.must(c.Start())
+	w.Must(err)
+	w.Must(c.Start())
 	countBlocks := func() int { text, _ := os.ReadFile(progress); return len(text) }
-	w.waitUntil("the window to fill", func() bool { return countBlocks() >= console.Window>>20 })
+	w.WaitUntil("the window to fill", func() bool { return countBlocks() >= console.Window>>20 })
 	time.Sleep(time.Second) // the reader's pause, in which an unlimited buffer would take the rest
 	if n := countBlocks(); n > 2*console.Window>>20+1 {
 		w.Errorf("the command has written %d MiB that nobody has read", n)
 	}
 	count := w.command("wc", "-c")
 	count.Stdin = output
-	if r, code := w.run(count), awaitExitCode(c); r.out != fmt.Sprintln(blocks<<20) || code != 0 {
+	if r, code := weirtest.Run(w.TB, count), awaitExitCode(c); r.Out != fmt.Sprintln(blocks<<20) || code != 0 {
 		w.Errorf("exit code %d after %+v", code, r)
 	}
 }
@@ -106,7 +107,7 @@ func testSlowReader(w *world) {
 func testSignals(w *world) {
 	for _, s := range []syscall.Signal{syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM, syscall.SIGHUP} {
 		c, output := w.startSleeper(fmt.Sprintf(`trap 'echo last words; exit' %d`, s))
-		w.must(c.Process.Signal(s))
+		w.Must(c.Process.Signal(s))
 		if code := awaitExitCode(c); code != 128+int(s) || (s != syscall.SIGHUP && !strings.HasSuffix(output.String(), "up\nlast words\n")) {
 			w.Errorf("%v: exit code %d after %q", s, code, output)
 		}
@@ -128,55 +129,56 @@ func testInterruptedPipeline(w *world) {
 	}
 }
 
-func testSecondInterrupt(w *world) {
+// A second interrupt does not wait for the grace period.
+func TestSecondInterrupt(t *testing.T) {
+	w := startWorld(t, 1, 2, "--grace", "1h")
 	c, output := w.startSleeper(`trap 'echo goes on; trap "" INT TERM; sleep 600' INT`)
-	w.must(c.Process.Signal(syscall.SIGINT))
-	w.waitUntil("the first signal to arrive", func() bool { return strings.Contains(output.String(), "goes on") })
-	begun := time.Now()
-	w.waitUntil("the job to end", func() bool { // signals in quick succession count as one
+	w.Must(c.Process.Signal(syscall.SIGINT))
+	w.WaitUntil("the first signal to arrive", func() bool { return strings.Contains(output.String(), "goes on") })
+	w.WaitUntil("the job to end", func() bool { // signals in quick succession count as one
 		_ = c.Process.Signal(syscall.SIGINT) // it may have ended
 		return w.findLastJob().Outcome != nil
 	})
-	if code, took := awaitExitCode(c), time.Since(begun); code != 128+int(syscall.SIGINT) || took > 9*time.Second {
-		w.Errorf("exit code %d after %v", code, took)
+	if code := awaitExitCode(c); code != 128+int(syscall.SIGINT) {
+		w.Errorf("exit code %d", code)
 	}
-	w.expect(`weir exec -- true`, result{err: "had to be killed"})
+	w.expect(`weir exec -- true`, result{Err: "had to be killed"})
 }
 
 func testKilledClient(w *world) {
 	killed, _ := w.startSleeper("")
 	job := w.findLastJob().Id
 	const withCopiedCache = `mkdir -p ~/copy/weir && cp -a ~/.cache/weir/attached ~/copy/weir && XDG_CACHE_HOME=~/copy `
-	if r := w.runScript(`weir exec -- true && ` + withCopiedCache + `weir exec -- true`); r.code != 0 || strings.Contains(r.err, "ending") {
+	if r := w.runScript(`weir exec -- true && ` + withCopiedCache + `weir exec -- true`); r.Code != 0 || strings.Contains(r.Err, "ending") {
 		w.Errorf("beside a client that lives: %+v", r)
 	}
-	w.must(killed.Process.Kill())
+	w.Must(killed.Process.Kill())
 	awaitExitCode(killed)
-	w.expect(`weir exec -- true`, result{err: fmt.Sprintf("ending job %d,", job)})
+	w.expect(`weir exec -- true`, result{Err: fmt.Sprintf("ending job %d,", job)})
 
 	killed, _ = w.startSleeper(`echo warm >~/note`)
-	w.must(killed.Process.Kill())
+	w.Must(killed.Process.Kill())
 	awaitExitCode(killed)
-	w.expect(`weir exec -- sh -c 'cat ~/note'`, result{out: "warm\n", err: "ending job"})
+	w.expect(`weir exec -- sh -c 'cat ~/note'`, result{Out: "warm\n", Err: "ending job"})
 	w.expect(`ls ~/.cache/weir/attached`, result{})
 }
 
 func testClosedPipe(w *world) {
-	w.expect(`weir exec -- yes | head -n 1; exit ${PIPESTATUS[0]}`, result{out: "y\n", code: 128 + int(syscall.SIGPIPE)})
+	w.expect(`weir exec -- yes | head -n 1; exit ${PIPESTATUS[0]}`, result{Out: "y\n", Code: 128 + int(syscall.SIGPIPE)})
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 }
 
 func testUnreadTimeLimit(w *world) {
 	before := w.findLastJob().GetId()
-	c := w.command(*program, "exec", "--timeout", "1s", "--", "yes")
+	c := w.command(w.Binary, "exec", "--timeout", "1s", "--", "yes")
 	output, err := c.StdoutPipe()
-	w.must(err)
-	w.must(c.Start())
-	w.waitUntil("the job", func() bool { return w.findLastJob().GetId() > before })
+	w.Must(err)
+	w.Must(c.Start())
+	w.WaitUntil("the job", func() bool { return w.findLastJob().GetId() > before })
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_TIMED_OUT)
 	count := w.command("wc", "-c")
 	count.Stdin = output
-	if r, code := w.run(count), awaitExitCode(c); code != 255 {
+	if r, code := weirtest.Run(w.TB, count), awaitExitCode(c); code != 255 {
 		w.Errorf("exit code %d after %+v", code, r)
 	}
 }

@@ -24,25 +24,25 @@ func TestRights(t *testing.T) {
 // runGuest runs a second process in a job, with the capability in a file.
 func (w *world) runGuest(file string, job *pb.Job, argv ...string) (string, error) {
 	var output strings.Builder
-	_, err := w.dial(file).AttachGuest(w.Context(), job, &pb.GuestProcess{Argv: argv}, client.Console{Stdout: &output, Stderr: io.Discard})
+	_, err := w.DialFile(file).AttachGuest(w.Context(), job, &pb.GuestProcess{Argv: argv}, client.Console{Stdout: &output, Stderr: io.Discard})
 	return output.String(), err
 }
 
 // startDetached submits a job that sleeps, and waits until it runs.
 func (w *world) startDetached(flags string) *pb.Job {
 	r := w.runScript(`weir submit --detach ` + flags + ` -- sleep 600`)
-	if r.code != 0 {
+	if r.Code != 0 {
 		w.Fatalf("%+v", r)
 	}
-	w.waitUntil("the job to run", func() bool { return len(w.findLastJob().Attempts) > 0 })
+	w.WaitUntil("the job to run", func() bool { return len(w.findLastJob().Attempts) > 0 })
 	return w.findLastJob()
 }
 
 func testOnlyTheClient(w *world) {
-	job, dir := w.startDetached("--allow-shell"), w.cluster.Dir
-	w.runAsAdmin("client", "add", "other", "--file", dir+"/other.cap")
+	job, dir := w.startDetached("--allow-shell"), w.Dir
+	w.RunAsAdmin("client", "add", "other", "--file", dir+"/other.cap")
 	for _, kind := range []string{"operator", "read"} {
-		w.runAsAdmin("cap", "create", kind, "--file", dir+"/"+kind+".cap")
+		w.RunAsAdmin("cap", "create", kind, "--file", dir+"/"+kind+".cap")
 	}
 	for _, name := range []string{"admin", "operator", "read", "worker", "other"} {
 		if _, err := w.runGuest(dir+"/"+name+".cap", job, "true"); client.Reason(err) != reason.Denied {
@@ -56,23 +56,23 @@ func testOnlyTheClient(w *world) {
 		w.Errorf("a job without --allow-shell: %v", err)
 	}
 	spec := &pb.JobSpec{Streams: true, Kind: &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"true"}}}}
-	if _, err := w.admin.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "me", Spec: spec}); client.Reason(err) != reason.Denied {
+	if _, err := w.AdminClient.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "me", Spec: spec}); client.Reason(err) != reason.Denied {
 		w.Errorf("streams on behalf of a client: %v", err)
 	}
 }
 
 func testOnlyCommands(w *world) {
-	w.expect(`weir submit --detach --allow-shell --kind lint`, result{code: 4, err: "only a command"})
+	w.expect(`weir submit --detach --allow-shell --kind lint`, result{Code: 4, Err: "only a command"})
 }
 
 func testSecrets(w *world) {
-	w.must(os.WriteFile(w.shared+"/secret", []byte("hunter2"), 0o600))
+	w.Must(os.WriteFile(w.shared+"/secret", []byte("hunter2"), 0o600))
 	const run, show = `weir exec --secret s:$SHARED/secret `, ` -- sh -c 'cat; cat $WEIR_SECRETS/s'`
-	w.expect(`echo input | `+run+show, result{code: 255, err: "--allow-shell"})
-	w.expect(run+`--tty`+show, result{code: 255, err: "--allow-shell"})
-	w.expect(run+show, result{out: "***"})
-	w.expect(`echo input | `+run+`--allow-shell`+show, result{out: "input\nhunter2"})
-	if log := w.runAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(log, "input\n***") {
+	w.expect(`echo input | `+run+show, result{Code: 255, Err: "--allow-shell"})
+	w.expect(run+`--tty`+show, result{Code: 255, Err: "--allow-shell"})
+	w.expect(run+show, result{Out: "***"})
+	w.expect(`echo input | `+run+`--allow-shell`+show, result{Out: "input\nhunter2"})
+	if log := w.RunAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(log, "input\n***") {
 		w.Errorf("the log:\n%s", log)
 	}
 	w.startSleeper("", "--secret", "s:"+w.shared+"/secret")
@@ -86,9 +86,9 @@ func testAudit(w *world) {
 	w.startSleeper("", "--tty")
 	job := w.findLastJob()
 	_, err := w.runGuest(w.user, job, "true")
-	w.must(err)
-	audit, err := w.admin.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 2})
-	w.must(err)
+	w.Must(err)
+	audit, err := w.AdminClient.Admin().ListChanges(w.Context(), &pb.ListChangesRequest{Last: true, Limit: 2})
+	w.Must(err)
 	for i, action := range []string{"job.terminal", "job.exec"} {
 		if c := audit.Changes[i]; c.Action != action || c.Target != fmt.Sprint(job.Id) || c.KnownAs != "me" {
 			w.Errorf("the audit has %v, want %s", c, action)
@@ -97,15 +97,15 @@ func testAudit(w *world) {
 }
 
 func testRevocation(w *world) {
-	w.user = w.cluster.Dir + "/revoked.cap"
-	w.runAsAdmin("cap", "create", "submit", "--client", "me", "--note", "doomed", "--file", w.user)
-	list, err := w.admin.Admin().ListCapabilities(w.Context(), &pb.ListCapabilitiesRequest{})
-	w.must(err)
+	w.user = w.Path("revoked.cap")
+	w.RunAsAdmin("cap", "create", "submit", "--client", "me", "--note", "doomed", "--file", w.user)
+	list, err := w.AdminClient.Admin().ListCapabilities(w.Context(), &pb.ListCapabilitiesRequest{})
+	w.Must(err)
 	t := w.startBash()
 	t.typeAndAwait("while echo busy-$?; do sleep 0.01; done\r", "busy-0")
 	for _, c := range list.Capabilities {
 		if c.Note == "doomed" {
-			w.runAsAdmin("cap", "revoke", c.Id)
+			w.RunAsAdmin("cap", "revoke", c.Id)
 		}
 	}
 	t.expectExit(255)
@@ -117,13 +117,13 @@ func testRevocation(w *world) {
 
 func testPoolForbidsTerminals(w *world) {
 	job := w.startDetached("--allow-shell")
-	w.runAsAdmin("pool", "set", "p", "--terminals=off")
-	defer w.runAsAdmin("pool", "set", "p", "--terminals=on")
-	w.expect(`weir exec --tty -- true`, result{code: 255, err: "forbids terminals"})
+	w.RunAsAdmin("pool", "set", "p", "--terminals=off")
+	defer w.RunAsAdmin("pool", "set", "p", "--terminals=on")
+	w.expect(`weir exec --tty -- true`, result{Code: 255, Err: "forbids terminals"})
 	if _, err := w.runGuest(w.user, job, "true"); client.Reason(err) != reason.Denied {
 		w.Errorf("a second process: %v", err)
 	}
-	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "test -t 1 || echo has-pipes")
+	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "test -t 1 || echo has-pipes")
 	t.typeAndAwait("", "has-pipes")
 	t.expectExit(0)
 }

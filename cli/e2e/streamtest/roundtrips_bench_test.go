@@ -43,31 +43,30 @@ func BenchmarkRoundTrips(b *testing.B) {
 
 // timeFirstCall returns how long it takes to connect and to make one call.
 func (w *world) timeFirstCall() time.Duration {
-	cl, begun := w.dial(w.user), time.Now()
+	cl, begun := w.DialFile(w.user), time.Now()
 	_, err := cl.Admin().GetPool(w.Context(), &pb.GetPoolRequest{Name: "p"})
-	w.must(err)
+	w.Must(err)
 	return time.Since(begun)
 }
 
 func (w *world) timeCommandStart() time.Duration {
 	begun := time.Now()
 	got := w.runScript(editLine + "weir exec -- date +%s%N")
-	started, err := strconv.ParseInt(strings.TrimSpace(got.out), 10, 64)
+	started, err := strconv.ParseInt(strings.TrimSpace(got.Out), 10, 64)
 	if err != nil {
-		w.must(fmt.Errorf("got %+v", got))
+		w.Must(fmt.Errorf("got %+v", got))
 	}
 	return time.Unix(0, started).Sub(begun)
 }
 
 // behindDelay returns the world of a user whose bytes take some time to and from the leader.
 func (w *world) behindDelay(delay time.Duration) *world {
-	leader, err := w.cluster.Leader(w.Context(), w.admin)
-	w.must(err)
+	leader, _ := w.FindLeader()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
+	w.Must(err)
 	var copies sync.WaitGroup
 	w.Cleanup(func() {
-		w.must(listener.Close())
+		w.Must(listener.Close())
 		copies.Wait()
 	})
 	copies.Go(func() {

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 )
 
 func TestCallingScripts(t *testing.T) {
@@ -15,11 +17,11 @@ func TestCallingScripts(t *testing.T) {
 			w.expect("weir exec -- "+script, w.runScript(script))
 		},
 		"Ctrl-C ends the script too": func(w *world) {
-			c, output := w.command("bash", "-c", "weir exec -- sh -c 'echo up; exec sleep 600'; echo next"), &sharedText{}
+			c, output := w.command("bash", "-c", "weir exec -- sh -c 'echo up; exec sleep 600'; echo next"), &weirtest.Buffer{}
 			c.Stdout, c.SysProcAttr = output, &syscall.SysProcAttr{Setpgid: true}
-			w.must(c.Start())
-			w.waitUntil("the command to start", func() bool { return strings.Contains(output.String(), "up") })
-			w.must(syscall.Kill(-c.Process.Pid, syscall.SIGINT))
+			w.Must(c.Start())
+			w.WaitUntil("the command to start", func() bool { return strings.Contains(output.String(), "up") })
+			w.Must(syscall.Kill(-c.Process.Pid, syscall.SIGINT))
 			awaitExitCode(c)
 			if output.String() != "up\n" {
 				w.Errorf("the script has printed %q", output)

@@ -24,7 +24,7 @@ func TestShell(t *testing.T) {
 // failJob submits a script with the working tree, and returns the job when that has failed.
 func (w *world) failJob(flags, script string) uint64 {
 	w.Helper()
-	if r := w.runScript(fmt.Sprintf(`weir submit --upload . %s -- sh -c '%s; exit 3'`, flags, script)); r.code != 1 {
+	if r := w.runScript(fmt.Sprintf(`weir submit --upload . %s -- sh -c '%s; exit 3'`, flags, script)); r.Code != 1 {
 		w.Fatalf("%+v", r)
 	}
 	return w.findLastJob().Id
@@ -32,7 +32,7 @@ func (w *world) failJob(flags, script string) uint64 {
 
 func (w *world) expectOffer(job uint64, want string) {
 	w.Helper()
-	shown := w.runScript(fmt.Sprint("weir job show ", job)).out
+	shown := w.runScript(fmt.Sprint("weir job show ", job)).Out
 	if strings.Contains(shown, fmt.Sprint("weir shell ", job, "\n")) != (want != "") || !strings.Contains(shown, want) {
 		w.Errorf("want the offer %q in:\n%s", want, shown)
 	}
@@ -40,25 +40,25 @@ func (w *world) expectOffer(job uint64, want string) {
 
 func testShellInWorkspace(w *world) {
 	w.expect(`weir exec -- sh -c 'echo from-before >~/note'`, result{})
-	t := w.startOnTerminal(*program, "shell")
+	t := w.startOnTerminal(w.Binary, "shell")
 	t.typeAndAwait("cat ~/note; exit 4\n", "from-before")
 	t.expectExit(4)
-	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat sub/file; test ! -e ~/note'`, w.findLastJob().Id), result{out: "text\n", err: "what it built is in your workspace"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat sub/file; test ! -e ~/note'`, w.findLastJob().Id), result{Out: "text\n", Err: "what it built is in your workspace"})
 }
 
 func testShellInRunningJob(w *world) {
 	job := w.startDetached("--allow-shell --env WHO=job")
 	w.expectOffer(job.Id, "in the running job")
-	w.expect(fmt.Sprintf(`echo in | weir exec --job %d -- sh -c 'cat; echo $WHO $WEIR_JOB_ID; exit 5'`, job.Id), result{out: fmt.Sprintf("in\njob %d\n", job.Id), code: 5})
-	w.expect(fmt.Sprintf(`weir exec --job %d --image other -- true`, job.Id), result{code: 255, err: "--image does not work"})
-	t := w.startOnTerminal(*program, "shell", fmt.Sprint(job.Id))
+	w.expect(fmt.Sprintf(`echo in | weir exec --job %d -- sh -c 'cat; echo $WHO $WEIR_JOB_ID; exit 5'`, job.Id), result{Out: fmt.Sprintf("in\njob %d\n", job.Id), Code: 5})
+	w.expect(fmt.Sprintf(`weir exec --job %d --image other -- true`, job.Id), result{Code: 255, Err: "--image does not work"})
+	t := w.startOnTerminal(w.Binary, "shell", fmt.Sprint(job.Id))
 	t.typeAndAwait("echo $WHO $(stty size)\n", "job 30 100")
 	w.cancelJob(job)
 	t.expectExit(255)
 
 	closed := w.startDetached("")
 	w.expectOffer(closed.Id, "")
-	w.expect(fmt.Sprint("weir shell ", closed.Id), result{code: 255, err: "--allow-shell"})
+	w.expect(fmt.Sprint("weir shell ", closed.Id), result{Code: 255, Err: "--allow-shell"})
 }
 
 func testShellAfterJob(w *world) {
@@ -66,7 +66,7 @@ func testShellAfterJob(w *world) {
 	w.expectOffer(w.findLastJob().Id, "")
 	job := w.failJob(fmt.Sprint("--dir sub --env WHO=job --input ", w.findLastJob().Id), "touch built")
 	w.expectOffer(job, "with its source")
-	t := w.startOnTerminal(*program, "shell", fmt.Sprint(job))
+	t := w.startOnTerminal(w.Binary, "shell", fmt.Sprint(job))
 	t.typeAndAwait("", "sh -c 'touch built; exit 3'")
 	t.typeAndAwait("", "starting from the source")
 	t.typeAndAwait("", "$ ")
@@ -77,20 +77,20 @@ func testShellAfterJob(w *world) {
 func testShellSavesNoCache(w *world) {
 	const flags = `--cache '~/cache' --cache out`
 	w.expect(`weir submit --upload . `+flags+` -- sh -c 'echo good | tee ~/cache/file out/file' >/dev/null 2>&1`, result{})
-	w.waitUntil("the caches to be saved", func() bool { return strings.Count(w.runScript("weir cache list").out, " host ") == 2 })
-	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat ~/cache/file; echo bad | tee ~/cache/file >out/file'`, w.findLastJob().Id), result{out: "good\n", err: "starting"})
-	if r := w.runScript(`weir submit --upload . ` + flags + ` -- sh -c 'cat ~/cache/file out/file'`); !strings.Contains(r.out, "good\ngood\n") {
+	w.WaitUntil("the caches to be saved", func() bool { return strings.Count(w.runScript("weir cache list").Out, " host ") == 2 })
+	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'cat ~/cache/file; echo bad | tee ~/cache/file >out/file'`, w.findLastJob().Id), result{Out: "good\n", Err: "starting"})
+	if r := w.runScript(`weir submit --upload . ` + flags + ` -- sh -c 'cat ~/cache/file out/file'`); !strings.Contains(r.Out, "good\ngood\n") {
 		w.Errorf("the next job: %+v", r)
 	}
 }
 
 func testShellGetsNoOldSecrets(w *world) {
-	w.must(os.WriteFile(w.shared+"/token", []byte("the-token"), 0o600))
+	w.Must(os.WriteFile(w.shared+"/token", []byte("the-token"), 0o600))
 	job := w.failJob("--keep-failed 10m --secret token:$SHARED/token", `test -s $WEIR_SECRETS/token || exit 0`)
-	w.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job), result{out: "none\n", err: "--allow-shell --secret token:FILE"})
+	w.expect(fmt.Sprintf(`echo 'echo ${WEIR_SECRETS-none}; ! grep -r the-token ..' | weir shell %d`, job), result{Out: "none\n", Err: "--allow-shell --secret token:FILE"})
 	again := fmt.Sprintf(`weir exec --job %d --secret token:$SHARED/token %%s -- sh -c 'wc -c <$WEIR_SECRETS/token'`, job)
-	w.expect(fmt.Sprintf(again, ""), result{code: 255, err: "need --allow-shell"})
-	w.expect(fmt.Sprintf(again, "--allow-shell"), result{out: "9\n", err: "directory of job"})
+	w.expect(fmt.Sprintf(again, ""), result{Code: 255, Err: "need --allow-shell"})
+	w.expect(fmt.Sprintf(again, "--allow-shell"), result{Out: "9\n", Err: "directory of job"})
 }
 
 func testKeptDirectory(w *world) {
@@ -98,43 +98,43 @@ func testKeptDirectory(w *world) {
 	w.expectOffer(job, "in its directory")
 	w.startDetached("") // the kept directory holds none of the two slots
 	w.expect(fmt.Sprintf(`weir exec --job %d -- sh -c 'test $(cat build/path) = $PWD && cat ~/file $TMPDIR/file && ls sub && touch mine'`, job),
-		result{out: "home\ntmp\n", err: "as the failure left it"})
-	w.expect(fmt.Sprintf(`weir exec --job %d -- ls mine`, job), result{out: "mine\n", err: "as your last command there left it"})
+		result{Out: "home\ntmp\n", Err: "as the failure left it"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- ls mine`, job), result{Out: "mine\n", Err: "as your last command there left it"})
 	w.expect(`weir cache clear >/dev/null 2>&1`, result{})
-	w.expect(fmt.Sprintf(`weir exec --job %d -- ls sub`, job), result{out: "file\n", err: "does not have the directory"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- ls sub`, job), result{Out: "file\n", Err: "does not have the directory"})
 }
 
 func testKeptDirectoryIsPrivate(w *world) {
-	job, dir := w.failJob("--keep-failed 10m", "touch private"), w.cluster.Dir
-	w.runAsAdmin("client", "add", "stranger", "--file", dir+"/stranger.cap")
+	job, dir := w.failJob("--keep-failed 10m", "touch private"), w.Dir
+	w.RunAsAdmin("client", "add", "stranger", "--file", dir+"/stranger.cap")
 	for _, name := range []string{"admin", "stranger"} {
-		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.code != 255 || r.out != "" || strings.Contains(r.err, "--client") {
+		if r := w.runScript(fmt.Sprintf(`weir exec --connect %s/%s.cap --job %d -- ls`, dir, name, job)); r.Code != 255 || r.Out != "" || strings.Contains(r.Err, "--client") {
 			w.Errorf("%s: %+v", name, r)
 		}
 	}
 	command := &pb.JobSpec_Command{Command: &pb.CommandJob{Argv: []string{"test", "!", "-e", "private"}}}
 	opening := &pb.JobSpec{Kind: command, Reopens: job, KeptOn: "w1"}
 	for _, spec := range []*pb.JobSpec{opening, {Kind: command, KeepFailedMs: 60_000}} {
-		if _, err := w.admin.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "me", Spec: spec}); client.Reason(err) != reason.Denied {
+		if _, err := w.AdminClient.Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Client: "me", Spec: spec}); client.Reason(err) != reason.Denied {
 			w.Errorf("%v on behalf of the client: %v", spec, err)
 		}
 	}
-	_, err := w.dial(dir+"/stranger.cap").Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: opening})
-	w.must(err)
+	_, err := w.DialFile(dir+"/stranger.cap").Submit(w.Context(), &pb.SubmitRequest{Pool: "p", Spec: opening})
+	w.Must(err)
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_SUCCEEDED)
 
-	w.runAsAdmin("job", "rerun", fmt.Sprint(job))
-	if log := w.runAsAdmin("logs", fmt.Sprint(w.expectOutcome(pb.OutcomeKind_OUTCOME_FAILED).Id)); strings.Contains(log, "is kept") {
+	w.RunAsAdmin("job", "rerun", fmt.Sprint(job))
+	if log := w.RunAsAdmin("logs", fmt.Sprint(w.expectOutcome(pb.OutcomeKind_OUTCOME_FAILED).Id)); strings.Contains(log, "is kept") {
 		w.Errorf("an admin's rerun:\n%s", log)
 	}
 }
 
 func testKeptDirectoryExpires(w *world) {
 	job := w.failJob("--keep-failed 1s", "touch short-lived")
-	w.waitUntil("the directory to expire", func() bool {
-		return strings.Contains(w.runScript(fmt.Sprint("weir job show ", job)).out, "with its source")
+	w.WaitUntil("the directory to expire", func() bool {
+		return strings.Contains(w.runScript(fmt.Sprint("weir job show ", job)).Out, "with its source")
 	})
-	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "sub\n", err: "has expired"})
+	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{Out: "sub\n", Err: "has expired"})
 }
 
 func testKeptDirectoryOnItsWorker(w *world) {
@@ -142,18 +142,18 @@ func testKeptDirectoryOnItsWorker(w *world) {
 	w.startWorker("w2", 4)
 	w.Cleanup(w.workers["w2"].Kill)
 	for range 3 {
-		w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "built\nsub\n", err: "directory of job"})
+		w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{Out: "built\nsub\n", Err: "directory of job"})
 	}
-	w.runAsAdmin("worker", "pause", "p", "w2")
+	w.RunAsAdmin("worker", "pause", "p", "w2")
 	wide := w.startDetached("--slots 2")
-	w.runAsAdmin("worker", "unpause", "p", "w2")
-	waiting := w.startOnTerminal(*program, "exec", "--job", fmt.Sprint(job), "--", "ls")
-	w.waitUntil("the job to be queued", func() bool { return w.findLastJob().Id > wide.Id })
-	w.runAsAdmin("worker", "pause", "p", "w1")
+	w.RunAsAdmin("worker", "unpause", "p", "w2")
+	waiting := w.startOnTerminal(w.Binary, "exec", "--job", fmt.Sprint(job), "--", "ls")
+	w.WaitUntil("the job to be queued", func() bool { return w.findLastJob().Id > wide.Id })
+	w.RunAsAdmin("worker", "pause", "p", "w1")
 	waiting.typeAndAwait("", "on worker w1, which has stopped taking jobs")
 	waiting.expectExit(0)
 	w.cancelJob(wide)
-	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{out: "sub\n", err: "on worker w1, which takes no jobs now"})
-	w.runAsAdmin("worker", "pause", "p", "w2")
-	w.runAsAdmin("worker", "unpause", "p", "w1")
+	w.expect(fmt.Sprintf(`weir exec --job %d -- ls`, job), result{Out: "sub\n", Err: "on worker w1, which takes no jobs now"})
+	w.RunAsAdmin("worker", "pause", "p", "w2")
+	w.RunAsAdmin("worker", "unpause", "p", "w1")
 }

@@ -76,9 +76,9 @@ func (w *world) behindSlowLine() (own *world, up, down *slowDirection) {
 	var addresses []string
 	var copies sync.WaitGroup
 	w.Cleanup(copies.Wait)
-	for _, node := range w.cluster.Nodes {
+	for _, node := range w.Nodes {
 		listener, err := net.Listen("tcp", "127.0.0.1:0")
-		w.must(err)
+		w.Must(err)
 		w.Cleanup(func() { listener.Close() })
 		addresses = append(addresses, listener.Addr().String())
 		copies.Go(func() {

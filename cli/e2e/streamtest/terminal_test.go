@@ -14,6 +14,7 @@ import (
 	"github.com/creack/pty"
 	"golang.org/x/sys/unix"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 )
@@ -25,25 +26,25 @@ type terminal struct {
 	keys     *os.File // the user's side
 	device   *os.File // the program's
 	settings unix.Termios
-	shown    sharedText
+	shown    weirtest.Buffer
 	seen     int // how much of shown the test has matched
 }
 
 // openTerminal starts a program on a terminal of 30 rows and 100 columns. Nobody reads its output yet.
 func (w *world) openTerminal(name string, args ...string) *terminal {
 	keys, device, err := pty.Open()
-	w.must(err)
-	w.must(pty.Setsize(keys, &pty.Winsize{Rows: 30, Cols: 100}))
+	w.Must(err)
+	w.Must(pty.Setsize(keys, &pty.Winsize{Rows: 30, Cols: 100}))
 	// Only a file that does not block can be closed during a read.
 	own, err := unix.FcntlInt(keys.Fd(), unix.F_DUPFD_CLOEXEC, 0)
-	w.must(err)
-	w.must(syscall.SetNonblock(own, true))
-	w.must(keys.Close())
+	w.Must(err)
+	w.Must(syscall.SetNonblock(own, true))
+	w.Must(keys.Close())
 	t := &terminal{w: w, cmd: w.command(name, args...), keys: os.NewFile(uintptr(own), "terminal"), device: device}
 	t.settings = t.readSettings()
 	t.cmd.Stdin, t.cmd.Stdout, t.cmd.Stderr = device, device, device
 	t.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	w.must(t.cmd.Start())
+	w.Must(t.cmd.Start())
 	w.Cleanup(func() { _ = t.cmd.Wait(); t.keys.Close(); device.Close() })
 	return t
 }
@@ -61,7 +62,7 @@ func (w *world) startOnTerminal(name string, args ...string) *terminal {
 
 func (t *terminal) readSettings() unix.Termios {
 	settings, err := unix.IoctlGetTermios(int(t.device.Fd()), unix.TCGETS)
-	t.w.must(err)
+	t.w.Must(err)
 	return *settings
 }
 
@@ -69,8 +70,8 @@ func (t *terminal) readSettings() unix.Termios {
 func (t *terminal) typeAndAwait(keys, text string) {
 	t.w.Helper()
 	_, err := t.keys.WriteString(keys)
-	t.w.must(err)
-	t.w.waitUntil(fmt.Sprintf("%q on the terminal", text), func() bool {
+	t.w.Must(err)
+	t.w.WaitUntil(fmt.Sprintf("%q on the terminal", text), func() bool {
 		at := strings.Index(t.shown.String()[t.seen:], text)
 		if at >= 0 {
 			t.seen += at + len(text)
@@ -97,7 +98,7 @@ const (
 )
 
 func (w *world) startBash(flags ...string) *terminal {
-	t := w.startOnTerminal(*program, append(append([]string{"exec"}, flags...), "--", "env", "PS1="+prompt, "bash", "--norc")...)
+	t := w.startOnTerminal(w.Binary, append(append([]string{"exec"}, flags...), "--", "env", "PS1="+prompt, "bash", "--norc")...)
 	t.typeAndAwait("", prompt)
 	return t
 }
@@ -116,7 +117,7 @@ func TestTerminal(t *testing.T) {
 func testBash(w *world) {
 	t := w.startBash()
 	t.typeAndAwait("echo $TERM $(stty size)\r", "xterm 30 100")
-	w.must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
+	w.Must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
 	t.typeAndAwait("until [ \"$(stty size)\" = '40 132' ]; do sleep 0.05; done; echo resized-$?\r", "resized-0")
 	t.typeAndAwait("echo \"$PWD/sub/file\"\r", w.tree+"/sub/file")
 	t.typeAndAwait("sh -c 'echo up-$0; exec sleep 600' 1\r", "up-1")
@@ -128,13 +129,13 @@ func testBash(w *world) {
 	t.typeAndAwait("password\r", prompt)
 	t.typeAndAwait("exit 7\r", "exit")
 	t.expectExit(7)
-	if log := w.runAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(log, "exit 7") || strings.Contains(log, "password") {
+	if log := w.RunAsAdmin("logs", "-f", fmt.Sprint(w.findLastJob().Id)); !strings.Contains(log, "exit 7") || strings.Contains(log, "password") {
 		w.Errorf("the log:\n%s", log)
 	}
 }
 
 func testLess(w *world) {
-	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "seq -f line-%g. 1000 | less")
+	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "seq -f line-%g. 1000 | less")
 	t.typeAndAwait("", "line-29.")
 	t.typeAndAwait("G", "line-1000.")
 	t.typeAndAwait("q", normalScreen)
@@ -143,7 +144,7 @@ func testLess(w *world) {
 
 func testVim(w *world) {
 	file := w.shared + "/edited"
-	t := w.startOnTerminal(*program, "exec", "--", "vim", "-u", "NONE", "-N", "-n", file)
+	t := w.startOnTerminal(w.Binary, "exec", "--", "vim", "-u", "NONE", "-N", "-n", file)
 	t.typeAndAwait("", "[New]")
 	t.typeAndAwait("ione\r~~two\x1b:wq\r", normalScreen)
 	t.expectExit(0)
@@ -164,10 +165,10 @@ func testSuspend(w *world) {
 	t.typeAndAwait("weir exec -- bash -c 'echo up-$0; until test -e $1; do :; done; echo down-$0; read -n1 x; until stty size | grep -q 132; do :; done; echo got-$x > >(cat)' 1 $SHARED/on\r", "up-1")
 	t.typeAndAwait("\x1a", "Stopped")
 	t.typeAndAwait("bg; touch $SHARED/on\r", "down-1")
-	w.must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
+	w.Must(pty.Setsize(t.device, &pty.Winsize{Rows: 40, Cols: 132}))
 	t.typeAndAwait("jobs\r", "Running")
 	t.typeAndAwait("fg; echo code-$?\r", "SHARED/on\r\n")
-	w.waitUntil("a raw terminal", func() bool { return t.readSettings().Lflag&unix.ISIG == 0 })
+	w.WaitUntil("a raw terminal", func() bool { return t.readSettings().Lflag&unix.ISIG == 0 })
 	t.typeAndAwait("x", "got-x")
 	t.typeAndAwait("", "code-0")
 
@@ -175,50 +176,50 @@ func testSuspend(w *world) {
 	t.typeAndAwait("\x1a", "Stopped")
 	t.typeAndAwait("kill %%\r", prompt)
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
-	w.must(t.keys.Close())
+	w.Must(t.keys.Close())
 }
 
 // testSuspendWithoutShell: nobody could continue weir, so the command goes on.
 func testSuspendWithoutShell(w *world) {
 	const script = `kill -TSTP $$; echo on`
-	w.expect(`weir exec -t -- sh -c '`+script+`'`, result{out: "on\r\n"})
-	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", script)
+	w.expect(`weir exec -t -- sh -c '`+script+`'`, result{Out: "on\r\n"})
+	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", script)
 	t.typeAndAwait("", "on\r\n")
 	t.expectExit(0)
 }
 
 func testTerminalFlags(w *world) {
 	const probe = `sh -c 'test -t 1 && echo has-terminal || echo has-pipes'`
-	w.expect(`weir exec -t -- `+probe, result{out: "has-terminal\r\n"})
+	w.expect(`weir exec -t -- `+probe, result{Out: "has-terminal\r\n"})
 	t := w.startOnTerminal("bash", "-c", `weir exec -T -- `+probe+`; weir exec -- `+probe+` | cat; weir exec -- `+probe)
 	t.typeAndAwait("", "has-pipes\r\nhas-pipes\r\nhas-terminal\r\n")
 	t.expectExit(0)
 
-	t = w.startOnTerminal(*program, "exec", "--", "sh", "-c", "echo up; exec sleep 600")
+	t = w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "echo up; exec sleep 600")
 	t.typeAndAwait("", "up")
 	t.typeAndAwait("\x03", "^C")
 	t.expectExit(130)
 }
 
 func testSignalRestoresTerminal(w *world) {
-	t := w.startOnTerminal(*program, "exec", "--", "sh", "-c", "tput smcup; sleep 600")
+	t := w.startOnTerminal(w.Binary, "exec", "--", "sh", "-c", "tput smcup; sleep 600")
 	t.typeAndAwait("", alternateScreen)
-	w.must(t.cmd.Process.Signal(syscall.SIGTERM))
+	w.Must(t.cmd.Process.Signal(syscall.SIGTERM))
 	t.expectExit(128 + int(syscall.SIGTERM))
 	t.typeAndAwait("", normalScreen)
 }
 
 func testClosedTerminal(w *world) {
-	w.must(w.startBash().keys.Close())
+	w.Must(w.startBash().keys.Close())
 	w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 }
 
 func testEscape(w *world) {
-	t, node := w.startBash(), w.cluster.Nodes[0].Process
+	t, node := w.startBash(), w.Nodes[0].Process
 	t.typeAndAwait("tput smcup\r", alternateScreen)
-	w.must(node.Signal(syscall.SIGSTOP))
+	w.Must(node.Signal(syscall.SIGSTOP))
 	defer func() {
-		w.must(node.Signal(syscall.SIGCONT))
+		w.Must(node.Signal(syscall.SIGCONT))
 		w.runScript(fmt.Sprint("weir job cancel ", w.findLastJob().Id)) // the request may have waited in the socket
 		w.expectOutcome(pb.OutcomeKind_OUTCOME_CANCELLED)
 	}()
@@ -245,7 +246,7 @@ func testSharedTerminal(w *world) {
 	for page := 2; page < 12; page++ {
 		t.typeAndAwait(" ", fmt.Sprintf("line-%d.", 29*page))
 	}
-	w.must(os.WriteFile(w.shared+"/go", nil, 0o644))
+	w.Must(os.WriteFile(w.shared+"/go", nil, 0o644))
 	t.typeAndAwait("q", prompt)
 	t.typeAndAwait("weir exec -- sh -c 'echo up-$0; sleep 1; echo down-$0' 1 &\r", "up-1")
 	t.typeAndAwait("wait $!; echo code-$?\r", "code-0")

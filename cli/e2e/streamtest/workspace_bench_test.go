@@ -14,6 +14,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -24,8 +25,8 @@ func (w *world) inLargeTree(b *testing.B, files, perDir int) *world {
 	w = own.inNewTree("echo 1 >edited")
 	for i := range files {
 		dir := filepath.Join(w.tree, fmt.Sprintf("packages/p%d/p%[1]d.%d", i/perDir/5, i/perDir%5))
-		w.must(os.MkdirAll(dir, 0o755))
-		w.must(os.WriteFile(fmt.Sprint(dir, "/file", i%perDir), []byte(strings.Repeat(fmt.Sprintln("version:", i), 40)), 0o644))
+		w.Must(os.MkdirAll(dir, 0o755))
+		w.Must(os.WriteFile(fmt.Sprint(dir, "/file", i%perDir), []byte(strings.Repeat(fmt.Sprintln("version:", i), 40)), 0o644))
 	}
 	w.expect("git config gc.auto 0"+commitAll+" && sleep 2 && weir exec -- true", result{})
 	return w
@@ -68,19 +69,19 @@ func BenchmarkBesideRsync(b *testing.B) {
 		own.TB = b
 		w := own.inNewTree(`for i in $(seq 30); do echo "int f$i;" >f$i.c; done; echo '*.o' >.gitignore; echo 'all: $(patsubst %.c,%.o,$(wildcard *.c))' >Makefile`)
 		w.runScript("make; weir exec -- make")
-		w.expect("echo >>f7.c; weir exec -- make", result{out: "cc    -c -o f7.o f7.c\n"})
-		w.expect("make", result{out: "cc    -c -o f7.o f7.c\n"})
+		w.expect("echo >>f7.c; weir exec -- make", result{Out: "cc    -c -o f7.o f7.c\n"})
+		w.expect("make", result{Out: "cc    -c -o f7.o f7.c\n"})
 	})
 }
 
 // keepConnection returns a command like ssh that uses one connection, which stays open until the benchmark ends.
 func (w *world) keepConnection(ssh string) string {
-	socket := w.cluster.Dir + "/ssh-control"
+	socket := w.Path("ssh-control")
 	ssh = strings.Replace(ssh, "ssh ", "ssh -o ControlPath="+socket+" ", 1)
 	master := w.command("sh", "-c", "exec "+strings.Replace(ssh, "ssh ", "ssh -N -o ControlMaster=yes ", 1))
-	w.must(master.Start())
+	w.Must(master.Start())
 	w.Cleanup(func() { _ = master.Wait() })
-	w.waitUntil("the kept connection", func() bool {
+	w.WaitUntil("the kept connection", func() bool {
 		_, err := os.Stat(socket)
 		return err == nil
 	})
@@ -89,10 +90,9 @@ func (w *world) keepConnection(ssh string) string {
 
 // countSent returns how many bytes the user's commands send to the leader during use, with TLS.
 func (w *world) countSent(use func(*world)) int64 {
-	leader, err := w.cluster.Leader(w.Context(), w.admin)
-	w.must(err)
+	leader, _ := w.FindLeader()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	w.must(err)
+	w.Must(err)
 	var sent atomic.Int64
 	var copies sync.WaitGroup
 	copies.Go(func() {
@@ -106,7 +106,7 @@ func (w *world) countSent(use func(*world)) int64 {
 	own := *w
 	own.useAddresses(listener.Addr().String())
 	use(&own)
-	w.must(listener.Close())
+	w.Must(listener.Close())
 	copies.Wait()
 	if sent.Load() == 0 {
 		w.Fatal("the command has gone past the proxy")
@@ -126,19 +126,19 @@ func measureMemory(b *testing.B, perDir int) {
 	for i, files := range []int{few, many} {
 		w := startWorld(b, 1, 1).inLargeTree(b, files, perDir)
 		// The peak of the first command, which unpacks everything, is not that of a change.
-		w.must(w.workers["w1"].Stop())
+		w.Must(w.workers["w1"].Stop())
 		w.startWorker("w1", 1)
 		w.expect(editLine+"true", result{})
-		c := w.command(*program, "exec", "--", "true")
-		if got := w.run(c); got != (result{}) {
+		c := w.command(w.Binary, "exec", "--", "true")
+		if got := weirtest.Run(w.TB, c); got != (result{}) {
 			b.Fatalf("%+v", got)
 		}
 		client[i] = int64(c.ProcessState.SysUsage().(*syscall.Rusage).Maxrss)
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", w.workers["w1"].Pid()))
-		w.must(err)
+		w.Must(err)
 		_, rest, _ := strings.Cut(string(status), "VmHWM:")
 		_, err = fmt.Sscan(rest, &worker[i])
-		w.must(err)
+		w.Must(err)
 	}
 	b.ReportMetric(0, "ns/op")
 	for name, peaks := range map[string][2]int64{"client": client, "worker": worker} {

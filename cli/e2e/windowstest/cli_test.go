@@ -23,18 +23,18 @@ func testCommandLine(w *world) {
 	w.write("tree/s/t/b.sh", "true\n")
 	w.write("tree/Makefile", "one")
 	w.write("tree/makefile", "two")
-	w.must(os.MkdirAll(w.path("repo"), 0o700))
-	w.git("init", w.path("tree"))
-	w.git("-C", w.path("tree"), "add", ".")
-	w.git("-C", w.path("tree"), "add", "--chmod=+x", "s/t/b.sh")
-	w.must(os.Remove(w.path("tree/makefile")))
+	w.Must(os.MkdirAll(w.Path("repo"), 0o700))
+	w.git("init", w.Path("tree"))
+	w.git("-C", w.Path("tree"), "add", ".")
+	w.git("-C", w.Path("tree"), "add", "--chmod=+x", "s/t/b.sh")
+	w.Must(os.Remove(w.Path("tree/makefile")))
 	out := run(0, "submit", "--pool=win", "--detach", "--upload", "tree", "--dir", `s\t`, "--artifact", "sub", "--", "cmd", "/c", `mkdir sub & copy b.sh sub\b.sh`)
 	w.checkContains(out, `skipped makefile: git also has "Makefile"`)
 	id := jobID.FindString(out)
 	job, _ := w.await(id, succeeded)
 	checkModes := func(reader *bundle.Reader, want string) {
 		entries, err := reader.Entries(w.Context())
-		w.must(err)
+		w.Must(err)
 		var got string
 		for _, e := range entries {
 			got += fmt.Sprintf("%s=%o ", e.Name, e.Mode)
@@ -43,8 +43,8 @@ func testCommandLine(w *world) {
 			w.Errorf("got %s, want %s", got, want)
 		}
 	}
-	artifacts, err := w.admin.OpenArtifacts(w.Context(), job.Id)
-	w.must(err)
+	artifacts, err := w.AdminClient.OpenArtifacts(w.Context(), job.Id)
+	w.Must(err)
 	checkModes(artifacts, "sub=755 sub/b.sh=644 ")
 
 	w.checkContains(run(4, "job", "download", id, "got", `sub\*.sh`), bundle.SlashAdvice)

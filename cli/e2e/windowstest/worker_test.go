@@ -23,7 +23,7 @@ const (
 
 func TestWindowsWorker(t *testing.T) {
 	w := newWorld(t)
-	w.write("update.cmd", "@echo done>>"+onWindows(w.path("updates"))+"\r\n")
+	w.write("update.cmd", "@echo done>>"+onWindows(w.Path("updates"))+"\r\n")
 	worker := w.startWorker()
 	t.Cleanup(func() { worker.Process.Kill(); worker.Wait() })
 	w.run("build", testBuildOverLeaderDeath)
@@ -39,9 +39,9 @@ func TestWindowsWorker(t *testing.T) {
 	w.run("cancel and time limit", testStops)
 	w.run("killed worker", func(w *world) {
 		id := w.submitGated("killed")
-		w.must(worker.Process.Kill())
+		w.Must(worker.Process.Kill())
 		worker.Wait()
-		w.waitUntil("the job's processes die", func() bool { return w.countWaiting("killed") == 0 })
+		w.WaitUntil("the job's processes die", func() bool { return w.countWaiting("killed") == 0 })
 		w.write("killed", "")
 		worker = w.startWorker()
 		if job, _ := w.await(id, succeeded); len(job.Attempts) != 2 {
@@ -52,12 +52,12 @@ func TestWindowsWorker(t *testing.T) {
 		for range 2 {
 			w.checkContains(w.weir("worker", "update", "win", "w1"), "is back")
 		}
-		if text, _ := os.ReadFile(w.path("updates")); string(text) != "done\r\ndone\r\n" {
+		if text, _ := os.ReadFile(w.Path("updates")); string(text) != "done\r\ndone\r\n" {
 			w.Errorf("the update command wrote %q", text)
 		}
 		w.await(w.submit("--", "cmd", "/c", "exit 0"), succeeded)
-		w.must(worker.Process.Kill())
-		w.waitUntil("the updated worker ends with its parent", func() bool { return w.findWorker("w1") == nil })
+		w.Must(worker.Process.Kill())
+		w.WaitUntil("the updated worker ends with its parent", func() bool { return w.findWorker("w1") == nil })
 	})
 	w.run("service", testService)
 }
@@ -65,9 +65,9 @@ func TestWindowsWorker(t *testing.T) {
 func (w *world) startWorker() *exec.Cmd {
 	before := w.findWorker("w1").GetBootId()
 	cmd := w.startWindows("w1", "worker", "--connect", "worker.cap", "--name", "w1", "--state-dir", "state é", "--slots", "2", "--metrics-listen", "",
-		"--allow-command", "--custom", "upper="+w.step(), "--update-command", onWindows(w.path("update.cmd")))
+		"--allow-command", "--custom", "upper="+w.step(), "--update-command", onWindows(w.Path("update.cmd")))
 	w.run("start", func(w *world) {
-		w.waitUntil("the worker connects", func() bool { now := w.findWorker("w1"); return now != nil && now.BootId != before })
+		w.WaitUntil("the worker connects", func() bool { now := w.findWorker("w1"); return now != nil && now.BootId != before })
 	})
 	return cmd
 }
@@ -79,11 +79,10 @@ func testBuildOverLeaderDeath(w *world) {
 	first := w.commit("src/a.txt", "one\n")
 	w.git("checkout", "-b", "other", base)
 	second := w.commit("src/b.txt", "two\n")
-	build := []string{"--repo", url, "--commit", first, "--commit", second, "--artifact", "out", "--cache", "deps", "--", "./build.cmd", onWindows(w.path("built"))}
+	build := []string{"--repo", url, "--commit", first, "--commit", second, "--artifact", "out", "--cache", "deps", "--", "./build.cmd", onWindows(w.Path("built"))}
 	id := w.submit(build...)
-	w.waitUntil("the build waits", func() bool { return w.countWaiting("built") == 1 || w.job(id).GetOutcome() != nil })
-	leader, err := w.cluster.Leader(w.Context(), w.admin)
-	w.must(err)
+	w.WaitUntil("the build waits", func() bool { return w.countWaiting("built") == 1 || w.job(id).GetOutcome() != nil })
+	leader, _ := w.FindLeader()
 	leader.Process.Kill()
 	w.write("built", "")
 	job, log := w.await(id, succeeded)
@@ -91,21 +90,21 @@ func testBuildOverLeaderDeath(w *world) {
 	if len(job.Attempts) != 1 || strings.Contains(log, "is warm") {
 		w.Errorf("attempts: %v\n%s", job.Attempts, log)
 	}
-	w.must(w.cluster.StartNode(slices.Index(w.cluster.Nodes, leader)))
-	_, err = w.admin.DownloadArtifacts(w.Context(), job.Id, w.path("download"))
-	w.must(err)
-	deep, _ := filepath.Glob(w.path("download/out/d*/e*/file"))
-	if text, _ := os.ReadFile(w.path("download/out/all.txt")); string(text) != "one\ntwo\n" || len(deep) != 1 {
+	w.Must(w.StartNode(slices.Index(w.Nodes, leader)))
+	_, err := w.AdminClient.DownloadArtifacts(w.Context(), job.Id, w.Path("download"))
+	w.Must(err)
+	deep, _ := filepath.Glob(w.Path("download/out/d*/e*/file"))
+	if text, _ := os.ReadFile(w.Path("download/out/all.txt")); string(text) != "one\ntwo\n" || len(deep) != 1 {
 		w.Errorf("artifacts: %q, %q", text, deep)
 	}
 	_, log = w.await(w.submit(build...), succeeded)
 	w.checkContains(log, "the cache is warm")
 	_, log = w.await(w.submit("--input", id, "--", "cmd", "/c", `type out\all.txt`), succeeded)
 	w.checkContains(log, "one two")
-	w.waitUntil("the jobs' files are removed", func() bool {
-		attempts, _ := filepath.Glob(w.path("state é-work/attempt-[1-9]*"))
-		trash, _ := filepath.Glob(w.path("state é-work/.weir-trash-*"))
-		traces, _ := filepath.Glob(w.path("state é/git/input-*"))
+	w.WaitUntil("the jobs' files are removed", func() bool {
+		attempts, _ := filepath.Glob(w.Path("state é-work/attempt-[1-9]*"))
+		trash, _ := filepath.Glob(w.Path("state é-work/.weir-trash-*"))
+		traces, _ := filepath.Glob(w.Path("state é/git/input-*"))
 		return len(attempts)+len(trash)+len(traces) == 0
 	})
 }
@@ -136,9 +135,9 @@ func testEnvironment(w *world) {
 }
 
 func testCustomJob(w *world) {
-	reply, err := w.admin.Jobs().Submit(w.Context(), &pb.SubmitRequest{Pool: "win", Client: "ci",
+	reply, err := w.AdminClient.Jobs().Submit(w.Context(), &pb.SubmitRequest{Pool: "win", Client: "ci",
 		Spec: &pb.JobSpec{Kind: &pb.JobSpec_Custom{Custom: &pb.CustomJob{Kind: "upper", Payload: []byte("payload")}}}})
-	w.must(err)
+	w.Must(err)
 	if job, _ := w.await(fmt.Sprint(reply.Job), succeeded); job.Outcome.Output != "PAYLOAD" {
 		w.Errorf("outcome: %v", job.Outcome)
 	}
@@ -148,7 +147,7 @@ func testFileNames(w *world) {
 	for i, name := range []string{"nul", `a\b`, "a:b", "dot.", "a?"} {
 		dir := fmt.Sprint("upload", i)
 		w.write(dir+"/"+name, "x")
-		job, _ := w.await(w.submit("--upload", w.path(dir), "--", "cmd", "/c", "exit 0"), failed)
+		job, _ := w.await(w.submit("--upload", w.Path(dir), "--", "cmd", "/c", "exit 0"), failed)
 		w.checkContains(job.Outcome.Message, "does not allow that name")
 	}
 	_, log := w.await(w.submit("--artifact", `out\file`, "--", "cmd", "/c", `mkdir out & echo x>out\file`), succeeded)
@@ -163,7 +162,7 @@ func testFileNames(w *world) {
 	w.checkContains(log, "Cache obj: part of the cache Obj")
 	w.write("twins/Makefile", "one")
 	w.write("twins/makefile", "two")
-	job, _ = w.await(w.submit("--upload", w.path("twins"), "--", "cmd", "/c", "exit 0"), failed)
+	job, _ = w.await(w.submit("--upload", w.Path("twins"), "--", "cmd", "/c", "exit 0"), failed)
 	w.checkContains(job.Outcome.Message, `both "Makefile" and "makefile"`)
 }
 
@@ -172,7 +171,7 @@ func testMissingFeatures(w *world) {
 	for why, flags := range map[string][]string{
 		"frozen worker":    {"--concurrency", "deploy=1"},
 		"cgroups of Linux": {"--memory", "1G"},
-		"no private place": {"--secret", "token:" + w.path("token")},
+		"no private place": {"--secret", "token:" + w.Path("token")},
 	} {
 		id := w.submit(append(flags, "--", "cmd", "/c", "exit 0")...)
 		w.checkContains(w.weir("job", "explain", id), `worker "w1" says`, why)
@@ -187,7 +186,7 @@ func testMissingFeatures(w *world) {
 }
 
 func testRefusals(w *world) {
-	w.must(errors.Join(os.Mkdir(w.path("open"), 0o777), os.Chmod(w.path("open"), 0o777)))
+	w.Must(errors.Join(os.Mkdir(w.Path("open"), 0o777), os.Chmod(w.Path("open"), 0o777)))
 	for why, flags := range map[string][]string{
 		"containers need Linux":   {"--allow-sandbox"},
 		"need the cgroups":        {"--step-memory", "1G"},
@@ -211,17 +210,17 @@ func testStops(w *world) {
 	id := w.submitGated("cancelled")
 	w.weir("job", "cancel", id)
 	w.await(id, pb.OutcomeKind_OUTCOME_CANCELLED)
-	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("cancelled") == 0 })
-	_, log := w.await(w.submit("--timeout", "3s", "--", w.step(), "spawn", onWindows(w.path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
+	w.WaitUntil("the job's processes are gone", func() bool { return w.countWaiting("cancelled") == 0 })
+	_, log := w.await(w.submit("--timeout", "3s", "--", w.step(), "spawn", onWindows(w.Path("late"))), pb.OutcomeKind_OUTCOME_TIMED_OUT)
 	w.checkContains(log, "still running", "step.exe")
-	w.waitUntil("the job's processes are gone", func() bool { return w.countWaiting("late") == 0 })
+	w.WaitUntil("the job's processes are gone", func() bool { return w.countWaiting("late") == 0 })
 }
 
 func testService(w *world) {
 	w.write("worker.yaml", fmt.Sprintf("connect: %s\r\nstate-dir: %s\r\nupdate-command: %s\r\nname: w2\r\nallow-command: true\r\nmetrics-listen: ''\r\n",
-		onWindows(w.path("worker.cap")), onWindows(w.path("service state")), onWindows(w.path("update.cmd"))))
+		onWindows(w.Path("worker.cap")), onWindows(w.Path("service state")), onWindows(w.Path("update.cmd"))))
 	w.Cleanup(func() { w.write("drained", ""); w.runWindows("worker", "service", "remove") })
-	w.waitUntil("the service starts", func() bool { // Wine's service manager times out now and then
+	w.WaitUntil("the service starts", func() bool { // Wine's service manager times out now and then
 		code, out := w.runWindows("worker", "service", "install", "--config", "worker.yaml")
 		w.Log(out)
 		if code == 2 {
@@ -229,26 +228,26 @@ func testService(w *world) {
 		}
 		return code == 0
 	})
-	w.waitUntil("the worker connects", func() bool { return w.findWorker("w2") != nil })
+	w.WaitUntil("the worker connects", func() bool { return w.findWorker("w2") != nil })
 	_, out := w.runWindows("worker", "service", "install", "--config", "worker.yaml")
 	w.checkContains(out, "exists")
 	w.checkContains(w.weir("worker", "update", "win", "w2"), "is back")
 	before := w.findWorker("w2").GetBootId()
-	crashed := findProcesses("worker", "--config", onWindows(w.path("worker.yaml")))
+	crashed := findProcesses("worker", "--config", onWindows(w.Path("worker.yaml")))
 	if len(crashed) != 1 {
 		w.Fatalf("the service's workers: %v", crashed)
 	}
-	w.must(syscall.Kill(crashed[0], syscall.SIGKILL))
-	w.waitUntil("the service restarts its worker", func() bool { now := w.findWorker("w2"); return now != nil && now.BootId != before })
+	w.Must(syscall.Kill(crashed[0], syscall.SIGKILL))
+	w.WaitUntil("the service restarts its worker", func() bool { now := w.findWorker("w2"); return now != nil && now.BootId != before })
 	id := w.submitGated("drained")
 	removal := w.startWindows("remove", "worker", "service", "remove")
-	w.waitUntil("the worker drains", func() bool { return w.findWorker("w2").GetState() == "draining" })
+	w.WaitUntil("the worker drains", func() bool { return w.findWorker("w2").GetState() == "draining" })
 	w.write("drained", "")
-	w.must(removal.Wait())
+	w.Must(removal.Wait())
 	if job, _ := w.await(id, succeeded); len(job.Attempts) != 1 {
 		w.Errorf("attempts: %v", job.Attempts)
 	}
-	w.waitUntil("the worker is gone", func() bool { return w.findWorker("w2") == nil })
+	w.WaitUntil("the worker is gone", func() bool { return w.findWorker("w2") == nil })
 	_, out = w.runWindows("worker", "service", "remove")
 	w.checkContains(out, "there is no service")
 }

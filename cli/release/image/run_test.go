@@ -16,6 +16,7 @@ import (
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/google/go-containerregistry/pkg/v1/mutate"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -25,9 +26,7 @@ func TestTheImageRunsANode(t *testing.T) {
 	testenv.NeedRoot(t)
 	b := &bench{T: t, runc: testenv.Need(t, "runc", "runc"), dir: t.TempDir()}
 	b.program = filepath.Join(b.dir, "weir")
-	build := exec.Command("go", "build", "-ldflags=-s -w", "-o", b.program, "github.com/weirbuild/weir/cli/weir")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	b.run(build)
+	testenv.Must(t, weirtest.Build(b.program, weirtest.BuildOptions{Env: []string{"CGO_ENABLED=0"}}))
 	b.unpackImage()
 	tls := filepath.Join(b.dir, "tls")
 	b.run(exec.Command(b.program, "tls", "ca", "create", "--dir", tls))
@@ -54,9 +53,7 @@ type bench struct {
 
 func (b *bench) run(cmd *exec.Cmd) {
 	b.Helper()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		b.Fatalf("%v: %v\n%s", cmd.Args, err, out)
-	}
+	weirtest.MustRun(b.T, cmd)
 }
 
 func (b *bench) waitUntil(what string, holds func() bool) {

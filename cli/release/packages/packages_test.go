@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -57,7 +58,7 @@ func TestOnDebian(t *testing.T) {
 	testenv.Need(t, "systemd-analyze", "systemd")
 	dir := t.TempDir()
 	program := filepath.Join(dir, "weir")
-	run(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "github.com/weirbuild/weir/cli/weir"))
+	testenv.Must(t, weirtest.Build(program, weirtest.BuildOptions{}))
 	for name, version := range map[string]string{"old.deb": "1.2.3", "new.deb": "1.3.0"} {
 		err := Release{"../../..", version, date}.buildPackages(t.Context(), program, runtime.GOARCH, dir, "deb")
 		if err == nil {

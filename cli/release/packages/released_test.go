@@ -14,6 +14,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -41,14 +42,10 @@ func buildReleases(t *testing.T, withPackages bool) (files []string) {
 	} {
 		testenv.Need(t, program, debianPackage)
 	}
-	released, err := exec.Command("../../../.ci/released", "--find", "0.4.0").Output()
-	if err != nil {
-		testenv.Missing(t, "release 0.4.0, which make test-deps builds")
-	}
 	dir := t.TempDir()
 	program, old := filepath.Join(dir, "weir"), filepath.Join(dir, oldProgram)
-	run(t, exec.Command("cp", strings.TrimSpace(string(released)), old))
-	run(t, exec.Command("go", "build", "-ldflags=-s -w -X github.com/weirbuild/weir/cli.Version=1.3.0", "-o", program, "github.com/weirbuild/weir/cli/weir"))
+	testenv.Must(t, weirtest.CopyProgram(weirtest.ReleasedProgram(t, "0.4.0"), old))
+	testenv.Must(t, weirtest.Build(program, weirtest.BuildOptions{Flags: []string{"-ldflags=-X github.com/weirbuild/weir/cli.Version=1.3.0"}}))
 	if !withPackages {
 		return []string{program, old}
 	}

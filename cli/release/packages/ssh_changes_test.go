@@ -4,12 +4,12 @@ package packages
 
 import (
 	"fmt"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
 
+	"github.com/weirbuild/weir/cli/internal/weirtest"
 	"github.com/weirbuild/weir/internal/testenv"
 )
 
@@ -100,7 +100,7 @@ func bootForChanges(t *testing.T) (own *machine, named map[string]*machine) {
 	testenv.NeedRoot(t)
 	dir := t.TempDir()
 	program := filepath.Join(dir, "weir")
-	run(t, exec.Command("go", "build", "-ldflags=-s -w", "-o", program, "github.com/weirbuild/weir/cli/weir"))
+	testenv.Must(t, weirtest.Build(program, weirtest.BuildOptions{}))
 	testenv.Must(t, Release{"../../..", "1.2.3", date}.buildPackages(t.Context(), program, runtime.GOARCH, dir, "deb"))
 	own, named = bootSSHMachines(t, program, filepath.Join(dir, "weir_1.2.3_"+runtime.GOARCH+".deb"))
 	named["n4"].run("echo 'admin ALL=(ALL) NOPASSWD: ALL' >/etc/sudoers.d/admin")

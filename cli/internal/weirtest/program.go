@@ -1,0 +1,110 @@
+//go:build linux
+
+package weirtest
+
+import (
+	"cmp"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/weirbuild/weir/cli/internal/local"
+	"github.com/weirbuild/weir/internal/testenv"
+)
+
+var givenProgram = flag.String("weir", "", "absolute `path` of the program to test (default: this checkout's)")
+
+// Arch is the processor that programs are built for; "" means this machine's.
+var Arch = flag.String("arch", "", "build weir for this `processor`, which the kernel must run through an emulator")
+
+// BuildOptions say how a program differs from this checkout's weir.
+type BuildOptions struct {
+	Package string // instead of weir
+	Flags   []string
+	Env     []string
+}
+
+// Build builds a program without debugging information, and puts it in a file.
+func Build(file string, o BuildOptions) error {
+	// Unlike go build, go run keeps what it links in the build cache, where the next package's tests find it.
+	// With -exec it does not start the program, but passes its path to install.
+	pkg := cmp.Or(o.Package, "github.com/weirbuild/weir/cli/weir")
+	cmd := exec.Command("go", slices.Concat([]string{"run", "-exec", "install -D"}, o.Flags, []string{pkg, file})...)
+	cmd.Env = append(os.Environ(), o.Env...)
+	if *Arch != "" {
+		cmd.Env = append(cmd.Env, "GOARCH="+*Arch)
+	}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("build %s: %w\n%s", pkg, err, out)
+	}
+	return nil
+}
+
+// programDir exists while Main runs.
+var programDir string
+
+// Main runs the tests of a package that uses Program, and returns the exit code. Call it from TestMain.
+func Main(m *testing.M) int {
+	dir, remove, err := local.MakeDir("weir-test-")
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
+	defer func() { _ = remove() }() // or the next run removes it
+	programDir = dir
+	return m.Run()
+}
+
+var installProgram = sync.OnceValue(func() error {
+	file := filepath.Join(programDir, "weir")
+	if *givenProgram != "" {
+		return CopyProgram(*givenProgram, file)
+	}
+	return Build(file, BuildOptions{})
+})
+
+// Program returns the weir to test, at a path where every user may run it. The first call builds it.
+func Program(t testing.TB) string {
+	t.Helper()
+	if programDir == "" {
+		t.Fatal("TestMain must call weirtest.Main")
+	}
+	testenv.Must(t, installProgram())
+	return filepath.Join(programDir, "weir")
+}
+
+// ReleasedProgram returns a copy of a released weir that every user may run.
+func ReleasedProgram(t testing.TB, version string) string {
+	t.Helper()
+	found := Run(t, exec.Command("../../../.ci/released", "--find", version))
+	if found.Code != 0 {
+		testenv.Missing(t, "this test needs release "+version+", which make test-deps builds: "+found.Err)
+	}
+	file := filepath.Join(PublicDir(t), "weir-released")
+	testenv.Must(t, CopyProgram(strings.TrimSpace(found.Out), file))
+	return file
+}
+
+// CopyProgram lets another process write the copy. A file that this process writes stays open in the
+// children that other tests fork meanwhile, and cannot run until they have closed it (ETXTBSY).
+func CopyProgram(from, to string) error {
+	if out, err := exec.Command("install", from, to).CombinedOutput(); err != nil {
+		return fmt.Errorf("copy %s: %w: %s", from, err, out)
+	}
+	return nil
+}
+
+// PublicDir returns a temporary directory that other users may enter, such as the one who runs jobs.
+func PublicDir(t testing.TB) string {
+	t.Helper()
+	dir, remove, err := local.MakeDir("weir-test-")
+	testenv.Must(t, err)
+	t.Cleanup(func() { testenv.Must(t, remove()) })
+	return dir
+}
