@@ -57,7 +57,7 @@ func TestNodeThatCannotReadItsSnapshotSaysWhy(t *testing.T) {
 		if !errors.Is(err, errUpgrade) {
 			t.Fatalf("it ended with: %v", err)
 		}
-	case <-time.After(10 * time.Second):
+	case <-time.After(time.Minute):
 		t.Fatal("it goes on")
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"testing"
 	"time"
 
@@ -139,20 +138,6 @@ func (c *Cluster) Wait(what string, cond func() bool) {
 			c.t.Fatalf("wait for %s: it did not happen within %v", what, Timeout)
 		}
 		<-time.After(10 * time.Millisecond)
-	}
-}
-
-// checkMedianWithin measures five times how long something takes: the median is no longer than promised.
-func (c *Cluster) checkMedianWithin(most time.Duration, what string, measure func() time.Duration) {
-	c.t.Helper()
-	var took []time.Duration
-	for range 5 {
-		took = append(took, measure())
-	}
-	slices.Sort(took)
-	c.t.Logf("%s took %v to %v, in the middle %v", what, took[0], took[4], took[2])
-	if took[2] > most {
-		c.t.Errorf("%s took %v, want at most %v in the middle", what, took, most)
 	}
 }
 

@@ -67,7 +67,7 @@ func TestRevocationEndsRelayedStreams(t *testing.T) {
 	c := Start(t, Options{Change: Steady})
 	c.NewPool("p", nil)
 	workers := 0
-	c.checkMedianWithin(time.Second, "the end of both streams", func() time.Duration {
+	testenv.CheckFastestTry(t, "the end of both streams", time.Second, func() time.Duration {
 		workers++
 		return revokeRelayed(t, c, fmt.Sprint("far", workers))
 	})

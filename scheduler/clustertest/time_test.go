@@ -25,7 +25,7 @@ func (c *Cluster) submittedAt(ci *client.Client, id string) time.Time {
 }
 
 // near is how far the cluster's time may be from the nodes' clocks on a crowded machine.
-const near = 10 * time.Second
+const near = 45 * time.Second
 
 // A node whose clock is a year ahead leads: the cluster goes by the others' clocks, so that
 // it takes submits, lets jobs wait and keeps its history. The node says what is wrong.

@@ -234,15 +234,15 @@ func TestRevocationEndsRunningSession(t *testing.T) {
 	})
 	w := startSession(t, c, nil)
 	testenv.WaitUntil(t, "the welcome", func() bool { return w.Link() != nil })
-	began := time.Now()
+	c.Nodes[0].OnSession(func(s sessiontest.Stream) error {
+		t.Error("it has asked again, as if another node might know better")
+		return sessiontest.Refuse(codes.Unauthenticated, reason.Unauthenticated, "the capability was revoked")(s)
+	})
 	close(revoke)
 	receiveWithin(t, w.done, "the end")
 	var refused *RefusedError
 	if !errors.As(w.err, &refused) || refused.Reason != reason.Unauthenticated {
 		t.Errorf("ended with %v", w.err)
-	}
-	if took := time.Since(began); took > minFatalDuration {
-		t.Errorf("it took %v, as if another node might know better", took)
 	}
 }
 

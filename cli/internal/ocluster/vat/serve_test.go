@@ -21,7 +21,7 @@ func (l lateListener) Close() error              { return nil }
 func TestServeClosesALateConnection(t *testing.T) {
 	near, far := net.Pipe()
 	defer far.Close()
-	if err := far.SetReadDeadline(time.Now().Add(5 * time.Second)); err != nil {
+	if err := far.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(t.Context())

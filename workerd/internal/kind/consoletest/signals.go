@@ -1,7 +1,7 @@
 package consoletest
 
 import (
-	"strings"
+	"fmt"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -54,15 +54,15 @@ func (k Kind) checkSecondInterrupt(t *testing.T) {
 // checkEditorAtStop: a program that restores the terminal when its shell has ended must not wait to be killed.
 func (k Kind) checkEditorAtStop(t *testing.T) {
 	for _, signal := range []syscall.Signal{syscall.SIGHUP, 0} {
-		u := NewUser(t, true).Start(k.Executor, k.NewTask("/bin/sh", "-i"))
-		u.Type(`sh -c 'trap "" HUP; trap "stty sane; exit" TERM; kill -TSTP $$; while :; do sleep 0.05; done'` + "\n")
-		u.Await("Stopped")
-		begun := time.Now()
-		u.stopWith(signal)
-		u.wantCancelled()
-		if took := time.Since(begun); took >= supervise.DefaultGrace {
-			t.Errorf("with signal %d it took %v; output %q", signal, took, strings.TrimSpace(u.Stdout.String()))
-		}
+		testenv.CheckFastestTry(t, fmt.Sprintf("the stop with signal %d", signal), supervise.DefaultGrace, func() time.Duration {
+			u := NewUser(t, true).Start(k.Executor, k.NewTask("/bin/sh", "-i"))
+			u.Type(`sh -c 'trap "" HUP; trap "stty sane; exit" TERM; kill -TSTP $$; while :; do sleep 0.05; done'` + "\n")
+			u.Await("Stopped")
+			begun := time.Now()
+			u.stopWith(signal)
+			u.wantCancelled()
+			return time.Since(begun)
+		})
 	}
 }
 

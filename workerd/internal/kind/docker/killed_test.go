@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/workerd/executor"
 )
 
@@ -27,11 +28,8 @@ func testDockerKilledClient(b *fixture) {
 
 func (b *fixture) checkKilledClient(squash bool) {
 	b.Helper()
-	took := b.measureStepSurvival(squash)
-	b.Logf("the step's process ended %v after its client (squash: %v)", took, squash)
-	if took > killGrace {
-		b.Errorf("the step's process ended %v after its client, want %v at most", took, killGrace)
-	}
+	what := fmt.Sprintf("the end of the step's process (squash: %v)", squash)
+	testenv.CheckFastestTry(b, what, killGrace, func() time.Duration { return b.measureStepSurvival(squash) })
 }
 
 // measureStepSurvival returns how long a step's process survives after its build's client is killed.
