@@ -11,13 +11,35 @@ import (
 // table is an ordered set of items that contain their keys. copy takes O(1): afterwards, both
 // sides copy the nodes that they change. The trees need no locks, because readers never write
 // to nodes, and only one goroutine writes.
-type table[T any] struct{ t *btree.BTreeG[T] }
+type table[T any] struct{ t itemTree[T] }
 
-func newTable[T any](less func(a, b T) bool) table[T] {
-	return table[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}
+// itemTree and keyTree hide btree's types from the packages that import fsm. Otherwise each of them would
+// compile all of btree's methods again, for every type of table in State, which takes seconds.
+type itemTree[T any] interface {
+	clone() itemTree[T]
+	Len() int
+	Less(a, b T) bool
+	Get(key T) (T, bool)
+	GetAt(index int) (T, bool)
+	Set(item T) (T, bool)
+	Load(item T) (T, bool)
+	Delete(key T) (T, bool)
+	Min() (T, bool)
+	Max() (T, bool)
+	Scan(yield func(T) bool)
+	Ascend(from T, yield func(T) bool)
+	Descend(from T, yield func(T) bool)
 }
 
-func (t table[T]) copy() table[T]      { return table[T]{t.t.Copy()} }
+type itemBTree[T any] struct{ *btree.BTreeG[T] }
+
+func (t itemBTree[T]) clone() itemTree[T] { return itemBTree[T]{t.Copy()} }
+
+func newTable[T any](less func(a, b T) bool) table[T] {
+	return table[T]{itemBTree[T]{btree.NewBTreeGOptions(less, btree.Options{NoLocks: true})}}
+}
+
+func (t table[T]) copy() table[T]      { return table[T]{t.t.clone()} }
 func (t table[T]) len() int            { return t.t.Len() }
 func (t table[T]) get(key T) (T, bool) { return t.t.Get(key) }
 func (t table[T]) set(item T)          { t.t.Set(item) }
@@ -41,11 +63,32 @@ func (t table[T]) rank(key T) int {
 }
 
 // dict is an ordered map that is copied in the same way as a table.
-type dict[K cmp.Ordered, V any] struct{ m *btree.Map[K, V] }
+type dict[K cmp.Ordered, V any] struct{ m keyTree[K, V] }
 
-func newDict[K cmp.Ordered, V any]() dict[K, V] { return dict[K, V]{btree.NewMap[K, V](0)} }
+type keyTree[K cmp.Ordered, V any] interface {
+	clone() keyTree[K, V]
+	Len() int
+	Get(key K) (V, bool)
+	Set(key K, value V) (V, bool)
+	Load(key K, value V) (V, bool)
+	Delete(key K) (V, bool)
+	Min() (K, V, bool)
+	Max() (K, V, bool)
+	Scan(yield func(K, V) bool)
+	Reverse(yield func(K, V) bool)
+	Ascend(from K, yield func(K, V) bool)
+	Descend(from K, yield func(K, V) bool)
+}
 
-func (d dict[K, V]) copy() dict[K, V]     { return dict[K, V]{d.m.Copy()} }
+type keyBTree[K cmp.Ordered, V any] struct{ *btree.Map[K, V] }
+
+func (t keyBTree[K, V]) clone() keyTree[K, V] { return keyBTree[K, V]{t.Copy()} }
+
+func newDict[K cmp.Ordered, V any]() dict[K, V] {
+	return dict[K, V]{keyBTree[K, V]{btree.NewMap[K, V](0)}}
+}
+
+func (d dict[K, V]) copy() dict[K, V]     { return dict[K, V]{d.m.clone()} }
 func (d dict[K, V]) len() int             { return d.m.Len() }
 func (d dict[K, V]) get(key K) (V, bool)  { return d.m.Get(key) }
 func (d dict[K, V]) set(key K, value V)   { d.m.Set(key, value) }
