@@ -3,6 +3,7 @@ package diskspace
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/weirbuild/weir/internal/fsutil"
@@ -35,6 +36,27 @@ type emptying struct {
 	dir  string
 	at   time.Time
 	room room // what a build had after that
+
+	roomyBuilds atomic.Int32 // running builds that began with half of that room: no cache is pruned for them
+}
+
+// findEmptying returns the emptying of a directory's disk within the last emptyInterval, or nil.
+func (p *Pruner) findEmptying(dir string) *emptying {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.emptyings = slices.DeleteFunc(p.emptyings, func(e *emptying) bool { return time.Since(e.at) > emptyInterval })
+	for _, e := range p.emptyings {
+		if fsutil.IsSameDisk(e.dir, dir) {
+			return e
+		}
+	}
+	return nil
+}
+
+// isSpared reports whether a cache stays although its disk is short, since a running build has had its room.
+func (p *Pruner) isSpared(c Cache) bool {
+	last := p.findEmptying(c.Dir)
+	return last != nil && last.roomyBuilds.Load() > 0
 }
 
 // StartWatch watches the disks of all caches during a build. The caller must stop the Watch.
@@ -45,6 +67,12 @@ func (p *Pruner) StartWatch() *Watch {
 	}
 	w := StartWatch(dirs...)
 	w.pruner = p
+	for _, d := range w.disks {
+		if last := p.findEmptying(d.dir); last != nil && d.atStart.isHalfOf(last.room) {
+			last.roomyBuilds.Add(1)
+			w.countedIn = append(w.countedIn, last)
+		}
+	}
 	return w
 }
 
@@ -73,15 +101,20 @@ func (p *Pruner) pruneForBuild(ctx context.Context, d *watchedDisk, began time.T
 		p.AwaitDeletions(ctx)
 	}
 
-	p.emptyings = slices.DeleteFunc(p.emptyings, func(e emptying) bool { return time.Since(e.at) > emptyInterval })
-	last := slices.IndexFunc(p.emptyings, func(e emptying) bool { return e.dir == d.dir })
-	enough := func() bool { return last >= 0 && d.atStart.plus(gain()).isHalfOf(p.emptyings[last].room) }
+	last := p.findEmptying(d.dir)
+	enough := func() bool { return last != nil && d.atStart.plus(gain()).isHalfOf(last.room) }
 	p.pruneOldestFirst(ctx, func(c Cache) bool { return !fsutil.IsSameDisk(c.Dir, d.dir) || enough() }, began)
 
 	gained := gain()
 	hasGained = gained.bytes >= minGain || gained.inodes >= minGain
-	if last < 0 && hasGained && ctx.Err() == nil {
-		p.emptyings = append(p.emptyings, emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)})
+	if last == nil && ctx.Err() == nil {
+		e := &emptying{dir: d.dir, at: time.Now(), room: d.atStart.plus(gained)}
+		if !hasGained { // Run may have emptied the caches during the build, which then had up to the whole disk
+			e.room = room{100, 100}
+		}
+		p.mu.Lock()
+		p.emptyings = append(p.emptyings, e)
+		p.mu.Unlock()
 	}
 	if hasGained {
 		p.Log.Warn("pruned caches, since a build has failed on a full disk", "dir", d.dir)

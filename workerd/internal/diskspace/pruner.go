@@ -42,10 +42,10 @@ type Pruner struct {
 	futileAt time.Time // when pruning everything last freed too little; reset once enough is free
 
 	makingRoom sync.Mutex
-	emptyings  []emptying // of the last emptyInterval
 
-	mu  sync.Mutex
-	why string
+	mu        sync.Mutex
+	why       string
+	emptyings []*emptying // of the last emptyInterval
 }
 
 const (
@@ -139,7 +139,7 @@ func (p *Pruner) pruneByAge(ctx context.Context) {
 	if p.AwaitDeletions != nil {
 		p.AwaitDeletions(ctx)
 	}
-	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.cacheShortage(c) == "" }, time.Time{})
+	p.pruneOldestFirst(ctx, func(c Cache) bool { return p.cacheShortage(c) == "" || p.isSpared(c) }, time.Time{})
 }
 
 // pruneOldestFirst prunes each cache until enough returns true for it. It keeps what was used since

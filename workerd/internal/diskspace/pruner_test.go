@@ -182,3 +182,36 @@ func TestPrunerPrunesAllCachesOfOneDisk(t *testing.T) {
 		}
 	})
 }
+
+// A large disk fills so slowly that the pruner empties the caches before the build fails.
+func TestPrunerEmptiesCachesOnceForBuildsThatFillTheDisk(t *testing.T) {
+	disktest.Disk(t, 1<<20, func(t *testing.T, dir string) {
+		synctest.Test(t, func(t *testing.T) {
+			cached := filepath.Join(dir, "cached")
+			prune := func(context.Context, time.Duration, func() bool) error { return os.RemoveAll(cached) }
+			p := &diskspace.Pruner{Log: hclog.NewNullLogger(), Running: func() int { return 1 },
+				Caches: []diskspace.Cache{{Name: "a cache", Dir: dir, FreePercent: 50, Prune: prune}}}
+			go p.Run(t.Context(), func() {})
+			for i, c := range []struct {
+				pause  time.Duration
+				isKept bool
+			}{{0, false}, {time.Minute, true}, {time.Hour, false}} {
+				<-time.After(c.pause)
+				if err := os.WriteFile(cached, make([]byte, 1<<16), 0o600); err != nil {
+					t.Fatal(err)
+				}
+				build := p.StartWatch()
+				filler := disktest.Fill(t, dir)
+				<-time.After(time.Minute)
+				build.MakeRoom(t.Context(), dir)
+				if err := os.Remove(filler); err != nil {
+					t.Fatal(err)
+				}
+				build.Stop()
+				if _, err := os.Stat(cached); (err == nil) != c.isKept {
+					t.Errorf("the cache after build %d: %v; want it kept: %v", i+1, err, c.isKept)
+				}
+			}
+		})
+	})
+}

@@ -33,6 +33,7 @@ type Watch struct {
 
 	pruner      *Pruner // nil: it cannot make room
 	hasMadeRoom bool
+	countedIn   []*emptying // those whose roomyBuilds include this build
 
 	mu    sync.Mutex
 	disks []*watchedDisk
@@ -81,7 +82,12 @@ func StartWatch(dirs ...string) *Watch {
 }
 
 // Stop ends the watch.
-func (w *Watch) Stop() { w.stop() }
+func (w *Watch) Stop() {
+	w.stop()
+	for _, e := range w.countedIn {
+		e.roomyBuilds.Add(-1)
+	}
+}
 
 func (w *Watch) findDisk(dir string) *watchedDisk {
 	i := slices.IndexFunc(w.disks, func(d *watchedDisk) bool { return fsutil.IsSameDisk(d.dir, dir) })
