@@ -8,29 +8,31 @@ import (
 )
 
 const (
-	// lineEnds may make a program run what it has read: Enter on a terminal and in a pipe, and Ctrl-D.
+	// lineEnds are the bytes that may make a program act on its input: Enter on a terminal and in a pipe, and Ctrl-D.
 	lineEnds = "\r\n\x04"
 	ctrlC    = 'C' - '@'
 
-	// HeldLineNoticeDelay is how long a line waits for edits before weir says so, and before Ctrl-C drops it.
+	// HeldLineNoticeDelay is how long a line waits for edits before weir tells the user, and before Ctrl-C
+	// drops the line.
 	HeldLineNoticeDelay = time.Second
 	// maxHeldBytes limits what is read ahead while a line waits.
 	maxHeldBytes = 1 << 20
 )
 
-// LineGate passes input on, but holds each end of a line back until the edits that were saved before it have arrived.
-// The end of the input counts as one.
+// LineGate is a reader that keeps a command's input behind the user's edits. A user who saves a file and then enters
+// "make" expects make to see the saved file. So the gate passes the text of a line on at once, but holds the end of the
+// line back until all edits saved so far have reached the worker. The end of the input is held back in the same way.
 type LineGate struct {
 	From     io.Reader
-	Deliver  func(context.Context) // returns when the edits have arrived
+	Deliver  func(context.Context) // returns when the edits have reached the worker
 	Context  context.Context       // ends with the process
-	Announce func()                // is called when a line has waited long; may be nil
-	HasKeys  bool                  // the input is a terminal's, so Ctrl-C drops such a line
+	Announce func()                // is called when a line has waited for HeldLineNoticeDelay; may be nil
+	HasKeys  bool                  // the input is a terminal's, so Ctrl-C drops a line that has waited that long
 
-	reading chan inputChunk // nil: no Read is under way
-	free    []byte          // may be passed on
-	held    []byte
-	err     error // follows held
+	reading  chan inputChunk // gets the result of readAhead; nil if no such read is under way
+	released []byte          // input that Read may return now
+	held     []byte          // input after released, which may have to wait for edits
+	err      error           // of From; Read returns the error after all held input
 }
 
 type inputChunk struct {
@@ -39,29 +41,29 @@ type inputChunk struct {
 }
 
 func (g *LineGate) Read(p []byte) (int, error) {
-	for len(g.free) == 0 {
+	for len(g.released) == 0 {
 		if len(g.held) == 0 && g.err == nil {
 			g.addChunk(g.awaitChunk(p))
 			continue
 		}
-		before := bytes.IndexAny(g.held, lineEnds)
+		lineEnd := bytes.IndexAny(g.held, lineEnds)
 		switch {
-		case before < 0 && g.err == nil:
-			g.free, g.held = g.held, nil
-		case before > 0: // so that it is echoed meanwhile
-			g.free, g.held = g.held[:before], g.held[before:]
+		case lineEnd < 0 && g.err == nil:
+			g.released, g.held = g.held, nil
+		case lineEnd > 0: // the line's text goes first, so that the terminal echoes it during the wait
+			g.released, g.held = g.held[:lineEnd], g.held[lineEnd:]
 		case !g.awaitDelivery():
 			return 0, ErrClosed
-		case len(g.free) == 0 && len(g.held) == 0 && g.err != nil:
+		case len(g.released) == 0 && len(g.held) == 0 && g.err != nil:
 			return 0, g.err
 		}
 	}
-	n := copy(p, g.free)
-	g.free = g.free[n:]
+	n := copy(p, g.released)
+	g.released = g.released[n:]
 	return n, nil
 }
 
-// awaitChunk reads into a buffer, unless a Read is under way already.
+// awaitChunk returns the next input: the result of readAhead if that is under way, or else a new read into buffer.
 func (g *LineGate) awaitChunk(buffer []byte) inputChunk {
 	if g.reading != nil {
 		return <-g.reading
@@ -76,13 +78,13 @@ func (g *LineGate) addChunk(c inputChunk) {
 	g.err = c.err
 }
 
-// readAhead returns a channel for the next input, or nil if none may be read. Reading on while a line waits lets
-// Ctrl-C and ~. work, and one delivery cover many lines of a pipe.
+// readAhead returns a channel for the next input, or nil if the input has ended or too much is held. Reading on while
+// a line waits keeps Ctrl-C and ~. working, and lets one delivery of edits cover many lines of a pipe.
 func (g *LineGate) readAhead() <-chan inputChunk {
 	if g.reading == nil && g.err == nil && len(g.held) < maxHeldBytes {
 		reading := make(chan inputChunk, 1)
 		g.reading = reading
-		go func() { // like every Read of the input, it may outlast the command
+		go func() { // like every Read of the input, this goroutine may outlast the command
 			buffer := make([]byte, maxFrameBytes)
 			n, err := g.From.Read(buffer)
 			reading <- inputChunk{buffer[:n], err}
@@ -91,12 +93,13 @@ func (g *LineGate) readAhead() <-chan inputChunk {
 	return g.reading
 }
 
-// awaitDelivery frees what is held now, once the edits have arrived. If that takes long, Ctrl-C drops it, as a
-// terminal drops the lines that no program has read. It returns false if the command has ended.
+// awaitDelivery waits for the edits, and then releases the input that was held at the time of the call. If the wait is
+// long, Ctrl-C drops the held input, as a terminal drops the lines that no program has read. The result is false if the
+// command has ended.
 func (g *LineGate) awaitDelivery() bool {
 	covered := len(g.held)
 	delivered := make(chan struct{})
-	go func() { // it ends with the context
+	go func() { // Deliver returns when the context ends
 		defer close(delivered)
 		g.Deliver(g.Context)
 	}()
@@ -105,7 +108,7 @@ func (g *LineGate) awaitDelivery() bool {
 	for mayDrop := false; ; {
 		select {
 		case <-delivered:
-			g.free, g.held = g.held[:covered], g.held[covered:]
+			g.released, g.held = g.held[:covered], g.held[covered:]
 			return g.Context.Err() == nil
 		case <-late.C:
 			mayDrop = g.HasKeys
@@ -119,7 +122,7 @@ func (g *LineGate) awaitDelivery() bool {
 			continue
 		}
 		if last := bytes.LastIndexByte(g.held, ctrlC); last >= 0 {
-			g.free, g.held = []byte{ctrlC}, g.held[last+1:]
+			g.released, g.held = []byte{ctrlC}, g.held[last+1:]
 			return true
 		}
 	}

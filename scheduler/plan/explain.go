@@ -12,13 +12,16 @@ import (
 	"github.com/weirbuild/weir/proto/jobkind"
 )
 
+// This file explains to a user why a job waits. It takes no part in scheduling, and changes only its own caches.
+// Jobs with the same requirements form a class, so most of an answer is worked out once for the whole class.
+
 // Reason says why a queued job waits.
 type Reason struct {
 	Why     string   // one line
 	Details []string // further facts, a line each
 }
 
-// Explain says why a queued job waits. ahead is the number of jobs before it in the backlog.
+// Explain says why a queued job waits. ahead is the number of jobs ahead of this one in the backlog.
 func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	p.InvalidateCapacity()
 	r := Reason{Why: p.Why(id, ahead)}
@@ -28,8 +31,8 @@ func (p *Pool) Explain(id fsm.JobID, ahead int) Reason {
 	return r
 }
 
-// Why returns only the first line of Explain. It is cheap to call for many jobs, because it scans the
-// workers once per class and caches the result until InvalidateCapacity.
+// Why returns only the first line of Explain. Calling Why for many jobs is cheap: the workers are scanned
+// once per class, and the result is cached until InvalidateCapacity.
 func (p *Pool) Why(id fsm.JobID, ahead int) string {
 	j, ok := p.jobs[id]
 	switch {
@@ -59,6 +62,7 @@ func (p *Pool) Why(id fsm.JobID, ahead int) string {
 // InvalidateCapacity makes the next calls of Why scan the workers again.
 func (p *Pool) InvalidateCapacity() { p.capacityGeneration++ }
 
+// isClaimed reports whether a worker is keeping slots free until this job fits.
 func (j *job) isClaimed() bool { return j.worker != nil && j.worker.claim == j }
 
 // explainDetails returns further facts about a waiting job.
@@ -79,27 +83,28 @@ func (p *Pool) explainDetails(j *job) []string {
 	return slices.Concat(p.explainTurn(j), p.explainExtraSlots(j.class), p.explainAvoided(j.class), p.explainInactiveWorkers())
 }
 
-// capacity describes the workers that can run a class's jobs, and how busy they are.
+// capacity describes the workers that can run a class's jobs, and how busy those workers are.
 type capacity struct {
-	generation           uint64 // the Pool.capacityGeneration for which this is valid
-	unavailable          string // why no worker can run them; empty: some can
+	generation           uint64 // the Pool.capacityGeneration at the time of the scan
+	unavailable          string // why no worker can run the jobs; empty if some worker can
 	workers, slots, busy int
 }
 
+// classCapacity returns the capacity for a class, and scans the workers if the cached one is out of date.
 func (p *Pool) classCapacity(c *class) *capacity {
 	if c.capacity.generation == p.capacityGeneration {
 		return &c.capacity
 	}
-	fit, none := p.suitableWorkers(c)
-	c.capacity = capacity{generation: p.capacityGeneration, unavailable: none, workers: len(fit)}
-	for _, w := range fit {
+	suitable, whyNone := p.suitableWorkers(c)
+	c.capacity = capacity{generation: p.capacityGeneration, unavailable: whyNone, workers: len(suitable)}
+	for _, w := range suitable {
 		c.capacity.slots += w.slots
 		c.capacity.busy += min(w.slots-w.freeSlots(), w.slots)
 	}
 	return &c.capacity
 }
 
-// explainAvoided names the workers that could run a job but that it avoids.
+// explainAvoided names the workers that could run the class's jobs, but are avoided because an earlier attempt ended there.
 func (p *Pool) explainAvoided(c *class) (lines []string) {
 	for _, name := range c.avoid {
 		if w, ok := p.workers[name]; ok && w.isActive() && c.couldRun(w) && c.avoidsWorker(w) {
@@ -109,6 +114,7 @@ func (p *Pool) explainAvoided(c *class) (lines []string) {
 	return lines
 }
 
+// explainReserved describes the wait of a job that is reserved for the worker with its cache.
 func (p *Pool) explainReserved(j *job) []string {
 	before := 0
 	j.worker.reserved.Scan(func(o *job) bool {
@@ -125,16 +131,17 @@ func (p *Pool) explainReserved(j *job) []string {
 	return slices.Concat(details, p.explainPatience(j), p.explainFullPoolWait(j))
 }
 
-// explainLimit says which limit on running jobs a job waits for.
+// explainLimit says which limit on running jobs holds a job back: that of its concurrency key, its client or the pool.
+// The last stage that the job has reached is the one where it waits.
 func (p *Pool) explainLimit(j *job) string {
 	for s := stages - 1; s >= 0; s-- {
 		l := j.lanes[s]
 		if l == nil {
 			continue
 		}
-		for _, g := range l.limits {
-			if g.free() == 0 {
-				return p.explainLimitReached(j, s, g)
+		for _, lim := range l.limits {
+			if lim.free() == 0 {
+				return p.explainLimitReached(j, s, lim)
 			}
 		}
 		if s == keyStage {
@@ -148,29 +155,29 @@ func (p *Pool) explainLimit(j *job) string {
 	return "about to be scheduled"
 }
 
-func (p *Pool) explainLimitReached(j *job, stage int, g *limit) string {
+func (p *Pool) explainLimitReached(j *job, stage int, lim *limit) string {
 	switch {
 	case stage == keyStage:
-		why := fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(g.max))
-		if p.isKeyHeldByOthers(j, g) {
+		why := fmt.Sprintf("concurrency key %q has reached its limit of %s", j.key, runningCount(lim.max))
+		if p.isKeyHeldByOthers(j, lim) {
 			why += "; another client holds it, and all clients of a pool share its keys"
 		}
 		return why
-	case g == p.poolLimit:
-		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(g.max))
+	case lim == p.poolLimit:
+		return fmt.Sprintf("the pool has reached its limit of %s (--max-running)", runningCount(lim.max))
 	}
-	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(g.max))
+	return fmt.Sprintf("client %s has reached its limit of %s in this pool", j.client, runningCount(lim.max))
 }
 
 // keyHolders lists up to two of the clients whose jobs run with a concurrency key.
 type keyHolders struct {
-	generation uint64 // the Pool.capacityGeneration for which this is valid
+	generation uint64 // the Pool.capacityGeneration at the time of the scan
 	clients    []string
 }
 
 // isKeyHeldByOthers reports whether a job of another client runs with a job's concurrency key.
-func (p *Pool) isKeyHeldByOthers(j *job, g *limit) bool {
-	h := &g.holders
+func (p *Pool) isKeyHeldByOthers(j *job, lim *limit) bool {
+	h := &lim.holders
 	if h.generation != p.capacityGeneration {
 		*h = keyHolders{generation: p.capacityGeneration}
 		for _, l := range p.leases {
@@ -182,10 +189,12 @@ func (p *Pool) isKeyHeldByOthers(j *job, g *limit) bool {
 	return slices.ContainsFunc(h.clients, func(client string) bool { return client != j.client })
 }
 
-// suitableWorkers returns the active workers that can run the class's jobs, or why there are none.
-func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
-	connected, takers := 0, 0
-	var willing, able []*worker
+// suitableWorkers returns the active workers that can run the class's jobs, or why there are none. The workers pass
+// one filter after another: connection, kind of job, key for secrets, labels, features, size and activity. The first
+// filter that leaves no worker gives the reason.
+func (p *Pool) suitableWorkers(c *class) (suitable []*worker, why string) {
+	connected, acceptingKind := 0, 0
+	var withKey, candidates []*worker
 	for _, w := range p.workers {
 		if !w.connected || !c.allowsWorker(w.name) {
 			continue
@@ -194,13 +203,13 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 		if !c.isKindAccepted(w) {
 			continue
 		}
-		takers++
+		acceptingKind++
 		if !c.canDecrypt(w) {
 			continue
 		}
-		willing = append(willing, w)
+		withKey = append(withKey, w)
 		if c.hasLabels(w) {
-			able = append(able, w)
+			candidates = append(candidates, w)
 		}
 	}
 	switch {
@@ -208,37 +217,37 @@ func (p *Pool) suitableWorkers(c *class) (fit []*worker, why string) {
 		return nil, fmt.Sprintf("the job opens a directory on worker %q, which is not connected", c.worker)
 	case connected == 0:
 		return nil, "no worker of the pool is connected"
-	case takers == 0:
+	case acceptingKind == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool takes %s jobs%s", kindname.Format(c.kind), p.adviseWorkerKinds(c))
-	case len(willing) == 0:
+	case len(withKey) == 0:
 		return nil, fmt.Sprintf("no connected worker of the pool has key %s, which the job's secrets are encrypted to", c.secretsKey)
-	case len(able) == 0:
-		return nil, p.explainLabels(c, willing)
-	case !slices.ContainsFunc(able, c.hasFeatures):
-		return nil, explainFeatures(c, able, len(able) == connected)
+	case len(candidates) == 0:
+		return nil, p.explainLabels(c, withKey)
+	case !slices.ContainsFunc(candidates, c.hasFeatures):
+		return nil, explainFeatures(c, candidates, len(candidates) == connected)
 	}
-	able = slices.DeleteFunc(able, func(w *worker) bool { return !c.hasFeatures(w) })
-	largest := slices.MaxFunc(able, func(a, b *worker) int { return a.slots - b.slots })
+	candidates = slices.DeleteFunc(candidates, func(w *worker) bool { return !c.hasFeatures(w) })
+	largest := slices.MaxFunc(candidates, func(a, b *worker) int { return a.slots - b.slots })
 	if largest.slots < c.slots {
 		return nil, fmt.Sprintf("the job needs %s on one worker, but the largest suitable worker has %d", slotCount(c.slots), largest.slots)
 	}
-	able = slices.DeleteFunc(able, func(w *worker) bool { return w.slots < c.slots || !c.isLargeEnough(w.resources) })
-	if len(able) == 0 {
+	candidates = slices.DeleteFunc(candidates, func(w *worker) bool { return w.slots < c.slots || !c.isLargeEnough(w.resources) })
+	if len(candidates) == 0 {
 		return nil, p.explainReturnWait(c)
 	}
-	for _, w := range able {
+	for _, w := range candidates {
 		if w.isActive() && !c.avoidsWorker(w) {
-			fit = append(fit, w)
+			suitable = append(suitable, w)
 		}
 	}
-	if len(fit) > 0 {
-		return fit, ""
+	if len(suitable) > 0 {
+		return suitable, ""
 	}
-	if len(able) == 1 {
-		return nil, fmt.Sprintf("the only suitable worker, %q, %s", able[0].name, able[0].inactive)
+	if len(candidates) == 1 {
+		return nil, fmt.Sprintf("the only suitable worker, %q, %s", candidates[0].name, candidates[0].inactive)
 	}
-	one := slices.MinFunc(able, func(a, b *worker) int { return strings.Compare(a.name, b.name) })
-	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(able), one.name, one.inactive)
+	first := slices.MinFunc(candidates, func(a, b *worker) int { return strings.Compare(a.name, b.name) })
+	return nil, fmt.Sprintf("none of the %d suitable workers is taking jobs: %q %s", len(candidates), first.name, first.inactive)
 }
 
 // kindSettings says for each kind of job which option asks for it, and which setting a worker needs.
@@ -249,7 +258,7 @@ var kindSettings = map[string]string{
 	"docker":   "--dockerfile needs a worker with the setting docker",
 }
 
-// adviseWorkerKinds returns a clause that says how the pool's workers get the class's jobs.
+// adviseWorkerKinds returns a clause that names the setting with which a worker would accept the class's kind of job.
 func (p *Pool) adviseWorkerKinds(c *class) string {
 	name, isCustom := strings.CutPrefix(c.kind, jobkind.Custom(""))
 	for _, w := range p.workers {
@@ -266,35 +275,36 @@ func (p *Pool) adviseWorkerKinds(c *class) string {
 	return ""
 }
 
-// explainFeatures says which features the workers lack that could otherwise run the class's jobs.
-func explainFeatures(c *class, able []*worker, areAll bool) string {
+// explainFeatures says which features the candidates lack, and how to get them. If some candidates have reported why
+// they lack a feature, the message quotes the first of those workers by name.
+func explainFeatures(c *class, candidates []*worker, areAllConnected bool) string {
 	var lacking jobkind.Features
-	for _, w := range able {
+	for _, w := range candidates {
 		lacking |= c.missingFeatures(w)
 	}
 	which := "suitable"
-	if areAll {
+	if areAllConnected {
 		which = "connected"
 	}
-	why, first := lacking.Remedy(), ""
+	why, quotedWorker := lacking.Remedy(), ""
 	if lacking == jobkind.Layers { // an older worker has joined since the upload
 		why += ", or submit the job again (with --include-git=false)"
 	}
-	if !slices.ContainsFunc(able, func(w *worker) bool { return !w.isOClusters() }) {
+	if !slices.ContainsFunc(candidates, func(w *worker) bool { return !w.isOClusters() }) {
 		why = "they are OCluster's; add one of weir's own workers"
 	}
-	for _, w := range able {
-		if own := jobkind.WhyMissing(w.missing, lacking); own != "" && (first == "" || w.name < first) {
-			why, first = fmt.Sprintf("worker %q says: %s", w.name, own), w.name
+	for _, w := range candidates {
+		if own := jobkind.WhyMissing(w.missing, lacking); own != "" && (quotedWorker == "" || w.name < quotedWorker) {
+			why, quotedWorker = fmt.Sprintf("worker %q says: %s", w.name, own), w.name
 		}
 	}
 	return fmt.Sprintf("no %s worker of the pool supports %v: %s", which, lacking, why)
 }
 
-// explainLabels says which labels the workers lack.
-func (p *Pool) explainLabels(c *class, willing []*worker) string {
+// explainLabels names a required label that none of the given workers has, or else all the required labels.
+func (p *Pool) explainLabels(c *class, withKey []*worker) string {
 	for _, l := range c.labels {
-		if !slices.ContainsFunc(willing, func(w *worker) bool { return slices.Contains(w.labels, l) }) {
+		if !slices.ContainsFunc(withKey, func(w *worker) bool { return slices.Contains(w.labels, l) }) {
 			return fmt.Sprintf("no connected worker of the pool %shas label %s=%s", p.labelQualifier(c, l), l.Name, l.Value)
 		}
 	}
@@ -306,7 +316,7 @@ func (p *Pool) explainLabels(c *class, willing []*worker) string {
 }
 
 // labelQualifier returns a clause that excludes workers that have the label but cannot run the job.
-// Without it the message would contradict 'weir worker list', which shows the label.
+// Without the clause, the message would contradict 'weir worker list', which shows the label.
 func (p *Pool) labelQualifier(c *class, l fsm.Label) string {
 	what := ""
 	for _, w := range p.workers {

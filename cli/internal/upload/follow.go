@@ -128,19 +128,19 @@ func (f *Follower) deliverEdits(ctx context.Context, isThorough bool) {
 
 func (f *Follower) deliverOnce(ctx context.Context, isThorough bool) error {
 	startedAt := time.Now()
-	news, err := f.monitor.collectNews(ctx, isThorough)
+	hints, err := f.monitor.collectHints(ctx, isThorough)
 	if isThorough {
-		news.retried = f.listRetried()
-		news.names = append(news.names, news.retried...)
+		hints.retried = f.listRetried()
+		hints.names = append(hints.names, hints.retried...)
 	}
-	if err == nil && (news.needsListing || len(news.names) > 0) {
-		err = f.deliverFiles(ctx, news)
+	if err == nil && (hints.needsListing || len(hints.names) > 0) {
+		err = f.deliverFiles(ctx, hints)
 	}
-	if err == nil && news.hasGitChanged {
+	if err == nil && hints.hasGitChanged {
 		err = f.deliverGit(ctx)
 	}
 	if err != nil {
-		f.monitor.restoreNews(news)
+		f.monitor.restoreHints(hints)
 		return err
 	}
 	f.view.seenAt = startedAt
@@ -161,13 +161,13 @@ func (f *Follower) listRetried() (names []string) {
 }
 
 // deliverFiles looks again if it has found new directories, since those were not watched during the first look.
-func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
+func (f *Follower) deliverFiles(ctx context.Context, hints *changeHints) error {
 	for {
-		now, err := f.listNews(ctx, news)
+		now, err := f.listHinted(ctx, hints)
 		if err != nil {
 			return err
 		}
-		now.retried = news.retried
+		now.retried = hints.retried
 		changes, err := f.sendListing(ctx, now, &f.result.files)
 		if err != nil {
 			return err
@@ -182,17 +182,17 @@ func (f *Follower) deliverFiles(ctx context.Context, news *news) error {
 		if !f.monitor.watchDirs() {
 			return nil
 		}
-		news.retried = nil
-		news.needsListing = true
-		news.hasGitChanged = true // one of them may be a repository
+		hints.retried = nil
+		hints.needsListing = true
+		hints.hasGitChanged = true // one of them may be a repository
 	}
 }
 
-func (f *Follower) listNews(ctx context.Context, news *news) (*listing, error) {
-	if news.needsListing {
+func (f *Follower) listHinted(ctx context.Context, hints *changeHints) (*listing, error) {
+	if hints.needsListing {
 		return f.view.listAll(ctx)
 	}
-	return f.view.listNames(ctx, news.names)
+	return f.view.listNames(ctx, hints.names)
 }
 
 func (f *Follower) reportSkipped(skipped []bundle.Skipped) {
@@ -216,7 +216,7 @@ func (f *Follower) deliverGit(ctx context.Context) error {
 	}
 	defer release()
 	changes, err := f.sendListing(ctx, now, &f.result.gitFiles)
-	if refused, ok := errors.AsType[*editError](err); ok { // it would be the same until git has other news
+	if refused, ok := errors.AsType[*editError](err); ok { // it would be the same until git's state changes again
 		f.options.Note(fmt.Sprintf("warning: the command's git does not follow yours: %v", refused))
 		f.refusals[".git"] = refusal{refused.why, time.Now()}
 		return nil

@@ -21,39 +21,40 @@ import (
 
 const (
 	minPollInterval = 100 * time.Millisecond
-	// pollPauseFactor keeps the polling of a large tree under 1 % of a core, even though it uses several for a moment.
+	// pollPauseFactor is the ratio of the pause after a poll to the time that the poll took. It keeps the polling of a
+	// large tree under 1 % of a core, although a poll uses several cores for a moment.
 	pollPauseFactor = 250
-	// checkPauseFactor keeps the checks for writes without an event from slowing down a stream of lines.
+	// checkPauseFactor is the same ratio for findSilentWrites, which must not slow down a stream of input lines.
 	checkPauseFactor = 20
 )
 
-// news say where a follower must look.
-type news struct {
-	names         []string // that the view has, or that git does not ignore
-	retried       []string // those of them that are sent even if they are unchanged; sorted
-	needsListing  bool
-	hasGitChanged bool
+// changeHints tell a Follower which parts of the working tree may have changed.
+type changeHints struct {
+	names         []string // files to compare: each is in the view, or is not ignored by git
+	retried       []string // the names to send even if the files are unchanged; sorted
+	needsListing  bool     // names is not enough: the whole tree must be listed
+	hasGitChanged bool     // HEAD, the index, a ref or a setting of git may have changed
 }
 
-// monitor finds out where a working tree has changed: from the system's events, or else by asking for the times of all
-// files. Only awaitChange may be called without the follower's lock.
+// monitor finds out where a working tree has changed: from the system's file events, or else by polling the times of
+// all files. Only awaitChange may be called without the follower's lock.
 type monitor struct {
 	view     *view
 	note     func(line string)
-	watcher  atomic.Pointer[dirwatch.Watcher] // nil: it polls
-	pollCost atomic.Int64                     // in nanoseconds
+	watcher  atomic.Pointer[dirwatch.Watcher] // nil while the monitor polls
+	pollCost atomic.Int64                     // how long the last poll took, in nanoseconds
 
-	unread       news
-	needsWatcher bool
-	nextCheck    time.Time // see findSilentWrites
+	pending      changeHints // the next collectHints starts from these
+	needsWatcher bool        // the watcher is yet to be opened
+	nextCheck    time.Time   // see findSilentWrites
 	gitDirs      []string
 	gitTimes     string          // see describeGitDirs
-	isIgnored    map[string]bool // some files, since the last listing
+	isIgnored    map[string]bool // git's answers since the last listing, so that git is toCheck once for each file
 }
 
 func newMonitor(v *view, o FollowOptions) *monitor {
 	// The tree may have changed since its upload.
-	return &monitor{view: v, note: o.Note, needsWatcher: !o.Polls, unread: news{needsListing: true, hasGitChanged: true}}
+	return &monitor{view: v, note: o.Note, needsWatcher: !o.Polls, pending: changeHints{needsListing: true, hasGitChanged: true}}
 }
 
 func (m *monitor) openWatcher() {
@@ -73,6 +74,7 @@ func (m *monitor) closeWatcher() {
 	}
 }
 
+// beginPolling gives up on file events, and tells the user why, unless the system never has such events.
 func (m *monitor) beginPolling(why error) {
 	m.closeWatcher()
 	if !errors.Is(why, errors.ErrUnsupported) {
@@ -80,7 +82,8 @@ func (m *monitor) beginPolling(why error) {
 	}
 }
 
-// watchDirs is called after each complete listing. It reports whether a directory may have changed unnoticed.
+// watchDirs watches the directories of the latest complete listing, and git's own. It reports whether any directory
+// was unwatched until now, and so may have changed unnoticed.
 func (m *monitor) watchDirs() (hasNewDirs bool) {
 	m.isIgnored = map[string]bool{}
 	m.gitDirs = listGitDirs(m.view.repositories)
@@ -102,39 +105,40 @@ func (m *monitor) watchDirs() (hasNewDirs bool) {
 	return hasNewDirs || err != nil
 }
 
-// awaitChange returns when it is time for another look.
+// awaitChange returns at the next file event, or when the next poll is due.
 func (m *monitor) awaitChange(ctx context.Context) {
 	if watcher := m.watcher.Load(); watcher != nil {
 		watcher.Wait(ctx)
 		return
 	}
-	_ = retry.Sleep(ctx, max(minPollInterval, pollPauseFactor*time.Duration(m.pollCost.Load()))) // the caller asks ctx
+	_ = retry.Sleep(ctx, max(minPollInterval, pollPauseFactor*time.Duration(m.pollCost.Load()))) // the caller checks ctx
 }
 
-// collectNews covers all that has happened before the call. Unless isThorough, it may miss new files of --include.
-func (m *monitor) collectNews(ctx context.Context, isThorough bool) (*news, error) {
+// collectHints returns hints for all changes made before the call. Without isThorough, the hints may miss changes that
+// cause no event: silent writes, and new files that --include matches in ignored directories.
+func (m *monitor) collectHints(ctx context.Context, isThorough bool) (*changeHints, error) {
 	if m.needsWatcher {
 		m.openWatcher()
 	}
-	n := m.unread
-	m.unread = news{}
+	hints := m.pending
+	m.pending = changeHints{}
 	var err error
 	if watcher := m.watcher.Load(); watcher != nil {
-		err = m.readEvents(ctx, watcher, &n)
+		err = m.readEvents(ctx, watcher, &hints)
 		if err == nil && isThorough {
-			err = m.findSilentWrites(&n)
+			err = m.findSilentWrites(&hints)
 		}
 	} else {
-		err = m.pollTimes(&n)
+		err = m.pollTimes(&hints)
 	}
-	// git's index and rules decide which files belong.
-	n.needsListing = n.needsListing || n.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
-	return &n, err
+	// git's index and rules decide which files belong to the tree.
+	hints.needsListing = hints.needsListing || hints.hasGitChanged || (isThorough && m.mayIncludeUnwatched())
+	return &hints, err
 }
 
-// restoreNews is for those that could not be delivered.
-func (m *monitor) restoreNews(n *news) {
-	m.unread = news{needsListing: true, hasGitChanged: n.hasGitChanged}
+// restoreHints makes the next collectHints cover the changes of a delivery that has failed.
+func (m *monitor) restoreHints(hints *changeHints) {
+	m.pending = changeHints{needsListing: true, hasGitChanged: hints.hasGitChanged}
 }
 
 // mayIncludeUnwatched reports whether --include may match a new file in an ignored directory.
@@ -153,18 +157,19 @@ func (m *monitor) mayInclude(name string) bool {
 	})
 }
 
-func (m *monitor) pollTimes(n *news) (err error) {
+// pollTimes finds changes without events, from the times of the tree's files and of git's.
+func (m *monitor) pollTimes(hints *changeHints) (err error) {
 	startedAt := time.Now()
 	gitTimes := describeGitDirs(m.gitDirs)
-	n.hasGitChanged = n.hasGitChanged || gitTimes != m.gitTimes
+	hints.hasGitChanged = hints.hasGitChanged || gitTimes != m.gitTimes
 	m.gitTimes = gitTimes
-	n.names, err = m.view.findSuspects()
+	hints.names, err = m.view.findSuspects()
 	m.pollCost.Store(int64(time.Since(startedAt)))
 	return err
 }
 
-// findSilentWrites asks for the times of all files, since a write through a hard link or a memory mapping causes no event.
-func (m *monitor) findSilentWrites(n *news) error {
+// findSilentWrites compares the times of all files, since a write through a hard link or a memory mapping causes no event.
+func (m *monitor) findSilentWrites(hints *changeHints) error {
 	startedAt := time.Now()
 	if startedAt.Before(m.nextCheck) {
 		return nil
@@ -172,42 +177,43 @@ func (m *monitor) findSilentWrites(n *news) error {
 	suspects, err := m.view.findSuspects()
 	for _, name := range suspects {
 		if isFileOrLink(tree.Find(m.view.files, name)) {
-			n.names = append(n.names, name)
+			hints.names = append(hints.names, name)
 		}
 	}
 	m.nextCheck = startedAt.Add(checkPauseFactor * time.Since(startedAt))
 	return err
 }
 
-func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, n *news) error {
+// readEvents turns the watcher's events into hints.
+func (m *monitor) readEvents(ctx context.Context, watcher *dirwatch.Watcher, hints *changeHints) error {
 	paths, isComplete := watcher.ReadChanges()
-	n.hasGitChanged = n.hasGitChanged || !isComplete
+	hints.hasGitChanged = hints.hasGitChanged || !isComplete
 	var unknown []string
 	for _, file := range paths {
 		name := strings.TrimPrefix(file[min(len(file), len(m.view.options.Dir)):], "/")
 		switch {
 		case slices.Contains(m.gitDirs, filepath.Dir(file)):
-			n.hasGitChanged = n.hasGitChanged || isGitState(filepath.Base(file))
+			hints.hasGitChanged = hints.hasGitChanged || isGitState(filepath.Base(file))
 		case path.Base(name) == ".git":
-			n.hasGitChanged = true
-		case isRulesFile(name): // it may ignore itself
-			n.needsListing = true
+			hints.hasGitChanged = true
+		case isRulesFile(name): // a file of ignore rules counts even if git ignores that file
+			hints.needsListing = true
 		case tree.Find(m.view.files, name) != nil:
-			n.names = append(n.names, name)
+			hints.names = append(hints.names, name)
 		default:
 			unknown = append(unknown, name)
 		}
 	}
-	if n.needsListing || n.hasGitChanged {
+	if hints.needsListing || hints.hasGitChanged {
 		return nil
 	}
-	return m.addUnknownNames(ctx, unknown, n)
+	return m.addUnknownNames(ctx, unknown, hints)
 }
 
-// addUnknownNames adds those of some names that may belong to the tree, or have left it. Most are an
-// editor's temporary files, which are gone again, or the outputs of a local build.
-func (m *monitor) addUnknownNames(ctx context.Context, names []string, n *news) error {
-	asked := map[*repository][]string{}
+// addUnknownNames handles events for names that the view does not have, and adds the names that git does not ignore.
+// Most such names are an editor's temporary files, which are gone again, or the ignored outputs of a local build.
+func (m *monitor) addUnknownNames(ctx context.Context, names []string, hints *changeHints) error {
+	toCheck := map[*repository][]string{}
 	for _, name := range names {
 		info, err := m.view.statName(name)
 		if tree.IsGone(err) && !m.view.unlisted[name] {
@@ -215,22 +221,22 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, n *news) 
 		}
 		r := findRepository(m.view.repositories, name)
 		if err != nil || r == nil || m.mayInclude(name) {
-			n.needsListing = true
+			hints.needsListing = true
 			return nil
 		}
 		if info.IsDir() || !m.isIgnored[name] {
-			asked[r] = append(asked[r], name[len(r.prefix):])
+			toCheck[r] = append(toCheck[r], name[len(r.prefix):])
 		}
 	}
-	for r, names := range asked {
+	for r, names := range toCheck {
 		isIgnored, err := tree.FindIgnored(ctx, r.dir, names)
-		if err != nil { // as when a link has just taken the place of their directory
-			n.needsListing = true
+		if err != nil { // as when a link has just taken the place of the files' directory
+			hints.needsListing = true
 			return ctx.Err()
 		}
 		for _, name := range names {
 			if !isIgnored[name] {
-				n.names = append(n.names, r.prefix+name)
+				hints.names = append(hints.names, r.prefix+name)
 				continue
 			}
 			info, err := m.view.statName(r.prefix + name)
@@ -240,11 +246,11 @@ func (m *monitor) addUnknownNames(ctx context.Context, names []string, n *news) 
 	return nil
 }
 
-// listGitDirs returns the directories in which git keeps HEAD, the index, the refs and the settings of some repositories.
+// listGitDirs returns the directories in which git keeps HEAD, the index, the refs and the settings of the repositories.
 func listGitDirs(repositories []repository) (dirs []string) {
 	for _, r := range repositories {
 		own, err := ResolveDir(gitcmd.FindGitDir(r.dir))
-		if err != nil { // the export says what is wrong
+		if err != nil { // the export of git's state reports this error
 			continue
 		}
 		common := own
@@ -255,7 +261,7 @@ func listGitDirs(repositories []repository) (dirs []string) {
 			}
 		}
 		dirs = append(dirs, own, common, filepath.Join(common, "info"), filepath.Join(own, "reftable"), filepath.Join(common, "reftable"))
-		_ = filepath.WalkDir(filepath.Join(common, "refs"), func(dir string, entry fs.DirEntry, err error) error { // it never fails
+		_ = filepath.WalkDir(filepath.Join(common, "refs"), func(dir string, entry fs.DirEntry, err error) error { // the callback returns no error
 			if err == nil && entry.IsDir() {
 				dirs = append(dirs, dir)
 			}
@@ -266,16 +272,16 @@ func listGitDirs(repositories []repository) (dirs []string) {
 	return slices.Compact(dirs)
 }
 
-// isGitState reports whether an entry of one of those directories may matter to a job.
+// isGitState reports whether a file in one of git's directories may matter to a job.
 func isGitState(base string) bool {
 	return !strings.HasSuffix(base, ".lock") && !strings.Contains(base, "weir-workspace")
 }
 
-// describeGitDirs returns a text that changes when git's state does.
+// describeGitDirs returns a digest of the sizes and times of git's files, which changes when git's state does.
 func describeGitDirs(dirs []string) string {
 	var times []any
 	for _, dir := range dirs {
-		entries, _ := os.ReadDir(dir) // some are optional
+		entries, _ := os.ReadDir(dir) // not every repository has all these directories
 		for _, entry := range entries {
 			if info, err := entry.Info(); err == nil && isGitState(entry.Name()) {
 				times = append(times, entry.Name(), info.Size(), info.ModTime().UnixNano())

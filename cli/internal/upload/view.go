@@ -37,7 +37,7 @@ type listing struct {
 
 	isComplete bool // it has all of the working tree
 	skipped    []bundle.Skipped
-	retried    []string        // see news
+	retried    []string        // see changeHints
 	unlisted   map[string]bool // see view; selectChanges brings it up to date
 }
 

@@ -33,7 +33,7 @@ func (c *cluster) shipToTwoNodes(w *worker) spool.ID {
 	c.t.Helper()
 	n3 := c.node("n3")
 	c.kill(n3)
-	id := firstOf(c.shipCompleteLogs(w, 1, 1000))
+	id := anyLogID(c.shipCompleteLogs(w, 1, 1000))
 	c.start("n3", n3.dir)
 	c.awaitRefill("n3")
 	return id
@@ -123,7 +123,7 @@ func TestRestartedNodeIsComplete(t *testing.T) {
 // which is down has does not either, is told of, and copied when that one is back.
 func TestLogsThatCannotBeHad(t *testing.T) {
 	c, w := startWithoutRecopy(t)
-	gone, away := firstOf(c.shipCompleteLogs(w, 1, 1000)), firstOf(c.shipCompleteLogs(w, 1, 1000))
+	gone, away := anyLogID(c.shipCompleteLogs(w, 1, 1000)), anyLogID(c.shipCompleteLogs(w, 1, 1000))
 	for _, n := range c.runningNodes() {
 		if err := n.disk.Drop(keyFor(gone)); err != nil {
 			t.Fatal(err)

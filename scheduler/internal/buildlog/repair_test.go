@@ -17,28 +17,32 @@ import (
 	"github.com/weirbuild/weir/internal/testenv"
 	"github.com/weirbuild/weir/proto/pb"
 	"github.com/weirbuild/weir/raftnode"
+	"github.com/weirbuild/weir/scheduler/internal/buildlog/store"
 	"github.com/weirbuild/weir/scheduler/internal/buildlog/store/disk"
 	"github.com/weirbuild/weir/workerd/spool"
 )
 
-// shipCompleteLogs makes n complete logs of finished jobs.
+// These tests check that finished logs stay readable when nodes and copies are lost, and that logs which are no longer
+// needed leave the disks. A holder of a log is a node that the replicated state lists as having a complete copy.
+
+// shipCompleteLogs ships the logs of n jobs, each of the given size, and finishes the jobs. It returns the text of each log.
 func (c *cluster) shipCompleteLogs(w *worker, n, size int) map[spool.ID]string {
 	c.t.Helper()
-	all := make(map[spool.ID]string)
+	logs := make(map[spool.ID]string)
 	for range n {
 		l, id := w.beginLog()
-		all[id] = hexText(uint64(id.Job), size)
-		writeLog(c.t, l, all[id])
+		logs[id] = hexText(uint64(id.Job), size)
+		writeLog(c.t, l, logs[id])
 		endLog(c.t, l)
 		c.finishAttempt(id, pb.OutcomeKind_OUTCOME_SUCCEEDED)
 	}
 	if err := w.spool.WaitEmpty(c.t.Context()); err != nil {
 		c.t.Fatal(err)
 	}
-	return all
+	return logs
 }
 
-// hexText is text that cannot be packed.
+// hexText returns random text, which compresses too badly for the store to save much space.
 func hexText(seed uint64, size int) string {
 	r, b := rand.New(rand.NewPCG(seed, 0)), new(strings.Builder)
 	for b.Len() < size {
@@ -48,15 +52,15 @@ func hexText(seed uint64, size int) string {
 }
 
 // replaceNode removes a node with its disk and starts an empty one, under a new id.
-func (c *cluster) replaceNode(old, with raftnode.NodeID) {
+func (c *cluster) replaceNode(old, replacement raftnode.NodeID) {
 	c.t.Helper()
-	led := c.leaderID() == old
+	wasLeader := c.leaderID() == old
 	c.kill(c.node(old))
 	c.remove(old)
-	c.start(with, c.t.TempDir())
-	if led {
+	c.start(replacement, c.t.TempDir())
+	if wasLeader {
 		for _, n := range c.runningNodes() {
-			if n.id != with {
+			if n.id != replacement {
 				c.makeLeader(n.id)
 				return
 			}
@@ -64,37 +68,36 @@ func (c *cluster) replaceNode(old, with raftnode.NodeID) {
 	}
 }
 
-// All holders of a log lose their votes at once: the new voters copy it from them.
-func TestLogsFollowTheVotes(t *testing.T) {
+// When all holders of a log stop being voters at once, the new voters copy the log from the old holders.
+func TestRepairCopiesLogsToNewVoters(t *testing.T) {
 	c, w := startCluster(t, "n1")
-	all := c.shipCompleteLogs(w, 3, 2_000)
+	logs := c.shipCompleteLogs(w, 3, 2_000)
 	c.node("n1").resign()
 	c.mu.Lock()
 	c.members[0].Voter = false
 	c.mu.Unlock()
 	c.start("n2", t.TempDir())
 	n2 := c.makeLeader("n2")
-	for id, text := range all {
-		testenv.WaitUntil(t, "the log's new place", func() bool { log := c.logInfo(id); return log.Expired || countHolders(log, []string{"n2"}) == 1 })
+	for id, text := range logs {
+		testenv.WaitUntil(t, "n2 holds the log", func() bool { log := c.logInfo(id); return log.Expired || countHolders(log, []string{"n2"}) == 1 })
 		n2.readComplete(fsm.JobID(id.Job), 1, text)
 	}
 }
 
-// Two nodes are replaced one after the other, and then the third: every log
-// still reads, from the new ones alone.
-func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
+// After all three nodes are replaced, one at a time, every log can be read from the new nodes.
+func TestRepairSurvivesReplacingEveryNode(t *testing.T) {
 	c, w := startCluster(t, "n1", "n2", "n3")
-	all := c.shipCompleteLogs(w, 30, 20_000)
+	logs := c.shipCompleteLogs(w, 30, 20_000)
 	l, id := w.beginLog()
-	all[id] = numberedLines(300_000)
-	writeLog(t, l, all[id])
+	logs[id] = numberedLines(300_000)
+	writeLog(t, l, logs[id])
 	endLog(t, l)
 	c.awaitCompleteLog(id)
-	for old, with := range map[raftnode.NodeID]raftnode.NodeID{"n1": "n4", "n2": "n5", "n3": "n6"} {
-		c.replaceNode(old, with)
-		testenv.WaitUntil(t, "every log has two members again", func() bool {
+	for old, replacement := range map[raftnode.NodeID]raftnode.NodeID{"n1": "n4", "n2": "n5", "n3": "n6"} {
+		c.replaceNode(old, replacement)
+		testenv.WaitUntil(t, "every log has two holders again", func() bool {
 			members := c.node(c.leaderID()).currentTerm().memberIDs()
-			for id := range all {
+			for id := range logs {
 				if countHolders(c.logInfo(id), members) < 2 {
 					return false
 				}
@@ -103,29 +106,29 @@ func TestReplaceTheNodesOneAfterTheOther(t *testing.T) {
 		})
 	}
 	for _, n := range c.runningNodes() {
-		for id, text := range all {
+		for id, text := range logs {
 			n.readComplete(fsm.JobID(id.Job), 1, text)
 		}
 	}
 }
 
-func TestDamagedCopyIsMadeAgain(t *testing.T) {
+// When a holder loses its copy and only one other copy is left, the log gets a second copy again.
+func TestRepairReplacesLostCopy(t *testing.T) {
 	c, w := startCluster(t, "n1", "n2", "n3")
-	all := c.shipCompleteLogs(w, 3, 1000)
-	for id := range all {
-		for _, holder := range c.logInfo(id).Holders[:1] { // as if its disk had lost it
-			if err := c.findRunningNode(holder).disk.Drop(keyFor(id)); err != nil {
-				t.Fatal(err)
-			}
+	logs := c.shipCompleteLogs(w, 3, 1000)
+	for id := range logs {
+		holder := c.findRunningNode(c.logInfo(id).Holders[0])
+		if err := holder.disk.Drop(keyFor(id)); err != nil {
+			t.Fatal(err)
 		}
-		for _, n := range c.runningNodes() {
+		for _, n := range c.runningNodes() { // a node that is no holder may have a spare copy
 			if !slices.Contains(c.logInfo(id).Holders, string(n.id)) {
 				n.disk.Drop(keyFor(id))
 			}
 		}
 	}
-	for id, text := range all {
-		testenv.WaitUntil(t, "two nodes have it again", func() bool {
+	for id, text := range logs {
+		testenv.WaitUntil(t, "two nodes have the log again", func() bool {
 			have := 0
 			for _, n := range c.runningNodes() {
 				if n.hasWholeLog(keyFor(id), c.logInfo(id)) && n.storedLog(keyFor(id)) == text {
@@ -137,7 +140,7 @@ func TestDamagedCopyIsMadeAgain(t *testing.T) {
 	}
 }
 
-// The oldest logs go when the disks are full, and then read as expired.
+// Full disks evict the oldest logs, and reading an evicted log is refused as expired.
 func TestEvictedLogsExpire(t *testing.T) {
 	c := newCluster(t)
 	c.opts = disk.Options{SegmentBytes: 64 << 10, BudgetBytes: 512 << 10}
@@ -148,7 +151,7 @@ func TestEvictedLogsExpire(t *testing.T) {
 	c.makeLeader("n1")
 	w := c.startShipping(spool.Memory(room))
 	first := c.shipCompleteLogs(w, 1, 10_000)
-	for range 30 { // more than the budget of each, whichever peer gets a log
+	for range 30 { // enough to exceed every node's budget, however the logs are spread
 		c.shipCompleteLogs(w, 10, 10_000)
 	}
 	for id := range first {
@@ -167,12 +170,13 @@ func TestEvictedLogsExpire(t *testing.T) {
 	}
 }
 
+// When jobs are trimmed from the state, every node deletes the logs of those jobs.
 func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	c := newCluster(t, "n1", "n2", "n3")
 	c.createPoolAndWorker(&pb.PoolConfig{KeepJobs: 1})
 	c.makeLeader("n1")
 	w := c.startShipping(spool.Memory(room))
-	all := c.shipCompleteLogs(w, 20, 1000)
+	logs := c.shipCompleteLogs(w, 20, 1000)
 	ahead := c.store.Now() + 20*60*1000 // jobs are kept ten minutes at least
 	tick, err := proto.Marshal(&pb.Command{IssuedAtMs: ahead, Op: &pb.Command_Tick{Tick: &pb.Tick{}}})
 	if err != nil {
@@ -192,9 +196,9 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	}
 	c.propose(&pb.Command{Op: &pb.Command_Trim{Trim: &pb.Trim{Jobs: old}}})
 	for _, n := range c.runningNodes() {
-		testenv.WaitUntil(t, "the logs are dropped", func() bool { return n.disk.Usage().Logs <= len(all)-len(old) })
+		testenv.WaitUntil(t, "the logs are dropped", func() bool { return n.disk.Usage().Logs <= len(logs)-len(old) })
 	}
-	for id := range all {
+	for id := range logs {
 		if slices.Contains(old, id.Job) {
 			if _, _, err := c.node("n2").read(t.Context(), readRequest(id)); refusalKind(err) != "expired" {
 				t.Errorf("a trimmed job: %v", err)
@@ -203,20 +207,21 @@ func TestTrimmedJobsLeaveTheDisks(t *testing.T) {
 	}
 }
 
-// A node automatically drops its copies of logs that are no longer needed.
+// A node drops its partial copy of a log that has enough holders. It keeps the log of a job that it does not know,
+// since its state may only be behind.
 func TestSweep(t *testing.T) {
 	c, w := startCluster(t, "n1", "n2", "n3")
 	c.kill(c.node("n3"))
-	all := c.shipCompleteLogs(w, 2, 1000)
-	c.remove("n3") // two of three have them: the new node needs none
+	logs := c.shipCompleteLogs(w, 2, 1000)
+	c.remove("n3") // n1 and n2 hold the logs, so n4 needs no copy
 	n4 := c.start("n4", t.TempDir())
-	unknown, partial := keyFor(spool.ID{Job: 999, Attempt: 1}), keyFor(firstOf(all))
-	for _, k := range []struct{ job, attempt uint64 }{{unknown.Job, 1}, {partial.Job, 1}} {
-		if _, err := n4.disk.Append(keyOf(fsm.JobID(k.job), 1), 0, []byte("0")); err != nil {
+	unknown, partial := keyFor(spool.ID{Job: 999, Attempt: 1}), keyFor(anyLogID(logs))
+	for _, key := range []store.Key{unknown, partial} {
+		if _, err := n4.disk.Append(key, 0, []byte("0")); err != nil {
 			t.Fatal(err)
 		}
 	}
-	testenv.WaitUntil(t, "the useless piece is dropped", func() bool {
+	testenv.WaitUntil(t, "the partial copy is dropped", func() bool {
 		_, ok := n4.disk.Stat(partial)
 		return !ok
 	})
@@ -225,25 +230,25 @@ func TestSweep(t *testing.T) {
 	}
 }
 
-func firstOf(all map[spool.ID]string) (id spool.ID) {
-	for id = range all {
+func anyLogID(logs map[spool.ID]string) (id spool.ID) {
+	for id = range logs {
 		break
 	}
 	return id
 }
 
-// The commit goroutine answers a copy that was given up meanwhile: it must not
-// wait for anybody.
-func TestGivenUpCopyIsAnsweredLater(t *testing.T) {
+// The commit goroutine may close a flow whose copying was cancelled already. That second closeFlow must not block on
+// the full result channel, and must not replace the first result.
+func TestCloseFlowTwiceKeepsFirstResult(t *testing.T) {
 	tm, f := &term{}, &flow{recopyResult: make(chan error, 1)}
 	tm.closeFlow(f, context.Canceled)
 	tm.closeFlow(f, nil)
 	if err := <-f.recopyResult; !errors.Is(err, context.Canceled) {
-		t.Errorf("it was given up with %v", err)
+		t.Errorf("the result of the cancelled copy is %v", err)
 	}
 }
 
-// A log that starts over while the disk syncs is not durable by that sync.
+// If a log starts over while the disk syncs, that sync does not make the new bytes durable.
 func TestSyncCoversOnlyEarlierBytes(t *testing.T) {
 	tm, f := &term{wakeSync: make(chan struct{}, 1), quorum: 2}, &flow{}
 	tm.markWhole(f, &endMarker{bytes: 3})

@@ -12,33 +12,34 @@ import (
 	"github.com/weirbuild/weir/workerd/internal/workspace"
 )
 
-// Changes are what a job has changed in its workspace.
+// Changes are the files that a job has written or deleted in its workspace. They travel in the same bundle as the job's
+// artifacts, and the client writes them back into the user's working tree.
 type Changes struct {
 	*workspace.Changes
-	Root, Checkout string // the attempt's directory, and the checkout's name in it
-	IsWithheld     bool   // they are stored only for the user to look at
+	Root, Checkout string // the attempt's directory, and the name of the checkout within that directory
+	IsWithheld     bool   // the user can download the changes, but the client does not write them back
 }
 
-// packWithChanges packs a selection of artifacts together with what the job has changed in its workspace.
-func (x *packer) packWithChanges(ctx context.Context, s selected) error {
+// packWithChanges packs the selected artifacts and the job's changes into one bundle. The limits apply to both together.
+func (x *packer) packWithChanges(ctx context.Context, artifacts selected) error {
 	checkout, err := helddir.OpenRoot(x.Changes.Root, x.Changes.Checkout)
 	if err != nil {
 		return err
 	}
 	defer checkout.Close()
-	all, open, err := x.Changes.AddToArtifacts(s.Selection, !x.Changes.IsWithheld, func(name string) (io.ReadCloser, error) {
-		return openChecked(checkout, name)
-	})
-	if err == nil {
-		err = x.Limits.Check(all.Files(), all.Bytes)
-	}
+	openChanged := func(name string) (io.ReadCloser, error) { return openChecked(checkout, name) }
+	all, open, err := x.Changes.AddToArtifacts(artifacts.Selection, !x.Changes.IsWithheld, openChanged)
 	if err != nil {
 		return err
 	}
-	return x.packSelection(ctx, selected{root: cmp.Or(s.root, checkout), Selection: all, open: open})
+	if err := x.Limits.Check(all.Files(), all.Bytes); err != nil {
+		return err
+	}
+	root := cmp.Or(artifacts.root, checkout) // an empty selection has no root
+	return x.packSelection(ctx, selected{root: root, Selection: all, open: open})
 }
 
-// openChecked opens a file that Pack would accept.
+// openChecked opens a changed file, and refuses a file that the job itself could not read: see newFileCheck.
 func openChecked(root *os.Root, name string) (io.ReadCloser, error) {
 	file, err := tree.Open(root, name)
 	if err != nil {

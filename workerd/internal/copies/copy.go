@@ -12,6 +12,10 @@ import (
 	"github.com/weirbuild/weir/internal/fsutil"
 )
 
+// A cache has versions, and a worker may have several copies of one cache. A version is named by the lease of the job
+// that made it. Leases are numbered in order across the cluster, so the higher lease is the newer version.
+// Workspaces and the kept directories of failed jobs are stored as copies too.
+
 // Key identifies a cache.
 type Key struct {
 	Cluster string `json:"cluster"`
@@ -27,28 +31,29 @@ func (k Key) ID() string {
 	return fmt.Sprintf("cache %x", sha256.Sum256(fmt.Appendf(nil, format, k.Cluster, k.Pool, k.Scope, k.Name, k.Cleared)))
 }
 
-// Record is stored beside an idle copy's files. Files without it may be half written.
+// Record describes a copy, and is stored beside the files while the copy is idle. Files without a record may be half written.
 type Record struct {
 	Key Key `json:"key"`
-	UID int `json:"uid"` // of the jobs that use it
+	UID int `json:"uid"` // of the jobs that use the copy
 	State
 	Used     time.Time `json:"used"`
-	Unsynced string    `json:"unsynced_in_boot,omitempty"` // the boot id, until its files are on disk
+	Unsynced string    `json:"unsynced_in_boot,omitempty"` // the boot id, until the copy's files are on disk
 
-	// Release 0.3.0 wrote none of the rest.
+	// Records of release 0.3.0 lack the following fields.
 	Contents *Contents `json:"contents,omitempty"`
-	Made     time.Time `json:"made,omitzero"`     // on this worker
-	UsedBy   uint64    `json:"used_by,omitempty"` // a lease
-	Changed  uint64    `json:"changed,omitempty"` // the lease of the last job that changed it on this worker
-	// Ancestors are the latest leases under which it was restored, or offered for saving.
+	Made     time.Time `json:"made,omitzero"`     // when this worker made the copy
+	UsedBy   uint64    `json:"used_by,omitempty"` // the lease of the last job that used the copy
+	Changed  uint64    `json:"changed,omitempty"` // the lease of the last job that changed the copy on this worker
+	// Ancestors are the latest saved versions that the copy descends from, or was itself offered as.
 	Ancestors []uint64 `json:"ancestors,omitempty"`
-	// IsPartial means that it started empty, although the cluster may have a good one.
+	// IsPartial means that the copy started empty, although the cluster may have a saved version.
 	IsPartial bool `json:"partial,omitempty"`
-	// IsRetired marks an empty copy that stands for a cache of release 0.3.0 with which a job has failed.
+	// IsRetired marks an empty placeholder: a job has failed with this cache of release 0.3.0, so the worker does not
+	// restore the cache again.
 	IsRetired bool `json:"retired,omitempty"`
 	// Expires is set for the kept directory of a failed job.
 	Expires time.Time `json:"expires,omitzero"`
-	// Shareable is set if other clients may get copies of that directory. Release 0.4.0 never sets it.
+	// Shareable is set if other clients may get copies of the kept directory. Records of release 0.4.0 lack it.
 	Shareable *Shareable `json:"shareable,omitempty"`
 }
 
@@ -57,18 +62,18 @@ type Shareable struct {
 	Caches []string `json:"caches,omitempty"` // paths in the tree
 }
 
-// NewestLease returns the lease after which a saved version has something that the copy lacks.
+// NewestLease returns the newest version that the copy includes. A saved version with a higher lease has something more.
 func (r *Record) NewestLease() uint64 {
 	return slices.Max(append([]uint64{r.Filled}, r.Ancestors...))
 }
 
-// AddAncestor adds a lease to the Ancestors.
+// AddAncestor adds a lease to the Ancestors, and forgets the oldest if there are too many.
 func (r *Record) AddAncestor(lease uint64) {
 	const most = 8
 	r.Ancestors = append(slices.Clone(r.Ancestors[max(0, len(r.Ancestors)+1-most):]), lease)
 }
 
-// CountBytes returns the size of its files, or 0 if that is unknown.
+// CountBytes returns the size of the copy's files, or 0 if the size is unknown.
 func (r *Record) CountBytes() int64 {
 	if r.Contents == nil {
 		return 0
@@ -80,17 +85,17 @@ func (r *Record) CountBytes() int64 {
 type Copy struct {
 	Record
 	Dir     string
-	readers []context.CancelCauseFunc
-	// generation counts how often it was put back, each time with files that no earlier sync has seen.
+	readers []context.CancelCauseFunc // each stops a reader of the idle copy
+	// generation counts how often the copy was put back into the store. A sync covers only the generation that it began with.
 	generation uint64
 }
 
-// TreeDir returns the directory with its files.
+// TreeDir returns the directory with the copy's files.
 func (c *Copy) TreeDir() string { return filepath.Join(c.Dir, "tree") }
 
 func (c *Copy) recordFile() string { return filepath.Join(c.Dir, "copy.json") }
 
-// SourcesFile returns the file with the record of its sources.
+// SourcesFile returns the file that lists the sources from which the cache was built: a filetimes.Record.
 func (c *Copy) SourcesFile() string { return filepath.Join(c.Dir, "sources") }
 
 func (c *Copy) writeRecord() error {
@@ -101,18 +106,22 @@ func (c *Copy) writeRecord() error {
 	return fsutil.ReplaceFile(c.recordFile(), text)
 }
 
-// State is what is known about a version of a cache. It is kept with each copy, and saved with it.
+// State is what is known about a version of a cache. The state is kept with each copy, and saved in the cluster with the files.
 type State struct {
-	Filled  uint64 `json:"filled"`            // the lease of the last successful job that changed it
-	Command string `json:"command,omitempty"` // that job's hashCommand
-	// Siblings has the Filled of the other caches of its set after that job, by their usual names.
+	Filled  uint64 `json:"filled"`            // the lease of the last successful job that changed the cache
+	Command string `json:"command,omitempty"` // a hash of that job's command
+	// Siblings maps the usual name of each cache that was filled together with this one to that cache's Filled after the
+	// job. Caches whose versions do not match were not built together.
 	Siblings map[string]uint64 `json:"siblings,omitempty"`
-	// Project is the describeBuild of the job whose sources it has a record of.
+	// Project identifies the project and working directory of the sources in SourcesFile. For a workspace or a kept
+	// directory, Project is the path at which the job saw its checkout.
 	Project string `json:"project,omitempty"`
-	// RewrittenBy is the hashInvocation of the job with that record, if it rewrote a source and then wrote outputs. If it
-	// also wrote some before, its build tool has done that, as it would for anyCommand.
+	// RewrittenBy is set if the job that built the cache rewrote a source and wrote outputs afterwards, as a code
+	// generator does. The cache may then claim that the generator has run. The value is a hash of that job's command and
+	// variables, since only the same command would rewrite the source again. If the job also wrote outputs before the
+	// rewrite, then the build tool ran the generator, and would do so for any command: the value is "*".
 	RewrittenBy string `json:"rewritten_by,omitempty"`
-	// ReadFrom is the lease of the version in the read scope from which it descends, or 0.
+	// ReadFrom is the lease of the version in the read scope from which the cache descends, or 0.
 	ReadFrom uint64 `json:"read_from,omitempty"`
 }
 
@@ -120,16 +129,16 @@ type State struct {
 type Contents struct {
 	Files int64 `json:"files"` // with directories
 	Bytes int64 `json:"bytes"`
-	// Fingerprint changes with any file. It means nothing on another worker.
+	// Fingerprint changes when any file does. Fingerprints of different workers cannot be compared.
 	Fingerprint string `json:"fingerprint"`
-	Newest      int64  `json:"newest"` // in nanoseconds; without times that were set ahead on purpose
+	Newest      int64  `json:"newest"` // the latest file time in nanoseconds, apart from times set ahead on purpose
 
 	// The same for outputs: the files whose times a tool may compare with those of sources.
 	OutputFingerprint string `json:"output_fingerprint"`
-	NewestOutput      int64  `json:"newest_output"` // 0: there is none
+	NewestOutput      int64  `json:"newest_output"` // 0 if there is no output
 
-	FirstWrite int64 `json:"-"` // the earliest time of an output file after those of the last scan; 0: there is none
+	FirstWrite int64 `json:"-"` // the time of the first output written since the previous scan, or 0
 }
 
-// HasExpired reports whether it is the directory of a failed job whose time is up.
+// HasExpired reports whether the copy is the kept directory of a failed job, and the time to keep it is over.
 func (r *Record) HasExpired() bool { return !r.Expires.IsZero() && time.Now().After(r.Expires) }
