@@ -97,8 +97,9 @@ lint: ## gofmt, vet, staticcheck, errcheck
 fmt: ## format the code
 	gofmt -w $$(git ls-files '*.go')
 
+BUF := ../.ci/compile-quickly all $(GO) run -modfile=tools.mod github.com/bufbuild/buf/cmd/buf
 proto: ## generate Go from the .proto files, with pinned tools
-	cd proto && $(GO) tool -modfile=tools.mod buf lint && $(GO) tool -modfile=tools.mod buf generate && ./unmarshalvt.sh
+	cd proto && $(BUF) lint && $(BUF) generate && ./unmarshalvt.sh
 
 proto-check: ## fail when the generated code is stale
 	@tmp=$$(mktemp -d) && cp -r proto/pb $$tmp/was && $(MAKE) -s proto && \

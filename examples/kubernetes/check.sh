@@ -9,7 +9,7 @@ cp ./*.yaml "$dir"
 "$WEIR" tls ca create --dir "$dir/tls" >/dev/null
 for i in 0 1 2; do "$WEIR" tls cert create --dir "$dir/tls" --name weir-$i --host weir-$i.nodes.weir.svc >/dev/null; done
 
-go -C ../../.ci/manifests build -o "$dir/manifests" .
+../../.ci/compile-quickly all go -C ../../.ci/manifests build -o "$dir/manifests" .
 "$dir/manifests" "$dir" weir >"$dir/node"
 "$dir/manifests" "$dir" worker >"$dir/worker"
 for i in 0 1 2; do
