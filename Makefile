@@ -63,12 +63,27 @@ test-release: bin/vet ## as root, before a release: weir builds and installs its
 	  echo "vet linux/$$arch"; GOOS=linux GOARCH=$$arch bin/vet -test=false ./cli/weir ./raftnode/... ./workerd/... || exit 1; done
 	WEIR_TEST_RELEASE=1 WEIR_NO_SKIP=1 $(REPORT) -run-release $(GO) test -json -vet=off -count=1 -p 1 -timeout 90m
 
+# Downloads wait for the network and compilers for the processors, so they run side by side. Only one apt runs at a time.
 test-deps: ## INSTALLS what the slow tests and the examples need: as root also Docker, systemd and Chromium
+	@$(MAKE) -s -j 3 download-deps engine-deps release-deps
+
+.PHONY: basic-deps download-deps engine-deps release-deps
+basic-deps:
 	@.ci/deps
-	@.ci/engines
+
+download-deps: basic-deps
+	@.ci/docker
 	@.ci/browser
 	@.ci/promtool
 	@.ci/base-image >/dev/null
+
+engine-deps:
+	@.ci/s3
+	@[ "$$(id -u)" -ne 0 ] || .ci/buildkit/build
+
+release-deps: basic-deps
+	@for version in 0.1.0 0.2.0 0.3.0 0.4.0 0.5.0; do \
+	  .ci/released $$version >/dev/null || [ -z "$$WEIR_NO_SKIP" ] || exit 1; done
 
 RACE ?= -short ./raftnode/... ./scheduler/... ./workerd/... ./proto/...
 race: ## the quick tests of nodes, worker and client under the race detector; or RACE='./cli/internal/...'

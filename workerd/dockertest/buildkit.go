@@ -81,7 +81,7 @@ func builtProgramsDir(t testing.TB, module string) string {
 	return cachedEngineDir(t, path.Base(module)+"-"+string(version[1]))
 }
 
-// cachedEngineDir returns the directory of an engine that .ci/engines has installed.
+// cachedEngineDir returns the directory of an engine that make test-deps has installed.
 func cachedEngineDir(t testing.TB, name string) string {
 	t.Helper()
 	testenv.Slow(t, "needs Docker")
