@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -77,16 +78,23 @@ func hasACL(path string) bool {
 	return err == nil && size > 0
 }
 
-// listChildren lists the children of all threads of a process.
+// hasChildrenFiles reports whether the kernel lists each thread's children.
+var hasChildrenFiles = sync.OnceValue(func() bool {
+	_, err := os.Stat("/proc/thread-self/children")
+	return err == nil
+})
+
+// listChildren lists the children of all threads of a process. It avoids filepath.Glob, which would read each
+// thread's whole directory for every sample of a job's memory.
 func listChildren(pid int) []int {
-	files, _ := filepath.Glob("/proc/" + strconv.Itoa(pid) + "/task/*/children")
-	if len(files) == 0 {
+	if !hasChildrenFiles() {
 		return scanChildren(pid)
 	}
+	threads, _ := os.ReadDir("/proc/" + strconv.Itoa(pid) + "/task") // gone: it has no children any more
 	var found []int
-	for _, file := range files {
-		text, _ := os.ReadFile(file) // gone: it has no children any more
-		for field := range strings.FieldsSeq(string(text)) {
+	for _, thread := range threads {
+		text := readProcessFile(pid, "task/"+thread.Name()+"/children")
+		for field := range strings.FieldsSeq(text) {
 			if child, err := strconv.Atoi(field); err == nil {
 				found = append(found, child)
 			}
