@@ -210,7 +210,7 @@ func (j *attachedJob) submitJob(ctx context.Context, e *env, cl *client.Client) 
 
 // attachGuest starts a second process in a running job, and connects it to this process. An empty argv is a
 // shell. It returns the error that weir exits with.
-func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, argv []string, o consoleOptions) error {
+func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, argv []string, o consoleOptions, localTop string) error {
 	guest := &pb.GuestProcess{Argv: argv, Terminal: o.chooseTerminal(e)}
 	if err := checkText(guest); err != nil {
 		return err
@@ -228,7 +228,7 @@ func (e *env) attachGuest(ctx context.Context, cl *client.Client, job *pb.Job, a
 	if err := forwarder.startInRunningJob(ctx, cl, job.Id, a.printLine, interrupt); err != nil {
 		return a.endAttachment(nil, err)
 	}
-	local := a.newConsole(guest.Terminal != nil, o.findLocalTop(), o.localPaths)
+	local := a.newConsole(guest.Terminal != nil, localTop, o.localPaths)
 	local.Interrupt = interrupt
 	if guest.Terminal != nil && tty.File(e.stdin) != nil {
 		a.readKeysBeforeStart(&local)

@@ -52,7 +52,7 @@ func (e *commandExit) Unwrap() error { return e.err }
 
 // quietExit is a commandExit about which weir says nothing.
 func quietExit(code int) *commandExit {
-	return &commandExit{code: code, err: &quietError{fmt.Errorf("exit code %d", code)}}
+	return &commandExit{code: code, err: markReported(fmt.Errorf("exit code %d", code))}
 }
 
 // exitCodeOf returns the exit code of a command of the command line.

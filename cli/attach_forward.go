@@ -152,7 +152,7 @@ func (e *env) forwardWithoutCommand(ctx context.Context, cl *client.Client, job 
 	if err := a.endAttachment(&pb.Outcome{Kind: pb.OutcomeKind_OUTCOME_SUCCEEDED}, nil); err != nil || f.err == nil {
 		return err
 	}
-	return &quietError{f.err} // the user has had a notice
+	return markReported(f.err) // the user has had a notice
 }
 
 // runInBackground lets run outlast ctx, so that stopForwarding can still tell the worker.

@@ -33,7 +33,7 @@ func newCapOCluster(e *env) *cobra.Command {
 			asked := digest == ""
 			if asked {
 				if digest, err = identity.FetchDigest(c.Context(), to); err != nil {
-					return &codedError{exitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest"))}
+					return withExitCode(exitUnreachable, errors.Join(err, errors.New("start the gateway with weir ocluster serve, or give --digest")))
 				}
 			}
 			uri := identity.URI{Digest: digest, Address: to, ID: gateway.ObjectID(from)}

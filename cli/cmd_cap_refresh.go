@@ -62,7 +62,7 @@ func (o refreshOptions) refreshFile(ctx context.Context, e *env, file string) er
 	}
 	fresh, err := o.renewCapability(ctx, e, old)
 	if err != nil && isUntrustedCA(errorMessage(err)) {
-		return &codedError{exitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, errorMessage(err), outdatedAdminAdvice)}
+		return withExitCode(exitCode(err), fmt.Errorf("refresh %s: %s\n%s", file, errorMessage(err), outdatedAdminAdvice))
 	}
 	if err != nil {
 		return fmt.Errorf("refresh %s: %w", file, err)

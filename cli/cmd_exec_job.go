@@ -61,7 +61,7 @@ func (o *execOptions) runInJob(c *cobra.Command, e *env, idText string, argv []s
 	if len(argv) == 0 && job.Spec.Workspace != nil && !job.Spec.Workspace.FollowsEdits {
 		e.printStatus("job %d has your tree as it was at its start: later edits do not reach it", id)
 	}
-	return e.attachGuest(c.Context(), cl, job, argv, o.console)
+	return e.attachGuest(c.Context(), cl, job, argv, o.console, o.console.findLocalTop())
 }
 
 // findGivenFlagExcept returns a flag on the command line that is not among the space-separated names, or "".

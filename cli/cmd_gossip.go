@@ -47,7 +47,7 @@ func newGossip(e *env) *cobra.Command {
 				case c.Name() == "add":
 					return files.addFirstKey(args[0])
 				}
-				return &codedError{exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", gossipFile)}
+				return withExitCode(exitRefused, fmt.Errorf("no node gossips: put %s into their --tls-dir and restart them one by one; `weir gossip keys add` makes one", gossipFile))
 			}}
 		addCADirFlag(command, &files.dir)
 		keys.AddCommand(command)
@@ -147,7 +147,7 @@ func (g *gossipFiles) addGossipKey(ctx context.Context, nodes gossipNodes, file 
 func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
 	for _, n := range nodes {
 		if !slices.Contains(n.Ids, id) {
-			return &codedError{exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node)}
+			return withExitCode(exitRefused, fmt.Errorf("node %s has no gossip key with that id: first run `weir gossip keys add`", n.Node))
 		}
 	}
 	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Use{Use: id}})
@@ -164,11 +164,11 @@ func (g *gossipFiles) useGossipKey(ctx context.Context, nodes gossipNodes, id st
 
 func (g *gossipFiles) removeGossipKey(ctx context.Context, nodes gossipNodes, id string) error {
 	if !slices.ContainsFunc(nodes, func(n gossipNode) bool { return slices.Contains(n.Ids, id) }) {
-		return &codedError{exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids")}
+		return withExitCode(exitRefused, errors.New("no node has a gossip key with that id: `weir gossip keys list` shows the ids"))
 	}
 	for _, n := range nodes {
 		if n.Ids[0] == id {
-			return &codedError{exitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id)}
+			return withExitCode(exitRefused, fmt.Errorf("node %s uses gossip key %s: first run `weir gossip keys use` with another", n.Node, id))
 		}
 	}
 	err := g.changeGossipKeys(ctx, nodes, &pb.ChangeGossipKeysRequest{Change: &pb.ChangeGossipKeysRequest_Remove{Remove: id}})

@@ -111,7 +111,7 @@ func (g *gossipFiles) addFirstKey(file string) error {
 	_, err := os.Lstat(own)
 	isMissing, isOfCluster := errors.Is(err, fs.ErrNotExist), g.isOfCluster()
 	if isOfCluster && !isMissing && realPath(file) != realPath(own) {
-		return &codedError{exitRefused, fmt.Errorf("a key already exists, but "+next, own, gossipFile)}
+		return withExitCode(exitRefused, fmt.Errorf("a key already exists, but "+next, own, gossipFile))
 	}
 	text, key, err := g.readOrCreateKey(file)
 	if err != nil {

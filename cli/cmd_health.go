@@ -54,7 +54,7 @@ func newHealth(e *env) *cobra.Command {
 			}
 			says, err := checkHealth(c.Context(), targets, live)
 			if err != nil {
-				return &codedError{exitBuildFailed, err}
+				return withExitCode(exitBuildFailed, err)
 			}
 			_, err = fmt.Fprintln(e.stdout, says)
 			return err
@@ -97,7 +97,7 @@ func containerTargets(root *cobra.Command, argv []string) (targets []healthTarge
 		}
 		address := c.Flags().Lookup(s.flag).DefValue
 		if c != running {
-			targets = append(targets, healthTarget{address, s.liveOnly})
+			targets = append(targets, healthTarget{address: address, liveOnly: s.liveOnly})
 			continue
 		}
 		address = flagValue(argv, s.flag, address)
@@ -107,7 +107,7 @@ func containerTargets(root *cobra.Command, argv []string) (targets []healthTarge
 		if own, err := loopbackAddress(address); err == nil {
 			address = own
 		}
-		return []healthTarget{{address, s.liveOnly}}
+		return []healthTarget{{address: address, liveOnly: s.liveOnly}}
 	}
 	if running.CommandPath() == "weir ocluster serve" {
 		return nil

@@ -101,7 +101,7 @@ func (e *env) downloadArtifacts(ctx context.Context, cl *client.Client, job uint
 	}
 	if bad != nil {
 		command := slices.Concat([]string{"weir", "job", "download", formatJobID(job), to.String()}, patterns)
-		return &codedError{exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names))}
+		return withExitCode(exitCode(err), fmt.Errorf("%s; %w; %s", errorMessage(err), errBadNames, adviseExclusion(command, bad.Names)))
 	}
 	if err != nil {
 		return err

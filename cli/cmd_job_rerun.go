@@ -156,7 +156,7 @@ func (o *rerunOptions) rerunJobs(ctx context.Context, e *env, cl *client.Client,
 		e.printStatus("%s, %d already submitted earlier, %d skipped", ui.Count(again, "job was submitted again", "jobs were submitted again"), before, skipped+refused)
 	}
 	if refused > 0 {
-		return &codedError{exitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids))}
+		return withExitCode(exitRefused, fmt.Errorf("%d of %d jobs could not be submitted again: see above", refused, len(ids)))
 	}
 	return nil
 }
@@ -168,10 +168,10 @@ func (o *rerunOptions) resubmitJob(ctx context.Context, e *env, cl *client.Clien
 		return nil, err, nil
 	}
 	if running, ok := errors.AsType[*rerun.RunningError](err); ok {
-		return nil, nil, &codedError{exitRefused, running}
+		return nil, nil, withExitCode(exitRefused, running)
 	}
 	if shared, ok := errors.AsType[*rerun.SharedError](err); ok {
-		return nil, nil, &codedError{exitRefused, shared}
+		return nil, nil, withExitCode(exitRefused, shared)
 	}
 	return r, nil, err
 }

@@ -55,7 +55,7 @@ func (e *env) waitForJobs(ctx context.Context, cl *client.Client, out ui.Printer
 		switch {
 		case client.Refused(result):
 			printError(e.stderr, result)
-			result = &codedError{exitRefused, &quietError{result}}
+			result = withExitCode(exitRefused, markReported(result))
 		case result != nil:
 			return result
 		default:

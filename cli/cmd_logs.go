@@ -88,15 +88,15 @@ func runLogs(c *cobra.Command, e *env, o logsOptions, arg string) error {
 		}
 		switch {
 		case ctx.Err() != nil:
-			return &codedError{exitInterrupted, &quietError{ctx.Err()}}
+			return withExitCode(exitInterrupted, markReported(ctx.Err()))
 		case err != nil:
 			return err
 		case req.Attempt > attempt: // the attempt ended without finishing the job
 			req.Offset = 0
 		case why != "" && attempt == 0:
-			return &codedError{exitIncomplete, errors.New(why)}
+			return withExitCode(exitIncomplete, errors.New(why))
 		case why != "":
-			return &codedError{exitIncomplete, fmt.Errorf("the log is incomplete: %s", why)}
+			return withExitCode(exitIncomplete, fmt.Errorf("the log is incomplete: %s", why))
 		default:
 			return nil
 		}

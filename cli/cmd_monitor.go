@@ -80,7 +80,7 @@ func chosenNodes(all []*pb.StatusOfNode, names []string) (chosen []*pb.StatusOfN
 	for _, name := range names {
 		i := slices.IndexFunc(all, func(n *pb.StatusOfNode) bool { return nodeName(n) == name || n.Address == name })
 		if i < 0 {
-			return nil, &codedError{exitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", "))}
+			return nil, withExitCode(exitRefused, fmt.Errorf("there is no node %q: the nodes are %s", name, strings.Join(known, ", ")))
 		}
 		chosen = append(chosen, all[i])
 	}
@@ -113,7 +113,7 @@ func (o *monitorOptions) printLogs(ctx context.Context, e *env, nodes []*pb.Stat
 		h, open := <-all
 		switch {
 		case !open && len(failed) == len(nodes):
-			return &codedError{exitCode(failed[0]), &quietError{failed[0]}}
+			return withExitCode(exitCode(failed[0]), markReported(failed[0]))
 		case !open:
 			return nil
 		case h.note != "":
@@ -151,7 +151,7 @@ func (o *monitorOptions) tailNode(ctx context.Context, e *env, n *pb.StatusOfNod
 	defer begun()
 	if n.Status == nil && !o.follow {
 		note("it does not answer: %s", ui.Clean(n.Error))
-		to <- nodeLogEvent{err: &codedError{exitUnreachable, errors.New(n.Error)}}
+		to <- nodeLogEvent{err: withExitCode(exitUnreachable, errors.New(n.Error))}
 		return
 	}
 	last, told := int64(0), false

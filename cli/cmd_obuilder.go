@@ -37,7 +37,7 @@ func newOBuilderCheck(e *env) *cobra.Command {
 				all = errors.Join(all, err)
 			}
 			if all != nil {
-				return &codedError{exitUsage, all}
+				return withExitCode(exitUsage, all)
 			}
 			return nil
 		},

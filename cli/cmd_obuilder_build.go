@@ -87,11 +87,11 @@ func runOBuilderBuild(ctx context.Context, e *env, o obuilderBuildOptions, args 
 	var failure *engines.BuildFailure
 	switch {
 	case errors.As(err, &failure):
-		return &codedError{exitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err)}
+		return withExitCode(exitBuildFailed, fmt.Errorf("build failed: %s: %w", args[0], err))
 	case err != nil && ctx.Err() != nil:
-		return &codedError{exitCancelled, errors.New("build cancelled")}
+		return withExitCode(exitCancelled, errors.New("build cancelled"))
 	case err != nil:
-		return &codedError{exitInternal, err}
+		return withExitCode(exitInternal, err)
 	}
 	e.printStatus("built %s", id)
 	return nil

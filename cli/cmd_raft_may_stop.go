@@ -118,7 +118,7 @@ func (o *mayStopOptions) checkStop(ctx context.Context, e *env, cl *client.Clien
 	case check.Answer != stopcheck.StopNo:
 		code = exitInternal
 	}
-	return check, &codedError{code, &quietError{errors.New(strings.Join(check.Reasons, "; "))}}
+	return check, withExitCode(code, markReported(errors.New(strings.Join(check.Reasons, "; "))))
 }
 
 // addStopChecks adds whether there is a quorum, and which nodes may be stopped. The error says why
@@ -127,7 +127,7 @@ func addStopChecks(ctx context.Context, cl *client.Client, all *pb.StatusOfNodes
 	facts := stopFactsOf(all, votesOnly)
 	if !slices.ContainsFunc(all.Nodes, func(n *pb.StatusOfNode) bool { return n.Status.GetLeaderName() != "" }) && len(facts.Members) > 0 {
 		all.StopChecks = facts.CheckStops()
-		return &codedError{exitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do")}
+		return withExitCode(exitUnreachable, errors.New("no node knows a leader: 'weir status' says what to do"))
 	}
 	list, err := askForStopChecks(ctx, cl, votesOnly)
 	all.Quorum = err == nil
@@ -146,7 +146,7 @@ func askForStopChecks(ctx context.Context, cl *client.Client, votesOnly bool) (*
 	defer cancel()
 	list, err := cl.Members().ListMembers(timed, &pb.ListMembersRequest{CheckStop: true, VotesOnly: votesOnly})
 	if err != nil && timed.Err() != nil && ctx.Err() == nil {
-		err = &codedError{exitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", stopCheckTimeout)}
+		err = withExitCode(exitUnreachable, fmt.Errorf("no leader has answered within %v: 'weir status' says what to do", stopCheckTimeout))
 	}
 	return list, err
 }

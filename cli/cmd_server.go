@@ -55,7 +55,7 @@ func newServer(e *env) *cobra.Command {
 			}
 			err := scheduler.Run(ctx, cfg, log)
 			if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-				err = &codedError{exitUsage, err}
+				err = withExitCode(exitUsage, err)
 			}
 			return adviseOnlyNode(cfg, err)
 		},

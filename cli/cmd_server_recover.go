@@ -83,7 +83,7 @@ func runRecover(ctx context.Context, e *env, out ui.Printer, s *scheduler.Surviv
 		})
 	}
 	if better != nil && !o.force {
-		return &codedError{exitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name)}
+		return withExitCode(exitRefused, fmt.Errorf("%w (to recover %s anyway, use --force)", better, s.Name))
 	}
 	if !o.yes {
 		report := ui.Text{W: e.stderr, Now: e.now()}
@@ -125,7 +125,7 @@ func followSurvivor(ctx context.Context, e *env, out ui.Printer, s *scheduler.Su
 		})
 	}
 	if refusal != nil {
-		return &codedError{exitRefused, refusal}
+		return withExitCode(exitRefused, refusal)
 	}
 	if err := e.askConfirmation(o.yes, plan+" Continue?"); err != nil {
 		return err

@@ -44,7 +44,7 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		warning, refusal := scheduler.MayReset(c.Context(), *cfg)
 		if refusal != nil && !force {
-			return &codedError{exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal)}
+			return withExitCode(exitRefused, fmt.Errorf("%w (--force resets the node anyway: data that no other node has is then lost)", refusal))
 		} else if refusal != nil {
 			e.printStatus("--force overrides this: %v\n%s", refusal, describeOwnState(scheduler.CountJobs(*cfg)))
 		}
@@ -53,8 +53,9 @@ func newServerReset(e *env) *cobra.Command {
 		}
 		risk := describeOnlyCopies(scheduler.CountOnlyCopies(c.Context(), *cfg))
 		if risk != "" && remove && !force {
-			return &codedError{exitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
-				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk)}
+			return withExitCode(exitRefused, fmt.Errorf("nothing was changed: %s. Start the nodes that are down, and this one if it runs, until 'weir status' "+
+				"no longer warns of build logs; or reset without --delete; or give them up with --force", risk))
+
 		} else if risk != "" {
 			e.printStatus("%s", risk)
 		}
@@ -150,5 +151,5 @@ func adviseOnlyNode(cfg scheduler.Config, err error) error {
 	if !found {
 		return err
 	}
-	return &codedError{exitCode(err), errors.New(problem + "run 'weir server reset --force', start the node, and " + restoreAdvice)}
+	return withExitCode(exitCode(err), errors.New(problem+"run 'weir server reset --force', start the node, and "+restoreAdvice))
 }

@@ -44,8 +44,7 @@ func newSetup(e *env) *cobra.Command {
 }
 
 func newSetupPlan(e *env) *cobra.Command {
-	var dir, pool, profile string
-	var finish bool
+	var o planOptions
 	c := &cobra.Command{
 		Use: "plan HOST...", Short: "Write the files for the machines of a new cluster",
 		Long: "Write the files for the machines of a new cluster: one for each node, and one for all workers. Name 1, 3 or 5 " +
@@ -55,28 +54,12 @@ func newSetupPlan(e *env) *cobra.Command {
 		Example: "  weir setup plan n1.example.org n2.example.org n3.example.org\n" +
 			"  weir setup plan paris=10.0.1.5 dublin=10.0.2.5 warsaw=10.0.3.5 --pool arm",
 		RunE: func(c *cobra.Command, hosts []string) error {
-			plan, err := setup.NewPlan(hosts, pool, profile)
-			if err != nil {
-				return usageError("%w; see `weir setup plan --help`", err)
-			}
-			d := findClusterDir(dir)
-			if err := d.writePlan(plan); err != nil {
-				return err
-			}
-			if err := e.restoreWorkerFile(d, plan); err != nil {
-				return err
-			}
-			e.warnOfUnknownHosts(c.Context(), plan)
-			e.printNextSteps(d, plan, finish)
-			if !finish {
-				return nil
-			}
-			return e.finishSetup(c.Context(), finishOptions{dir: dir, client: defaultSetupClient, wait: time.Hour})
+			return e.planCluster(c.Context(), hosts, o)
 		},
 	}
-	c.Flags().StringVar(&dir, "dir", defaultClusterDir, "new `directory` for the cluster's keys and files")
-	addPlanFlags(c, &pool, &profile)
-	c.Flags().BoolVar(&finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
+	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "new `directory` for the cluster's keys and files")
+	addPlanFlags(c, &o.pool, &o.profile)
+	c.Flags().BoolVar(&o.finish, "finish", false, "then wait up to an hour for the machines, and do what weir setup finish does")
 	return c
 }
 
@@ -255,4 +238,30 @@ func (d clusterDir) finishCommand() string {
 		return "weir setup finish"
 	}
 	return "weir setup finish --dir " + string(d)
+}
+
+type planOptions struct {
+	dir, pool, profile string
+	finish             bool
+}
+
+// planCluster writes the files for the machines of a new cluster.
+func (e *env) planCluster(ctx context.Context, hosts []string, o planOptions) error {
+	plan, err := setup.NewPlan(hosts, o.pool, o.profile)
+	if err != nil {
+		return usageError("%w; see `weir setup plan --help`", err)
+	}
+	d := findClusterDir(o.dir)
+	if err := d.writePlan(plan); err != nil {
+		return err
+	}
+	if err := e.restoreWorkerFile(d, plan); err != nil {
+		return err
+	}
+	e.warnOfUnknownHosts(ctx, plan)
+	e.printNextSteps(d, plan, o.finish)
+	if !o.finish {
+		return nil
+	}
+	return e.finishSetup(ctx, finishOptions{dir: o.dir, client: defaultSetupClient, wait: time.Hour})
 }

@@ -27,9 +27,10 @@ import (
 )
 
 type applyOptions struct {
-	worker    setup.Worker
-	behindNAT bool
-	wait      time.Duration
+	worker         setup.Worker
+	behindNAT      bool
+	wait           time.Duration
+	hasWorkerFlags bool
 }
 
 func newSetupApply(e *env) *cobra.Command {
@@ -45,7 +46,8 @@ func newSetupApply(e *env) *cobra.Command {
 			"  weir setup apply worker.cap --slots 4 --teams",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			if err := e.applySetupFile(c, args[0], o); err != nil {
+			o.hasWorkerFlags = c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams
+			if err := e.applySetupFile(c.Context(), args[0], o); err != nil {
 				return err
 			}
 			e.adviseOnAppliedFile(args[0])
@@ -75,7 +77,7 @@ func isSameFile(file os.FileInfo, path string) bool {
 	return err == nil && os.SameFile(file, other)
 }
 
-func (e *env) applySetupFile(c *cobra.Command, file string, o applyOptions) error {
+func (e *env) applySetupFile(ctx context.Context, file string, o applyOptions) error {
 	if strings.Contains(file, "://") {
 		return usageError("give the name of a file, not a capability itself, which other users can see in ps")
 	}
@@ -91,17 +93,17 @@ func (e *env) applySetupFile(c *cobra.Command, file string, o applyOptions) erro
 		if kind := o.worker.Capability.Param(capability.ParamKind); kind != "worker" {
 			return usageError("%s is a capability of kind %q, which does not belong on a worker: delete it here, and use worker.cap", file, kind)
 		}
-		return e.applyWorker(c.Context(), o)
+		return e.applyWorker(ctx, o)
 	}
 	f, err := setup.ParseNodeFile([]byte(text))
 	if err != nil {
 		return usageError("%s: %w; a node needs its NAME.setup, and a worker needs worker.cap", file, err)
 	}
-	if c.Flags().Changed("name") || c.Flags().Changed("slots") || o.worker.Teams {
+	if o.hasWorkerFlags {
 		return usageError("--name, --slots and --teams are for workers, but %s is the file of node %s", file, f.Name)
 	}
-	e.warnOfGossip(c.Context(), setup.Machine{Root: "/"}, f)
-	return e.applyNode(c.Context(), f, o)
+	e.warnOfGossip(ctx, setup.Machine{Root: "/"}, f)
+	return e.applyNode(ctx, f, o)
 }
 
 func (e *env) applyNode(ctx context.Context, f setup.NodeFile, o applyOptions) error {
@@ -143,7 +145,7 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 	if err := startService(ctx, service, address, o.wait); err != nil {
 		return err
 	}
-	pool, unreached := w.Capability.Param(capability.ParamPool), reachAnyNode(ctx, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(proxyEnv)))
+	pool, unreached := w.Capability.Param(capability.ParamPool), e.reachAnyNode(ctx, w.Capability, cmp.Or(m.ReadClusterProxy(), os.Getenv(proxyEnv)))
 	switch isPending := w.Capability.Param(capability.ParamPending) != ""; {
 	case isPending:
 		if unreached != nil {
@@ -152,7 +154,7 @@ func (e *env) applyWorker(ctx context.Context, o applyOptions) error {
 		fmt.Fprintf(e.stdout, "The worker runs as the service %s. It takes jobs of pool %s once\n`weir setup finish` has run.\n", service.Unit, pool)
 		return nil
 	case unreached != nil && !wasRunning:
-		return &codedError{exitUnreachable, unreached}
+		return withExitCode(exitUnreachable, unreached)
 	}
 	if err := service.Await(ctx, began, o.wait, func() error { return checkServiceHealth(ctx, address, false) }); err != nil {
 		return errors.Join(err, unreached)
@@ -278,8 +280,8 @@ func checkServiceHealth(ctx context.Context, listen string, live bool) error {
 }
 
 // reachAnyNode says why no node of a worker's capability answers. It needs no valid token.
-func reachAnyNode(ctx context.Context, c capability.Capability, proxy string) error {
-	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + Version, Proxy: proxy})
+func (e *env) reachAnyNode(ctx context.Context, c capability.Capability, proxy string) error {
+	cl, err := client.New(c, client.Options{FixedAddresses: true, Agent: "weir/" + e.version, Proxy: proxy})
 	if err != nil {
 		return err
 	}

@@ -97,7 +97,7 @@ func (e *env) installProxy(ctx context.Context, m setup.Machine, w setup.Worker)
 	if m.IsWorker() {
 		return w.Settings, nil
 	}
-	isForCluster := reachAnyNode(ctx, w.Capability, "") != nil && reachAnyNode(ctx, w.Capability, proxy.URL) == nil
+	isForCluster := e.reachAnyNode(ctx, w.Capability, "") != nil && e.reachAnyNode(ctx, w.Capability, proxy.URL) == nil
 	if isForCluster {
 		e.printStatus("the worker reaches the nodes through the proxy in %s", proxy.Source)
 	}

@@ -156,7 +156,7 @@ func (f setupFinisher) awaitStep(ctx context.Context, what string, problems func
 		}
 		text := "\n  " + strings.Join(list, "\n  ")
 		if f.now().Sub(began) >= f.wait {
-			return &codedError{exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again)}
+			return withExitCode(exitUnreachable, fmt.Errorf("gave up waiting for %s after %v:%s\nFix this and run %s again", what, f.wait, text, f.again))
 		}
 		if text != told && f.now().Sub(toldAt) > 10*time.Second {
 			f.printStatus("waiting for %s:%s", what, text)
@@ -350,7 +350,7 @@ func (f setupFinisher) submitTestBuild(ctx context.Context, waitLimit time.Durat
 		where = " on worker " + job.Attempts[len(job.Attempts)-1].Worker
 	}
 	if job.Outcome.GetKind() != pb.OutcomeKind_OUTCOME_SUCCEEDED {
-		return job, &codedError{exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String())}
+		return job, withExitCode(exitBuildFailed, fmt.Errorf("the test build, job %d, did not succeed%s: %s%s", job.Id, where, ui.Clean(job.Outcome.GetMessage()), log.String()))
 	}
 	f.printStatus("the test build, job %d, succeeded%s", job.Id, where)
 	return job, nil

@@ -45,18 +45,7 @@ func newSetupRemove(e *env) *cobra.Command {
 			"  weir setup remove admin@n4 --delete-data",
 		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
-			cluster, err := e.openCluster(c.Context(), o.dir, o.wait)
-			if err != nil {
-				return err
-			}
-			defer cluster.Close()
-			r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: args[0], ssh: &sshSetup{env: e}}
-			defer r.ssh.logOut()
-			defer e.explainInterrupts(&r.interruptNote)()
-			if err := r.findMachine(c.Context()); err != nil {
-				return err
-			}
-			return r.removeMachine(c.Context())
+			return e.removeHost(c.Context(), args[0], o)
 		},
 	}
 	c.Flags().StringVar(&o.dir, "dir", defaultClusterDir, "`directory` with the cluster's keys and files")
@@ -126,8 +115,9 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 	}
 	majority, isVoter := voters/2+1, m.Suffrage == "voter"
 	if isVoter && working < majority {
-		return &codedError{exitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
-			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working)}
+		return withExitCode(exitRefused, fmt.Errorf("without node %s, the cluster would lose its majority: it would need %s, and have %d. "+
+			"Add a node, or start those that are down. Nothing has been changed", m.Name, ui.Count(majority, "vote", "votes"), working))
+
 	}
 	// The cluster refuses this unless it is forced, and then it skips its checks of logs and files. may-stop makes the same checks.
 	losesSpare := isVoter && m.Health != "silent" && voters > 1 && working == majority
@@ -143,7 +133,7 @@ func (r *hostRemoval) removeMember(ctx context.Context, m *pb.Member) error {
 			return err
 		}
 		if check.Answer == stopcheck.StopNo || (check.Answer != stopcheck.StopYes && losesSpare) {
-			return &codedError{exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; ")))}
+			return withExitCode(exitCode(err), fmt.Errorf("node %s cannot leave now: %s. Nothing has been changed", m.Name, ui.Clean(strings.Join(check.Reasons, "; "))))
 		}
 	}
 	r.noteState("node %s still runs, and may have left the cluster\nSee `weir raft list`.", m.Name)
@@ -336,4 +326,20 @@ func (r *hostRemoval) updateDirectory(ctx context.Context) error {
 		r.printStatus("warning: the files for `weir setup apply` in %s are out of date: %v", dir, err)
 	}
 	return nil
+}
+
+// removeHost takes a machine out of the cluster, and stops its services.
+func (e *env) removeHost(ctx context.Context, name string, o removeOptions) error {
+	cluster, err := e.openCluster(ctx, o.dir, o.wait)
+	if err != nil {
+		return err
+	}
+	defer cluster.Close()
+	r := &hostRemoval{env: e, removeOptions: o, cluster: cluster, name: name, ssh: &sshSetup{env: e}}
+	defer r.ssh.logOut()
+	defer e.explainInterrupts(&r.interruptNote)()
+	if err := r.findMachine(ctx); err != nil {
+		return err
+	}
+	return r.removeMachine(ctx)
 }

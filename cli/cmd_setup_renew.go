@@ -40,13 +40,7 @@ func newSetupRenew(e *env) *cobra.Command {
 		Example: "  weir setup renew",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			s, err := e.beginMaintenance(c.Context(), o)
-			if err != nil {
-				return err
-			}
-			defer s.endMaintenance()
-			defer e.explainInterrupts(&s.interruptNote)()
-			return s.renewAllNodes(c.Context())
+			return e.renewCertificates(c.Context(), o)
 		},
 	}
 	o.addFlags(e, c, "longest `time` to wait until a node uses its new certificate")
@@ -91,11 +85,11 @@ func (s *maintenance) renewAllNodes(ctx context.Context) error {
 		if errors.Is(err, errNodeIsDown) {
 			leftOut = append(leftOut, r.describeError(err))
 		} else if err != nil {
-			return &codedError{exitInternal, withRepeatAdvice(r.describeError(err))}
+			return withExitCode(exitInternal, withRepeatAdvice(r.describeError(err)))
 		}
 	}
 	if len(leftOut) > 0 {
-		return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat())}
+		return withExitCode(exitInternal, fmt.Errorf("%s\n%s", listErrors("not all nodes are known to use a new certificate:", leftOut), s.adviseOnRepeat()))
 	}
 	if err := s.checkNoOtherMembers(ctx); err != nil {
 		return err
@@ -300,10 +294,21 @@ func (s *maintenance) checkNoOtherMembers(ctx context.Context) error {
 	defer cl.Close()
 	for _, m := range knownMembers(cl.Survey(ctx)) {
 		if !s.hasFoundNode(m.Name) {
-			return &codedError{exitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name)}
+			return withExitCode(exitInternal, fmt.Errorf("the cluster also has node %q, which the plan lacks: run the command again to renew it", m.Name))
 		}
 	}
 	return nil
 }
 
 func formatEnd(c *x509.Certificate) string { return c.NotAfter.UTC().Format(time.DateOnly) }
+
+// renewCertificates gives each node a new key and certificate.
+func (e *env) renewCertificates(ctx context.Context, o maintenanceOptions) error {
+	s, err := e.beginMaintenance(ctx, o)
+	if err != nil {
+		return err
+	}
+	defer s.endMaintenance()
+	defer e.explainInterrupts(&s.interruptNote)()
+	return s.renewAllNodes(ctx)
+}

@@ -51,30 +51,7 @@ func newSetupSSH(e *env) *cobra.Command {
 			"  weir setup ssh --worker w3\n" +
 			"  weir setup ssh --worker w4 --pool arm",
 		RunE: func(c *cobra.Command, nodes []string) error {
-			s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
-			defer s.logOut()
-			defer e.explainInterrupts(&s.interruptNote)()
-			if err := s.makePlan(c.Context(), nodes, c.Flags().Changed); err != nil {
-				return usageError("%w", err)
-			}
-			if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
-				return err
-			}
-			if err := s.checkMachines(c.Context()); err != nil {
-				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
-			}
-			if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
-				return err
-			}
-			wrongProfile, err := s.measureRoundTrips()
-			if err != nil {
-				return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
-			}
-			if err := s.confirmAtTerminal(wrongProfile); err != nil {
-				return err
-			}
-			s.noteState("the machines are partly set up\nThe services that have started keep running.")
-			return s.setUpMachines(c.Context())
+			return e.installOverSSH(c.Context(), nodes, o, c.Flags().Changed)
 		},
 	}
 	c.Flags().StringArrayVar(&o.workers, "worker", nil, "`machine` that becomes a worker; may be repeated")
@@ -406,4 +383,32 @@ func (s *sshSetup) logOut() {
 	if s.unlock != nil {
 		s.unlock()
 	}
+}
+
+// installOverSSH sets up a cluster, or adds machines to one. isGiven reports whether the command line has a flag.
+func (e *env) installOverSSH(ctx context.Context, nodes []string, o sshOptions, isGiven func(flag string) bool) error {
+	s := &sshSetup{env: e, sshOptions: o, dir: findClusterDir(o.dir)}
+	defer s.logOut()
+	defer e.explainInterrupts(&s.interruptNote)()
+	if err := s.makePlan(ctx, nodes, isGiven); err != nil {
+		return usageError("%w", err)
+	}
+	if err := s.confirmAtTerminal(s.describeNewPool()); err != nil {
+		return err
+	}
+	if err := s.checkMachines(ctx); err != nil {
+		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(s.describeOlderPackage()); err != nil {
+		return err
+	}
+	wrongProfile, err := s.measureRoundTrips()
+	if err != nil {
+		return usageError("%w\nNothing has been changed. Fix this and run the command again", err)
+	}
+	if err := s.confirmAtTerminal(wrongProfile); err != nil {
+		return err
+	}
+	s.noteState("the machines are partly set up\nThe services that have started keep running.")
+	return s.setUpMachines(ctx)
 }

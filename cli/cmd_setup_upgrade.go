@@ -54,16 +54,7 @@ func newSetupUpgrade(e *env) *cobra.Command {
 			"  weir setup upgrade --package weir_1.3.0_amd64.deb\n" +
 			"  weir setup upgrade --login admin@10.0.1.9",
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := o.checkFlags(); err != nil {
-				return err
-			}
-			s, err := e.beginMaintenance(c.Context(), shared)
-			if err != nil {
-				return err
-			}
-			defer s.endMaintenance()
-			defer e.explainInterrupts(&s.interruptNote)()
-			return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(c.Context())
+			return e.upgradeMachines(c.Context(), o, shared)
 		},
 	}
 	c.Flags().StringArrayVar(&o.packages, "package", nil, "weir's .deb or .rpm `file`; may be repeated for other systems and processors (default: install this program)")
@@ -216,4 +207,18 @@ func (u *upgrader) installWeir(m *upgradeMachine) error {
 	}
 	m.isInstalled = true
 	return nil
+}
+
+// upgradeMachines takes a new weir to all nodes and workers.
+func (e *env) upgradeMachines(ctx context.Context, o upgradeOptions, shared maintenanceOptions) error {
+	if err := o.checkFlags(); err != nil {
+		return err
+	}
+	s, err := e.beginMaintenance(ctx, shared)
+	if err != nil {
+		return err
+	}
+	defer s.endMaintenance()
+	defer e.explainInterrupts(&s.interruptNote)()
+	return (&upgrader{maintenance: s, upgradeOptions: o}).upgradeCluster(ctx)
 }

@@ -46,7 +46,7 @@ func (u *upgrader) checkCluster(ctx context.Context) error {
 		}
 	}
 	if !u.before.Quorum && !slices.ContainsFunc(u.nodes, u.isNodeDown) {
-		return &codedError{exitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed")}
+		return withExitCode(exitUnreachable, errors.New("the nodes run, but no leader answers: `weir status` says what to do. Nothing has been changed"))
 	}
 	return nil
 }

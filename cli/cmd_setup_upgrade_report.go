@@ -142,7 +142,7 @@ func (u *upgrader) reportLeftOut(heading string) error {
 	if len(u.leftOut) == 0 {
 		return nil
 	}
-	return &codedError{exitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat())}
+	return withExitCode(exitInternal, fmt.Errorf("%s\n%s", listErrors(heading, u.leftOut), u.adviseOnRepeat()))
 }
 
 // reportStop returns an error that says what has failed, what state each service is in, and how to go on or back.
@@ -160,7 +160,7 @@ func (u *upgrader) reportStop(ctx context.Context, cause error) error {
 	}
 	all, _ := u.statusOfNodes(ctx, u.admin) // without it, the advice is less certain
 	fmt.Fprintf(&text, "\nTo go on, fix the cause and run the command again.\n%s", strings.Join(ui.Wrap(u.describeWayBack(all), 78), "\n"))
-	return &codedError{exitInternal, errors.New(text.String())}
+	return withExitCode(exitInternal, errors.New(text.String()))
 }
 
 func (v *memberService) describeState() string {

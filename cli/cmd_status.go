@@ -43,7 +43,7 @@ func newStatus(e *env) *cobra.Command {
 					listVersions(t, all)
 				})
 				if err == nil && !ready {
-					err = &codedError{exitUnreachable, &quietError{errors.New("no node is ready")}}
+					err = withExitCode(exitUnreachable, markReported(errors.New("no node is ready")))
 				}
 				return err
 			})

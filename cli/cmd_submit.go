@@ -386,15 +386,16 @@ func (o *submitOptions) submitOrInterrupt(ctx context.Context, e *env, cl *clien
 		reply, err = cl.Submit(context.WithoutCancel(ctx), req)
 	}
 	if err != nil {
-		return nil, &codedError{exitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
-			"check with `weir jobs` whether it has the job: %w", err)}
+		return nil, withExitCode(exitInterrupted, fmt.Errorf("interrupted before the cluster acknowledged the job, and the cluster does not answer now; "+
+			"check with `weir jobs` whether it has the job: %w", err))
+
 	}
 	return cancelSubmitted(cl, reply)
 }
 
 func cancelSubmitted(cl *client.Client, r *pb.SubmitReply) (*pb.SubmitReply, error) {
 	_, err := cl.RetryFor(client.DefaultRetryFor).Jobs().Cancel(context.Background(), &pb.CancelRequest{Id: r.Job, Reason: "interrupted"})
-	return nil, &codedError{exitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err)}
+	return nil, withExitCode(exitCancelled, errors.Join(fmt.Errorf("job %d was submitted and then cancelled", r.Job), err))
 }
 
 func (e *env) printSubmitted(r *pb.SubmitReply) error {

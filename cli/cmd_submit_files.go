@@ -189,5 +189,5 @@ func (o *fileOptions) downloadResult(ctx context.Context, e *env, cl *client.Cli
 	if e.ci != nil {
 		e.ci.cause = errorMessage(err)
 	}
-	return &codedError{exitCode(err), &quietError{err}}
+	return withExitCode(exitCode(err), markReported(err))
 }

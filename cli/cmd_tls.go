@@ -49,7 +49,7 @@ func newCACreate(e *env) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			switch err := createCA(dir, name, valid); {
 			case errors.Is(err, fs.ErrExist):
-				return &codedError{exitUsage, err}
+				return withExitCode(exitUsage, err)
 			case err != nil:
 				return err
 			}

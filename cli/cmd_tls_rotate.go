@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -47,30 +48,7 @@ func newCARotate(e *env) *cobra.Command {
 			"The command prints the steps in between. No node needs a restart.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			old, err := loadCA(dir)
-			if err != nil {
-				return err
-			}
-			ca, err := mtls.NewAuthority(old.Cert.Subject.CommonName, valid)
-			if err != nil {
-				return usageError("%w", err)
-			}
-			nodes, err := findNodeDirs(dir)
-			if err != nil {
-				return err
-			}
-			trusted, key := filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)
-			if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
-				return usageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
-			} else if err != nil {
-				return fmt.Errorf("keep the old CA key: %w", err)
-			}
-			if err := ca.Succeed(trusted, key); err != nil {
-				return err
-			}
-			synced := e.syncCAFiles(dir, nodes)
-			_, err = fmt.Fprintf(e.stdout, "%s has the new CA and the old one\nNext, in this order:\n"+rotationSteps, trusted)
-			return errors.Join(synced, err)
+			return e.rotateCA(dir, valid)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -83,35 +61,7 @@ func newCARetire(e *env) *cobra.Command {
 	c := &cobra.Command{
 		Use: "retire", Short: "Stop trusting the old CA after a rotation", Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			ca, err := loadCA(dir)
-			if err != nil {
-				return err
-			}
-			trusted := filepath.Join(dir, caFile)
-			nodes, err := findNodeDirs(dir)
-			if err != nil {
-				return err
-			}
-			_, err = os.Stat(filepath.Join(dir, oldKeyFile))
-			isRotating := err == nil || len(readCertificates(trusted)) > 1
-			if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
-				return usageError("%w", err)
-			}
-			if err := os.Remove(filepath.Join(dir, oldKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				return fmt.Errorf("remove the old CA key: %w", err)
-			}
-			synced := e.syncCAFiles(dir, nodes)
-			for _, n := range nodes {
-				if n.isWritten && n.cert.CheckSignatureFrom(ca.Cert) != nil {
-					e.printStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
-				}
-			}
-			if !isRotating {
-				_, err = fmt.Fprintf(e.stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
-				return errors.Join(synced, err)
-			}
-			_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
-			return errors.Join(synced, err)
+			return e.retireCA(dir)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -142,28 +92,7 @@ func newCertRevoke(e *env) *cobra.Command {
 		Example: "  weir tls cert revoke tls/n2/node.pem",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
-			nodes, err := findNodeDirs(dir)
-			if err != nil {
-				return err
-			}
-			for _, n := range nodes {
-				if n.isWritten { // release 0.1.0 kept no certificates
-					recordIssuedCert(dir, filepath.Join(n.path, nodeFile))
-				}
-			}
-			name, count, err := revokeNode(dir, args[0])
-			if err != nil {
-				return usageError("%w", err)
-			}
-			synced := e.syncCAFiles(dir, nodes)
-			for _, n := range nodes {
-				if n.isWritten && mtls.NodeName(n.cert) == name {
-					e.printStatus("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
-				}
-			}
-			_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
-				ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
-			return errors.Join(synced, err)
+			return e.revokeCertificates(dir, args[0])
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -220,4 +149,91 @@ func recordIssuedCert(caDir, file string) {
 	if dir := filepath.Join(caDir, issuedDir, mtls.NodeName(cert)); os.MkdirAll(dir, 0o700) == nil {
 		_ = mtls.WriteSecret(filepath.Join(dir, cert.SerialNumber.Text(16)+".pem"), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}))
 	}
+}
+
+// rotateCA makes a new CA, and keeps trusting the old one.
+func (e *env) rotateCA(dir string, valid time.Duration) error {
+	old, err := loadCA(dir)
+	if err != nil {
+		return err
+	}
+	ca, err := mtls.NewAuthority(old.Cert.Subject.CommonName, valid)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	nodes, err := findNodeDirs(dir)
+	if err != nil {
+		return err
+	}
+	trusted, key := filepath.Join(dir, caFile), filepath.Join(dir, caKeyFile)
+	if err := os.Link(key, filepath.Join(dir, oldKeyFile)); errors.Is(err, fs.ErrExist) {
+		return usageError("a rotation has begun in %s already. Finish it:\n%s", dir, fmt.Sprintf(rotationSteps, trusted))
+	} else if err != nil {
+		return fmt.Errorf("keep the old CA key: %w", err)
+	}
+	if err := ca.Succeed(trusted, key); err != nil {
+		return err
+	}
+	synced := e.syncCAFiles(dir, nodes)
+	_, err = fmt.Fprintf(e.stdout, "%s has the new CA and the old one\nNext, in this order:\n"+rotationSteps, trusted)
+	return errors.Join(synced, err)
+}
+
+// retireCA stops trusting the old CA after a rotation.
+func (e *env) retireCA(dir string) error {
+	ca, err := loadCA(dir)
+	if err != nil {
+		return err
+	}
+	trusted := filepath.Join(dir, caFile)
+	nodes, err := findNodeDirs(dir)
+	if err != nil {
+		return err
+	}
+	_, err = os.Stat(filepath.Join(dir, oldKeyFile))
+	isRotating := err == nil || len(readCertificates(trusted)) > 1
+	if err := ca.RetireOthers(trusted, certificatesInUse(ca, nodes)); err != nil {
+		return usageError("%w", err)
+	}
+	if err := os.Remove(filepath.Join(dir, oldKeyFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove the old CA key: %w", err)
+	}
+	synced := e.syncCAFiles(dir, nodes)
+	for _, n := range nodes {
+		if n.isWritten && n.cert.CheckSignatureFrom(ca.Cert) != nil {
+			e.printStatus("%s has a certificate of the retired CA, with which no node starts: delete the directory, or renew it", n.path)
+		}
+	}
+	if !isRotating {
+		_, err = fmt.Fprintf(e.stdout, "nothing to retire: %s has only one CA. A rotation begins with weir tls ca rotate\n", trusted)
+		return errors.Join(synced, err)
+	}
+	_, err = fmt.Fprintf(e.stdout, "%s has only the new CA\nNext: copy it to every node, then run weir cap refresh on every capability file\n%s", trusted, retireConditions)
+	return errors.Join(synced, err)
+}
+
+// revokeCertificates revokes those of the node whose certificate is in a file, and updates the nodes' directories.
+func (e *env) revokeCertificates(dir, file string) error {
+	nodes, err := findNodeDirs(dir)
+	if err != nil {
+		return err
+	}
+	for _, n := range nodes {
+		if n.isWritten { // release 0.1.0 kept no certificates
+			recordIssuedCert(dir, filepath.Join(n.path, nodeFile))
+		}
+	}
+	name, count, err := revokeNode(dir, file)
+	if err != nil {
+		return usageError("%w", err)
+	}
+	synced := e.syncCAFiles(dir, nodes)
+	for _, n := range nodes {
+		if n.isWritten && mtls.NodeName(n.cert) == name {
+			e.printStatus("%s has a revoked certificate, with which no node starts: delete the directory, or renew it", n.path)
+		}
+	}
+	_, err = fmt.Fprintf(e.stdout, "revoked %s of %s\nNext: copy %s to every other node, then run weir raft remove %[2]s --force\n",
+		ui.Count(count, "certificate", "certificates"), name, filepath.Join(dir, caFile))
+	return errors.Join(synced, err)
 }

@@ -43,18 +43,7 @@ func newTLSSync(e *env) *cobra.Command {
 			"The commands that change these files do this themselves. Run it after you have changed one by hand.",
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
-				return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
-			}
-			nodes, err := findNodeDirs(dir)
-			if err != nil {
-				return err
-			}
-			if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
-				return err
-			}
-			e.printStatus("checked %d of the nodes' directories", len(nodes))
-			return nil
+			return e.syncNodeDirs(dir)
 		},
 	}
 	addCADirFlag(c, &dir)
@@ -225,5 +214,21 @@ func (e *env) syncFile(from, to string, text []byte, isOwn bool) error {
 		return fmt.Errorf("update a copy of %s: %w; fix this and run `weir tls sync --dir %s`", from, err, filepath.Dir(from))
 	}
 	e.printStatus("updated %s", to)
+	return nil
+}
+
+// syncNodeDirs copies the trusted CAs and the gossip key to the nodes' directories.
+func (e *env) syncNodeDirs(dir string) error {
+	if len(readCertificates(filepath.Join(dir, caFile))) == 0 {
+		return usageError("%s has no CA in %s: name the directory from weir tls ca create with --dir", dir, caFile)
+	}
+	nodes, err := findNodeDirs(dir)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(e.syncCAFiles(dir, nodes), e.syncGossipKeys(dir, nodes)); err != nil {
+		return err
+	}
+	e.printStatus("checked %d of the nodes' directories", len(nodes))
 	return nil
 }

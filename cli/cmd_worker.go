@@ -133,7 +133,7 @@ func runWorker(c *cobra.Command, e *env, cfg workerd.Config, x *engines.Engines)
 	<-listened
 	var refused *workerd.RefusedError
 	if errors.As(err, &refused) {
-		return false, &codedError{exitRefused, err}
+		return false, withExitCode(exitRefused, err)
 	}
 	return w.Restart(), err
 }

@@ -110,7 +110,7 @@ func printMachineReport(w io.Writer, r *machine.Report) error {
 	}
 	fmt.Fprintf(w, "\n%s\n", strings.Join(ui.Wrap(ui.Clean(describeTeamsGaps(r.Teams)), 80), "\n"))
 	if len(cannot) > 0 {
-		return &codedError{exitBuildFailed, &quietError{fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))}}
+		return withExitCode(exitBuildFailed, markReported(fmt.Errorf("cannot run %s", strings.Join(cannot, ", "))))
 	}
 	return nil
 }

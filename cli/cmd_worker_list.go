@@ -140,7 +140,7 @@ func (e *env) forgetWorkers(ctx context.Context, cl *client.Client, pool string,
 		}
 	}
 	if len(kept) > 0 {
-		return &codedError{exitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " "))}
+		return withExitCode(exitRefused, fmt.Errorf("%d of %d workers were not removed: %s", len(kept), len(names), strings.Join(kept, " ")))
 	}
 	return nil
 }

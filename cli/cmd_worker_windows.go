@@ -73,7 +73,7 @@ func (p program) execSelf() error {
 	if code == 0 {
 		return nil
 	}
-	return &codedError{code, &quietError{fmt.Errorf("the worker exited with code %d", code)}}
+	return withExitCode(code, markReported(fmt.Errorf("the worker exited with code %d", code)))
 }
 
 // runChild runs the program as a worker that obeys this process, and returns its exit code.

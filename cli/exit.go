@@ -48,11 +48,16 @@ type codedError struct {
 func (e *codedError) Error() string { return e.err.Error() }
 func (e *codedError) Unwrap() error { return e.err }
 
-// quietError is an error that the user has already been told about.
 type quietError struct{ error }
 
+// withExitCode makes a command exit with a code of its choice.
+func withExitCode(code int, err error) error { return &codedError{code, err} }
+
+// markReported keeps weir from printing an error that the user has already been told about.
+func markReported(err error) error { return &quietError{err} }
+
 func usageError(format string, args ...any) error {
-	return &codedError{exitUsage, fmt.Errorf(format, args...)}
+	return withExitCode(exitUsage, fmt.Errorf(format, args...))
 }
 
 // outcomeError maps a job's outcome to the command's error and exit code.
@@ -67,7 +72,7 @@ func outcomeError(o *pb.Outcome) error {
 		pb.OutcomeKind_OUTCOME_WORKER_REVOKED, pb.OutcomeKind_OUTCOME_WORKER_ERROR:
 		code = exitLost
 	}
-	return &codedError{code, &quietError{fmt.Errorf("build ended: %s", o.GetMessage())}}
+	return withExitCode(code, markReported(fmt.Errorf("build ended: %s", o.GetMessage())))
 }
 
 func exitCode(err error) int {
@@ -113,5 +118,5 @@ var (
 )
 
 func refusedError(format string, args ...any) error {
-	return &codedError{exitRefused, fmt.Errorf(format, args...)}
+	return withExitCode(exitRefused, fmt.Errorf(format, args...))
 }

@@ -34,9 +34,9 @@ func (e *env) followJob(ctx context.Context, cl *client.Client, id uint64, disco
 	<-listened
 	switch {
 	case errors.Is(err, errInterrupted) && cancelled:
-		return nil, &codedError{exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id)}
+		return nil, withExitCode(exitCancelled, fmt.Errorf("job %d is being cancelled; `weir job show %d` shows when it has finished", id, id))
 	case errors.Is(err, errInterrupted):
-		return nil, &codedError{exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id)}
+		return nil, withExitCode(exitInterrupted, fmt.Errorf("the request to cancel job %d may not have arrived, so the job may still run: repeat it with `weir job cancel %d`", id, id))
 	}
 	if _, down := errors.AsType[*client.UnavailableError](err); down {
 		e.printStatus("job %d %s", id, describeUnfollowedJob(id, disconnect))

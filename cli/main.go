@@ -25,6 +25,7 @@ type env struct {
 	stdout           io.Writer
 	stderr           io.Writer
 	now              func() time.Time
+	version          string // of this program
 	connect          string
 	httpProxy        string
 	output           string
@@ -41,7 +42,7 @@ type env struct {
 
 // Main runs one command and returns its exit code.
 func Main(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) int {
-	e := &env{stdin: stdin, stdout: stdout, stderr: stderr, now: time.Now}
+	e := &env{stdin: stdin, stdout: stdout, stderr: stderr, now: time.Now, version: Version}
 	root := newRoot(e)
 	checkAllValues(root, stderr)
 	root.SetIn(stdin)

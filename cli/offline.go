@@ -61,7 +61,7 @@ func actAsOwner(dir string) error {
 // offlineError gives configuration errors the exit code for invalid usage.
 func offlineError(err error) error {
 	if _, wrong := errors.AsType[*raftnode.ConfigError](err); wrong {
-		return &codedError{exitUsage, err}
+		return withExitCode(exitUsage, err)
 	}
 	return err
 }

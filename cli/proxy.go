@@ -31,7 +31,7 @@ func (e *env) proxyURL() (string, error) {
 
 // completeOptions adds what all clients of a command have in common.
 func (e *env) completeOptions(o client.Options) (_ client.Options, err error) {
-	o.Agent = "weir/" + Version
+	o.Agent = "weir/" + e.version
 	o.Proxy, err = e.proxyURL()
 	return o, err
 }

@@ -20,7 +20,7 @@ func runInterruptibly(ctx context.Context, interrupted string, f func(context.Co
 	defer stop()
 	err := f(signalled)
 	if signalled.Err() != nil && ctx.Err() == nil {
-		return &codedError{exitInterrupted, errors.New(interrupted)}
+		return withExitCode(exitInterrupted, errors.New(interrupted))
 	}
 	return err
 }
@@ -31,7 +31,7 @@ func runTransfer(ctx context.Context, interrupted string, f func(context.Context
 	if _, down := errors.AsType[*client.UnavailableError](err); err == nil || down {
 		return err
 	}
-	return &codedError{exitCode(err), errors.New(ui.Clean(errorMessage(err)))}
+	return withExitCode(exitCode(err), errors.New(ui.Clean(errorMessage(err))))
 }
 
 // displayName quotes a file's name if it is not plain text.
